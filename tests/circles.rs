@@ -29,7 +29,7 @@ fn no_import_cycle_exists_between_files() {
             (file.clone(), others.filter(|other| !file.starts_with(other)).collect())
         };
         let imports: Files = files.iter().map(imports).collect();
-        for circle in files.keys().filter_map(|file| shortest_circle(&imports, file)) {
+        for circle in files.keys().filter_map(|file| shortest_cycle(&imports, file)) {
             let circle: Vec<_> = circle.iter().map(|file| file.join("/")).collect();
             circles.insert(format!("{}: {}", relative(&directory), circle.join(" -> ")));
         }
@@ -63,11 +63,11 @@ fn cycle_through(files: &Files, start: &str) -> Option<Vec<Name>> {
     }
     let start = vec![start.to_owned()];
     assert!(imports.contains_key(&start), "there is no module {start:?}");
-    shortest_circle(&imports, &start)
+    shortest_cycle(&imports, &start)
 }
 
 /// The shortest import cycle through a file, starting at its alphabetically first member.
-fn shortest_circle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
+fn shortest_cycle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
     let mut seen = BTreeSet::new();
     let mut ways = VecDeque::from([vec![start.clone()]]);
     while let Some(way) = ways.pop_front() {

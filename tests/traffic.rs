@@ -54,12 +54,12 @@ pub fn page(mut stream: TcpStream, timeout: Duration) -> io::Result<String> {
 
 /// Repeats a request at a fixed rate, regardless of latency.
 #[derive(Debug)]
-pub struct Asker<T> {
+pub struct Requester<T> {
     goes_on: mpsc::Sender<()>,
     asking: JoinHandle<Vec<(Instant, T)>>,
 }
 
-impl<T: Send + 'static> Asker<T> {
+impl<T: Send + 'static> Requester<T> {
     /// Starts in a network namespace.
     pub fn begin(
         network: &Path,
@@ -86,7 +86,7 @@ impl<T: Send + 'static> Asker<T> {
     }
 }
 
-impl Asker<io::Result<String>> {
+impl Requester<io::Result<String>> {
     /// Fetches a page.
     pub fn fetching(network: &Path, pace: Duration, from: SocketAddr) -> Self {
         Self::begin(network, pace, move || fetch(from, FIRST_TRY))

@@ -120,15 +120,15 @@ fn zeros(to: &mut impl Write, count: u64) -> Result<()> {
 /// The first sector: an MBR.
 fn table(parts: &[Partition<'_>]) -> Result<[u8; SECTOR]> {
     /// The CHS placeholder for addresses that only LBA can express.
-    const BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
+    const CHS_PLACEHOLDER: [u8; 3] = [0xfe, 0xff, 0xff];
     let mut sector = [0; SECTOR];
     sector[440..444].copy_from_slice(&DISK_ID.to_le_bytes());
     for (number, part) in parts.iter().enumerate() {
         let entry = &mut sector[446 + number * 16..][..16];
         entry[0] = if number == 0 { 0x80 } else { 0 };
-        entry[1..4].copy_from_slice(&BEYOND);
+        entry[1..4].copy_from_slice(&CHS_PLACEHOLDER);
         entry[4] = part.kind;
-        entry[5..8].copy_from_slice(&BEYOND);
+        entry[5..8].copy_from_slice(&CHS_PLACEHOLDER);
         entry[8..12].copy_from_slice(&u32::try_from(part.start)?.to_le_bytes());
         let sectors = u32::try_from(part.content.len() / SECTOR)?;
         entry[12..].copy_from_slice(&sectors.to_le_bytes());

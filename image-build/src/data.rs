@@ -11,7 +11,7 @@ use crate::{card::MEBIBYTE, tools};
 
 const SIZE: usize = 64 * MEBIBYTE;
 /// The fixed creation time: 1 January 2026.
-const MADE_AT: &str = "1767225600";
+const CREATED_AT: &str = "1767225600";
 const OPTIONS: &[&str] = &[
     "-q",
     "-t",
@@ -56,8 +56,8 @@ pub(crate) fn empty() -> Result<Vec<u8>> {
         Command::new(mke2fs)
             .args(OPTIONS)
             .arg(&path)
-            .env("E2FSPROGS_FAKE_TIME", MADE_AT)
-            .env("SOURCE_DATE_EPOCH", MADE_AT)
+            .env("E2FSPROGS_FAKE_TIME", CREATED_AT)
+            .env("SOURCE_DATE_EPOCH", CREATED_AT)
             .env("MKE2FS_CONFIG", &configuration),
     )?;
     fs::read(&path).context("cannot read the output of mke2fs")

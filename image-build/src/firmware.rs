@@ -23,7 +23,7 @@ const COMMIT_TIME: &str = "BRAMBLE_COMMIT_TIME";
 const MANUAL: &str = "BRAMBLE_MANUAL";
 
 /// The full program, with the CLI.
-pub(crate) const WHOLE: &str = "bramble";
+pub(crate) const FULL_PROGRAM: &str = "bramble";
 /// The appliance's program, without the CLI.
 pub(crate) const CARD: &str = "bramble-init";
 /// The subdirectory of the build directory for release binaries without symbols.
@@ -156,7 +156,7 @@ pub(crate) fn write_manual(directory: &Path, archs: &[String], profile: &str) ->
     // Reuse the release's libraries if this host can run them.
     let host = std::env::consts::ARCH;
     let profile = if archs.iter().any(|arch| arch == host) { profile } else { "quick" };
-    let mut cargo = cargo("run", WHOLE, &[&target(host)?], profile);
+    let mut cargo = cargo("run", FULL_PROGRAM, &[&target(host)?], profile);
     cargo.args(["--features", "manual"]).env(MANUAL, directory);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {

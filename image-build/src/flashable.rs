@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 
 use crate::{
-    Order, firmware, image, index, keys,
+    ImageOptions, firmware, image, index, keys,
     kind::Kind,
     release::{self, imager},
     update::UpdateFile,
@@ -50,7 +50,7 @@ impl Flashable {
         let [card, update] = ["img.zst", "bup"].map(|end| self.out.join(format!("{stem}.{end}")));
         let scratch = tempfile::tempdir().context("cannot create a directory")?;
         let slot = scratch.path().join("slot.img");
-        image::build(&Order {
+        image::build(&ImageOptions {
             board,
             out: Some(card.clone()),
             raw: false,

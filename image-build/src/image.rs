@@ -14,7 +14,7 @@ use flate2::{Compression, GzBuilder};
 
 use self::overlays::{BoardTree, Overlays};
 use crate::{
-    Order,
+    ImageOptions,
     card::Card,
     data,
     fat::Volume,
@@ -42,7 +42,7 @@ struct Line {
 }
 
 /// Builds the requested images and prints a summary.
-pub(crate) fn build(order: &Order) -> Result<()> {
+pub(crate) fn build(order: &ImageOptions) -> Result<()> {
     let kind = order.board;
     order.files().try_for_each(output::probe)?;
     let key = order.sign.as_deref().map(keys::read_secret).transpose()?;
@@ -64,7 +64,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let boards = hardware::boards(&directory, kind.boards())?;
     let features = hardware::features(&directory)?;
     let data = data::empty()?;
-    let ingredients = initramfs::Ingredients {
+    let ingredients = initramfs::Inputs {
         kind,
         packages: &tree,
         modules: &modules,
@@ -128,7 +128,7 @@ fn placed(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
 }
 
 /// Compresses an emulated board's initramfs only if necessary, because that slows its boot.
-fn fitted(order: &Order, archive: Vec<u8>) -> Result<Vec<u8>> {
+fn fitted(order: &ImageOptions, archive: Vec<u8>) -> Result<Vec<u8>> {
     let limit = if order.raw { SLOT_INITRAMFS_BYTES } else { WINDOW_INITRAMFS_BYTES };
     if order.board == Kind::Rpi || archive.len() <= limit {
         return Ok(archive);
@@ -167,7 +167,7 @@ fn in_initramfs(locked: &[&Locked]) -> Vec<String> {
 /// The device tree overlays by their path in a slot, checked against the image's trees and drivers.
 fn checked_overlays(
     kind: Kind,
-    from: &initramfs::Ingredients<'_>,
+    from: &initramfs::Inputs<'_>,
     drivers: &BTreeSet<String>,
 ) -> Result<Vec<(String, Vec<u8>)>> {
     if kind != Kind::Rpi {
@@ -215,7 +215,7 @@ fn names_of(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-fn trust(order: &Order) -> Result<Vec<(String, Vec<u8>)>> {
+fn trust(order: &ImageOptions) -> Result<Vec<(String, Vec<u8>)>> {
     let read = |path: &std::path::PathBuf| {
         let key = output::read(path)?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy();

@@ -17,7 +17,7 @@ use crate::{
 
 /// The inputs of an initramfs.
 #[derive(Debug)]
-pub(crate) struct Ingredients<'a> {
+pub(crate) struct Inputs<'a> {
     pub(crate) kind: Kind,
     pub(crate) packages: &'a Tree,
     pub(crate) modules: &'a Modules<'a>,
@@ -47,7 +47,7 @@ pub(crate) struct Summary {
 }
 
 /// Makes the archive.
-pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
+pub(crate) fn build(from: &Inputs<'_>) -> Result<(Vec<u8>, Summary)> {
     let mut archive = Archive::default();
     for directory in ["dev", "proc", "sys", "run", "tmp", "card", "data", "root"] {
         archive.directory(directory);
@@ -92,7 +92,7 @@ fn utc() -> Vec<u8> {
     [part.as_slice(), &part, b"\nUTC0\n"].concat()
 }
 
-fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, summary: &mut Summary) -> Result<()> {
+fn add_modules(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
     let boot: Vec<&str> =
         from.features.iter().flat_map(|feature| &feature.boot).map(String::as_str).collect();
     let of_features = from.features.iter().flat_map(|feature| &feature.modules);
@@ -119,7 +119,7 @@ fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, summary: &mut Summ
 
 fn add_firmware(
     archive: &mut Archive,
-    from: &Ingredients<'_>,
+    from: &Inputs<'_>,
     summary: &mut Summary,
 ) -> Result<()> {
     let of_boards = from.boards.iter().flat_map(|board| &board.firmware);
@@ -143,7 +143,7 @@ fn add_firmware(
 
 fn add_programs(
     archive: &mut Archive,
-    from: &Ingredients<'_>,
+    from: &Inputs<'_>,
     summary: &mut Summary,
 ) -> Result<()> {
     let paths = from.features.iter().flat_map(|feature| &feature.programs).map(String::as_str);

@@ -91,7 +91,7 @@ struct ImageArguments {
     #[command(subcommand)]
     verb: Option<ImageVerb>,
     #[command(flatten)]
-    order: Option<Order>,
+    order: Option<ImageOptions>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -118,7 +118,7 @@ enum ImageVerb {
 
 /// The options for building an image.
 #[derive(Debug, Clone, Args)]
-struct Order {
+struct ImageOptions {
     /// Target board
     #[arg(long)]
     board: Kind,
@@ -151,7 +151,7 @@ struct Order {
     sign: Option<PathBuf>,
 }
 
-impl Order {
+impl ImageOptions {
     /// The output files.
     fn files(&self) -> impl Iterator<Item = &Path> {
         [&self.out, &self.slot].into_iter().flatten().map(PathBuf::as_path)
@@ -161,7 +161,7 @@ impl Order {
 fn main() -> Result<()> {
     match CommandLine::parse().verb {
         Verb::Firmware { arch, profile, card } => {
-            let program = if card { firmware::CARD } else { firmware::WHOLE };
+            let program = if card { firmware::CARD } else { firmware::FULL_PROGRAM };
             for path in firmware::build_all(program, &arch, &profile)? {
                 println!("{}", path.display());
             }

@@ -82,7 +82,7 @@ fn fetch(locked: &Locked) -> Result<PathBuf> {
     let directory = cache()?;
     let name = locked.path.rsplit('/').next().unwrap_or(&locked.name);
     let path = directory.join(name);
-    if is_sound(&path, locked) {
+    if is_intact(&path, locked) {
         return Ok(path);
     }
     let sources = Sources { mirrors: mirrors()?, snapshots: snapshot_archive() };
@@ -133,7 +133,7 @@ fn fetch_verified(base: &str, locked: &Locked, path: &Path) -> Result<()> {
     let progress = Progress::new(&locked.name, locked.size);
     let url = format!("{base}/{}", locked.path);
     let fetched = download(&url, &partial, locked, &progress).and_then(|()| {
-        ensure!(is_sound(&partial, locked), "{url}: SHA-256 checksum mismatch");
+        ensure!(is_intact(&partial, locked), "{url}: SHA-256 checksum mismatch");
         Ok(fs::rename(&partial, path)?)
     });
     let _ = fs::remove_file(&partial);
@@ -171,18 +171,18 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
         std::thread::sleep(std::time::Duration::from_millis(50));
     };
     if !status.success() {
-        let mut said = String::new();
+        let mut printed = String::new();
         if let Some(mut stderr) = apt.stderr.take() {
-            std::io::Read::read_to_string(&mut stderr, &mut said)?;
+            std::io::Read::read_to_string(&mut stderr, &mut printed)?;
         }
         // The first error has the URL and the cause; the last is generic.
-        let line = said.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
+        let line = printed.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
         bail!("{}", line.trim_start_matches("E: "));
     }
     Ok(())
 }
 
-fn is_sound(path: &Path, locked: &Locked) -> bool {
+fn is_intact(path: &Path, locked: &Locked) -> bool {
     let is_as_long = fs::metadata(path).is_ok_and(|metadata| metadata.len() == locked.size);
     is_as_long && fs::read(path).is_ok_and(|bytes| sha256(&bytes) == locked.sha256)
 }

@@ -17,8 +17,8 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
 use crate::{
-    Order,
-    firmware::{self, CARD, WHOLE},
+    ImageOptions,
+    firmware::{self, CARD, FULL_PROGRAM},
     image, index, keys,
     kind::Kind,
     output,
@@ -131,7 +131,7 @@ impl Release {
         // Generate the manual first, because its generator has the same file name as a binary.
         let manual = tempfile::tempdir().context("cannot create a directory")?;
         firmware::write_manual(manual.path(), &self.archs, &self.profile)?;
-        let binaries = firmware::build_all(WHOLE, &self.archs, &self.profile)?;
+        let binaries = firmware::build_all(FULL_PROGRAM, &self.archs, &self.profile)?;
         let mut names = Vec::new();
         for (arch, binary) in self.archs.iter().zip(binaries) {
             let debian = if arch == "x86_64" { "amd64" } else { "arm64" };
@@ -160,7 +160,7 @@ impl Release {
         let slot = self.trusted().map(|_| format!("{stem}.slot"));
         let init = firmware::build(CARD, board.arch(), &self.profile)?;
         let symbols = copy_symbols(&init, out, &stem)?;
-        image::build(&Order {
+        image::build(&ImageOptions {
             board,
             out: Some(out.join(&card)),
             raw: false,

@@ -37,7 +37,7 @@ fn good_kernel_arguments_are_committed_and_bad_ones_are_rolled_back() {
     reboots(&mut board, Slot::A, "applying the boot settings");
     let console = board.boot();
     assert_eq!(board.slot(), Slot::B);
-    assert!(console.says("disabled on the kernel command line"), "{}", console.tail());
+    assert!(console.has_printed("disabled on the kernel command line"), "{}", console.tail());
     assert_eq!(console.problems(), Vec::<String>::new());
 
     board.cut_power();
@@ -57,5 +57,5 @@ fn good_kernel_arguments_are_committed_and_bad_ones_are_rolled_back() {
     console.wait_for("the trial boot failed and the previous ones are in use", BOOT);
     console.wait_for(API_READY, BOOT);
     assert_eq!(board.slot(), Slot::B);
-    assert!(console.says("disabled on the kernel command line"), "{}", console.tail());
+    assert!(console.has_printed("disabled on the kernel command line"), "{}", console.tail());
 }

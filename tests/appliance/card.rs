@@ -162,7 +162,7 @@ impl Card {
     }
 
     /// Checks the data partition's file system after replaying its journal.
-    pub fn data_is_sound(&self) -> Result<(), String> {
+    pub fn check_data(&self) -> Result<(), String> {
         let data = self.take_out_data();
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         let checked = try_run("e2fsck", &["-f", "-n", text(&data)]);

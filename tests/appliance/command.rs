@@ -9,7 +9,7 @@ use std::{
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The poll interval for cheap conditions.
-const GLANCE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A file that `tests/run appliance` builds and names in the environment.
 pub fn given(name: &str) -> PathBuf {
@@ -76,7 +76,7 @@ pub fn wait_for(
     story: impl Fn() -> String,
     holds: impl FnMut() -> bool,
 ) -> Duration {
-    wait_at(GLANCE, what, timeout, story, holds)
+    wait_at(POLL_INTERVAL, what, timeout, story, holds)
 }
 
 /// As [`wait_for`], with a custom poll interval.

@@ -35,7 +35,7 @@ impl Computer {
         let directory = segment.directory().join("computer");
         fs::create_dir_all(&directory).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
-        segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
+        segment.add_veth(&namespace, &[&format!("{ADDRESS}/24")]);
         let settings = directory.join("avahi.conf");
         let text = "[server]\nenable-dbus=no\n[publish]\ndisable-publishing=yes\n";
         fs::write(&settings, text).expect("its settings are written");

@@ -87,7 +87,7 @@ impl Console {
     }
 
     /// Whether a line contains `text`.
-    pub fn says(&self, text: &str) -> bool {
+    pub fn has_printed(&self, text: &str) -> bool {
         self.printed().lines.iter().any(|line| line.text.contains(text))
     }
 

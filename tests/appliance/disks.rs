@@ -7,7 +7,7 @@ use crate::{
     command::{both, given, run, wait_for},
     computer::{Computer, ADMIN_CONFIG},
     dhcp,
-    disk_station::{DiskStation, NAME, PASSWORD, USER},
+    nas::{Nas, NAME, PASSWORD, USER},
     machine::{API_READY, BOOT, Machine, Model, Settings},
     one_board::BOOTSTRAPPING,
     segment::Segment,
@@ -200,7 +200,7 @@ fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
 #[test]
 fn shares_are_tested_and_stand_behind_a_path() {
     let segment = Segment::new();
-    let station = DiskStation::new(&segment);
+    let station = Nas::new(&segment);
     let home = Home::start(segment, Vec::new());
     fs::write(station.share().join("known"), "what was there").expect("a file");
     let smb = |password: &str| {
@@ -227,7 +227,7 @@ fn shares_are_tested_and_stand_behind_a_path() {
     home.expect("bramble protection ls --format '{{.Loss}}' | grep -c 'since backup'", "2");
     let shown =
         home.run("bramble disk ls --format json; bramble node logs pi; bramble node inspect pi");
-    assert!(!shown.contains(PASSWORD) && !home.board.console().says(PASSWORD));
+    assert!(!shown.contains(PASSWORD) && !home.board.console().has_printed(PASSWORD));
     drop(station);
     assert!(
         home.segment

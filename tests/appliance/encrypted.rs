@@ -15,7 +15,7 @@ fn serve(observer: &Observer, name: &str, node: &Node, line: &str) {
     let place = format!("node.id=={}", node.id);
     let create = ["service", "create", "--detach", "--quiet", "--network", "secret"];
     let what = ["--name", name, "--constraint", &place, busybox::IMAGE, "sh", "-c", line];
-    observer.insist(&[&create[..], &what].concat());
+    observer.docker_with_retry(&[&create[..], &what].concat());
 }
 
 /// The bytes received on a node's encrypted tunnel.
@@ -34,8 +34,8 @@ fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     let machines = observer.wait_for_machines(2);
     observer.load_busybox();
     // The host kernel may lack WireGuard, which a drained node does not need.
-    observer.insist(&["node", "update", "--availability", "drain", NAME]);
-    observer.insist(&["network", "create", "-d", "overlay", "--opt", "encrypted", "secret"]);
+    observer.docker_with_retry(&["node", "update", "--availability", "drain", NAME]);
+    observer.docker_with_retry(&["network", "create", "-d", "overlay", "--opt", "encrypted", "secret"]);
     let web = format!("echo {WORDS} > /tmp/words; exec busybox httpd -f -p 80 -h /tmp");
     serve(&observer, "web", &machines[0], &web);
     let ask = "while sleep 1; do busybox wget -q -T 5 -O - http://web/words; done";

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use crate::dice::Dice;
+use crate::rng::Rng;
 
 const GREETING: &[u8] = b"NBDMAGICIHAVEOPT\0\x01";
 const OPTION_EXPORT_NAME: u32 = 1;
@@ -64,7 +64,7 @@ impl FaultyCard {
             // A power cut breaks the connection at any point.
             let _ = negotiate(&mut stream, size)
                 .and_then(|()| transmit(&mut stream, &mut cache, &shared));
-            let mut dice = Dice(seed);
+            let mut dice = Rng(seed);
             cache.lose_power(|| dice.below(2) == 0);
         });
         Self { socket, disk, server: Some(server) }

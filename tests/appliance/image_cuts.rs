@@ -18,7 +18,7 @@ use bramble_tests::{figures, registry};
 use crate::{
     command::{both, given, in_namespace, run, try_run, wait_for},
     computer::{Computer, ADMIN_CONFIG},
-    dice::{Dice, fresh_seed},
+    rng::{Rng, fresh_seed},
     machine::{BOOT, Machine},
     one_board::BOOTSTRAPPING,
     segment::Segment,
@@ -36,7 +36,7 @@ const TIMEOUT: Duration = Duration::from_secs(200);
 
 /// How an image reaches the node.
 #[derive(Debug, Clone, Copy)]
-enum Way {
+enum Transfer {
     Pull,
     Push,
     Build,
@@ -53,7 +53,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let cuts = figures::length("BRAMBLE_IMAGE_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_IMAGE_CUTS_SEED", fresh_seed());
     println!("{cuts} cuts, BRAMBLE_IMAGE_CUTS_SEED={seed}");
-    let mut dice = Dice(seed);
+    let mut dice = Rng(seed);
     let segment = Segment::new();
     let registry = Registry::start(&segment);
     let mut board = Machine::parallel(&segment, 1);
@@ -66,14 +66,14 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let user = User { computer, board: board.address() };
     user.computer.log_in(&format!("https://{}", user.board));
     registry.take(&user.write("base"), "base");
-    user.insist(&["pull", "--quiet", &format!("{REGISTRY}/base:1")]);
+    user.docker_with_retry(&["pull", "--quiet", &format!("{REGISTRY}/base:1")]);
 
     let first = usize::try_from(dice.below(3)).expect("a small number");
     for cut in 1..=cuts {
-        let way = [Way::Pull, Way::Push, Way::Build][(first + cut as usize) % 3];
+        let way = [Transfer::Pull, Transfer::Push, Transfer::Build][(first + cut as usize) % 3];
         let name = format!("image{cut}");
         let archive = user.write(&name);
-        if matches!(way, Way::Pull) {
+        if matches!(way, Transfer::Pull) {
             registry.take(&archive, &name);
         }
         let moment = dice.within(BUSY);
@@ -99,11 +99,11 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
         let image = user.images().into_iter().find(|it| it.contains(&name));
         let image = image.expect("the image has arrived");
         user.check(&image);
-        user.insist(&["rmi", &image]);
+        user.docker_with_retry(&["rmi", &image]);
         fs::remove_file(archive).expect("it was written");
     }
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is intact");
+    assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
 }
 
 impl User {
@@ -113,14 +113,14 @@ impl User {
     }
 
     /// Retries until the freshly booted node responds.
-    fn insist(&self, arguments: &[&str]) -> String {
-        let mut said = String::new();
+    fn docker_with_retry(&self, arguments: &[&str]) -> String {
+        let mut output_text = String::new();
         wait_for(&format!("docker {arguments:?}"), TIMEOUT, String::new, || {
             let output = self.docker(arguments);
-            said = both(&output);
+            output_text = both(&output);
             output.status.success()
         });
-        said
+        output_text
     }
 
     /// Writes an image that checks itself when it runs.
@@ -151,17 +151,17 @@ impl User {
     }
 
     /// Pulls, pushes or builds an image, with a timeout.
-    fn bring(&self, way: Way, name: &str, archive: &Path, timeout: Duration) -> Output {
+    fn bring(&self, way: Transfer, name: &str, archive: &Path, timeout: Duration) -> Output {
         let seconds = format!("{:.3}", timeout.as_secs_f64().max(0.001));
         let limit = ["--signal=KILL", &seconds];
         let host = format!("tcp://{}:2376", self.board);
         match way {
-            Way::Pull => {
+            Transfer::Pull => {
                 let image = format!("{REGISTRY}/{name}:1");
                 let pull = ["docker", "-H", &host, "pull", "--quiet", &image];
                 self.computer.run("timeout", &[&limit[..], &pull].concat())
             }
-            Way::Push => {
+            Transfer::Push => {
                 let certificates = self.computer.directory.join("registry");
                 let from = format!("oci-archive:{}", archive.display());
                 let to = format!("docker://{}:7500/{name}:1", self.board);
@@ -169,7 +169,7 @@ impl User {
                 let rest = [text(&certificates), &from, &to];
                 self.computer.run("timeout", &[&limit[..], &push, &rest].concat())
             }
-            Way::Build => {
+            Transfer::Build => {
                 let directory = self.computer.directory.join(name);
                 fs::create_dir_all(&directory).expect("a directory");
                 if !directory.join("data").exists() {
@@ -188,18 +188,18 @@ impl User {
 
     /// The names of all images that the node lists.
     fn images(&self) -> Vec<String> {
-        let listed = self.insist(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
+        let listed = self.docker_with_retry(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
         listed.lines().filter(|name| !name.contains("<none>")).map(str::to_owned).collect()
     }
 
     /// Checks that the image runs with intact files and that its blobs match their digests.
     fn check(&self, image: &str) {
-        let ran = self.insist(&["run", "--rm", "--network", "none", image]);
+        let ran = self.docker_with_retry(&["run", "--rm", "--network", "none", image]);
         assert!(ran.contains("/data: OK"), "{image}: {ran}");
         let directory = self.computer.directory.join("saved");
         fs::create_dir_all(&directory).expect("a directory");
         let archive = directory.join("image.tar");
-        self.insist(&["save", "--output", text(&archive), image]);
+        self.docker_with_retry(&["save", "--output", text(&archive), image]);
         run("tar", &["-xf", text(&archive), "-C", text(&directory)]);
         let sums = "cd \"$0\"/blobs/sha256 && for blob in *; do echo \"$blob  $blob\"; done | sha256sum --check --quiet";
         let checked = try_run("sh", &["-c", sums, text(&directory)]);

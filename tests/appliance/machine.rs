@@ -15,7 +15,7 @@ use crate::{
     command::{given, in_namespace, wait_for},
     console::Console,
     dhcp::{address, mac},
-    dice::{Dice, fresh_seed},
+    rng::{Rng, fresh_seed},
     faulty_card::{Disk, FaultyCard},
     qmp::{End, Qmp},
     segment::Segment,
@@ -189,7 +189,7 @@ impl Machine {
             number,
             namespace: segment.namespace().to_owned(),
             directory: segment.directory().to_owned(),
-            cable: segment.lay_tap(number),
+            cable: segment.add_tap(number),
             card,
             firmware,
             reset: Reset::Power,
@@ -260,7 +260,7 @@ impl Machine {
             command.arg("-dtb").arg(tree);
         }
         self.boot = Some(boot);
-        self.settings.seed = Dice(self.settings.seed).below(u64::MAX);
+        self.settings.seed = Rng(self.settings.seed).below(u64::MAX);
         let serve = || FaultyCard::serve(self.card.path(), self.card_socket(), self.settings.seed);
         let mut drives = Vec::from_iter(self.settings.has_faulty_card.then(serve));
         command.args(self.devices()).args(&self.settings.arguments);
@@ -304,7 +304,7 @@ impl Machine {
 
     /// Waits for QEMU to exit and returns the reason.
     pub fn wait_for_end(&mut self, timeout: Duration) -> End {
-        let story = self.story();
+        let story = self.diagnostics();
         let what = format!("board{} ends", self.number);
         let running = self.running.as_mut().expect("the machine has power");
         wait_for(
@@ -379,7 +379,7 @@ impl Machine {
         self.last_console.as_ref().expect("the machine was started")
     }
 
-    fn story(&self) -> String {
+    fn diagnostics(&self) -> String {
         self.last_console.as_ref().map(Console::tail).unwrap_or_default()
     }
 
@@ -438,15 +438,15 @@ impl Drop for Machine {
     fn drop(&mut self) {
         self.cut_power();
         if std::thread::panicking() {
-            eprintln!("{}{}", self.story(), qemu_said(&self.directory, self.number));
+            eprintln!("{}{}", self.diagnostics(), qemu_output(&self.directory, self.number));
         }
     }
 }
 
-fn qemu_said(directory: &Path, number: u8) -> String {
-    let said = std::fs::read_to_string(directory.join(format!("board{number}.qemu")));
-    said.ok()
-        .filter(|said| !said.is_empty())
-        .map(|said| format!("QEMU: {said}"))
+fn qemu_output(directory: &Path, number: u8) -> String {
+    let output_text = std::fs::read_to_string(directory.join(format!("board{number}.qemu")));
+    output_text.ok()
+        .filter(|output_text| !output_text.is_empty())
+        .map(|output_text| format!("QEMU: {output_text}"))
         .unwrap_or_default()
 }

@@ -11,7 +11,7 @@ use std::{
 use bramble_planner::timing::REBALANCE_AFTER;
 use bramble_tests::{
     figures,
-    traffic::{Asker, FIRST_TRY, fetch, on, page},
+    traffic::{Requester, FIRST_TRY, fetch, on, page},
 };
 
 use crate::{
@@ -28,7 +28,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A function that sends one request to a server.
-type Question = fn(SocketAddr, Duration) -> io::Result<String>;
+type RequestFn = fn(SocketAddr, Duration) -> io::Result<String>;
 
 fn by_datagram(server: SocketAddr, timeout: Duration) -> io::Result<String> {
     let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, [0; 64]);
@@ -43,7 +43,7 @@ fn at(board: u8, port: u16) -> SocketAddr {
 }
 
 /// The responses to five requests that show the client's real address.
-fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<String> {
+fn answers(computer: &Computer, ask: RequestFn, server: SocketAddr) -> BTreeSet<String> {
     let asking = on(&computer.network(), move || {
         let answers = (0..5).map_while(|_| ask(server, TIMEOUT).ok());
         answers.filter(|answer| answer.split(' ').nth(1) == Some(ADDRESS)).collect()
@@ -68,7 +68,7 @@ fn load_server(observer: &Observer, directory: &Path) {
 }
 
 /// Waits until rebalancing stops, because emulated nodes that start containers compete for CPU.
-fn wait_for_rest(observer: &Observer) {
+fn wait_for_convergence(observer: &Observer) {
     let mut before = None;
     observer.wait_at(
         REBALANCE_AFTER + Duration::from_secs(2),
@@ -83,11 +83,11 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     let _boards = boot_together(&segment, 3);
     let (observer, computer) = (Observer::join(&segment, 3), Computer::new(&segment));
     load_server(&observer, segment.directory());
-    let docker = |line: &str| observer.insist(&line.split(' ').collect::<Vec<_>>());
+    let docker = |line: &str| observer.docker_with_retry(&line.split(' ').collect::<Vec<_>>());
     let serve = |options: &str, line: &str| {
         let create =
             ["service", "create", "--detach", "--quiet"].into_iter().chain(options.split(' '));
-        observer.insist(&create.chain([busybox::IMAGE, "sh", "-c", line]).collect::<Vec<_>>());
+        observer.docker_with_retry(&create.chain([busybox::IMAGE, "sh", "-c", line]).collect::<Vec<_>>());
     };
     serve("--name web -p 8080:80 -p 8080:80/udp", "exec /who");
     docker("service scale --detach web=5");
@@ -114,12 +114,12 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     observer.wait("three tiers respond on every node", three_tiers_answer);
 
     for board in 1..=3 {
-        wait_for_rest(&observer);
+        wait_for_convergence(&observer);
         let other = at(board % 3 + 1, 8080);
         // A task may take over a second to respond on an accepted connection, while its emulated
         // node starts the lost node's tasks.
         let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, TIMEOUT);
-        let load = Asker::begin(&computer.network(), Duration::from_millis(30), ask);
+        let load = Requester::begin(&computer.network(), Duration::from_millis(30), ask);
         let cut = Instant::now();
         segment.set_cable(board, false);
         std::thread::sleep(Duration::from_millis(1_200));

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Waits for a health warning that contains one of `words`.
-fn says_problem(console: &Console, words: &[&str]) {
+fn wait_for_warning(console: &Console, words: &[&str]) {
     let has_word = |line: &String| {
         let line = line.to_lowercase();
         words.iter().any(|word| line.contains(&word.to_lowercase()))
@@ -55,8 +55,8 @@ fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     board.card().configure(&settings);
     segment.set_cable(1, false);
     let console = board.boot();
-    says_problem(&console, &["colour"]);
-    says_problem(&console, &["hostname"]);
+    wait_for_warning(&console, &["colour"]);
+    wait_for_warning(&console, &["hostname"]);
     std::thread::sleep(Duration::from_secs(10));
     segment.set_cable(1, true);
     // The valid settings still apply: it joins with its key.
@@ -73,8 +73,8 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let mut board = Machine::new(&segment, 1);
     board.card().remove_partition(crate::card::DATA);
     let console = board.boot();
-    says_problem(&console, &["data"]);
-    says_problem(&console, &["dhcp", "link-local", "169.254"]);
+    wait_for_warning(&console, &["data"]);
+    wait_for_warning(&console, &["dhcp", "link-local", "169.254"]);
     let observer = works(&segment, &board);
     let nodes = observer.wait_for_machines(1);
     let address = &nodes.first().expect("there is one").address;
@@ -113,7 +113,7 @@ fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
 
     board.card().garble_file("/bramble/peering/identity");
     let console = board.boot();
-    says_problem(&console, &["corrupt cluster state"]);
+    wait_for_warning(&console, &["corrupt cluster state"]);
     let observer = works(&segment, &board);
     let greedy = "busybox fallocate -l 1G /all 2>/dev/null; stat -f -c '%a %f %b' /; rm /all";
     let left = ask(&observer, &observer.wait_for_machines(1)[0], greedy);
@@ -124,7 +124,7 @@ fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
 
     board.card().fill_data();
     let console = board.boot();
-    says_problem(&console, &["full", "space"]);
+    wait_for_warning(&console, &["full", "space"]);
 }
 
 #[test]
@@ -139,18 +139,18 @@ fn a_corrupt_data_partition() {
     };
     let before = contents(board.card());
     let console = board.boot();
-    says_problem(&console, &["erase-data.txt"]);
+    wait_for_warning(&console, &["erase-data.txt"]);
     drop(works(&segment, &board));
     board.cut_power();
     assert!(contents(board.card()) == before, "the card was changed");
 
     board.card().write_file(crate::card::SETTINGS, "erase-data.txt", b"erase\r\n");
-    says_problem(&board.boot(), &["erased on request"]);
+    wait_for_warning(&board.boot(), &["erased on request"]);
     drop(works(&segment, &board));
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()));
+    assert_eq!(board.card().check_data(), Ok(()));
     let console = board.boot();
-    assert!(!console.says("formatted") && !console.says("from memory"), "{}", console.tail());
+    assert!(!console.has_printed("formatted") && !console.has_printed("from memory"), "{}", console.tail());
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_foreign_data_partition() {
     board.boot();
     works(&segment, &board);
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()));
+    assert_eq!(board.card().check_data(), Ok(()));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_card_with_its_lock_switch_set() {
     let settings = Settings { card_is_read_only: true, ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
     let console = board.boot();
-    says_problem(&console, &["read-only", "data"]);
+    wait_for_warning(&console, &["read-only", "data"]);
     works(&segment, &board);
 }
 
@@ -184,8 +184,8 @@ fn a_configuration_that_is_invalid_beside_imager_settings() {
         b"#!/bin/sh\n   /usr/lib/raspberrypi-sys-mods/imager_custom set_hostname kitchen\n";
     board.card().write_file(crate::card::SETTINGS, "firstrun.sh", script);
     let console = board.boot();
-    says_problem(&console, &["bramble.toml", "configuration", "settings"]);
-    assert!(console.says("kitchen"), "{}", console.tail());
+    wait_for_warning(&console, &["bramble.toml", "configuration", "settings"]);
+    assert!(console.has_printed("kitchen"), "{}", console.tail());
     // The node has no cluster key and is the first on the network.
     console.wait_for(crate::one_board::BOOTSTRAPPING, BOOT);
 }
@@ -224,7 +224,7 @@ fn a_reset_file_is_checked_and_acts_once() {
     board.cut_power();
     let console = board.boot();
     drop(works(&segment, &board));
-    assert!(!console.says("resetting this node"), "{}", console.tail());
+    assert!(!console.has_printed("resetting this node"), "{}", console.tail());
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn a_card_that_was_cloned() {
     observer.wait("the duplicate node is reported", || {
         let consoles = [&first, &second];
         let others = boards.iter().map(Machine::console);
-        others.chain(consoles).any(|console| console.says("identity"))
+        others.chain(consoles).any(|console| console.has_printed("identity"))
     });
     let ready: Vec<_> = observer.ready_machines();
     for board in &boards {

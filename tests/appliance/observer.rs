@@ -27,9 +27,9 @@ const PACE: Duration = Duration::from_millis(120);
 /// The observer's host name, which distinguishes it from the machines.
 pub const NAME: &str = "observer";
 /// The number of services whose tasks are shown when a test fails.
-const STORY_SERVICES: usize = 5;
+const DIAGNOSTIC_SERVICES: usize = 5;
 /// The timeout for a graceful shutdown.
-const ENDING: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node in its own network namespace. It also has a link-local address, to reach machines without
 /// a DHCP lease.
@@ -61,7 +61,7 @@ impl Observer {
         let _ = fs::remove_dir_all(&directory);
         fs::create_dir_all(&directory).expect("a directory");
         run("ip", &["netns", "add", &namespace]);
-        segment.lay_cable(&namespace, &["10.77.0.2/24", "169.254.77.2/16"]);
+        segment.add_veth(&namespace, &["10.77.0.2/24", "169.254.77.2/16"]);
         let settings = format!(
             "[board]\nhostname = \"{NAME}\"\ninterfaces = [\"eth0\"]\n[cluster]\nkey = \"{}\"\n",
             segment.key()
@@ -137,7 +137,7 @@ impl Observer {
     pub fn load_busybox_with(&self, model: Model, programs: &[&Path]) {
         let archive = self.directory.join("busybox.tar");
         busybox::write_image(model, programs, &archive);
-        self.insist(&["load", "--quiet", "-i", text(&archive)]);
+        self.docker_with_retry(&["load", "--quiet", "-i", text(&archive)]);
     }
 
     /// Runs the Docker CLI against the cluster, and panics if it fails.
@@ -147,24 +147,24 @@ impl Observer {
             output.status.success(),
             "docker {arguments:?}: {}\n{}",
             both(&output),
-            self.story()
+            self.diagnostics()
         );
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// As [`Self::docker`], but retries an idempotent command. Busy emulated nodes change leader,
     /// which leaves the outcome unknown.
-    pub fn insist(&self, arguments: &[&str]) {
+    pub fn docker_with_retry(&self, arguments: &[&str]) {
         let mut failure = None;
         self.wait(&format!("docker {arguments:?} gets a response"), || {
             let output = self.try_docker(arguments);
             failure = (!output.status.success()).then(|| both(&output));
             // The leader also updates a new service, to allocate its addresses.
             let passes =
-                |said: &String| said.contains("leader") || said.contains("out of sequence");
+                |output_text: &String| output_text.contains("leader") || output_text.contains("out of sequence");
             !failure.as_ref().is_some_and(passes)
         });
-        let failure = failure.filter(|said| !said.contains("already exists"));
+        let failure = failure.filter(|output_text| !output_text.contains("already exists"));
         assert_eq!(failure, None, "docker {arguments:?}");
     }
 
@@ -194,7 +194,7 @@ impl Observer {
     pub fn serve_on_default_network(&self, name: &str, options: &[&str], line: &str) {
         let create = ["service", "create", "--detach", "--quiet", "--name", name];
         let what = [busybox::IMAGE, "sh", "-c", line];
-        self.insist(&[&create[..], options, &what[..]].concat());
+        self.docker_with_retry(&[&create[..], options, &what[..]].concat());
     }
 
     /// Runs a shell command once on the node that `constraint` selects, with the host's `/proc` at
@@ -279,11 +279,11 @@ impl Observer {
 
     /// As [`Self::wait`], with a custom poll interval.
     pub fn wait_at(&self, pace: Duration, what: &str, holds: impl FnMut() -> bool) -> Duration {
-        wait_at(pace, what, WAIT_TIMEOUT, || self.story(), holds)
+        wait_at(pace, what, WAIT_TIMEOUT, || self.diagnostics(), holds)
     }
 
     /// Its log and cluster view, for failure messages.
-    pub fn story(&self) -> String {
+    pub fn diagnostics(&self) -> String {
         let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
         let skipped = log.lines().count().saturating_sub(25);
         let tail: Vec<&str> = log.lines().skip(skipped).collect();
@@ -291,7 +291,7 @@ impl Observer {
         let names = both(&self.try_docker(&["service", "ls", "--format", "{{.Name}}"]));
         let tasks = names
             .lines()
-            .take(STORY_SERVICES)
+            .take(DIAGNOSTIC_SERVICES)
             .map(|name| both(&self.try_docker(&["service", "ps", "--no-trunc", name])));
         let services = services + &tasks.collect::<String>();
         format!("-- observer\n{}\n{:#?}\n{services}", tail.join("\n"), self.nodes())
@@ -317,10 +317,10 @@ impl Observer {
 impl Drop for Observer {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.story());
+            eprintln!("{}", self.diagnostics());
         }
         signal(self.supervisor.id(), Signal::TERM);
-        let deadline = std::time::Instant::now() + ENDING;
+        let deadline = std::time::Instant::now() + SHUTDOWN_TIMEOUT;
         while matches!(self.supervisor.try_wait(), Ok(None)) && std::time::Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(20));
         }

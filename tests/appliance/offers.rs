@@ -11,7 +11,7 @@ use crate::{
     one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
-    update_file::{good_with, our_key, strangers_key},
+    update_file::{good_with, our_key, untrusted_key},
 };
 
 #[test]
@@ -19,7 +19,7 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let segment = Segment::new();
     let (directory, mut board) = (segment.directory(), Machine::new(&segment, 1));
     let publish = |key| good_with(&directory.join("new.bup"), &key, |header| header.version.major = 9);
-    publish(strangers_key());
+    publish(untrusted_key());
     let mqtt = "url = 'mqtt://10.77.0.2'\ncommands = true\nupdates = 'http://10.77.0.2/new.bup'";
     board.card().configure(&format!("[cluster]\nkey = '{}'\n[mqtt]\n{mqtt}\n", segment.key()));
     board.boot().wait_for(BOOTSTRAPPING, BOOT);

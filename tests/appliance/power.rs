@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The timeout for a graceful shutdown, which includes the containers' 10 s grace period.
-const ENDING: Duration = Duration::from_secs(60);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The kernel waits 10 s after a panic, so that users can read the message.
 const PANIC: Duration = Duration::from_secs(60);
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
@@ -36,7 +36,7 @@ fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
 
     let output = observer.try_bramble(&["node", "reboot", &node.id]);
     assert!(output.status.success(), "{}", both(&output));
-    assert_eq!(board.wait_for_end(ENDING), End::Reset);
+    assert_eq!(board.wait_for_end(SHUTDOWN_TIMEOUT), End::Reset);
     board.boot();
     is_same_member();
 
@@ -46,8 +46,8 @@ fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     ask_with(&observer, &node, &VOLUME, "echo kept > /data/words");
     let output = observer.try_bramble(&["node", "power-off", &node.id]);
     assert!(output.status.success(), "{}", both(&output));
-    assert_eq!(board.wait_for_end(ENDING), End::PowerOff);
-    assert_eq!(board.card().data_is_sound(), Ok(()));
+    assert_eq!(board.wait_for_end(SHUTDOWN_TIMEOUT), End::PowerOff);
+    assert_eq!(board.card().check_data(), Ok(()));
     board.boot();
     is_same_member();
     assert_eq!(ask_with(&observer, &node, &VOLUME, "cat /data/words"), "kept");

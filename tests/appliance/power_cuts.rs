@@ -15,7 +15,7 @@ use bramble_tests::figures;
 
 use crate::{
     busybox::IMAGE,
-    dice::{Dice, fresh_seed},
+    rng::{Rng, fresh_seed},
     machine::{BOOT, Machine, Settings},
     observer::Observer,
     one_board::BOOTSTRAPPING,
@@ -29,7 +29,7 @@ const BOOTING: Duration = Duration::from_secs(8);
 /// The time window for cuts under load.
 const LOADED: Duration = Duration::from_secs(5);
 /// How long a response may be in flight.
-const ANSWER: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The maximum number of services that the load keeps.
 const SERVICES: usize = 20;
 
@@ -58,7 +58,7 @@ struct Ledger {
 fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let cuts = figures::length("BRAMBLE_POWER_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_POWER_CUTS_SEED", fresh_seed());
-    let mut dice = Dice(seed);
+    let mut dice = Rng(seed);
     let segment = Segment::new();
     // The seed picks one or two CPUs: real boards have several, but one boots faster in QEMU.
     let processors = if dice.below(2) == 0 { 1 } else { 2 };
@@ -99,7 +99,7 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     observer.wait_for_machines(1);
     ledger.check(&observer, cuts);
     board.cut_power();
-    assert_eq!(board.card().data_is_sound(), Ok(()), "the file system is intact");
+    assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
     println!(
         "power cuts at random moments: {cuts}, {while_booting} of them while booting; writes asked for: {}, acknowledged writes lost: 0",
         ledger.counter
@@ -155,7 +155,7 @@ impl Ledger {
             std::thread::sleep(after);
             cut();
             is_over.store(true, Ordering::Relaxed);
-            std::thread::sleep(ANSWER);
+            std::thread::sleep(RESPONSE_TIMEOUT);
             // The client would otherwise wait seconds for the dead node.
             while !load.is_finished() {
                 observer.interrupt();

@@ -94,11 +94,11 @@ mod tests {
 
     #[test]
     fn the_shutdown_reason_is_parsed() {
-        let said =
+        let output_text =
             |reason: &str| format!(r#"{{"event":"SHUTDOWN","data":{{"reason":"{reason}"}}}}"#);
-        assert_eq!(end_in(&said("guest-shutdown")), Some(End::PowerOff));
-        assert_eq!(end_in(&said("guest-reset")), Some(End::Reset));
-        assert_eq!(end_in(&said("host-signal")), None);
+        assert_eq!(end_in(&output_text("guest-shutdown")), Some(End::PowerOff));
+        assert_eq!(end_in(&output_text("guest-reset")), Some(End::Reset));
+        assert_eq!(end_in(&output_text("host-signal")), None);
         assert_eq!(end_in(r#"{"return":{}}"#), None);
     }
 }

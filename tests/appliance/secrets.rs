@@ -33,11 +33,11 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     let secret = random_hex(24);
     let file = segment.directory().join("secret");
     fs::write(&file, &secret).expect("a file");
-    observer.insist(&["secret", "create", "key", file.to_str().expect("a path")]);
+    observer.docker_with_retry(&["secret", "create", "key", file.to_str().expect("a path")]);
     let line = format!("test $(wc -c < /run/secrets/key) = {} && exec sleep 100000", secret.len());
     observer.serve("user", &["--secret", "key", "--stop-signal", "KILL"], &line);
     observer.wait("the secret is used", || observer.running("user").len() == 1);
-    observer.insist(&["service", "update", "--detach", "--quiet", "--force", "user"]);
+    observer.docker_with_retry(&["service", "update", "--detach", "--quiet", "--force", "user"]);
     observer.wait("the service is restarted", || {
         let tasks = observer.try_docker(&["service", "ps", "--quiet", "user"]).stdout;
         tasks.iter().filter(|byte| **byte == b'\n').count() > 1

@@ -32,7 +32,7 @@ impl Segment {
     /// A segment without a DHCP server.
     pub fn without_dhcp() -> Self {
         assert!(is_root(), "the tests make network namespaces: run them as root");
-        remove_what_killed_tests_left();
+        remove_leftovers();
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("{PREFIX}-{}-{number}", std::process::id());
         let directory = Path::new(DIRECTORIES).join(&namespace);
@@ -75,7 +75,7 @@ impl Segment {
     }
 
     /// Adds a TAP device to the switch and returns its name.
-    pub fn lay_tap(&self, number: u8) -> String {
+    pub fn add_tap(&self, number: u8) -> String {
         let name = format!("board{number}");
         if try_run("ip", &["-n", &self.namespace, "link", "show", &name]).status.success() {
             return name;
@@ -92,7 +92,7 @@ impl Segment {
     }
 
     /// Connects another network namespace, in which the link is `eth0`.
-    pub fn lay_cable(&self, namespace: &str, addresses: &[&str]) {
+    pub fn add_veth(&self, namespace: &str, addresses: &[&str]) {
         // Name the bridge port after the machine, which is the namespace's suffix.
         let end = namespace.rsplit('-').next().expect("a name suffix");
         // The veth pair of a deleted namespace may linger.
@@ -135,7 +135,7 @@ impl Drop for Segment {
         let removed = try_run("ip", &["netns", "delete", &self.namespace]);
         if std::thread::panicking() {
             eprintln!("consoles and logs are kept in {}", self.directory.display());
-            forget_disks(&self.directory);
+            delete_disks(&self.directory);
         } else {
             assert!(removed.status.success(), "the segment's namespace is left behind");
             fs::remove_dir_all(&self.directory).expect("the test's directory is removed");
@@ -144,7 +144,7 @@ impl Drop for Segment {
 }
 
 /// Removes the namespaces and directories that killed tests left behind.
-fn remove_what_killed_tests_left() {
+fn remove_leftovers() {
     let is_dead = |name: &str| {
         let rest = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_prefix('-'));
         let process = rest.and_then(|rest| rest.split('-').next());
@@ -156,12 +156,12 @@ fn remove_what_killed_tests_left() {
     }
     let directories = Path::new(DIRECTORIES);
     for directory in names_in(directories).filter(|name| is_dead(name)) {
-        forget_disks(&directories.join(directory));
+        delete_disks(&directories.join(directory));
     }
 }
 
 /// Deletes the large disk images and keeps the logs for debugging.
-fn forget_disks(directory: &Path) {
+fn delete_disks(directory: &Path) {
     for name in names_in(directory).filter(|name| name.ends_with(".img")) {
         let _ = fs::remove_file(directory.join(name));
     }

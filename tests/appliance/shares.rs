@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use crate::{
     busybox,
-    disk_station::{DiskStation, NAME, PASSWORD, USER},
+    nas::{Nas, NAME, PASSWORD, USER},
     machine::{BOOT, Machine},
     observer::Observer,
     one_board::BOOTSTRAPPING,
@@ -17,7 +17,7 @@ fn serve(observer: &Observer, name: &str, volume: &str, options: &[&str], line: 
     let options = options.iter().map(|option| format!(",\"volume-opt={option}\""));
     let mount = [mount, options.collect()].concat();
     let create = ["service", "create", "--detach", "--quiet", "--name", name, "--mount", &mount];
-    observer.insist(&[&create[..], &[busybox::IMAGE, "sh", "-c", line]].concat());
+    observer.docker_with_retry(&[&create[..], &[busybox::IMAGE, "sh", "-c", line]].concat());
 }
 
 fn read(path: &Path) -> String {
@@ -27,7 +27,7 @@ fn read(path: &Path) -> String {
 #[test]
 fn services_store_their_data_and_backups_on_a_nas() {
     let segment = Segment::new();
-    let station = DiskStation::new(&segment);
+    let station = Nas::new(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
@@ -57,7 +57,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
         let to = format!("bramble.backup.to={kind}:backups");
         let labels = ["--label-add", "bramble.backup=* * * * *", "--label-add", &to];
         let update = ["service", "update", "--detach", "--quiet"];
-        observer.insist(&[&update[..], &labels, &[&name]].concat());
+        observer.docker_with_retry(&[&update[..], &labels, &[&name]].concat());
         expected.push(name);
     }
     let backups = || {
@@ -82,7 +82,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
 #[test]
 fn a_node_sets_its_clock_from_a_time_server_with_a_local_name() {
     let segment = Segment::new();
-    let _station = DiskStation::new(&segment);
+    let _station = Nas::new(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.set_clock("2020-01-01");
     board.card().configure(&format!("[time]\nservers = ['{NAME}']\n"));

@@ -55,7 +55,7 @@ pub fn our_key() -> SecretKey {
 }
 
 /// An untrusted key.
-pub fn strangers_key() -> SecretKey {
+pub fn untrusted_key() -> SecretKey {
     KeyPair::generate_unencrypted_keypair().expect("random bytes").sk
 }
 

@@ -22,7 +22,7 @@ use crate::{
     one_board::BOOTSTRAPPING,
     qmp::End,
     segment::Segment,
-    update_file::{good, good_with, our_key, strangers_key, with_words},
+    update_file::{good, good_with, our_key, untrusted_key, with_words},
 };
 
 /// How long a trial boot must be healthy before it is committed.
@@ -30,7 +30,7 @@ const HEALTHY: Duration = Duration::from_secs(60);
 /// The rollout timeout, including the trial boot.
 const ROLLOUT: Duration = Duration::from_secs(600);
 /// Poll interval.
-const GLANCE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The kernel arguments of a working image.
 const WORDS: &str = "console=ttyAMA0 panic=10 quiet";
 const SERVICE: &str = "lasting";
@@ -84,15 +84,15 @@ impl Bench {
             while !client.is_finished() {
                 if begun.elapsed() > ROLLOUT {
                     observer.interrupt();
-                    let said = client.join().expect("the client runs");
-                    panic!("the roll-out does not end: {}", both(&said));
+                    let output_text = client.join().expect("the client runs");
+                    panic!("the roll-out does not end: {}", both(&output_text));
                 }
                 if board.has_ended() {
                     assert_eq!(board.wait_for_end(BOOT), End::Reset);
                     board.start();
                 }
                 look(board);
-                thread::sleep(GLANCE);
+                thread::sleep(POLL_INTERVAL);
             }
             client.join().expect("the client runs")
         })
@@ -152,7 +152,7 @@ fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones
     let output = bench.update(&["--send-only"], &good());
     assert!(output.status.success(), "{}", both(&output));
     let strange = bench.path("strange.bup");
-    good_with(&strange, &strangers_key(), |header| header.version.patch += 1);
+    good_with(&strange, &untrusted_key(), |header| header.version.patch += 1);
     refuses(&bench, &strange, "not signed by a key that this node trusts");
 
     let mut tried = None;
@@ -234,14 +234,14 @@ fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
     with_words(&file, words);
     let mut was_tried = false;
     let output = bench.roll_out(&file, |board| {
-        was_tried |= board.slot() == Slot::B && board.console().says(sign);
+        was_tried |= board.slot() == Slot::B && board.console().has_printed(sign);
     });
     println!("{}", both(&output));
     assert!(was_tried, "{}", both(&output));
     assert_eq!(output.status.code(), Some(1), "{}", both(&output));
-    let said = both(&output);
-    let told = said.lines().last().unwrap_or_default();
-    assert!(told.contains("rolled back from") && told.contains(reason), "{said}");
+    let output_text = both(&output);
+    let told = output_text.lines().last().unwrap_or_default();
+    assert!(told.contains("rolled back from") && told.contains(reason), "{output_text}");
     let status = bench.runs(Slot::A);
     assert!(status["failure"]["reason"].as_str().is_some_and(|it| it.contains(reason)), "{status}");
     assert_eq!(status["staged"], Value::Null, "{status}");
@@ -298,7 +298,7 @@ fn cut_while_writing(bench: &mut Bench) {
     let output = thread::scope(|scope| {
         let client = scope.spawn(|| observer.try_bramble(&["os", "update", "--send-only", file]));
         let is_written = || board.card().read_bytes(start, 4096) != before;
-        wait_for("the slot is being written", BOOT, || observer.story(), is_written);
+        wait_for("the slot is being written", BOOT, || observer.diagnostics(), is_written);
         board.cut_power();
         client.join().expect("the client runs")
     });

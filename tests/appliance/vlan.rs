@@ -26,10 +26,10 @@ fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
         board.console().wait_for(API_READY, BOOT * 3);
     }
     beside.wait_for(BOOTSTRAPPING, BOOT * 3);
-    let bootstrap_nodes = || tagged.iter().filter(|board| board.console().says(BOOTSTRAPPING)).count();
+    let bootstrap_nodes = || tagged.iter().filter(|board| board.console().has_printed(BOOTSTRAPPING)).count();
     let story = || tagged.iter().map(|board| board.console().tail()).collect();
     crate::command::wait_for("one node of the VLAN joins the other", BOOT, story, || {
-        tagged.iter().any(|board| board.console().says(JOINED)) && bootstrap_nodes() == 1
+        tagged.iter().any(|board| board.console().has_printed(JOINED)) && bootstrap_nodes() == 1
     });
-    assert!(!beside.says(JOINED), "{}", beside.tail());
+    assert!(!beside.has_printed(JOINED), "{}", beside.tail());
 }

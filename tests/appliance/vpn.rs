@@ -61,7 +61,7 @@ fn a_container_opens_a_tun_device_and_installs_reject_and_connmark_rules() {
     let devices = "bramble.devices=/dev/net/tun /dev/loop-control";
     let access = ["--cap-add", "NET_ADMIN", "--cap-add", "NET_RAW", "--label", devices];
     let command = [busybox::IMAGE, "sh", "-c", &script()];
-    observer.insist(&[&create[..], &once, &access, &command].concat());
+    observer.docker_with_retry(&[&create[..], &once, &access, &command].concat());
     let mut log = String::new();
     observer.wait_at(Duration::from_millis(500), "the VPN container finishes", || {
         let output = observer.try_docker(&["service", "logs", "--raw", "vpn"]);

@@ -22,7 +22,7 @@ fn a_board_that_hangs_is_restarted_by_its_watchdog() {
     let mut board = Machine::with(&segment, 1, Settings { arguments, ..Settings::default() });
     let console = board.boot();
     console.wait_for(BOOTSTRAPPING, BOOT);
-    assert!(console.says("i6300ESB"), "the watchdog is armed: {}", console.tail());
+    assert!(console.has_printed("i6300ESB"), "the watchdog is armed: {}", console.tail());
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     std::thread::sleep(TIMEOUT * 2);

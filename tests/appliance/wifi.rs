@@ -184,7 +184,7 @@ impl Lab {
         let once = ["--restart-condition", "none", "--constraint", &place];
         let access = ["--label", "bramble.privileged=true", "--label", "bramble.pid=host"];
         observer
-            .insist(&[&create[..], &once, &access, &[busybox::IMAGE, "sh", "-c", SETUP]].concat());
+            .docker_with_retry(&[&create[..], &once, &access, &[busybox::IMAGE, "sh", "-c", SETUP]].concat());
         observer.wait_at(PACE, "the access point's radio is ready", || {
             let log = both(&observer.try_docker(&["service", "logs", "--raw", "ap"]));
             assert!(!log.contains("setup failed"), "{log}");

@@ -17,19 +17,19 @@ use tokio::runtime::Handle;
 use crate::test_node::{TestNodes, creation, missing, node};
 
 /// A node's consensus handle and runtime.
-type Door = (Consensus, Handle);
+type NodeHandle = (Consensus, Handle);
 
 /// State shared with the writers while nodes restart.
 #[derive(Clone)]
-struct Office {
-    doors: Arc<Mutex<Vec<Option<Door>>>>,
+struct Writers {
+    doors: Arc<Mutex<Vec<Option<NodeHandle>>>>,
     acknowledged: Arc<Mutex<BTreeSet<usize>>>,
     is_over: Arc<AtomicBool>,
 }
 
-impl Office {
+impl Writers {
     fn open(&self, nodes: &TestNodes, number: usize) {
-        self.doors.lock().unwrap()[number] = Some(nodes.door(number));
+        self.doors.lock().unwrap()[number] = Some(nodes.node_handle(number));
     }
 
     fn close(&self, number: usize) {
@@ -60,9 +60,9 @@ impl Office {
     }
 }
 
-fn clash(rounds: usize, mut strike: impl FnMut(&mut TestNodes, &Office, usize)) {
+fn clash(rounds: usize, mut strike: impl FnMut(&mut TestNodes, &Writers, usize)) {
     let mut nodes = TestNodes::managing(3);
-    let office = Office {
+    let office = Writers {
         doors: Arc::new(Mutex::new(vec![None; 3])),
         acknowledged: Arc::default(),
         is_over: Arc::default(),

@@ -21,7 +21,7 @@ use crate::versions::make_unknown;
 const PIPE: usize = 64 * 1024;
 
 /// The delay of a slow link, longer than the consensus poll interval.
-const HELD_BACK: Duration = Duration::from_millis(120);
+const SLOW_LINK_DELAY: Duration = Duration::from_millis(120);
 
 /// The links between nodes.
 #[derive(Clone, Default)]
@@ -56,7 +56,7 @@ impl Fabric {
 
     /// Adds latency to a node's link.
     pub fn slow_down(&self, node: NodeId) {
-        self.delay(node, HELD_BACK);
+        self.delay(node, SLOW_LINK_DELAY);
     }
 
     /// Delays a node's traffic in both directions.

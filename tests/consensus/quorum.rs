@@ -112,7 +112,7 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
         nodes.kill(other);
     }
     wait_until("it detects the lost quorum", || nodes.leadership(alone).leader.is_none());
-    nodes.go_on_alone(alone);
+    nodes.force_new_cluster(alone);
     assert_eq!(nodes.await_leader(), alone);
     nodes.create(alone, 2);
     nodes.kill(alone);

@@ -8,7 +8,7 @@ use std::{
 use crate::{
     test_node::{TestNodes, missing, node, wait_until},
     disk::SlowDisk,
-    snapshots::write_much,
+    snapshots::write_until_snapshot,
 };
 
 /// Several times the lease, the election timeout and the time after which a proposal fails without
@@ -135,7 +135,7 @@ fn a_stalled_snapshot_does_not_disturb_the_leader() {
     let (mut nodes, leader, [follower, late]) = cluster();
     nodes.kill(late);
     let saving = SlowDisk::stalled(&nodes.directory(follower).join("snapshot"));
-    write_much(&nodes, leader);
+    write_until_snapshot(&nodes, leader);
     wait_until("the follower saves a snapshot", || saving.is_flushing());
     nodes.create(follower, 1);
     drop(saving);

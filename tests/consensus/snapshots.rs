@@ -11,7 +11,7 @@ fn rotation(number: u16) -> Command {
 }
 
 /// Concurrently writes enough entries to trigger a snapshot and a purge.
-pub(crate) fn write_much(nodes: &TestNodes, through: usize) {
+pub(crate) fn write_until_snapshot(nodes: &TestNodes, through: usize) {
     for batch in 0..60_u16 {
         let consensus = nodes.consensus(through);
         let proposals =
@@ -33,7 +33,7 @@ fn a_new_member_gets_the_snapshot_and_the_rest_of_the_log() {
     for service in 0..300 {
         nodes.create(0, service);
     }
-    write_much(&nodes, 0);
+    write_until_snapshot(&nodes, 0);
     nodes.create(0, 300);
     nodes.change_voters(0, 0..2).expect("the voters changed");
     let state = nodes.await_agreement(0..2);
@@ -69,7 +69,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
         let outcome = nodes.propose(0, Command::CreateSecretOrConfig { id, spec });
         outcome.expect("it is committed").expect("it is applied");
     }
-    write_much(&nodes, 0);
+    write_until_snapshot(&nodes, 0);
     nodes.change_voters(0, 0..2).expect("the voters changed");
     nodes.await_agreement(0..2);
     let snapshot = std::fs::metadata(nodes.directory(1).join("snapshot/snapshot"));
@@ -81,7 +81,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
 fn a_corrupt_snapshot_stops_the_node() {
     let mut nodes = TestNodes::started(1);
     nodes.bootstrap(0);
-    write_much(&nodes, 0);
+    write_until_snapshot(&nodes, 0);
     nodes.kill(0);
     let path = nodes.directory(0).join("snapshot/snapshot");
     let mut bytes = std::fs::read(&path).expect("the snapshot");
@@ -96,9 +96,9 @@ fn a_corrupt_snapshot_stops_the_node() {
 fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     let mut nodes = TestNodes::started(1);
     nodes.bootstrap(0);
-    write_much(&nodes, 0);
+    write_until_snapshot(&nodes, 0);
     nodes.shut_down(0);
     std::fs::remove_dir_all(nodes.directory(0).join("snapshot")).expect("removed");
     let refused = nodes.try_start(0).expect_err("the log cannot replace the snapshot");
-    assert!(refused.is_damage(), "{refused}");
+    assert!(refused.is_corruption(), "{refused}");
 }

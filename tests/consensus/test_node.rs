@@ -126,7 +126,7 @@ impl TestNodes {
     }
 
     /// A node's consensus handle and runtime.
-    pub fn door(&self, number: usize) -> (Consensus, Handle) {
+    pub fn node_handle(&self, number: usize) -> (Consensus, Handle) {
         let node = self.running[number].as_ref().expect("the node runs");
         let runtime = node.runtime.as_ref().expect("it has a runtime");
         (node.consensus.clone(), runtime.handle().clone())
@@ -168,8 +168,8 @@ impl TestNodes {
     }
 
     /// Makes a node the only manager.
-    pub fn go_on_alone(&self, number: usize) {
-        let alone = self.run(number, self.consensus(number).go_on_alone());
+    pub fn force_new_cluster(&self, number: usize) {
+        let alone = self.run(number, self.consensus(number).force_new_cluster());
         alone.expect("it forces a new cluster");
     }
 

@@ -43,7 +43,7 @@ fn a_restarted_standby_recovers_the_last_entry_and_supersedes_the_former_manager
     }
     nodes.kill(0);
     nodes.start(1);
-    nodes.go_on_alone(1);
+    nodes.force_new_cluster(1);
     nodes.kill(1);
     nodes.start(1);
     assert_eq!(nodes.await_leader(), 1);
@@ -81,7 +81,7 @@ fn a_working_majority_keeps_its_log_when_one_manager_forces_a_new_cluster() {
     nodes.kill(0);
     nodes.kill(1);
     nodes.start(2);
-    nodes.go_on_alone(2);
+    nodes.force_new_cluster(2);
     nodes.start(0);
     nodes.start(1);
     // Longer than a former manager waits for its quorum.

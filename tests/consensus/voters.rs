@@ -33,9 +33,9 @@ fn a_removed_voter_erases_its_log_and_can_rejoin() {
 }
 
 /// Starts adding two voters over a slow link, and interrupts the change once their votes count.
-fn interrupt_taking_in(nodes: &TestNodes) {
+fn interrupt_voter_change(nodes: &TestNodes) {
     nodes.fabric.delay(node(0), Duration::from_millis(100));
-    let (consensus, runtime) = nodes.door(0);
+    let (consensus, runtime) = nodes.node_handle(0);
     let mut leadership = consensus.leadership();
     runtime.block_on(async {
         tokio::select! {
@@ -55,7 +55,7 @@ fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_add
     for service in 0..20 {
         nodes.create(0, service);
     }
-    interrupt_taking_in(&nodes);
+    interrupt_voter_change(&nodes);
     nodes.fabric.cut(node(0));
     std::thread::sleep(Duration::from_secs(4));
     assert!((1..3).all(|other| !nodes.consensus(other).is_dormant()));
@@ -71,7 +71,7 @@ fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_add
 fn three_managers_survive_losing_the_bootstrap_node_after_an_interrupted_voter_change() {
     let nodes = TestNodes::started(3);
     nodes.bootstrap(0);
-    interrupt_taking_in(&nodes);
+    interrupt_voter_change(&nodes);
     nodes.fabric.speed_up(node(0));
     wait_until("another leads without it", || {
         nodes.fabric.heal(node(0));
@@ -98,7 +98,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     let leader = nodes.await_leader();
     let term = nodes.leadership(leader).term;
     nodes.fabric.slow_down(node(0));
-    let (consensus, runtime) = nodes.door(leader);
+    let (consensus, runtime) = nodes.node_handle(leader);
     let all = (0..3).map(node).collect();
     let taking_in = runtime.spawn(async move { consensus.change_voters(all).await });
     wait_until("it has a log prefix", || nodes.leadership(0).voters == [node(0)].into());

@@ -58,7 +58,7 @@ fn traefik_discovers_a_service_after_a_daemon_restart() {
     publish("before");
     let tasks = project.run("docker service ps -q proxy");
     project.lab.crash(1);
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     publish("after");
     assert_eq!(project.run("docker service ps -q proxy"), tasks);
 }

@@ -77,11 +77,11 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
 
 /// A watched stack follows every valid version of its file.
 fn follows_its_file(lab: &Lab, file: &str) {
-    let said = lab.directory().join("watching.txt");
+    let output_text = lab.directory().join("watching.txt");
     let mut watching = Command::new(binary())
         .args(["stack", "deploy", "--watch", "-c", file, "shop"])
         .env("DOCKER_HOST", lab.docker_host(1))
-        .stderr(fs::File::create(&said).expect("it is created"))
+        .stderr(fs::File::create(&output_text).expect("it is created"))
         .spawn()
         .expect("bramble starts");
     let before = fs::read_to_string(file).expect("it exists");
@@ -98,7 +98,7 @@ fn follows_its_file(lab: &Lab, file: &str) {
     runs_as("1000");
     write("services: [broken".to_owned());
     lab.wait("the invalid file is reported", || {
-        fs::read_to_string(&said).is_ok_and(|said| said.contains("The stack was not changed."))
+        fs::read_to_string(&output_text).is_ok_and(|output_text| output_text.contains("The stack was not changed."))
     });
     runs_as("1001");
     let process = watching.id().to_string();

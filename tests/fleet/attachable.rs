@@ -78,7 +78,7 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
     lab.crash(1);
     lab.kill(2);
     lab.start(2);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.wait("all are back", || finds(&lab, 1, "other", "other") && finds(&lab, 2, "web", "web"));
     lab.docker(1, &["service", "rm", "store"]);
     lab.docker(1, &["rm", "--force", "web", "late"]);

@@ -99,8 +99,8 @@ fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     assert!(volume(&lab, "backups db --quiet").lines().count() >= 3);
 
     destroy(&lab, 3);
-    let said = volume(&lab, "restore --latest --stack shop");
-    assert!(said.contains("created new volume db on board2"), "{said}");
+    let output_text = volume(&lab, "restore --latest --stack shop");
+    assert!(output_text.contains("created new volume db on board2"), "{output_text}");
     assert_eq!(shell(&lab, 2, "app", "cat /db/row /up/file"), "new\nphoto");
 
     destroy(&lab, 2);

@@ -7,10 +7,10 @@ use crate::lab::{Lab, both};
 /// Asserts that the client fails and prints all of `words`.
 fn refused(lab: &Lab, arguments: &[&str], words: &[&str]) {
     let output = lab.try_docker(1, arguments);
-    let said = both(&output);
-    assert!(!output.status.success(), "docker {arguments:?} should fail: {said}");
+    let output_text = both(&output);
+    assert!(!output.status.success(), "docker {arguments:?} should fail: {output_text}");
     for word in words {
-        assert!(said.contains(word), "docker {arguments:?} should print `{word}`: {said}");
+        assert!(output_text.contains(word), "docker {arguments:?} should print `{word}`: {output_text}");
     }
 }
 
@@ -41,7 +41,7 @@ fn bad_services_are_refused_and_change_nothing() {
 fn a_size_limit_that_the_disk_cannot_enforce_is_refused() {
     let lab = Lab::with_whoami(1);
     let _disk = crate::disks::Disk::give(&lab, 1, 600);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     for (option, word) in
         [("size=1G", "prjquota"), ("size=much", "size=2g"), ("colour=1", "colour")]
     {
@@ -70,15 +70,15 @@ fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
             "whoami",
         ],
     );
-    let mut said = String::new();
+    let mut output_text = String::new();
     lab.wait("the reason is reported", || {
-        said = lab.docker(
+        output_text = lab.docker(
             1,
             &["service", "ps", "picky", "--no-trunc", "--format", "{{.CurrentState}}|{{.Error}}"],
         );
-        said.contains("Pending") && said.contains("kitchen")
+        output_text.contains("Pending") && output_text.contains("kitchen")
     });
-    assert_eq!(said.trim().lines().count(), 1, "{said}");
+    assert_eq!(output_text.trim().lines().count(), 1, "{output_text}");
     // The task runs as soon as a node satisfies its constraint.
     lab.docker(1, &["node", "update", "--label-add", "room=kitchen", "board2"]);
     lab.wait("it runs in the kitchen", || lab.running(1, "picky") == [2]);
@@ -117,9 +117,9 @@ fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
             .arg(directory.path())
             .output()
             .expect("bramble starts");
-        let said = both(&output);
-        assert!(!output.status.success() && said.contains(word), "{said}");
-        assert!(said.contains("bramble.toml"), "the file is named: {said}");
+        let output_text = both(&output);
+        assert!(!output.status.success() && output_text.contains(word), "{output_text}");
+        assert!(output_text.contains("bramble.toml"), "the file is named: {output_text}");
     }
 }
 

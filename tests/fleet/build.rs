@@ -94,10 +94,10 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
         "FROM busybox\nRUN echo \"made $(id -u)\" > /made && cat /made\nRUN echo no >&2; exit 3\n";
     let failing = context(&lab, "failing", &[("Dockerfile", file)]);
     let failed = try_build(&lab, &[], &failing);
-    let said = both(&failed);
-    assert_eq!(failed.status.code(), Some(3), "{said}");
+    let output_text = both(&failed);
+    assert_eq!(failed.status.code(), Some(3), "{output_text}");
     for words in ["made 0\n", "no\n", "The command '/bin/sh -c echo no >&2; exit 3' returned"] {
-        assert!(said.contains(words), "`{words}` is missing: {said}");
+        assert!(output_text.contains(words), "`{words}` is missing: {output_text}");
     }
     assert!(
         both(&try_build(&lab, &[], &failing)).contains("Using cache"),

@@ -12,8 +12,8 @@ fn nodes(lab: &Lab, node: u8) -> Vec<String> {
 }
 
 /// Runs the command that `docker swarm init` and `join-token` print.
-fn join(lab: &Lab, node: u8, said: &str) -> String {
-    let command = said.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
+fn join(lab: &Lab, node: u8, output_text: &str) -> String {
+    let command = output_text.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
     let words: Vec<&str> = command.expect("a command to join").split(' ').skip(1).collect();
     lab.docker(node, &words)
 }
@@ -111,9 +111,9 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
 #[test]
 fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     let lab = Lab::by_hand(3);
-    lab.have_ask(1);
+    lab.request_approval(1);
     lab.wait("the first node bootstraps", || lab.leader(1) == Some(1));
-    (2..=3).for_each(|node| lab.have_ask(node));
+    (2..=3).for_each(|node| lab.request_approval(node));
     let waiting =
         || both(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]));
     let members =
@@ -133,5 +133,5 @@ fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     }
     lab.wait("the other waits", || waiting() == "board3 10.67.0.3\n");
     lab.bramble(&["node", "admit", "10.67.0.3"]);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
 }

@@ -35,7 +35,7 @@ fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password(
     let output = project.run(&format!("{INSTALL} notes 2>&1"));
     let password = project.run("bramble app passwords notes ADMIN_PASSWORD");
     assert!(output.contains("http://notes.local") && !output.contains(&password), "{output}");
-    assert!(password.len() >= 16 && !project.lab.story().contains(&password));
+    assert!(password.len() >= 16 && !project.lab.diagnostics().contains(&password));
     home.await_page(1, "http://notes.local/key", &password);
     project.refused(&format!("{INSTALL} notes --name notes"), "already exists");
 

@@ -21,7 +21,7 @@ use bramble_tests::figures;
 
 use self::{
     clients::{Clients, WRITERS},
-    faults::{Blow, make_good, replace_card},
+    faults::{FaultRound, heal_all, replace_card},
     rest::wait,
 };
 use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_busybox};
@@ -31,9 +31,9 @@ const MEBIBYTES: u64 = 160;
 /// The duration in CI; `tests/run chaos` runs longer.
 const MINUTES: f64 = 2.0;
 /// Rounds of faults between convergence checks.
-const BLOWS: u64 = 4;
+const FAULT_ROUNDS: u64 = 4;
 /// The convergence timeout.
-const REST_WITHIN: Duration = Duration::from_secs(45);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(45);
 const MIB: f64 = 1_048_576.0;
 
 /// The highest per-node usage of supervisor, daemon and disk while no service exists.
@@ -73,9 +73,9 @@ impl Cost {
 }
 
 /// Stops the clients on drop, even if the test fails.
-struct Ending<'a>(&'a Clients);
+struct StopOnDrop<'a>(&'a Clients);
 
-impl Drop for Ending<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.is_over.store(true, Ordering::Relaxed);
     }
@@ -91,7 +91,7 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let disks: Vec<Disk> = (1..=lab.nodes).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
     let clients = Clients::new(&lab);
     thread::scope(|scope| {
-        let _ending = Ending(&clients);
+        let _ending = StopOnDrop(&clients);
         let random = |number| Random::new(seed.wrapping_add(number));
         for number in 1..=WRITERS {
             let (clients, random) = (&clients, random(number));
@@ -117,15 +117,15 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
     let began = Instant::now();
     let (mut rests, mut blows, mut costs) = (Vec::new(), 0, Vec::new());
     while began.elapsed() < lasts || costs.len() < 2 {
-        for _ in 0..BLOWS {
-            Blow::draw(&mut random, lab.nodes).strike(lab, disks);
+        for _ in 0..FAULT_ROUNDS {
+            FaultRound::draw(&mut random, lab.nodes).strike(lab, disks);
             blows += 1;
         }
-        make_good(lab, disks);
+        heal_all(lab, disks);
         let good = Instant::now();
         let nobody_writes = clients.writing.write().unwrap_or_else(PoisonError::into_inner);
         let answered = good.elapsed();
-        match wait(lab, REST_WITHIN) {
+        match wait(lab, CONVERGENCE_TIMEOUT) {
             Ok((took, services)) => {
                 rests.push((answered + took).as_secs_f64());
                 let complaints = clients.ledger().settle(&services);
@@ -135,14 +135,14 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
         }
         if random.percent(25) {
             replace_card(&mut random, lab, disks);
-            if let Err(wrong) = wait(lab, REST_WITHIN) {
+            if let Err(wrong) = wait(lab, CONVERGENCE_TIMEOUT) {
                 return clients.complain([wrong]);
             }
         }
         let is_last = began.elapsed() >= lasts;
         if costs.is_empty() || is_last {
             clients.remove_all();
-            if let Err(wrong) = wait(lab, REST_WITHIN) {
+            if let Err(wrong) = wait(lab, CONVERGENCE_TIMEOUT) {
                 return clients.complain([wrong]);
             }
             costs.push(Cost::of(lab, disks));

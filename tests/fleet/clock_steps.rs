@@ -100,7 +100,7 @@ mod extended {
         set_clock(&lab, 1, JUMP);
         lab.wait("the cluster clock steps", || year(&lab, 1) == start + 4);
         docker(&lab, 3, &join);
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         computer.gets(&lab, "laptop", &[]);
         for node in 1..=3 {
             await_certificates(&lab, &computer, node, JUMP);
@@ -142,7 +142,7 @@ mod extended {
 
         lab.kill(1);
         lab.start(1);
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         set_clock(lab, 1, JUMP);
         lab.wait("the cluster clock steps", || year(lab, 1) == start + 4);
         project.await_output("docker service ps job", "Complete");

@@ -103,7 +103,7 @@ fn a_former_leader_starts_alone_and_a_corrupt_record_is_replaced() {
     project.lab.wait("both tasks run", || project.lab.container_processes(other).len() == 1);
     assert_eq!(project.lab.container_processes(leader), processes);
     project.lab.start(other % 3 + 1);
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     project.run("docker swarm update --autolock=true");
     project.lab.wait("autolock erases the records", || (1..=3).all(|it| size(&project, it) == 0));
 }

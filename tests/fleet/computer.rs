@@ -80,9 +80,9 @@ impl Computer {
     }
 
     /// Runs the printed instruction that starts with `begins`.
-    pub fn follow(&self, said: &str, begins: &str) -> String {
-        let line = said.lines().map(str::trim).find(|line| line.starts_with(begins));
-        let line = line.unwrap_or_else(|| panic!("no `{begins}` in: {said}"));
+    pub fn follow(&self, output_text: &str, begins: &str) -> String {
+        let line = output_text.lines().map(str::trim).find(|line| line.starts_with(begins));
+        let line = line.unwrap_or_else(|| panic!("no `{begins}` in: {output_text}"));
         let output = self.command("sh").args(["-c", line]).output().expect("sh starts");
         assert!(output.status.success(), "{line}: {}", both(&output));
         both(&output)
@@ -115,7 +115,7 @@ impl Computer {
     }
 
     /// Whether a node accepts the named credentials.
-    pub fn gets_in(&self, node: u8, name: &str) -> bool {
+    pub fn is_authorized(&self, node: u8, name: &str) -> bool {
         let bundle = self.bundle(name);
         self.is_answered(node, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))
     }

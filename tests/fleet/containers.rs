@@ -74,9 +74,9 @@ fn leave_by_keys(lab: &Lab) {
 fn docker_run_behaves_as_on_docker() {
     let lab = lab_with_shell();
     let run = |arguments: &[&str]| lab.try_docker(1, &[&["run", "--rm"], arguments].concat());
-    let said = run(&["shell", "sh", "-c", "echo out; echo err >&2; exit 7"]);
-    assert_eq!(said.status.code(), Some(7), "{}", both(&said));
-    assert_eq!((&said.stdout[..], &said.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
+    let output_text = run(&["shell", "sh", "-c", "echo out; echo err >&2; exit 7"]);
+    assert_eq!(output_text.status.code(), Some(7), "{}", both(&output_text));
+    assert_eq!((&output_text.stdout[..], &output_text.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
     assert_eq!(run(&["shell", "no-such-program"]).status.code(), Some(127));
     assert_eq!(run(&["shell", "/tmp"]).status.code(), Some(126));
     assert_eq!(run(&["--log-driver", "magic", "shell"]).status.code(), Some(125));

@@ -122,7 +122,7 @@ fn a_corrupt_autolock_file_is_not_mistaken_for_a_wrong_key() {
     assert_eq!(restart_with(&intact), [""; 0]);
     let unlocked = unlock(&lab, 1, key.trim());
     assert!(unlocked.status.success(), "{}", both(&unlocked));
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     assert_eq!(restart_with(b"").len(), 1);
     lab.docker(1, &["swarm", "leave", "--force"]);
     lab.wait("the file is removed", || !path.exists());
@@ -240,7 +240,7 @@ impl Node {
     fn start_and_check(&self) -> Vec<String> {
         let lab = &self.lab;
         start(lab);
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         // This fails if the container's record or network is lost, but must never destroy its data.
         lab.try_docker(1, &["start", "box"]);
         assert!(lab.docker(1, &["volume", "ls"]).contains("album"));

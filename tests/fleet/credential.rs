@@ -72,7 +72,7 @@ impl Drop for Stream {
 }
 
 /// Checks that `bramble top` draws until a key quits it, and lists the nodes if it has no terminal.
-fn looks_on(lab: &Lab, computer: &Computer) {
+fn check_top(lab: &Lab, computer: &Computer) {
     let (program, bundle) = (crate::lab::binary(), computer.bundle("laptop"));
     let credential = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
     let top = format!("{} {credential} top", program.display());
@@ -96,7 +96,7 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
     let lab = Lab::with_whoami(1);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "guest", &["--read-only"]);
-    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
+    lab.wait("the node accepts the credential", || computer.is_authorized(1, "guest"));
     let run = |arguments: &[&str]| {
         let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
         bramble.args(["--host", "tcp://10.67.0.1", "--cert-path"]).arg(computer.bundle("guest"));
@@ -108,7 +108,7 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
     assert!(output.starts_with("Nothing was changed"), "{output}");
 
     lab.bramble(&["cluster", "access", "rm", "guest"]);
-    lab.wait("the node rejects the credential", || !computer.gets_in(1, "guest"));
+    lab.wait("the node rejects the credential", || !computer.is_authorized(1, "guest"));
     let output = run(&["node", "ls"]);
     assert!(output.starts_with("bramble: this client credential was revoked"), "{output}");
 }
@@ -118,14 +118,14 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
 fn client_credentials_work_until_they_are_revoked() {
     let lab = Lab::with_whoami(4);
     let computer = Computer::beside(&lab);
-    let said = computer.gets(&lab, "laptop", &[]);
-    assert!(said.contains("docker context create laptop --docker \"host=tcp://10.67.0."), "{said}");
-    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
-    computer.follow(&said, "docker context create");
-    computer.follow(&said, "docker context use");
-    assert!(computer.follow(&said, "docker node ls").contains("board3"));
+    let output_text = computer.gets(&lab, "laptop", &[]);
+    assert!(output_text.contains("docker context create laptop --docker \"host=tcp://10.67.0."), "{output_text}");
+    lab.wait("the node accepts the client", || computer.is_authorized(1, "laptop"));
+    computer.follow(&output_text, "docker context create");
+    computer.follow(&output_text, "docker context use");
+    assert!(computer.follow(&output_text, "docker node ls").contains("board3"));
     for node in 1..=4 {
-        lab.wait("the node accepts the client", || computer.gets_in(node, "laptop"));
+        lab.wait("the node accepts the client", || computer.is_authorized(node, "laptop"));
         let listed = computer.try_docker(node, "laptop", &["node", "ls"]);
         assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
     }
@@ -144,7 +144,7 @@ fn client_credentials_work_until_they_are_revoked() {
     bramble.args(["--host", "tcp://10.67.0.3:2376", "--cert-path"]).arg(computer.bundle("laptop"));
     let listed = bramble.args(["service", "ls"]).output().expect("bramble starts");
     assert!(both(&listed).contains("web"), "{}", both(&listed));
-    looks_on(&lab, &computer);
+    check_top(&lab, &computer);
 
     let mut streams: Vec<Stream> =
         (1..=4).map(|node| Stream::start(computer.docker(node, "laptop", &["events"]))).collect();
@@ -152,7 +152,7 @@ fn client_credentials_work_until_they_are_revoked() {
     assert!(!streams.iter_mut().any(Stream::has_ended), "the event stream stays open");
     lab.bramble(&["cluster", "access", "rm", "laptop"]);
     let took = lab.wait("every node refuses it, and its streams have ended", || {
-        (1..=4).all(|node| !computer.gets_in(node, "laptop"))
+        (1..=4).all(|node| !computer.is_authorized(node, "laptop"))
             && streams.iter_mut().all(Stream::has_ended)
     });
     figures::tell("revocation", took.as_secs_f64(), "s");
@@ -163,11 +163,11 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     let lab = Lab::with_whoami(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "guest", &["--read-only", "--days", "1"]);
-    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
+    lab.wait("the node accepts the credential", || computer.is_authorized(1, "guest"));
     let create = ["service", "create", "--detach", "--name", "web", "--network", "host", "whoami"];
     lab.docker(1, &create);
     for member in 1..=3 {
-        lab.wait("the node accepts the credential", || computer.gets_in(member, "guest"));
+        lab.wait("the node accepts the credential", || computer.is_authorized(member, "guest"));
         let read = computer.try_docker(member, "guest", &["service", "ls"]);
         assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
         let refused = computer.try_docker(member, "guest", &["service", "rm", "web"]);
@@ -211,9 +211,9 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     });
     lab.bramble(&["cluster", "access", "rm", "guest"]);
     lab.heal(3);
-    lab.wait("the node that was offline refuses it too", || !computer.gets_in(3, "guest"));
-    lab.wait_until_whole();
-    assert!(!computer.gets_in(3, "guest"), "and still does");
+    lab.wait("the node that was offline refuses it too", || !computer.is_authorized(3, "guest"));
+    lab.wait_until_ready();
+    assert!(!computer.is_authorized(3, "guest"), "and still does");
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn a_thousand_idle_connections_do_not_block_clients() {
     let lab = Lab::up(3);
     let computer = Computer::beside(&lab);
     computer.gets(&lab, "laptop", &[]);
-    lab.wait("the node accepts the client", || computer.gets_in(1, "laptop"));
+    lab.wait("the node accepts the client", || computer.is_authorized(1, "laptop"));
     let _silent = computer.connects(1, 1_000);
     // From the same address, so its own idle connections are evicted.
     let listed = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);

@@ -23,7 +23,7 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
     python.arg(lab.directory()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
     python.env("PYTHONPATH", packages).env("LAB", lab.directory()).env("BRAMBLE_BINARY", binary());
     let output = python.envs(variables.iter().copied()).output().expect("the script starts");
-    assert!(output.status.success(), "{}\n{}", both(&output), lab.story());
+    assert!(output.status.success(), "{}\n{}", both(&output), lab.diagnostics());
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
 fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard() {
     let lab = load_busybox(Lab::by_hand(3));
     for node in 1..=3 {
-        lab.have_ask(node);
+        lab.request_approval(node);
         lab.wait("the first node has bootstrapped", || lab.leader(1).is_some());
     }
     lab.docker(1, &["tag", "busybox", "busybox:newer"]);

@@ -28,7 +28,7 @@ const FAULTS: usize = 8;
 /// Rows that must be written after each fault before the next.
 const ROWS: u64 = 20;
 /// The response timeout. The database flushes every write.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A fault injected into a node or the service.
 type Fault = fn(&Scene);
@@ -138,7 +138,7 @@ fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
             scene.load.check(what);
             scene.load.acknowledged() >= lost + ROWS
         });
-        scene.lab.wait_until_whole();
+        scene.lab.wait_until_ready();
         println!(
             "{number}: {what}: {} rows more after {:.1} s",
             scene.load.acknowledged() - before,
@@ -287,7 +287,7 @@ struct Database {
 impl Database {
     fn connect(sockets: &[PathBuf]) -> Option<Self> {
         let stream = sockets.iter().find_map(|socket| UnixStream::connect(socket).ok())?;
-        stream.set_read_timeout(Some(ANSWER)).ok()?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).ok()?;
         Some(Self { reader: BufReader::new(stream) })
     }
 

@@ -83,7 +83,7 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     let log = both(&logs("board2"));
     let (before, after) = log.split_once("the daemon exited; restarting it").expect("the crash");
     assert!(before.contains("hostname=board2") && after.contains("hostname=board2"), "{log}");
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     assert!(doctor(&lab).0.contains("the daemon crashed once"));
 
     let id = lab.docker(1, &words("node inspect --format {{.ID}} board2"));
@@ -106,7 +106,7 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     };
     computer.gets(&lab, "guest", &["--read-only"]);
     computer.gets(&lab, "admin", &[]);
-    lab.wait("the node accepts the credentials", || computer.gets_in(1, "admin"));
+    lab.wait("the node accepts the credentials", || computer.is_authorized(1, "admin"));
     for line in ["node logs board2", "doctor --markdown"] {
         let refusal = failure(&remote("guest", line).output().expect("bramble starts"));
         assert!(refusal.contains("read-only"), "{refusal}");
@@ -178,7 +178,7 @@ fn the_bundle_contains_no_planted_secret() {
         text.replace("[board]", "[board]\nlabels = { room = \"canary-engine-label\" }")
             + SECRET_SETTINGS
     });
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let file = lab.directory().join("document");
     for (kind, content) in [("secret", "canary-secret-data"), ("config", "a: canary-config-data")] {
         fs::write(&file, content).expect("it is written");

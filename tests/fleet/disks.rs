@@ -108,6 +108,6 @@ impl Drop for Disk {
 fn run(program: &str, options: &[&str], paths: &[&Path]) {
     let output = Command::new(program).args(options).args(paths).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{program} {paths:?}: {said}");
+    let output_text = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{program} {paths:?}: {output_text}");
 }

@@ -20,7 +20,7 @@ const MIB: f64 = 1_048_576.0;
 /// The registry's address, behind the uplink.
 pub(crate) const REGISTRY: &str = "10.67.0.200:5000";
 /// The uplink's bandwidth.
-const WAY_OUT: &str = "50mbit";
+const UPLINK_RATE: &str = "50mbit";
 
 /// Debian's registry on a computer beside the nodes.
 pub(crate) struct Registry {
@@ -45,7 +45,7 @@ impl Registry {
             lab.kill(node);
             lab.start(node);
         }
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         Self { computer, server }
     }
 
@@ -118,7 +118,7 @@ fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     let registry = Registry::beside(&lab);
     registry.fill(&lab, "one", IMAGE_BYTES);
     registry.fill(&lab, "all", IMAGE_BYTES);
-    registry.narrow(WAY_OUT);
+    registry.narrow(UPLINK_RATE);
     let took = |name: &str, more: &[&str], count: usize| {
         let image = format!("{REGISTRY}/{name}:1");
         let create =

@@ -15,7 +15,7 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
     lab.docker(1, &["service", "create", "--quiet", "--name", "web", "--replicas", "6", "whoami"]);
     let mut worst = 0.0_f64;
     for run in 0..figures::rounds(10) {
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         lab.wait("six tasks on three nodes", || {
             let nodes = lab.running(1, "web");
             nodes.len() == 6 && (1..=3).all(|node| nodes.contains(&node))

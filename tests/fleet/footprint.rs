@@ -86,7 +86,7 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     std::thread::sleep(Duration::from_secs(60));
     let after = change_times(&lab);
     let changed = Vec::from_iter(after.symmetric_difference(&before));
-    assert!(changed.is_empty(), "changed: {changed:#?}\n{}", lab.story());
+    assert!(changed.is_empty(), "changed: {changed:#?}\n{}", lab.diagnostics());
 
     lab.docker(1, &["node", "update", "--label-add", "room=attic", "board1"]);
     assert_ne!(change_times(&lab), after, "a single Raft entry is detected");

@@ -46,7 +46,7 @@ fn a_node_that_lost_power_rejoins_with_its_identity_and_data() {
     for node in 1..=3 {
         lab.start(node);
     }
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let after = lab.docker(1, &["node", "ls", "--format", "{{.ID}} {{.Hostname}}"]);
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
@@ -95,7 +95,7 @@ fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_runni
     assert_eq!(lab.container_processes(1), on_first, "the tasks keep running");
     lab.heal(2);
     lab.heal(3);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.docker(1, &["service", "scale", "--detach", "steady=4"]);
     lab.wait("writes work again", || lab.running(1, "steady").len() == 4);
 }

@@ -13,7 +13,7 @@ const CREATE: &[&str] =
 fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() {
     let lab = Lab::with_whoami(3);
     let disks: Vec<Disk> = (1..=3).map(|node| Disk::give(&lab, node, 160)).collect();
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     for name in ["one", "two", "three"] {
         lab.docker(1, &[CREATE, &[name, "whoami"]].concat());
     }
@@ -29,16 +29,16 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     let before = daemons();
     disks.iter().for_each(|disk| disk.fill(0));
     let create = || lab.try_docker(1, &[CREATE, &["four", "whoami"]].concat());
-    let mut said = String::new();
+    let mut output_text = String::new();
     lab.wait("writes are rejected", || {
         let created = create();
-        said = both(&created);
+        output_text = both(&created);
         if created.status.success() {
             lab.docker(1, &["service", "rm", "four"]);
         }
         !created.status.success()
     });
-    assert!(said.contains("disk") && said.contains("full"), "{said}");
+    assert!(output_text.contains("disk") && output_text.contains("full"), "{output_text}");
     lab.docker(2, &["service", "rm", "one"]);
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
@@ -47,7 +47,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
         lab.try_docker(witness, &["service", "rm", "two"]).status.success()
     });
     lab.start(leader);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let listed = lab.docker(leader, &["service", "ls", "--format", "{{.Name}}"]);
     assert_eq!(listed.trim(), "three");
     let others = |daemons: Vec<Option<u32>>| {

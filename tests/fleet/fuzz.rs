@@ -196,15 +196,15 @@ impl Fuzzer {
         }
         let (status, mut rest) =
             self.open(line, "Connection: close\r\nContent-Type: application/x-tar", &archive);
-        let mut said = Vec::new();
-        let ended = rest.read_to_end(&mut said);
+        let mut output_text = Vec::new();
+        let ended = rest.read_to_end(&mut output_text);
         assert!(
             !ended.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
             "{line} never ends"
         );
         if status >= 500 {
-            let said = String::from_utf8_lossy(&said);
-            self.blamed.insert(format!("{line}: {}", said.lines().last().unwrap_or_default()));
+            let output_text = String::from_utf8_lossy(&output_text);
+            self.blamed.insert(format!("{line}: {}", output_text.lines().last().unwrap_or_default()));
         }
     }
 

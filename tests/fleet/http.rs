@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// An API response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     /// Whether it is marked as possibly stale.
     pub is_old: bool,
@@ -26,7 +26,7 @@ pub fn ask(
     path: &str,
     body: Option<&Value>,
     timeout: Duration,
-) -> Option<Answer> {
+) -> Option<Response> {
     let mut stream = UnixStream::connect(socket).ok()?;
     stream.set_read_timeout(Some(timeout)).ok()?;
     stream.set_write_timeout(Some(timeout)).ok()?;
@@ -58,7 +58,7 @@ pub fn first_line(socket: &Path, path: &str, timeout: Duration) -> Option<Value>
     serde_json::from_str(&lines.find(|line| line.starts_with('{'))?).ok()
 }
 
-fn parse(text: &str) -> Option<Answer> {
+fn parse(text: &str) -> Option<Response> {
     let (head, body) = text.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.1 ")?.get(..3)?.parse().ok()?;
     let head = head.to_ascii_lowercase();
@@ -67,7 +67,7 @@ fn parse(text: &str) -> Option<Answer> {
         false => body.to_owned(),
     };
     let body = if body.is_empty() { Value::Null } else { serde_json::from_str(&body).ok()? };
-    Some(Answer { status, is_old: head.contains("\r\nbramble-state-age:"), body })
+    Some(Response { status, is_old: head.contains("\r\nbramble-state-age:"), body })
 }
 
 fn unchunk(mut body: &str) -> String {

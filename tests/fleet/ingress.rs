@@ -81,7 +81,7 @@ fn a_name_follows_a_failover(home: &mut Home, avahi: &Avahi) {
         node.is_some_and(|node| home.get(node, "https://photos.local", &[]).contains("photos for"))
     });
     lab.heal(lost);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.wait("every node runs the proxy", || lab.running(lost, PROXY).len() == 3);
     home.await_page(lost, "https://photos.local", "photos for");
 }

@@ -35,9 +35,9 @@ fn a_container_is_accessible_through_any_node() {
         let exec = |line: &str| {
             lab.try_docker(node, &["exec", "-w", "/tmp", "box", "busybox", "sh", "-c", line])
         };
-        let said = exec("busybox pwd; echo no >&2; exit 7");
-        assert_eq!(said.status.code(), Some(7), "{}", both(&said));
-        assert_eq!((&said.stdout[..], &said.stderr[..]), (&b"/tmp\n"[..], &b"no\n"[..]));
+        let output_text = exec("busybox pwd; echo no >&2; exit 7");
+        assert_eq!(output_text.status.code(), Some(7), "{}", both(&output_text));
+        assert_eq!((&output_text.stdout[..], &output_text.stderr[..]), (&b"/tmp\n"[..], &b"no\n"[..]));
         let missing = lab.try_docker(node, &["exec", "box", "no-such-program"]);
         assert_eq!(missing.status.code(), Some(127), "{}", both(&missing));
         assert_eq!(sent_through(&lab, node, 4 << 20), 4 << 20);
@@ -75,9 +75,9 @@ fn sent_through(lab: &Lab, node: u8, bytes: usize) -> usize {
         .expect("a docker client");
     let mut input = client.stdin.take().expect("a pipe");
     let writing = std::thread::spawn(move || input.write_all(&vec![7; bytes]));
-    let said = client.wait_with_output().expect("it ends");
+    let output_text = client.wait_with_output().expect("it ends");
     writing.join().expect("no panic").expect("it is read");
-    said.stdout.len()
+    output_text.stdout.len()
 }
 
 /// Copies files to and from the container's root file system and a volume.

@@ -19,7 +19,7 @@ use crate::http::ask;
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The poll interval, and a shorter one for measurements.
 const PAUSE: Duration = Duration::from_millis(50);
-const GLANCE: Duration = Duration::from_millis(10);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
@@ -165,7 +165,7 @@ impl Lab {
     }
 
     /// Makes a node without a key request approval to join, as an appliance does.
-    pub fn have_ask(&self, node: u8) {
+    pub fn request_approval(&self, node: u8) {
         self.configure(node, |text| text.replace("[cluster]", "") + "\n[cluster]\nask = true\n");
     }
 
@@ -207,12 +207,12 @@ impl Lab {
     /// Waits for a condition and returns how long that took.
     pub fn wait(&self, what: &str, mut holds: impl FnMut() -> bool) -> Duration {
         let started = Instant::now();
-        let pause = if figures::are_wanted() { GLANCE } else { PAUSE };
+        let pause = if figures::are_wanted() { FAST_POLL_INTERVAL } else { PAUSE };
         while !holds() {
             assert!(
                 started.elapsed() < TIMEOUT,
                 "{what}: timed out after {TIMEOUT:?}\n{}",
-                self.story()
+                self.diagnostics()
             );
             std::thread::sleep(pause);
         }
@@ -220,7 +220,7 @@ impl Lab {
     }
 
     /// Waits until every node reports all nodes as Ready and there is a leader.
-    pub fn wait_until_whole(&self) {
+    pub fn wait_until_ready(&self) {
         self.wait("all nodes Ready", || {
             (1..=self.nodes).all(|node| {
                 let Some(nodes) = self.get(node, "/nodes") else { return false };
@@ -265,7 +265,7 @@ impl Lab {
     }
 
     /// The nodes' logs, for failure messages.
-    pub fn story(&self) -> String {
+    pub fn diagnostics(&self) -> String {
         let mut story = String::new();
         for node in 1..=self.nodes {
             let log = std::fs::read_to_string(self.directory.join(node.to_string()).join("log"));

@@ -161,7 +161,7 @@ fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
         Uplink::start(lab, node)
     });
     await_dns_and_dhcp(lab, &computer, 2);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     // The server has no record of these leases. Its own node's broadcasts do not reach it.
     lab.wait("dnsmasq confirms the old addresses", || {
         uplinks.iter().zip(NODES).filter(|(it, node)| it.has_lease(*node)).count() >= 2

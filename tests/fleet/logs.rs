@@ -113,7 +113,7 @@ action(type="omfile" file="{here}/received" template="t")
         project.await_output("cat received", line);
     };
     project.lab.crash(1);
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     project.await_output("docker ps", "web");
     print("line-2");
     drop(server);

@@ -113,7 +113,7 @@ fn complaints(text: &str) -> String {
     let mut input = judge.stdin.take().expect("a pipe");
     input.write_all(text.as_bytes()).expect("it is read");
     drop(input);
-    let said = both(&judge.wait_with_output().expect("it ends"));
-    let complaints = said.lines().filter(|line| !line.starts_with("node_memory_"));
+    let output_text = both(&judge.wait_with_output().expect("it ends"));
+    let complaints = output_text.lines().filter(|line| !line.starts_with("node_memory_"));
     complaints.collect::<Vec<_>>().join("\n")
 }

@@ -110,7 +110,7 @@ fn a_node_reaches_self_signed_servers_by_local_names() {
              insecure_registries = ['unicast.local', 'nas.local:5002']\nmax_unpacked_size = '1MiB'\n"
         )
     });
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let resolvers = nas.computer.directory.join("resolv.conf");
     fs::write(&resolvers, "nameserver 10.67.0.200\n").unwrap();
     assert!(nas.run(&format!(

@@ -18,10 +18,10 @@ use crate::lab::Lab;
 
 const PORT: u16 = 9000;
 /// The chunk size, small enough that a socket write does not block.
-const PIECE: usize = 60_000;
+const CHUNK_BYTES: usize = 60_000;
 
 /// A network path: client namespace, destination address and server.
-pub(crate) type Way<'a> = (PathBuf, SocketAddr, &'a TcpListener);
+pub(crate) type NetworkPath<'a> = (PathBuf, SocketAddr, &'a TcpListener);
 
 /// A path's median times, in microseconds.
 #[derive(Debug)]
@@ -43,8 +43,8 @@ pub(crate) fn server_beside(process: u32) -> TcpListener {
 
 /// One thread drives both ends and the kernel processes the whole path in it, so this measures CPU
 /// time. With two threads, scheduling would dominate.
-pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
-    let connect = |(network, address, server): &Way<'_>| {
+pub(crate) fn measure<const N: usize>(ways: [NetworkPath<'_>; N]) -> [Cost; N] {
+    let connect = |(network, address, server): &NetworkPath<'_>| {
         enter(network);
         let began = Instant::now();
         let client =
@@ -52,7 +52,7 @@ pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
         (server.accept().expect("it is accepted").0, client, began)
     };
     let rounds = || {
-        let (open, mut bytes) = (ways.each_ref().map(connect), vec![0; PIECE]);
+        let (open, mut bytes) = (ways.each_ref().map(connect), vec![0; CHUNK_BYTES]);
         let mut pass = |mut from: &TcpStream, mut to: &TcpStream, length| {
             from.set_nodelay(true).expect("it is open");
             let began = Instant::now();
@@ -62,7 +62,7 @@ pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
         };
         let turns = || (0..N).cycle().take(N * figures::rounds(4_000));
         let mut times = [(); N].map(|()| [const { Vec::new() }; 3]);
-        turns().for_each(|way| times[way][0].push(pass(&open[way].0, &open[way].1, PIECE)));
+        turns().for_each(|way| times[way][0].push(pass(&open[way].0, &open[way].1, CHUNK_BYTES)));
         for way in turns() {
             let (server, client, _) = &open[way];
             times[way][1].push(pass(client, server, 1) + pass(server, client, 1));

@@ -14,7 +14,7 @@ use std::{
 use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::{
     figures,
-    traffic::{Asker, fetch, on},
+    traffic::{Requester, fetch, on},
 };
 
 use crate::{
@@ -82,14 +82,14 @@ fn asker(lab: &Lab, node: u8) -> Option<u32> {
 }
 
 /// A command in the network namespace of a node's client container.
-fn in_asker(lab: &Lab, node: u8) -> Command {
+fn in_client(lab: &Lab, node: u8) -> Command {
     let process = asker(lab, node).expect("the container runs");
     let mut command = Command::new("nsenter");
     command.args(["--target", &process.to_string(), "--net"]);
     command
 }
 
-fn network_of_asker(lab: &Lab, node: u8) -> PathBuf {
+fn network_of_client(lab: &Lab, node: u8) -> PathBuf {
     format!("/proc/{}/ns/net", asker(lab, node).expect("the container runs")).into()
 }
 
@@ -114,7 +114,7 @@ fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
 }
 
 fn addresses(lab: &Lab, node: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
-    let asked = on(&network_of_asker(lab, node), move || look_up(name));
+    let asked = on(&network_of_client(lab, node), move || look_up(name));
     asked.join().expect("the request was sent").unwrap_or_default()
 }
 
@@ -130,7 +130,7 @@ fn are_known_and_answer(lab: &Lab, nodes: &[u8]) -> bool {
             let answers = |ip: &Ipv4Addr| {
                 let address = (*ip, 80).into();
                 let ask = move || fetch(address, Duration::from_secs(1)).is_ok();
-                on(&network_of_asker(lab, *node), ask).join().expect("the request was sent")
+                on(&network_of_client(lab, *node), ask).join().expect("the request was sent")
             };
             addresses(lab, *node, "tasks.web") == known && known.iter().all(answers)
         })
@@ -138,7 +138,7 @@ fn are_known_and_answer(lab: &Lab, nodes: &[u8]) -> bool {
 
 /// A container on each node that resolves the others ten times a second.
 struct LookUps {
-    asking: Vec<Asker<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
+    asking: Vec<Requester<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
     /// Addresses that must not resolve, with the nodes and the time range.
     gone: Vec<(Vec<u8>, [Instant; 2], BTreeSet<Ipv4Addr>)>,
 }
@@ -147,7 +147,7 @@ impl LookUps {
     fn begin(lab: &Lab) -> Self {
         let ask = || Ok([look_up("tasks.web")?, look_up("web")?]);
         let begin =
-            |node| Asker::begin(&network_of_asker(lab, node), Duration::from_millis(100), ask);
+            |node| Requester::begin(&network_of_client(lab, node), Duration::from_millis(100), ask);
         Self { asking: (1..=lab.nodes).map(begin).collect(), gone: Vec::new() }
     }
 
@@ -203,7 +203,7 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
         // Occasionally outlast every connection timeout between nodes.
         sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
         lab.heal(node);
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         lab.wait("all nodes know all tasks, and no other", || all_are_known_and_answer(&lab));
     }
     look_ups.judge();
@@ -217,11 +217,11 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let by_name = (*before.first().expect("the service has an address"), 80).into();
     let fetching: Vec<_> = (1..=3)
         .flat_map(|node| {
-            [(lab.network(node % 3 + 1), port(node)), (network_of_asker(&lab, node), by_name)]
+            [(lab.network(node % 3 + 1), port(node)), (network_of_client(&lab, node), by_name)]
         })
         .map(|(network, address)| {
             let ask = move || fetch(address, Duration::from_secs(3));
-            Asker::begin(&network, Duration::from_millis(50), ask)
+            Requester::begin(&network, Duration::from_millis(50), ask)
         })
         .collect();
     let mut look_ups = LookUps::begin(&lab);
@@ -257,9 +257,9 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
         for ip in addresses(&lab, node, "tasks.web").iter().map(Ipv4Addr::to_string) {
             // The packets fill the tunnel's MTU exactly and must not be fragmented.
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
-            let output = in_asker(&lab, node).arg("ping").args(send).output();
-            let said = both(&output.expect("nsenter starts"));
-            assert!(said.contains("100 received"), "node {node} to {ip}: {said}");
+            let output = in_client(&lab, node).arg("ping").args(send).output();
+            let output_text = both(&output.expect("nsenter starts"));
+            assert!(output_text.contains("100 received"), "node {node} to {ip}: {output_text}");
         }
     }
 }
@@ -283,7 +283,7 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
     });
     let by_name = addresses(&lab, 1, "web").pop_first().expect("an address");
     for (mut client, host) in
-        [(in_asker(&lab, 1), by_name.to_string()), (lab.on_node(1, "env"), port(1).to_string())]
+        [(in_client(&lab, 1), by_name.to_string()), (lab.on_node(1, "env"), port(1).to_string())]
     {
         client.args([
             "curl",
@@ -298,12 +298,12 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
     let task = addresses(&lab, 1, "tasks.web").pop_first().expect("an address").to_string();
     let ping = |cut: &str, size: &str| {
         let send = ["ping", "-c", "5", "-i", "0.1", "-W", "2", "-M", cut, "-s", size, &task];
-        both(&in_asker(&lab, 1).args(send).output().expect("nsenter starts"))
+        both(&in_client(&lab, 1).args(send).output().expect("nsenter starts"))
     };
     let too_large = ping("do", "1422");
     assert!(too_large.contains("mtu = 1330"), "the MTU is reported: {too_large}");
-    for said in [ping("do", "1302"), ping("dont", "4000")] {
-        assert!(said.contains("5 received"), "{said}");
+    for output_text in [ping("do", "1302"), ping("dont", "4000")] {
+        assert!(output_text.contains("5 received"), "{output_text}");
     }
 }
 
@@ -316,7 +316,7 @@ fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let (before, moving) = (containers(), lab.leader(1).expect("there is a leader"));
     let computer = Computer::beside(&lab);
     let load = [moving % 3 + 1, moving + 50]
-        .map(|node| Asker::fetching(&computer.network, PACE, port(node)));
+        .map(|node| Requester::fetching(&computer.network, PACE, port(node)));
     let moved = Instant::now();
     for change in [format!("del 10.67.0.{moving}/24"), format!("add 10.67.0.{}/24", moving + 50)] {
         let mut command = lab.on_node(moving, "ip");
@@ -396,7 +396,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
             .expect("a thread")
             .expect("it is free")
     };
-    let server = bind(network_of_asker(&lab, 1), "0.0.0.0:53");
+    let server = bind(network_of_client(&lab, 1), "0.0.0.0:53");
     server.set_read_timeout(Some(Duration::from_millis(200))).expect("a valid timeout");
     let computer = Computer::beside(&lab);
     let client = bind(computer.network.clone(), "10.67.0.200:0");
@@ -408,11 +408,11 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     });
     // Simulate a VPN that installs its own firewall.
     assert!(
-        in_asker(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
+        in_client(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
     );
     assert_eq!(addresses(&lab, 1, "asker").len(), 1);
     let _of_the_node = server_beside(lab.daemon(1).expect("it runs"));
-    let reached = on(&network_of_asker(&lab, 1), || {
+    let reached = on(&network_of_client(&lab, 1), || {
         [53, 9000].map(|port| {
             TcpStream::connect_timeout(&([127, 0, 0, 11], port).into(), Duration::from_secs(2))
                 .is_ok()
@@ -427,7 +427,7 @@ fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     let reaches = |ip: [u8; 4], port| {
         let address = (ip, port).into();
         let trying = move || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
-        on(&network_of_asker(&lab, 1), trying).join().expect("it has tried")
+        on(&network_of_client(&lab, 1), trying).join().expect("it has tried")
     };
     let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
     lab.wait("it reaches nodes", || reaches(own, 8080) && reaches(other, 7443));

@@ -12,7 +12,7 @@ use std::{
 
 use bramble_tests::{
     figures,
-    traffic::{Asker, fetch, on},
+    traffic::{Requester, fetch, on},
 };
 
 use crate::{
@@ -97,7 +97,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
     let computer = Computer::beside(&lab);
-    let load = Asker::fetching(&computer.network, PACE, port(witness));
+    let load = Requester::fetching(&computer.network, PACE, port(witness));
     let its = lab.running(witness, "web").iter().filter(|node| **node == leader).count();
     lab.cut(leader);
     let cut = Instant::now();
@@ -112,7 +112,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     figures::tell("mesh-failover", seconds, "s");
     println!("until then {:.0} % failed; it had {its} of 5 tasks", share * 100.0);
     lab.heal(leader);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.wait("the recovered node responds too", || answering(&lab, witness, leader).len() == 5);
 }
 
@@ -127,7 +127,7 @@ fn the_floating_ip_fails_over_when_its_node_is_lost() {
     lab.wait("it responds", || answering(&lab, 1, 50).len() == 5);
     let holder = (1..=lab.nodes).find(has_it).expect("a node has it");
     let computer = Computer::beside(&lab);
-    let load = Asker::fetching(&computer.network, PACE, port(50));
+    let load = Requester::fetching(&computer.network, PACE, port(50));
     sleep(Duration::from_millis(300));
     lab.cut(holder);
     let cut = Instant::now();
@@ -154,7 +154,7 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     let client = client.expect("it is connected");
     for node in 1..=2 {
         lab.crash(node);
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         for (mut from, mut to) in [(&client, &server), (&server, &client)] {
             to.set_read_timeout(Some(Duration::from_secs(30))).expect("a valid timeout");
             from.write_all(b"!").and_then(|()| to.read_exact(&mut [0])).expect("it continues");
@@ -219,7 +219,7 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
         let crash = || {
             sleep(Duration::from_millis((u64::from(round) * 37 + 20) % 300));
             lab.crash(round % 2 + 1);
-            lab.wait_until_whole();
+            lab.wait_until_ready();
         };
         lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
         lab.docker(1, &[&create[..], &rest].concat());

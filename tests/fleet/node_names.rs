@@ -125,7 +125,7 @@ mod extended {
         assert_refused(&lab, "node admit pi", "several pending nodes");
         assert_refused(&lab, "node reset pi --yes", "only manager");
         run(&lab, "node blink 10.67.0.2");
-        lab.wait("the request arrives", || lab.story().contains("blink its LED"));
+        lab.wait("the request arrives", || lab.diagnostics().contains("blink its LED"));
         run(&lab, "node reject 10.67.0.3");
         run(&lab, "node admit pi");
         wait_for_members(&lab, &["pi", "pi-2"]);
@@ -184,7 +184,7 @@ mod extended {
     fn a_node_is_rejected_approved_renamed_and_reset_on_the_dashboard() {
         let lab = Lab::by_hand(3);
         for node in 1..=3 {
-            lab.have_ask(node);
+            lab.request_approval(node);
             wait_for_members(&lab, &["board1"]);
         }
         crate::dashboard::browse(&lab, "node_names.py", &[]);

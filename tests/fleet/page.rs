@@ -79,7 +79,7 @@ fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() 
         lab.configure(node, |text| text.replace("[cluster]", "") + &key);
         shows(&lab, node, "entered in Raspberry Pi Imager");
     }
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.wait("all three vote", || lab.docker(3, &["node", "ls"]).matches("Reachable").count() == 2);
     lab.kill(1);
     lab.wait("another node leads", || lab.leader(3).is_some_and(|leader| leader != 1));
@@ -123,7 +123,7 @@ mod extended {
         let lab = Lab::by_hand(2);
         for node in 1..=2 {
             lab.cut(node);
-            lab.have_ask(node);
+            lab.request_approval(node);
             lab.wait("it bootstraps alone", || lab.leader(node) == Some(node));
         }
         shows(&lab, 2, "Welcome to Bramble");
@@ -138,7 +138,7 @@ mod extended {
     #[test]
     fn a_reset_node_drops_the_clusters_key_and_offers_no_visitor_its_data() {
         let lab = Lab::by_hand(2);
-        lab.have_ask(1);
+        lab.request_approval(1);
         shows(&lab, 1, "Welcome to Bramble");
         let certificate = || ask(&lab, 1, "/", &["-o", "/dev/null", "-w", "%{certs}"]).stdout;
         let before = certificate();
@@ -154,7 +154,7 @@ mod extended {
         let power_cycle = || {
             (1..=2).for_each(|node| lab.kill(node));
             (1..=2).for_each(|node| lab.start(node));
-            lab.wait_until_whole();
+            lab.wait_until_ready();
         };
         fs::write(lab.directory().join("1/firstrun.sh"), script("$2b$10$abcdef")).unwrap();
         power_cycle();

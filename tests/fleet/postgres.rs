@@ -79,7 +79,7 @@ fn every_committed_row_and_file_survives() {
         shop.lab.cut(node);
         shop.await_error("the node is down");
         shop.lab.heal(node);
-        shop.lab.wait_until_whole();
+        shop.lab.wait_until_ready();
     });
     shop.survive("every prune at zero replicas", |shop| {
         shop.docker("service scale shop_db=0 shop_app=0 shop_worker=0 --detach");
@@ -93,7 +93,7 @@ fn every_committed_row_and_file_survives() {
     shop.survive("a power cut", |shop| {
         (1..=3).for_each(|node| shop.lab.kill(node));
         (1..=3).for_each(|node| shop.lab.start(node));
-        shop.lab.wait_until_whole();
+        shop.lab.wait_until_ready();
     });
     shop.survive("the destruction of its node", |shop| {
         for volume in ["shop.uploads", "shop.pgdata"] {

@@ -37,7 +37,7 @@ fn transmission_keeps_its_torrents_and_a_generated_password() {
 fn install_update_and_restore(application: &str) {
     let lab = Lab::up(1);
     lab.configure(1, |text| text + MIRROR);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     prepare(&lab);
     // The script mounts a directory for its own Avahi, and its servers end with its PID namespace.
     let mut script = Computer::beside(&lab).command("unshare");

@@ -19,8 +19,8 @@ fn skopeo(computer: &Computer, credential: &str, arguments: &[&str]) -> Result<S
     };
     command.arg(kind).arg(certificates).args(&arguments[1..]);
     let output = command.output().expect("skopeo is installed (tests/run installs it)");
-    let said = both(&output);
-    if output.status.success() { Ok(said) } else { Err(said) }
+    let output_text = both(&output);
+    if output.status.success() { Ok(output_text) } else { Err(output_text) }
 }
 
 /// Three nodes, and clients with push, pull-only and no access.

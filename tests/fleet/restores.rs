@@ -199,7 +199,7 @@ fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
             project.lab.kill(1);
             project.run("rm gate/closed");
             project.lab.start(1);
-            project.lab.wait_until_whole();
+            project.lab.wait_until_ready();
             project.run(&format!("bramble operation wait {id}"));
             expect("saved");
         }

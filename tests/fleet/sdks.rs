@@ -8,7 +8,7 @@ use crate::{lab::both, network_faults::with_busybox};
 fn dockers_python_sdks_are_compatible() {
     let lab = with_busybox(1);
     lab.configure(1, |text| text + "\n[images]\nmirrors = ['http://127.0.0.1:5999']\n");
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let packages = env::var_os("BRAMBLE_SDKS");
     let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
     // The tests load the conftest.py in their own directory.

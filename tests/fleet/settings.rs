@@ -21,7 +21,7 @@ fn all_nodes_follow_the_clusters_broker_unless_their_file_names_one() {
     let project = Project::new(3);
     let (lab, login) = (&project.lab, "-h 10.67.0.3 -u home -P sesame42");
     lab.configure(2, |text| text + "\n[mqtt]\nurl = 'mqtt://10.67.0.3:1884'\n");
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     project.run("docker node demote board3 && mosquitto_passwd -b -c ../users home sesame42");
     let users = lab.directory().join("users");
     let _broker =
@@ -43,7 +43,7 @@ fn all_nodes_follow_the_clusters_broker_unless_their_file_names_one() {
     lab.wait("the warning ends", || !has_warning());
     let shown = project.run("bramble settings ls && docker info -f '{{json .}}'")
         + &lab.get(3, "/bramble/settings").unwrap().to_string();
-    assert!(!(shown + &lab.story()).contains("sesame42"));
+    assert!(!(shown + &lab.diagnostics()).contains("sesame42"));
 
     project.run("bramble settings reset mqtt");
     let availability = format!("{login} -t bramble/board/+/availability");

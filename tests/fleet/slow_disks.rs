@@ -52,7 +52,7 @@ fn log_writer(lab: &Lab, node: u8) -> Option<String> {
 
 /// Waits for three reachable managers and returns the leader and its followers.
 fn roles(lab: &Lab) -> (u8, [u8; 2]) {
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab.wait("three managers are reachable", || {
         let nodes = lab.get(1, "/nodes").unwrap_or_default();
         let nodes = nodes.as_array().into_iter().flatten();
@@ -106,7 +106,7 @@ fn one_second_flushes_raise_a_warning_and_fail_no_write() {
     write(&lab, leader, "all-slow");
     fail_over(&lab, leader, followers[0], "after-failover");
     lab.heal(leader);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
 
     drop((slow_followers, slow_leader));
     write(&lab, leader, "fast");

@@ -34,7 +34,7 @@ const SERVICES: usize = 200;
 const TASKS: usize = 1_000;
 const FOLLOWERS: usize = 200;
 /// The buffer size for a list response.
-const ANSWER_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES: usize = 1 << 20;
 const MIB: f64 = 1_048_576.0;
 
 /// Runs the client and returns how long it took.
@@ -108,7 +108,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
     let leader = lab.leader(1).expect("a leader");
     let other = (1..=lab.nodes).find(|node| *node != leader).expect("another node");
     for (what, node) in [("list-leader", leader), ("list-follower", other)] {
-        let mut answer = vec![0; ANSWER_BYTES];
+        let mut answer = vec![0; RESPONSE_BYTES];
         let mut times = Vec::new();
         for _ in 0..figures::rounds(50) {
             let began = Instant::now();

@@ -243,7 +243,7 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
         project.await_output("bramble exec app_web wget -qO- web.second:8000", "new for");
         assert_ports_refuse(&home, 2);
     });
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     project.run(&format!("bramble operation accept {operation}"));
     await_open(&home, "new for");
     // The socket is in the namespace of the trial's task, which therefore still runs.
@@ -284,7 +284,7 @@ mod extended {
             lab.kill(2);
             lab.start(2);
             lab.heal(1);
-            lab.wait_until_whole();
+            lab.wait_until_ready();
             await_trial(&home);
             assert_ports_refuse(&home, 1);
             assert_ports_refuse(&home, 2);

@@ -59,7 +59,7 @@ fn with_text(directory: &Path, text: &str) -> String {
 }
 
 /// Whether any process has `text` in its arguments or environment.
-fn is_told_a_process(text: &str) -> bool {
+fn is_in_any_process(text: &str) -> bool {
     let has_text = |file: PathBuf| {
         let told = fs::read(file).unwrap_or_default();
         told.windows(text.len()).any(|part| part == text.as_bytes())
@@ -112,8 +112,8 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         (&["config", "inspect", "--pretty", "shop_site"], "server {{.Node.Hostname}}"),
         (&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop"], "shop_back"),
     ] {
-        let said = lab.docker(1, arguments);
-        assert!(said.contains(words), "{arguments:?} should print `{words}`:\n{said}");
+        let output_text = lab.docker(1, arguments);
+        assert!(output_text.contains(words), "{arguments:?} should print `{words}`:\n{output_text}");
     }
     let refused = both(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");
@@ -139,9 +139,9 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         containers.len() == 2
             && containers.iter().all(|root| read(root, "run/secrets/password") == SECOND)
     });
-    assert!(is_told_a_process("PATH="), "the search works");
+    assert!(is_in_any_process("PATH="), "the search works");
     assert!(
-        !is_told_a_process(FIRST) && !is_told_a_process(SECOND),
+        !is_in_any_process(FIRST) && !is_in_any_process(SECOND),
         "a secret is in argv or environ"
     );
     for node in 1..=2 {
@@ -186,7 +186,7 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     has_read(&[FIRST, SECOND]);
     // A restarted daemon does not send the signal again.
     lab.crash(1);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     secret("update", "short");
     has_read(&[FIRST, SECOND, "short"]);
     assert_eq!(roots(&lab), containers, "it is the same container");

@@ -26,7 +26,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
         lab.configure(node, |text| format!("{text}\n[mqtt]\nurl = 'mqtt://10.67.0.3{rest}\n"));
     }
     // A restarted node can still be listed as ready, and a failed pull would use up an attempt.
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     project.run("docker service create -d --name everywhere --mode global busybox");
     project.await_output("docker service ls", "3/3");
     assert_eq!(lab.leader(1), Some(leader));

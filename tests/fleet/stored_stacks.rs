@@ -40,7 +40,7 @@ fn a_stack_is_exported_rolled_back_stopped_and_started_after_its_leader_is_lost(
     project.lab.kill(leader);
     project.await_output(SHOW, "two's two two two new");
     project.lab.start(leader);
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
 
     assert_eq!(project.run("bramble stack export blog"), COMPOSE.trim());
     project

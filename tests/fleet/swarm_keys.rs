@@ -48,11 +48,11 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let leader = lab.leader(asked).expect("there is one");
     lab.crash(leader);
     lab.start(away);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let is_over =
         || lab.get(asked, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
     lab.wait("every node has a certificate from the new CA", is_over);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let again = lab.docker(away, &["swarm", "ca", "--rotate", "--quiet"]);
     assert_eq!(again, "", "it waits for the rotation");
     assert!(is_over());
@@ -68,8 +68,8 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--quiet", "--name", "web", "whoami"];
     lab.docker(1, &create);
-    let said = lab.docker(1, &["swarm", "update", "--autolock=true"]);
-    let key = said.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
+    let output_text = lab.docker(1, &["swarm", "update", "--autolock=true"]);
+    let key = output_text.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
     assert_eq!(lab.docker(1, &["swarm", "unlock-key", "--quiet"]).trim(), key);
     let lock = lab.directory().join("1/data/consensus/lock");
     lab.wait("the log is locked", || lock.exists());
@@ -94,7 +94,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     assert_eq!(lab.container_processes(1), containers);
     let opened = unlock(&lab, 1, rotated.trim());
     assert!(opened.status.success(), "{}", both(&opened));
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     assert_eq!(lab.running(1, "web"), [1]);
     assert_eq!(lab.container_processes(1), containers, "the containers are unchanged");
 
@@ -102,7 +102,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     lab.wait("the log is unlocked", || !lock.exists());
     lab.wait("the node leads again", || lab.leader(1) == Some(1));
     lab.crash(1);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     assert_eq!(state(&lab, 1), "active");
 }
 

@@ -89,7 +89,7 @@ pub fn reporting() -> Lab {
             text + "\n[mqtt]\nurl = \"mqtt://10.67.0.3\"\ncommands = true\n"
         });
     }
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     lab
 }
 
@@ -117,19 +117,19 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     lab.wait("the service is reported", || {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":1"))
     });
-    let said = |lab: &Lab, topic: &str, payload: &str, more: &[&str]| {
-        let mut said = lab.on_node(3, "mosquitto_pub");
-        said.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(more);
-        assert!(said.status().expect("it is installed").success());
+    let output_text = |lab: &Lab, topic: &str, payload: &str, more: &[&str]| {
+        let mut output_text = lab.on_node(3, "mosquitto_pub");
+        output_text.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(more);
+        assert!(output_text.status().expect("it is installed").success());
     };
     let services = lab.get(1, "/services").expect("a list");
     let id = services[0]["ID"].as_str().expect("an id").to_owned();
     let state = listener.find(|line| line.contains(&id) && line.contains("/state"));
     let replicas = state.split_once("/state").expect("a topic").0.to_owned() + "/set/replicas";
     // The broker replays the retained message to the next leader, which must ignore it.
-    said(&lab, &replicas, "3", &["--retain"]);
-    said(&lab, &replicas, "two", &[]);
-    said(&lab, &replicas, "2", &[]);
+    output_text(&lab, &replicas, "3", &["--retain"]);
+    output_text(&lab, &replicas, "two", &[]);
+    output_text(&lab, &replicas, "2", &[]);
     lab.wait("the service is scaled by a message", || {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":2"))
     });
@@ -143,7 +143,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
         listener.has(|line| line.ends_with("/availability offline"))
     });
     lab.start(lost);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     let told = lab.get(3, "/services/told").expect("it exists");
     assert_eq!(told["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
 

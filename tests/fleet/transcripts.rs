@@ -25,9 +25,9 @@ use crate::lab::{Lab, both};
 /// The timeout for a read-only command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Substrings that identify a read-only command.
-const LOOKS: [&str; 9] =
+const READ_ONLY_COMMANDS: [&str; 9] =
     [" ls", " ps", " info", " inspect", " logs", "curl ", " images", " services", " get "];
 
 /// A command and its expected output.
@@ -128,7 +128,7 @@ fn play(
     let words = step.command.split(' ');
     let words = words.map(|word| known.get(word).cloned().unwrap_or_else(|| word.to_owned()));
     let command = words.collect::<Vec<_>>().join(" ");
-    let only_looks = LOOKS.iter().any(|word| command.contains(word));
+    let only_looks = READ_ONLY_COMMANDS.iter().any(|word| command.contains(word));
     let started = Instant::now();
     loop {
         let mut shell = lab.on_node(step.node, "bash");
@@ -141,7 +141,7 @@ fn play(
                 known.extend(found);
                 return Ok(());
             }
-            None if only_looks && started.elapsed() < TIMEOUT => std::thread::sleep(LOOK_AGAIN),
+            None if only_looks && started.elapsed() < TIMEOUT => std::thread::sleep(POLL_INTERVAL),
             None => return Err(printed),
         }
     }

@@ -12,7 +12,7 @@ pub(super) struct Behaviour {
     pub(super) preparing: u64,
     pub(super) stopping: u64,
     /// Whether they ignore the stop signal.
-    pub(super) is_stubborn: bool,
+    pub(super) ignores_stop_signal: bool,
     /// The probability that preparing or starting a container fails.
     pub(super) refusals_percent: u64,
     /// The time until a container crashes, if it does.
@@ -26,7 +26,7 @@ impl Default for Behaviour {
         Self {
             preparing: 50,
             stopping: 50,
-            is_stubborn: false,
+            ignores_stop_signal: false,
             refusals_percent: 0,
             crashes_after: None,
             finishes_after: None,
@@ -39,7 +39,7 @@ impl Behaviour {
         Self {
             preparing: random.pick(&[10, 100, 1_000]),
             stopping: random.pick(&[5, 50, 500]),
-            is_stubborn: random.percent(10),
+            ignores_stop_signal: random.percent(10),
             refusals_percent: random.pick(&[0, 0, 0, 2, 20]),
             crashes_after: random.pick(&[None, None, None, Some(300), Some(20_000), Some(200_000)]),
             finishes_after: None,

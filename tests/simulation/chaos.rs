@@ -205,7 +205,7 @@ impl World {
 
     /// Shuts a node down gracefully and restarts it later.
     fn leave(&mut self, place: Place) {
-        let Some(session) = self.nodes[place].agent.session.filter(|_| self.is_through(place))
+        let Some(session) = self.nodes[place].agent.session.filter(|_| self.has_live_session(place))
         else {
             return;
         };
@@ -234,7 +234,7 @@ impl World {
         self.trace(|| format!("board {place} gets a fresh card"));
         self.power_off(place);
         let old = &self.nodes[place];
-        self.judges.ledger.destroyed.extend(old.disk.0.values().map(|stored| stored.lineage));
+        self.checkers.ledger.destroyed.extend(old.disk.0.values().map(|stored| stored.lineage));
         let (side, skew, resources) = (old.side, old.skew, old.resources);
         let (power_life, daemon_life) = (old.power_life, old.daemon_life);
         let fresh = node(&mut self.random);

@@ -65,7 +65,7 @@ pub(super) struct Contact {
     pub(super) sent: Option<Fingerprint>,
     pub(super) is_sending: bool,
     /// Assignments in flight. Heartbeat responses do not overtake them.
-    pub(super) on_the_way: u32,
+    pub(super) in_flight: u32,
 }
 
 /// Identifies an assignment, to detect changes.

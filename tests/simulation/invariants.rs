@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{ClusterState, Generation, TaskId};
 
-pub use self::verdict::Breach;
+pub use self::verdict::Violation;
 pub(super) use self::{change::Committed, verdict::Verdict};
 use self::{
     change::{Change, Past},
@@ -40,7 +40,7 @@ use super::node::{SimulatedNode, Place};
 
 /// The state of the invariant checkers.
 #[derive(Debug, Default)]
-pub(super) struct Judges {
+pub(super) struct Checkers {
     pasts: BTreeMap<TaskId, Past>,
     forgotten: BTreeMap<TaskId, Past>,
     rollouts: Rollouts,
@@ -54,7 +54,7 @@ pub(super) struct Judges {
     pub(super) cold_starts: u64,
 }
 
-impl Judges {
+impl Checkers {
     /// Checks the state after a committed entry.
     pub(super) fn committed(&mut self, state: &ClusterState, entry: &Committed) -> Verdict {
         self.checks += 1;

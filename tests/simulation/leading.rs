@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::{ClusterState, Command, Entry, NodeId, Timestamp, snapshot};
-use bramble_planner::{self as planner, Heard, Planner};
+use bramble_planner::{self as planner, SessionView, Planner};
 
 use super::{
     node::{Place, Replica},
@@ -68,7 +68,7 @@ impl World {
         self.consensus.leaderships.insert(term, leadership);
         self.inherit(term, term - 1)?;
         self.wake_leader(term, 1);
-        self.spread_the_word();
+        self.notify_stale_leaders();
         for place in 0..self.nodes.len() {
             let delay = self.random.between(5, 600);
             self.schedule_in(delay, Event::Connect(place));
@@ -77,12 +77,12 @@ impl World {
     }
 
     /// Notifies reachable stale leaders of the new term.
-    pub(super) fn spread_the_word(&mut self) {
+    pub(super) fn notify_stale_leaders(&mut self) {
         let Some((latest, leader, _)) = self.leader() else { return };
         let old: Vec<u64> = self.consensus.leaderships.range(..latest).map(|(it, _)| *it).collect();
         for term in old {
             let place = self.consensus.leaderships[&term].place;
-            if self.nodes[place].hears(&self.nodes[leader]) {
+            if self.nodes[place].can_reach(&self.nodes[leader]) {
                 let delay = self.random.between(5, 500);
                 self.schedule_in(delay, Event::Resign(term));
             }
@@ -157,20 +157,20 @@ impl World {
     }
 
     /// A leader's in-memory session data.
-    pub(super) fn heard(&self, term: u64) -> Heard {
+    pub(super) fn heard(&self, term: u64) -> SessionView {
         let leadership = &self.consensus.leaderships[&term];
         let contacts = leadership.contacts.values().map(|contact| {
             let end = contact.silent_since.unwrap_or(self.now);
             let beats = (end - contact.opened_at) / 200;
             let last_heard = contact.opened_at + beats * 200 + leadership.ahead;
             let contact_heard = planner::Contact {
-                last_heard: Timestamp::from_millis(last_heard),
+                last_contact: Timestamp::from_millis(last_heard),
                 is_connected: contact.is_connected,
                 is_leaving: contact.is_leaving,
             };
             (contact.node, contact_heard)
         });
-        Heard {
+        SessionView {
             leader: self.nodes[leadership.place].id,
             leading_since: leadership.since,
             former_leader: leadership.former,
@@ -272,7 +272,7 @@ impl World {
         let is_whole = outcomes.iter().all(Result::is_ok);
         let known = Committed { leaving, planned_at, is_whole };
         let state = &self.nodes[leader].replica.as_ref().expect("it exists").state;
-        self.judges.committed(state, &known)?;
+        self.checkers.committed(state, &known)?;
         self.after_volume_commit(ticket, [&before, &after]);
         self.after_commit(term, ticket, proposal);
         Ok(())
@@ -310,7 +310,7 @@ impl World {
         let Some((term, leader, _)) = self.leader() else { return };
         let heard = |node: &&NodeId| {
             let place = self.place_of(**node);
-            place.is_some_and(|place| self.nodes[place].hears(&self.nodes[leader]))
+            place.is_some_and(|place| self.nodes[place].can_reach(&self.nodes[leader]))
         };
         if voters.iter().filter(heard).count() * 2 <= voters.len() {
             return;
@@ -337,13 +337,13 @@ impl World {
         let Some(replica) = &mut self.nodes[place].replica else { return Ok(()) };
         replica.is_applying = false;
         let Some((_, leader, _)) = self.leader() else { return Ok(()) };
-        if place == leader || !self.nodes[place].hears(&self.nodes[leader]) {
+        if place == leader || !self.nodes[place].can_reach(&self.nodes[leader]) {
             return Ok(());
         }
         self.catch_up(place)?;
         if self.is_healing || self.random.percent(10) {
             let replica = |place: Place| self.nodes[place].replica.as_ref().expect("it votes");
-            self.judges.followed(&replica(place).state, &replica(leader).state)?;
+            self.checkers.followed(&replica(place).state, &replica(leader).state)?;
         }
         Ok(())
     }

@@ -42,17 +42,17 @@ use self::{
     },
     world::{Event, World},
 };
-pub use self::{invariants::Breach, random::Random, storage::MIGRATION_FAULTS};
+pub use self::{invariants::Violation, random::Random, storage::MIGRATION_FAULTS};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 
 /// How long the state must be unchanged to count as converged. It exceeds the longest restart
 /// backoff.
-const REST: u64 = 70_000;
+const STABLE_FOR: u64 = 70_000;
 
 /// The timeout for a healed world to converge.
-const REST_WITHIN: u64 = 20 * MINUTE;
+const CONVERGENCE_TIMEOUT: u64 = 20 * MINUTE;
 
 /// Simulation options.
 #[derive(Debug, Clone, Copy, Default)]
@@ -61,7 +61,7 @@ pub struct Options {
     pub is_traced: bool,
     /// Whether heartbeat responses can overtake a changed assignment. This shows why the product
     /// forbids it.
-    pub answers_overtake: bool,
+    pub responses_overtake: bool,
     /// Whether the nodes track volumes, and people deploy, move and restore stateful services.
     pub tracks_volumes: bool,
     /// Whether the checker ignores that a person gave up a volume. This shows that it can fail.
@@ -128,19 +128,19 @@ pub struct Failure {
     /// The simulated time of the violation, in milliseconds.
     pub at: u64,
     /// An invariant violation.
-    pub breach: Breach,
+    pub violation: Violation,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, hours, options, at, breach } = self;
-        let overtake = if options.answers_overtake { " --overtake" } else { "" };
+        let Self { seed, hours, options, at, violation } = self;
+        let overtake = if options.responses_overtake { " --overtake" } else { "" };
         let volumes = if options.tracks_volumes { " --volumes" } else { "" };
         let seconds = *at / 1_000;
         writeln!(
             formatter,
             "{} was violated after {seconds} s: {}",
-            breach.invariant, breach.text
+            violation.invariant, violation.text
         )?;
         write!(
             formatter,
@@ -159,8 +159,8 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
     let result = bootstrap(&mut world).and_then(|()| {
         while world.now < started_at + hours * HOUR {
             let chaos = world.random.between(3, 15) * MINUTE;
-            cause_trouble(&mut world, chaos)?;
-            come_to_rest(&mut world)?;
+            inject_faults(&mut world, chaos)?;
+            heal_and_converge(&mut world)?;
             summary.rests += 1;
         }
         Ok(())
@@ -170,12 +170,12 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
             simulated: world.now - started_at,
             events: world.events,
             entries: world.leader().map_or(0, |(_, _, state)| state.version().0),
-            checks: world.judges.checks,
+            checks: world.checkers.checks,
             migration_faults: world.migration_faults,
-            cold_starts: world.judges.cold_starts,
+            cold_starts: world.checkers.cold_starts,
             ..summary
         }),
-        Err(breach) => Err(Failure { seed, hours, options, at: world.now, breach }),
+        Err(violation) => Err(Failure { seed, hours, options, at: world.now, violation }),
     }
 }
 
@@ -203,7 +203,7 @@ fn bootstrap(world: &mut World) -> Verdict {
 }
 
 /// Injects faults and operator requests for a duration.
-fn cause_trouble(world: &mut World, milliseconds: u64) -> Verdict {
+fn inject_faults(world: &mut World, milliseconds: u64) -> Verdict {
     world.is_healing = false;
     world.schedule_in(100, Event::Operate);
     let delay = world.random.wait(world.conditions.disturbance);
@@ -212,18 +212,18 @@ fn cause_trouble(world: &mut World, milliseconds: u64) -> Verdict {
 }
 
 /// Heals all faults and checks that the cluster converges.
-fn come_to_rest(world: &mut World) -> Verdict {
+fn heal_and_converge(world: &mut World) -> Verdict {
     world.heal();
     let healed_at = world.now;
     world.run_until(world.now + 20_000)?;
     let mut quiet_since = world.now;
     let mut version = None;
-    while world.now < quiet_since + REST
+    while world.now < quiet_since + STABLE_FOR
         || !world.is_still()
         || converged_plan_is_empty::is_pause_ending(world)
     {
-        if world.now > healed_at + REST_WITHIN {
-            return healed_cluster_converges::restless(REST_WITHIN / MINUTE);
+        if world.now > healed_at + CONVERGENCE_TIMEOUT {
+            return healed_cluster_converges::not_converged(CONVERGENCE_TIMEOUT / MINUTE);
         }
         world.tidy_up();
         if world.options.tracks_volumes {
@@ -243,7 +243,7 @@ fn come_to_rest(world: &mut World) -> Verdict {
         if replica.state.version() != state.version() {
             let text =
                 format!("a voter is at version {} after convergence", replica.state.version());
-            return Err(Breach { invariant: "replicas_agree", text });
+            return Err(Violation { invariant: "replicas_agree", text });
         }
         replicas_agree::check_bytes(&replica.state, state)?;
     }

@@ -44,7 +44,7 @@ fn parse_arguments(mut arguments: impl Iterator<Item = String>) -> Option<Argume
             "--worlds" => parsed.worlds = arguments.next()?.parse().ok()?,
             "--volumes" => parsed.options.tracks_volumes = true,
             "--trace" => parsed.options.is_traced = true,
-            "--overtake" => parsed.options.answers_overtake = true,
+            "--overtake" => parsed.options.responses_overtake = true,
             _ => return None,
         }
     }

@@ -131,7 +131,7 @@ impl SimulatedNode {
         Timestamp::from_millis(now + self.skew)
     }
 
-    pub(super) fn hears(&self, other: &Self) -> bool {
+    pub(super) fn can_reach(&self, other: &Self) -> bool {
         self.is_up && other.is_up && self.side == other.side
     }
 
@@ -284,7 +284,7 @@ impl SimulatedNode {
             }
             NodeAction::Signal { reason, .. } => {
                 task.phase = stopping(&task.phase, clock, None, *reason);
-                if !behaviour.is_stubborn {
+                if !behaviour.ignores_stop_signal {
                     let exit_code = random.pick(&[0, 143]);
                     let delay = random.wait(behaviour.stopping);
                     effects.push((now + delay, id, Effect::Ended { exit_code }));

@@ -13,7 +13,7 @@ mod site;
 use std::{collections::BTreeMap, fmt};
 
 use self::site::Site;
-use crate::Breach;
+use crate::Violation;
 
 /// A rule of the protocol that the simulator breaks, to show that the checks notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,13 +41,13 @@ pub struct Failure {
     /// The world's seed.
     pub seed: u64,
     /// The invariant violation.
-    pub breach: Breach,
+    pub violation: Violation,
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, breach } = self;
-        writeln!(formatter, "{} was violated: {}", breach.invariant, breach.text)?;
+        let Self { seed, violation } = self;
+        writeln!(formatter, "{} was violated: {}", violation.invariant, violation.text)?;
         write!(formatter, "replay this test with BRAMBLE_REPLICATION_SEEDS={seed}..{}", seed + 1)
     }
 }
@@ -71,7 +71,7 @@ pub fn simulate(
                 site.recover()
             })
         });
-        result.map_err(|breach| Failure { seed, breach })?;
+        result.map_err(|violation| Failure { seed, violation })?;
         counts = site.counts;
     }
     Ok(counts)

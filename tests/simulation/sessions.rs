@@ -28,15 +28,15 @@ impl World {
     pub(super) fn confirmed_at(&self, place: Place) -> Option<u64> {
         let node = &self.nodes[place];
         let known = node.agent.confirmed_at;
-        let Some(session) = node.agent.session.filter(|_| self.is_through(place)) else {
+        let Some(session) = node.agent.session.filter(|_| self.has_live_session(place)) else {
             return known;
         };
         if self.leader().is_none_or(|(term, ..)| term != session.term) {
             return known;
         }
         let contact = &self.consensus.leaderships[&session.term].contacts[&place];
-        let has_news = contact.is_sending || contact.on_the_way > 0;
-        if contact.sent.is_none() || (has_news && !self.options.answers_overtake) {
+        let has_news = contact.is_sending || contact.in_flight > 0;
+        if contact.sent.is_none() || (has_news && !self.options.responses_overtake) {
             return known;
         }
         let since = (self.now - session.opened_at).checked_sub(ROUND_TRIP);
@@ -45,11 +45,11 @@ impl World {
     }
 
     /// Whether the node's session is open at both ends and the link is up.
-    pub(super) fn is_through(&self, place: Place) -> bool {
+    pub(super) fn has_live_session(&self, place: Place) -> bool {
         let Some(session) = self.nodes[place].agent.session else { return false };
         let Some(leadership) = self.consensus.leaderships.get(&session.term) else { return false };
         let contact = leadership.contacts.get(&place);
-        self.nodes[place].hears(&self.nodes[leadership.place])
+        self.nodes[place].can_reach(&self.nodes[leadership.place])
             && contact.is_some_and(|contact| contact.number == session.number)
     }
 
@@ -69,7 +69,7 @@ impl World {
             for (place, contact) in &mut leadership.contacts {
                 let session = nodes[*place].agent.session;
                 let is_theirs = session.is_some_and(|session| session.number == contact.number);
-                if is_theirs && nodes[*place].hears(&nodes[leadership.place]) {
+                if is_theirs && nodes[*place].can_reach(&nodes[leadership.place]) {
                     contact.silent_since = None;
                 } else {
                     contact.silent_since.get_or_insert(now);
@@ -87,7 +87,7 @@ impl World {
             self.look(place, 10);
         }
         self.call_election();
-        self.spread_the_word();
+        self.notify_stale_leaders();
         if let Some((_, leader, _)) = self.leader() {
             for place in (0..self.nodes.len()).filter(|place| *place != leader) {
                 let delay = self.random.wait(100);
@@ -98,7 +98,7 @@ impl World {
 
     /// Connects a node without a session to a leader, if it can reach one.
     pub(super) fn connect(&mut self, place: Place) {
-        if !self.nodes[place].is_up || self.is_through(place) {
+        if !self.nodes[place].is_up || self.has_live_session(place) {
             return;
         }
         let nodes = &self.nodes;
@@ -106,7 +106,7 @@ impl World {
             .consensus
             .leaderships
             .iter()
-            .filter(|(_, it)| nodes[place].hears(&nodes[it.place]))
+            .filter(|(_, it)| nodes[place].can_reach(&nodes[it.place]))
             .map(|(term, _)| *term)
             .collect();
         if choices.len() > 1 && !self.random.percent(10) {
@@ -156,7 +156,7 @@ impl World {
             is_leaving: false,
             sent: None,
             is_sending: false,
-            on_the_way: 0,
+            in_flight: 0,
         };
         for (other, leadership) in &mut self.consensus.leaderships {
             if *other == term {
@@ -245,7 +245,7 @@ impl World {
         }
         let leadership = self.consensus.leaderships.get_mut(&term);
         if let Some(contact) = leadership.and_then(|it| it.contacts.get_mut(&place)) {
-            contact.on_the_way += 1;
+            contact.in_flight += 1;
         }
         let message = Event::Assigned { place, session, assignment, is_copy: false };
         self.schedule_in(delay, message);
@@ -281,7 +281,7 @@ impl World {
             return Ok(());
         }
         let is_current = node.agent.session.is_some_and(|it| it.number == session);
-        if is_current && !self.is_through(place) {
+        if is_current && !self.has_live_session(place) {
             // The transport repeats it until the session ends.
             let assignment = Arc::clone(assignment);
             let message = Event::Assigned { place, session, assignment, is_copy };
@@ -292,12 +292,12 @@ impl World {
         let leadership = term.and_then(|term| self.consensus.leaderships.get_mut(&term));
         let contact = leadership.and_then(|it| it.contacts.get_mut(&place));
         if let Some(contact) = contact.filter(|it| !is_copy && it.number == session) {
-            contact.on_the_way -= 1;
+            contact.in_flight -= 1;
         }
         let node = &mut self.nodes[place];
         if node.accept(assignment) {
             let life = (node.power_life, node.daemon_life);
-            self.judges.accepted(place, life, assignment.generation)?;
+            self.checkers.accepted(place, life, assignment.generation)?;
             self.look(place, 5);
         }
         Ok(())
@@ -333,7 +333,7 @@ impl World {
         reports: Vec<TaskReport>,
     ) {
         let Some(leadership) = self.consensus.leaderships.get(&term) else { return };
-        if self.nodes[place].hears(&self.nodes[leadership.place]) {
+        if self.nodes[place].can_reach(&self.nodes[leadership.place]) {
             let states = reports.iter().map(|report| (report.id, report.status.state)).collect();
             let origin = Origin::Reports { place, session, states };
             self.propose(term, vec![Command::ReportTasks { node, reports }], origin);

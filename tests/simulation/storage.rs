@@ -46,7 +46,7 @@ impl World {
         let delay = self.random.between(20, 900);
         self.schedule_in(delay, Event::TendDisk(place));
         for (_, task) in self.live().filter(|(at, _)| *at == place).collect::<Vec<_>>() {
-            self.judges.ledger.access(&mut self.nodes[place], task)?;
+            self.checkers.ledger.access(&mut self.nodes[place], task)?;
         }
         if !self.nodes[place].is_up {
             return Ok(());
@@ -81,7 +81,7 @@ impl World {
     }
 
     fn session_term(&self, place: Place) -> Option<u64> {
-        self.nodes[place].agent.session.filter(|_| self.is_through(place)).map(|it| it.term)
+        self.nodes[place].agent.session.filter(|_| self.has_live_session(place)).map(|it| it.term)
     }
 
     fn take_step(&mut self, place: Place, step: StorageStep) -> Verdict {
@@ -97,7 +97,7 @@ impl World {
             }
             StorageStep::Delete(copy) => {
                 let stored = node.disk.0.remove(&copy.name).expect("it was listed");
-                return self.judges.ledger.deleted(&self.nodes, stored.lineage, stored.writes);
+                return self.checkers.ledger.deleted(&self.nodes, stored.lineage, stored.writes);
             }
             StorageStep::Send { copy, to, epoch, started } => {
                 let sending = &mut node.agent.storage.sending;
@@ -204,7 +204,7 @@ impl World {
         self.schedule_in(delay, Event::PowerOn(place));
         if self.random.percent(5) {
             let lost = self.nodes[place].disk.0.pop_last();
-            self.judges.ledger.destroyed.extend(lost.map(|(_, stored)| stored.lineage));
+            self.checkers.ledger.destroyed.extend(lost.map(|(_, stored)| stored.lineage));
         }
     }
 

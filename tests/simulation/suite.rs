@@ -41,9 +41,9 @@ fn fresh_seeds_pass() {
 /// A heartbeat response confirms the node's current assignment.
 #[test]
 fn a_response_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
-    let options = Options { answers_overtake: true, ..Options::default() };
+    let options = Options { responses_overtake: true, ..Options::default() };
     let failure = (7..200).find_map(|seed| simulate(seed, 1, options).err()).expect("a run fails");
-    assert_eq!(failure.breach.invariant, "task_never_runs_on_two_nodes", "{failure}");
+    assert_eq!(failure.violation.invariant, "task_never_runs_on_two_nodes", "{failure}");
 }
 
 /// Fixed seeds run until the source, the destination and the leader have each failed at every step
@@ -74,7 +74,7 @@ fn a_stray_copy_is_not_preferred_to_that_of_a_removed_service() {
 fn a_start_on_another_volume_without_consent_is_detected() {
     let options = Options { tracks_volumes: true, ignores_consent: true, ..Options::default() };
     let failure = (1..20).find_map(|seed| simulate(seed, 1, options).err()).expect("a run fails");
-    assert_eq!(failure.breach.invariant, "task_finds_its_data", "{failure}");
+    assert_eq!(failure.violation.invariant, "task_finds_its_data", "{failure}");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_volume_has_one_writer_while_services_are_renamed() {
     }
     let weakened = Options { skips_handover: true, ..options };
     let failure = (1..20).find_map(|seed| simulate(seed, 1, weakened).err()).expect("a run fails");
-    assert_eq!(failure.breach.invariant, "data_is_handed_over", "{failure}");
+    assert_eq!(failure.violation.invariant, "data_is_handed_over", "{failure}");
 }
 
 /// `BRAMBLE_REPLICATION_SEEDS=FIRST..END` runs other worlds, and traces a single one.
@@ -117,9 +117,9 @@ fn each_weakening_of_the_replication_protocol_is_detected() {
     ] {
         let mut failures = (1..99)
             .filter_map(|seed| replication::simulate(seed..=seed, Some(weakening), false).err());
-        let found = failures.find(|it| invariants.contains(&it.breach.invariant));
+        let found = failures.find(|it| invariants.contains(&it.violation.invariant));
         let found = found.unwrap_or_else(|| panic!("{weakening:?} went unnoticed"));
-        println!("{weakening:?}: {} in world {}", found.breach.invariant, found.seed);
+        println!("{weakening:?}: {} in world {}", found.violation.invariant, found.seed);
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     node::{Agent, SimulatedNode, Effect, Place, Process, Round},
     consensus::Consensus,
     disk::{Disk, Stored},
-    invariants::{Judges, Verdict},
+    invariants::{Checkers, Verdict},
     random::Random,
 };
 
@@ -97,7 +97,7 @@ pub(super) struct World {
     pub(super) behaviours: BTreeMap<ServiceId, Behaviour>,
     /// Whether fault injection has stopped.
     pub(super) is_healing: bool,
-    pub(super) judges: Judges,
+    pub(super) checkers: Checkers,
     pub(super) options: Options,
     pub(super) events: u64,
     pub(super) migration_faults: u32,
@@ -125,7 +125,7 @@ impl World {
             operator_commands: 0,
             behaviours: BTreeMap::new(),
             is_healing: false,
-            judges: Judges::default(),
+            checkers: Checkers::default(),
             options,
             events: 0,
             migration_faults: 0,
@@ -232,7 +232,7 @@ impl World {
         let confirmed_at = self.nodes[place].agent.confirmed_at;
         let is_cut_off = confirmed_at.is_none_or(|at| self.now >= at + CUT_OFF_AFTER);
         // A partitioned agent wakes on the next heartbeat response.
-        let answer_at = (is_cut_off && self.is_through(place)).then_some(self.now + 200);
+        let answer_at = (is_cut_off && self.has_live_session(place)).then_some(self.now + 200);
         if let Some(wake_at) = [wake_at, answer_at].into_iter().flatten().min() {
             // The agent's timers have a few milliseconds of jitter.
             let at = wake_at.max(self.now + 1) + self.random.between(0, 10);
@@ -259,10 +259,10 @@ impl World {
         }
         node.finish(task, effect, self.now);
         if node.is_live(task) && matches!(effect, Effect::Started { .. }) {
-            self.let_live(place, task);
-            self.judges.started(&self.nodes, place, task)?;
+            self.schedule_exit(place, task);
+            self.checkers.started(&self.nodes, place, task)?;
             if self.options.tracks_volumes {
-                self.judges.ledger.access(&mut self.nodes[place], task)?;
+                self.checkers.ledger.access(&mut self.nodes[place], task)?;
             }
         }
         self.look(place, 10);
@@ -275,7 +275,7 @@ impl World {
     }
 
     /// Schedules a started container's crash or completion, if any.
-    fn let_live(&mut self, place: Place, task: TaskId) {
+    fn schedule_exit(&mut self, place: Place, task: TaskId) {
         let node = &self.nodes[place];
         let (power_life, daemon_life) = (node.power_life, node.daemon_life);
         let container = &node.containers[&task];
@@ -310,7 +310,7 @@ impl World {
     /// Whether a node can reach a majority of the voters.
     pub(super) fn has_quorum(&self, place: Place) -> bool {
         let (voters, me) = (&self.consensus.voters, &self.nodes[place]);
-        let heard = self.nodes.iter().filter(|it| it.hears(me) && voters.contains(&it.id));
+        let heard = self.nodes.iter().filter(|it| it.can_reach(me) && voters.contains(&it.id));
         voters.contains(&me.id) && heard.count() * 2 > voters.len()
     }
 

@@ -9,7 +9,7 @@ use bramble_tests::fake_firmware::Reset;
 use crate::{
     card::Bench,
     medium::{Loss, Power},
-    suite::{Machine, Way},
+    suite::{Machine, Backend},
 };
 
 /// The step that an update reached before the power failed.
@@ -59,7 +59,7 @@ fn settle(machine: &Machine) -> (Slot, u64) {
     panic!("the machine never stabilizes");
 }
 
-fn cut_everywhere(way: Way) {
+fn cut_everywhere(way: Backend) {
     let bench = Bench::new();
     let file = bench.update(2);
     let power = Power::steady();
@@ -87,20 +87,20 @@ fn cut_everywhere(way: Way) {
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_kernel_backend() {
-    cut_everywhere(Way::Kernel);
+    cut_everywhere(Backend::Kernel);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_mailbox_backend() {
-    cut_everywhere(Way::Mailbox);
+    cut_everywhere(Backend::Mailbox);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_emulator_backend() {
-    cut_everywhere(Way::Emulator);
+    cut_everywhere(Backend::Emulator);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_counted_backend() {
-    cut_everywhere(Way::Counted);
+    cut_everywhere(Backend::Counted);
 }

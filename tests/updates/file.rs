@@ -9,7 +9,7 @@ use minisign::KeyPair;
 use crate::{
     card::{Bench, SLOT_BYTES, running},
     medium::Power,
-    suite::{Machine, Way},
+    suite::{Machine, Backend},
 };
 
 fn try_install(
@@ -17,7 +17,7 @@ fn try_install(
     file: &[u8],
     running: &RunningSystem,
 ) -> (Result<(), InstallError>, usize) {
-    let machine = Machine::new(bench, "file", Way::Counted);
+    let machine = Machine::new(bench, "file", Backend::Counted);
     let power = Power::steady();
     let mut card: Card = machine.card(&power);
     let mut reader = file;

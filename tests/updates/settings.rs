@@ -16,7 +16,7 @@ use fatfs::{FileSystem, FsOptions};
 use crate::{
     card::{Bench, SLOT_BYTES, SLOTS, slot_image},
     medium::{Loss, Power},
-    suite::{Machine, Way},
+    suite::{Machine, Backend},
 };
 
 const OVERLAY: &[u8] = b"\xd0\x0d\xfe\xed an overlay";
@@ -80,7 +80,7 @@ fn overwrite(machine: &Machine, slot: Slot, bytes: &[u8]) {
 
 /// A new card whose `config.txt` was edited on Windows.
 fn edited(bench: &Bench) -> Machine {
-    let (machine, mut bytes) = (Machine::new(bench, "card", Way::Mailbox), slot_image(1));
+    let (machine, mut bytes) = (Machine::new(bench, "card", Backend::Mailbox), slot_image(1));
     {
         let file_system = FileSystem::new(Cursor::new(&mut bytes), FsOptions::new()).unwrap();
         let mut config = file_system.root_dir().open_file("config.txt").unwrap();
@@ -117,7 +117,7 @@ fn a_manual_edit_survives_changed_settings_and_updates() {
 #[test]
 fn every_written_slot_names_itself() {
     let (bench, power) = (Bench::new(), Power::steady());
-    let machine = Machine::new(&bench, "card", Way::Mailbox);
+    let machine = Machine::new(&bench, "card", Backend::Mailbox);
     machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
     assert_eq!(text(&machine, Slot::B, "cmdline.txt"), "quiet version=2 bramble.slot=b\n");
     machine.card(&power).commit(Slot::B).unwrap();
@@ -145,7 +145,7 @@ fn an_update_from_an_earlier_installer_boots_in_either_slot_and_falls_back() {
 #[test]
 fn settings_survive_an_update_and_can_be_removed() {
     let bench = Bench::new();
-    let (machine, power) = (Machine::new(&bench, "card", Way::Mailbox), Power::steady());
+    let (machine, power) = (Machine::new(&bench, "card", Backend::Mailbox), Power::steady());
     fs::create_dir(bench.path("overlays")).unwrap();
     fs::write(bench.path("overlays/hat.dtbo"), OVERLAY).unwrap();
     let shipped = BootSettings::shipped_overlays(&mut machine.card(&power), Slot::A).unwrap();
@@ -178,7 +178,7 @@ fn settings_survive_an_update_and_can_be_removed() {
 #[test]
 fn bad_settings_are_rolled_back_and_tried_three_times() {
     let bench = Bench::new();
-    let machine = Machine::new(&bench, "card", Way::Mailbox);
+    let machine = Machine::new(&bench, "card", Backend::Mailbox);
     let (good, bad) = (arguments("good"), arguments("bad"));
     apply(&machine, &good);
     for (reset, will_retry) in
@@ -202,11 +202,11 @@ fn a_power_cut_at_any_write_leaves_a_card_that_boots_and_applies_the_settings() 
         pid_1(machine, power, machine.boot(Reset::Reboot).slot, &wanted)
     };
     let steady = Power::steady();
-    let whole = change(&Machine::new(&bench, "whole", Way::Mailbox), &steady);
+    let whole = change(&Machine::new(&bench, "whole", Backend::Mailbox), &steady);
     assert_eq!(whole, Some(SettingsState::OnTrial));
     for cut in 0..steady.writes() {
         for loss in [Loss::All, Loss::Some, Loss::None] {
-            let machine = Machine::new(&bench, "cut", Way::Mailbox);
+            let machine = Machine::new(&bench, "cut", Backend::Mailbox);
             assert_eq!(change(&machine, &Power::failing_after(cut, loss)), None, "cut {cut}");
             assert_eq!(machine.version(&machine.boot(Reset::Power)), 1, "cut {cut}, {loss:?}");
             let states = [Reset::Power, Reset::Reboot, Reset::Reboot, Reset::Reboot]

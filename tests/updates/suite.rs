@@ -19,14 +19,14 @@ use crate::{
 
 /// The trial boot backends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Backend {
     Kernel,
     Mailbox,
     Emulator,
     Counted,
 }
 
-pub(crate) const WAYS: [Way; 4] = [Way::Kernel, Way::Mailbox, Way::Emulator, Way::Counted];
+pub(crate) const BACKENDS: [Backend; 4] = [Backend::Kernel, Backend::Mailbox, Backend::Emulator, Backend::Counted];
 
 /// A mailbox backed by the fake firmware.
 struct Mailbox(FakeFirmware);
@@ -42,14 +42,14 @@ pub(crate) struct Machine {
     pub(crate) image: PathBuf,
     pub(crate) firmware: FakeFirmware,
     directory: PathBuf,
-    way: Way,
+    way: Backend,
 }
 
 impl Machine {
-    pub(crate) fn new(bench: &Bench, name: &str, way: Way) -> Self {
+    pub(crate) fn new(bench: &Bench, name: &str, way: Backend) -> Self {
         let image = bench.card(name);
         let firmware = FakeFirmware::new(&image);
-        let firmware = if way == Way::Counted { firmware.without_flag() } else { firmware };
+        let firmware = if way == Backend::Counted { firmware.without_flag() } else { firmware };
         Self { image, firmware, directory: bench.path(&format!("{name}.boot")), way }
     }
 
@@ -83,10 +83,10 @@ impl Machine {
     pub(crate) fn arm(&self, power: &Power, trial: Slot) -> Result<(), ArmError> {
         let mut card = self.card(power);
         let mut way: Box<dyn TryBoot> = match self.way {
-            Way::Kernel => Box::new(KernelTryBoot),
-            Way::Mailbox => Box::new(FlagTryBoot(Mailbox(self.firmware.clone()))),
-            Way::Emulator => Box::new(FlagTryBoot(EmulatorFlag)),
-            Way::Counted => Box::new(CountedTryBoot),
+            Backend::Kernel => Box::new(KernelTryBoot),
+            Backend::Mailbox => Box::new(FlagTryBoot(Mailbox(self.firmware.clone()))),
+            Backend::Emulator => Box::new(FlagTryBoot(EmulatorFlag)),
+            Backend::Counted => Box::new(CountedTryBoot),
         };
         match way.arm(&mut card, trial)? {
             Reboot::Plain => {}
@@ -100,7 +100,7 @@ impl Machine {
 }
 
 /// A machine that has installed version 2 and rebooted into it.
-fn on_trial(bench: &Bench, way: Way) -> (Machine, Boot) {
+fn on_trial(bench: &Bench, way: Backend) -> (Machine, Boot) {
     let (machine, power) = (Machine::new(bench, &format!("{way:?}"), way), Power::steady());
     let boot = machine.boot(Reset::Power);
     assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A));
@@ -117,11 +117,11 @@ fn on_trial(bench: &Bench, way: Way) -> (Machine, Boot) {
 #[test]
 fn a_committed_trial_persists() {
     let bench = Bench::new();
-    for way in WAYS {
+    for way in BACKENDS {
         let (machine, _) = on_trial(&bench, way);
         let mut card = machine.card(&Power::steady());
         let verdict = at_boot(&mut card, Slot::B);
-        let is_counted = way == Way::Counted;
+        let is_counted = way == Backend::Counted;
         let expected = if is_counted { BootVerdict::Trial } else { BootVerdict::Settled };
         assert_eq!(verdict, expected);
         assert_eq!(card.default_slot().expect("a card"), Slot::A, "not committed yet");
@@ -136,14 +136,14 @@ fn a_committed_trial_persists() {
 #[test]
 fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
     let bench = Bench::new();
-    for way in WAYS {
+    for way in BACKENDS {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
             let (machine, _) = on_trial(&bench, way);
             let _ = at_boot(&mut machine.card(&Power::steady()), Slot::B);
             let boot = machine.boot(reset);
             assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A), "{way:?} {reset:?}");
             let verdict = at_boot(&mut machine.card(&Power::steady()), Slot::A);
-            let is_counted = way == Way::Counted;
+            let is_counted = way == Backend::Counted;
             let expected = if is_counted { BootVerdict::FellBack } else { BootVerdict::Settled };
             assert_eq!(verdict, expected, "{way:?} {reset:?}");
             assert_eq!(machine.boot(Reset::Power).slot, Slot::A);
@@ -155,7 +155,7 @@ fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
 #[test]
 fn a_slot_that_never_reaches_pid_1_is_rolled_back() {
     let bench = Bench::new();
-    for way in [Way::Kernel, Way::Mailbox, Way::Emulator] {
+    for way in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
             let (machine, boot) = on_trial(&bench, way);
             assert_eq!(boot.watchdog_seconds, Some(60));
@@ -171,7 +171,7 @@ fn a_slot_that_never_reaches_pid_1_is_rolled_back() {
 #[test]
 fn a_counted_trial_that_starts_twice_is_rolled_back() {
     let bench = Bench::new();
-    let (machine, _) = on_trial(&bench, Way::Counted);
+    let (machine, _) = on_trial(&bench, Backend::Counted);
     let mut card = machine.card(&Power::steady());
     assert_eq!(at_boot(&mut card, Slot::B), BootVerdict::Trial);
     // The default was changed back, yet the firmware starts the trial's slot again.
@@ -184,12 +184,12 @@ fn a_counted_trial_that_starts_twice_is_rolled_back() {
 fn the_best_backend_is_selected() {
     let bench = Bench::new();
     let sources = Sources { proc: bench.path("no-proc"), sys: bench.path("no-sys") };
-    let machine = Machine::new(&bench, "emulated", Way::Emulator);
+    let machine = Machine::new(&bench, "emulated", Backend::Emulator);
     let mut card = machine.card(&Power::steady());
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted", "no flag is offered");
     machine.boot(Reset::Power);
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "firmware");
-    let old = Machine::new(&bench, "old", Way::Counted);
+    let old = Machine::new(&bench, "old", Backend::Counted);
     old.boot(Reset::Power);
     let mut card = old.card(&Power::steady());
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted");
@@ -214,7 +214,7 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
         fs::create_dir_all(root.join("device-tree")).expect("a directory");
         fs::write(root.join("device-tree/compatible"), format!("raspberrypi,{model}\0")).unwrap();
         let sources = Sources { proc: root.clone(), sys: root.clone() };
-        let mut machine = Machine::new(&bench, "pi", Way::Mailbox);
+        let mut machine = Machine::new(&bench, "pi", Backend::Mailbox);
         machine.firmware = machine.firmware.of_model(filter);
         machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
         let mut card = machine.card(&power);
@@ -241,7 +241,7 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
 #[test]
 fn a_power_cut_clears_a_trial_request() {
     let bench = Bench::new();
-    for way in [Way::Kernel, Way::Mailbox, Way::Emulator] {
+    for way in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
         let (machine, power) = (Machine::new(&bench, "lost", way), Power::steady());
         machine.boot(Reset::Power);
         machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");

@@ -100,7 +100,7 @@ impl Content<'_> {
                     let reason = format!(
                         "no reachable node has the files for {target}: deploy the stack again"
                     );
-                    self.images.tell(self.task, reason);
+                    self.images.report_status(self.task, reason);
                 }
                 sleep(RETRY_DELAY).await;
             }

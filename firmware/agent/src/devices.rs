@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, thread, time::Duration};
 
 use bramble_cluster::{NodeDevice, DeviceUse};
-use bramble_host::{Announcements, Places, Sources, devices};
+use bramble_host::{Uevents, Places, Sources, devices};
 use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 
@@ -21,7 +21,7 @@ pub(crate) struct WatchedDevices {
 
 impl WatchedDevices {
     /// Performs the initial scan.
-    pub(crate) fn look(sources: &Sources) -> Self {
+    pub(crate) fn scan(sources: &Sources) -> Self {
         let places = Places { sources: sources.clone(), ..Places::default() };
         let known = watch::Sender::new(Arc::new(devices::devices(&places)));
         Self { places, known }
@@ -33,7 +33,7 @@ impl WatchedDevices {
 
     /// Rescans on each uevent until no subscriber is left. Set `names_them` if there is no udev to
     /// create persistent device names. Reading uevents blocks, so it needs a thread.
-    pub(crate) fn keep_watch(self, names_them: bool) {
+    pub(crate) fn watch_uevents(self, names_them: bool) {
         let thread = thread::Builder::new().name("devices".to_owned()).stack_size(256 * 1024);
         let begun = thread.spawn(move || {
             if let Err(error) = self.listen(names_them) {
@@ -46,7 +46,7 @@ impl WatchedDevices {
     }
 
     fn listen(&self, names_them: bool) -> io::Result<()> {
-        let mut announcements = Announcements::listen()?;
+        let mut announcements = Uevents::listen()?;
         while !self.known.is_closed() {
             let found = Arc::new(devices::devices(&self.places));
             if names_them && let Err(error) = devices::link(&self.places, &found) {

@@ -39,7 +39,7 @@ use crate::{
     reconciler,
     reloads::Reloads,
     session::{Listing, Managers, Session},
-    surroundings::{OwnSession, Surroundings},
+    transport::{OwnSession, Transport},
     tasks::Tasks,
     template::NodeFacts,
 };
@@ -48,7 +48,7 @@ use crate::{
 const SENSOR_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The image garbage collection interval.
-const TIDY: Duration = Duration::from_secs(6 * 3_600);
+const IMAGE_GC_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
 /// The subdirectory of the run directory for container network links.
 pub const LINKS: &str = "links";
@@ -56,7 +56,7 @@ pub const LINKS: &str = "links";
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// How long an image load waits for the leader to acknowledge the new image.
-const LISTED: Duration = Duration::from_secs(2);
+const LISTING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The agent's configuration.
 #[derive(Debug, Clone)]
@@ -146,7 +146,7 @@ impl Agent {
     /// Starts the agent with a transport that the caller provides.
     pub fn start_in(
         config: AgentConfig,
-        surroundings: Surroundings,
+        surroundings: Transport,
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
@@ -154,9 +154,9 @@ impl Agent {
         let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
         // Scan before sending the node description: a task whose device is missing is evicted.
-        let watched = WatchedDevices::look(&config.sources);
+        let watched = WatchedDevices::scan(&config.sources);
         let devices = watched.subscribe();
-        let surroundings = tell_more(surroundings, keys.clone(), devices.clone());
+        let surroundings = extend_description(surroundings, keys.clone(), devices.clone());
         let described = (surroundings.describe)();
         let node = NodeFacts::of(config.node, &described);
         let (links, map) = (config.links, orders.maps().routing());
@@ -198,7 +198,7 @@ impl Agent {
         tasks.spawn(crate::saved_logs::run(orders.subscribe(), supervisor.clone()));
         tasks.spawn(session.prefetches.clone().run(supply));
         tasks.spawn(keep_session(session, keys.clone()));
-        watched.keep_watch(config.names_devices);
+        watched.watch_uevents(config.names_devices);
         tasks.spawn(lease::renew(orders.clone(), supervisor.clone()));
         tasks.spawn(watch_sensors(sensors, sensor_readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
@@ -320,7 +320,7 @@ impl Agent {
         let number = *self.0.images.changes().borrow();
         let mut listed = self.0.listed.clone();
         let known = listed.wait_for(|listed| *listed >= number);
-        matches!(timeout(LISTED, known).await, Ok(Ok(_)))
+        matches!(timeout(LISTING_TIMEOUT, known).await, Ok(Ok(_)))
     }
 
     /// Drains this node before shutdown. Waits up to `time_limit` until every task that can move runs
@@ -365,7 +365,7 @@ impl Agent {
 /// Reads the state left by the previous daemon and the previous boot.
 fn load(
     config: &AgentConfig,
-    surroundings: &Surroundings,
+    surroundings: &Transport,
 ) -> Result<(Orders, Starter), StartError> {
     let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
     let orders = Orders::load(run_dir, *cluster, NodeClock::load(run_dir)?);
@@ -375,14 +375,14 @@ fn load(
 }
 
 /// Adds the public key for encrypted networks and the devices to the node description.
-fn tell_more(surroundings: Surroundings, keys: TunnelKeys, devices: Devices) -> Surroundings {
+fn extend_description(surroundings: Transport, keys: TunnelKeys, devices: Devices) -> Transport {
     let describe = surroundings.describe;
     let with_more = move || NodeDescription {
         tunnel_key: keys.public(),
         devices: devices.borrow().to_vec(),
         ..describe()
     };
-    Surroundings { describe: Arc::new(with_more), ..surroundings }
+    Transport { describe: Arc::new(with_more), ..surroundings }
 }
 
 async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
@@ -432,7 +432,7 @@ async fn tidy(
     images: ImageStore,
     mut map: watch::Receiver<Arc<NetworkMap>>,
 ) -> Result<Infallible, AgentError> {
-    let mut ticks = interval_at(Instant::now() + TIDY, TIDY);
+    let mut ticks = interval_at(Instant::now() + IMAGE_GC_INTERVAL, IMAGE_GC_INTERVAL);
     loop {
         let now = Arc::clone(&map.borrow_and_update());
         // The map is empty until the leader has sent one.

@@ -29,11 +29,11 @@ const NODE_ROUNDS: usize = 4;
 /// The delay between those attempts.
 const NODE_PAUSE: Duration = Duration::from_secs(1);
 /// The initial retry delay. It doubles with each failure.
-const AGAIN_FIRST: Duration = Duration::from_secs(5);
+const RETRY_MIN: Duration = Duration::from_secs(5);
 /// The maximum retry delay.
-const AGAIN_MAX: Duration = Duration::from_secs(300);
+const RETRY_MAX: Duration = Duration::from_secs(300);
 /// The interval between progress reports, each of which costs a Raft log entry.
-const NEWS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Gets images for tasks.
 #[derive(Clone)]
@@ -88,11 +88,11 @@ impl Images {
             if !may_come {
                 return Err(chain(&error));
             }
-            let pause = again_after(failures);
+            let pause = retry_delay(failures);
             failures += 1;
             let reason = chain(&error);
             tracing::info!(name = text, reason, ?pause, "failed to pull image");
-            self.tell(task.id, format!("{reason}; retrying in {} s", pause.as_secs()));
+            self.report_status(task.id, format!("{reason}; retrying in {} s", pause.as_secs()));
             self.wait(&task, pause).await;
         }
     }
@@ -194,7 +194,7 @@ impl Images {
         let mut told = Instant::now();
         move |step| {
             let Progress::Fetching { bytes, total } = step else { return };
-            if told.elapsed() >= NEWS && total > 0 {
+            if told.elapsed() >= PROGRESS_INTERVAL && total > 0 {
                 told = Instant::now();
                 let percent = bytes.saturating_mul(100) / total;
                 images.report_wait(
@@ -207,7 +207,7 @@ impl Images {
     }
 
     /// Reports why a task is waiting.
-    pub(crate) fn tell(&self, id: TaskId, error: String) {
+    pub(crate) fn report_status(&self, id: TaskId, error: String) {
         self.report_wait(id, error, None);
     }
 
@@ -225,17 +225,17 @@ impl Images {
 }
 
 /// The retry delay, given the number of earlier failures.
-pub(crate) fn again_after(failures: u32) -> Duration {
-    AGAIN_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(AGAIN_MAX)
+pub(crate) fn retry_delay(failures: u32) -> Duration {
+    RETRY_MIN.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(RETRY_MAX)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, again_after};
+    use super::{Duration, retry_delay};
 
     #[test]
     fn retries_back_off_exponentially() {
-        let pauses = [0, 1, 2, 6, 40].map(again_after);
+        let pauses = [0, 1, 2, 6, 40].map(retry_delay);
         assert_eq!(pauses, [5, 10, 20, 300, 300].map(Duration::from_secs));
     }
 }

@@ -10,14 +10,14 @@ use tokio::sync::watch;
 
 use crate::{
     session::Managers,
-    surroundings::{OwnSession, Surroundings},
+    transport::{OwnSession, Transport},
 };
 
 /// Builds the agent's transport on top of peering.
-pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Surroundings {
+pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Transport {
     let describing = peering.clone();
     let (me, others) = (peering.node_id(), peering.dial(Protocol::Session));
-    Surroundings {
+    Transport {
         sessions: Arc::new(move |peer| {
             if peer.id == me { Box::pin(ready(own_session())) } else { others(peer) }
         }),

@@ -53,7 +53,7 @@ struct Shared {
     current: watch::Sender<Current>,
     map: watch::Sender<Arc<NetworkMap>>,
     maps: Maps,
-    leader: Mutex<LeadersWord>,
+    leader: Mutex<HeartbeatState>,
     lease: watch::Sender<Lease>,
 }
 
@@ -66,7 +66,7 @@ pub(crate) struct Lease {
 
 /// State derived from heartbeat responses.
 #[derive(Debug, Clone, Copy, Default)]
-struct LeadersWord {
+struct HeartbeatState {
     /// When the last answered heartbeat was sent, less the age of the leader's quorum.
     confirmed_at: Option<Timestamp>,
     /// Simultaneous readings of the cluster clock and the node clock.
@@ -81,7 +81,7 @@ impl Orders {
         let record = Record::new(run, cluster);
         let assignment = Arc::new(record.assignment().unwrap_or_default());
         let confirmed_at = record.confirmed_at();
-        let leader = Mutex::new(LeadersWord { confirmed_at, ..LeadersWord::default() });
+        let leader = Mutex::new(HeartbeatState { confirmed_at, ..HeartbeatState::default() });
         let current = watch::Sender::new(Current { assignment, ..Current::default() });
         let map = watch::Sender::new(Arc::new(record.map().unwrap_or_default()));
         let maps = Maps::new(Arc::clone(&map.borrow()));
@@ -148,7 +148,7 @@ impl Orders {
             tracing::warn!(?offered, ?current, "ignoring a stale assignment");
             return;
         }
-        if let Err(error) = self.0.record.keep_assignment(&assignment) {
+        if let Err(error) = self.0.record.save_assignment(&assignment) {
             tracing::warn!(%error, "failed to save the assignment");
         }
         let is_first = !std::mem::replace(&mut self.word().has_assigned, true);
@@ -164,7 +164,7 @@ impl Orders {
         if !is_newer(map.generation, self.0.map.borrow().generation) {
             return;
         }
-        if let Err(error) = self.0.record.keep_map(&map) {
+        if let Err(error) = self.0.record.save_map(&map) {
             tracing::warn!(%error, "failed to save the network map");
         }
         self.0.maps.receive(Arc::clone(&map));
@@ -188,8 +188,8 @@ impl Orders {
 
     /// Saves failed starts for the next daemon. Call this before reporting them: the leader
     /// replaces such tasks, so they must not start later.
-    pub(crate) fn keep_refusals(&self, refusals: &[Refusal]) {
-        if let Err(error) = self.0.record.keep_refusals(refusals) {
+    pub(crate) fn save_refusals(&self, refusals: &[Refusal]) {
+        if let Err(error) = self.0.record.save_refusals(refusals) {
             tracing::warn!(%error, "failed to save the list of tasks that did not start");
         }
     }
@@ -221,7 +221,7 @@ impl Orders {
         // Only at-most-once tasks need this. Without them, an idle node does not even write to
         // tmpfs.
         if self.renew_lease()
-            && let Err(error) = self.0.record.keep_confirmed_at(confirmed_at)
+            && let Err(error) = self.0.record.save_confirmed_at(confirmed_at)
         {
             tracing::warn!(%error, "failed to save the time of the last lease renewal");
         }
@@ -250,7 +250,7 @@ impl Orders {
         self.0.lease.subscribe()
     }
 
-    fn word(&self) -> MutexGuard<'_, LeadersWord> {
+    fn word(&self) -> MutexGuard<'_, HeartbeatState> {
         self.0.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

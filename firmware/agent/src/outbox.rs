@@ -10,7 +10,7 @@ use bramble_cluster::{TaskId, TaskReport, TaskState, limits};
 use tokio::sync::Notify;
 
 /// A state that lasts less than this is not reported, which saves a log entry.
-const PASSING: Duration = Duration::from_millis(150);
+const TRANSIENT_STATE_DELAY: Duration = Duration::from_millis(150);
 
 /// An unacknowledged report is resent in the same session after this long.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ impl Outbox {
 impl Waiting {
     fn put(&mut self, report: TaskReport, now: Instant) {
         let is_passing = matches!(report.status.state, TaskState::Preparing | TaskState::Starting);
-        let due = if is_passing { now + PASSING } else { now };
+        let due = if is_passing { now + TRANSIENT_STATE_DELAY } else { now };
         match self.reports.get_mut(&report.id) {
             Some(waiting) if waiting.report.status == report.status => {}
             Some(waiting) if waiting.report.status.state > report.status.state => {}

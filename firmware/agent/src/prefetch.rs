@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     error::AgentError,
-    images::{Images, Wanted, again_after},
+    images::{Images, Wanted, retry_delay},
 };
 
 /// The failed attempts after which an update's pull is reported as failed.
@@ -136,7 +136,7 @@ impl Prefetcher {
                 self.shared.report(key, Some(reason.clone()));
                 sleep(REPORT_RETRY).await;
             }
-            let pause = if is_transient { again_after(failures) } else { SLOW_RETRY };
+            let pause = if is_transient { retry_delay(failures) } else { SLOW_RETRY };
             // New holders or credentials end the pause.
             let order = self.shared.order(key).await;
             let _ = timeout(pause, self.shared.wait_until(|orders| !orders.contains(&order))).await;

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{Assignment, NetworkMap, TaskId, Timestamp};
 use bramble_containers::{HealthStatuses, Containers};
-use bramble_planner::node::{KILL_AGAIN_AFTER, NodeAction, NodePlan};
+use bramble_planner::node::{KILL_RETRY_DELAY, NodeAction, NodePlan};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The delay before the stop signal, so that every node can stop routing connections to the task.
-const LAST_CONNECTIONS: Duration = Duration::from_millis(100);
+const DRAIN_DELAY: Duration = Duration::from_millis(100);
 
 /// The task reconciler.
 pub(crate) struct Tasks {
@@ -85,13 +85,13 @@ impl Tasks {
         let saved = self.starter.assignment().filter(|_| confirmed_at.is_none());
         let assignment = saved.unwrap_or_else(|| Arc::clone(&current.assignment));
         if self.known.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &assignment)) {
-            self.work.know(&assignment, &containers);
+            self.work.record_assignment(&assignment, &containers);
             let ids: std::collections::BTreeSet<_> =
                 assignment.tasks.iter().map(|task| task.id).collect();
             self.outbox.retain(|id| ids.contains(&id));
             self.known = Some(Arc::clone(&assignment));
         }
-        self.work.examine(&containers, &self.health_statuses.borrow_and_update());
+        self.work.record_health(&containers, &self.health_statuses.borrow_and_update());
         for id in self.work.newly_ended(&containers) {
             self.jobs.release(id);
         }
@@ -136,11 +136,11 @@ impl Tasks {
             // daemon.
             NodeAction::Signal { id, reason, .. } => {
                 self.work.signalled(id, reason, now);
-                let pause = if self.is_reached(id) { LAST_CONNECTIONS } else { Duration::ZERO };
+                let pause = if self.is_reached(id) { DRAIN_DELAY } else { Duration::ZERO };
                 self.jobs.stop(id, pause, None);
             }
             NodeAction::Kill { id, reason } => {
-                let is_due = self.work.killed_at(id).is_none_or(|at| now >= at + KILL_AGAIN_AFTER);
+                let is_due = self.work.killed_at(id).is_none_or(|at| now >= at + KILL_RETRY_DELAY);
                 if is_due {
                     self.work.killed(id, reason, now);
                     self.jobs.stop(id, Duration::ZERO, Some(Duration::ZERO));
@@ -164,7 +164,7 @@ impl Tasks {
 
     fn give_up(&mut self, id: TaskId, step: Step) {
         self.work.set(id, step);
-        self.orders.keep_refusals(&self.work.refusals());
+        self.orders.save_refusals(&self.work.refusals());
     }
 
     fn done(&mut self, done: Done) {

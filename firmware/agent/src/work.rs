@@ -22,12 +22,12 @@ pub(crate) fn tasks(containers: &Containers) -> TaskContainers<'_> {
 /// The local state of all tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
-    tasks: BTreeMap<TaskId, InHand>,
+    tasks: BTreeMap<TaskId, LocalTask>,
 }
 
 /// The task state that the supervisor does not track.
 #[derive(Debug, Clone, Default)]
-struct InHand {
+struct LocalTask {
     step: Step,
     stop: Option<Stop>,
     reported: Option<Reported>,
@@ -89,7 +89,7 @@ impl Work {
 
     /// The failed starts to save for [`Self::after`].
     pub(crate) fn refusals(&self) -> Vec<Refusal> {
-        let refusal = |(id, task): (&TaskId, &InHand)| match &task.step {
+        let refusal = |(id, task): (&TaskId, &LocalTask)| match &task.step {
             Step::Refused { error, at } | Step::Failed { error, at } => {
                 let was_prepared = matches!(task.step, Step::Failed { .. });
                 Some(Refusal { id: *id, was_prepared, error: error.clone(), at: *at })
@@ -100,7 +100,7 @@ impl Work {
     }
 
     /// Records the specs of assigned tasks, and drops tasks that are neither assigned nor present.
-    pub(crate) fn know(&mut self, assignment: &Assignment, containers: &TaskContainers<'_>) {
+    pub(crate) fn record_assignment(&mut self, assignment: &Assignment, containers: &TaskContainers<'_>) {
         for task in &assignment.tasks {
             self.tasks.entry(task.id).or_default().spec = Some(Arc::clone(&task.spec));
         }
@@ -112,7 +112,7 @@ impl Work {
 
     /// Records the health status of running containers. A container without a status yet may still
     /// have a health check.
-    pub(crate) fn examine(&mut self, containers: &TaskContainers<'_>, health_statuses: &HealthStatuses) {
+    pub(crate) fn record_health(&mut self, containers: &TaskContainers<'_>, health_statuses: &HealthStatuses) {
         let runs = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
         for (id, _) in containers.iter().filter(|(_, state)| runs(state)) {
             let health = health_statuses.get(&ContainerId::from(*id));
@@ -138,7 +138,7 @@ impl Work {
         node_time: impl Fn(Timestamp) -> Timestamp,
     ) -> Observed {
         let ids: BTreeSet<TaskId> = self.tasks.keys().chain(containers.keys()).copied().collect();
-        let nothing = InHand::default();
+        let nothing = LocalTask::default();
         let observe = |id: TaskId| {
             let task = self.tasks.get(&id).unwrap_or(&nothing);
             let state = containers.get(&id).copied();
@@ -213,7 +213,7 @@ impl Work {
 /// A task's phase. Removal takes precedence, then the supervisor's container state, then the
 /// agent's own step.
 fn phase(
-    task: &InHand,
+    task: &LocalTask,
     container: Option<&ContainerState>,
     node_time: impl Fn(Timestamp) -> Timestamp,
 ) -> Phase {

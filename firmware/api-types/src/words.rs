@@ -9,18 +9,18 @@ use bramble_cluster::{
 use crate::json::InvalidField;
 
 /// An enum that Docker serializes as a string.
-pub trait Word: Copy + PartialEq + 'static {
+pub trait DockerEnum: Copy + PartialEq + 'static {
     /// Every value and its name.
     const WORDS: &'static [(Self, &'static str)];
 }
 
 /// Docker's name for a value.
-pub fn word<T: Word>(choice: T) -> &'static str {
+pub fn word<T: DockerEnum>(choice: T) -> &'static str {
     T::WORDS.iter().find(|(candidate, _)| *candidate == choice).map_or("", |(_, word)| *word)
 }
 
 /// Parses a name. An empty string gives the default.
-pub fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
+pub fn parse_word<T: DockerEnum + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
     if text.is_empty() {
         return Ok(T::default());
     }
@@ -36,7 +36,7 @@ pub fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, Inval
 
 macro_rules! words {
     ($choice:ty: $($variant:ident = $word:literal),+ $(,)?) => {
-        impl Word for $choice {
+        impl DockerEnum for $choice {
             const WORDS: &'static [(Self, &'static str)] = &[$((Self::$variant, $word)),+];
         }
     };
@@ -69,7 +69,7 @@ words!(UpdateState:
 mod tests {
     use super::*;
 
-    fn every_word_reads_back<T: Word + Default + std::fmt::Debug>() {
+    fn assert_round_trips<T: DockerEnum + Default + std::fmt::Debug>() {
         for (choice, text) in T::WORDS {
             assert_eq!(word(*choice), *text);
             assert_eq!(parse_word::<T>("field", text), Ok(*choice));
@@ -81,18 +81,18 @@ mod tests {
 
     #[test]
     fn enum_names_round_trip() {
-        every_word_reads_back::<Availability>();
-        every_word_reads_back::<Role>();
-        every_word_reads_back::<NodeState>();
-        every_word_reads_back::<FailureAction>();
-        every_word_reads_back::<UpdateOrder>();
-        every_word_reads_back::<RestartCondition>();
-        every_word_reads_back::<Propagation>();
-        every_word_reads_back::<EndpointMode>();
-        every_word_reads_back::<PortProtocol>();
-        every_word_reads_back::<PublishMode>();
-        every_word_reads_back::<NetworkDriver>();
-        every_word_reads_back::<DesiredState>();
-        every_word_reads_back::<TaskState>();
+        assert_round_trips::<Availability>();
+        assert_round_trips::<Role>();
+        assert_round_trips::<NodeState>();
+        assert_round_trips::<FailureAction>();
+        assert_round_trips::<UpdateOrder>();
+        assert_round_trips::<RestartCondition>();
+        assert_round_trips::<Propagation>();
+        assert_round_trips::<EndpointMode>();
+        assert_round_trips::<PortProtocol>();
+        assert_round_trips::<PublishMode>();
+        assert_round_trips::<NetworkDriver>();
+        assert_round_trips::<DesiredState>();
+        assert_round_trips::<TaskState>();
     }
 }

@@ -45,7 +45,7 @@ async fn admit(
 ) -> Result<Response, ApiError> {
     let headers = request.headers();
     let is_program =
-        |origin: &HeaderValue| origin == "http://localhost" && websocket::is_asked_for(headers);
+        |origin: &HeaderValue| origin == "http://localhost" && websocket::is_requested(headers);
     if headers.get(header::ORIGIN).is_some_and(|origin| !is_program(origin)) {
         let message = "cross-origin browser requests to this API are not allowed".to_owned();
         return Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into());

@@ -15,7 +15,7 @@ use axum::{
     response::Response,
     routing::post,
 };
-use bramble_build::{Build, BuildError, FindImage, Output, Told};
+use bramble_build::{Build, BuildError, FindImage, Output, BuildMessage};
 use bramble_cluster::{ImageName, chain};
 use bramble_containers::now;
 use bramble_control::{Control, ControlError, images, transfers::async_reader};
@@ -23,7 +23,7 @@ use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
 
-use self::request::Asked;
+use self::request::BuildQuery;
 use crate::{
     error::ApiError,
     images::credentials,
@@ -33,11 +33,11 @@ use crate::{
 };
 
 /// How much recent output a quiet client receives if the build fails.
-const SAID_BYTES: usize = 256 << 10;
+const OUTPUT_TAIL_BYTES: usize = 256 << 10;
 /// How much of a rejected request's context is drained.
 const UNREAD_BYTES: usize = 256 << 10;
 /// The keepalive interval.
-const SILENCE: Duration = Duration::from_secs(1);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
@@ -64,22 +64,22 @@ async fn build(
     body: Body,
 ) -> Result<Response, ApiError> {
     let find = images::for_build(Arc::clone(&control), credentials::logins(&headers));
-    let asked = match request::read(query.as_deref().unwrap_or_default()) {
-        Ok(asked) => asked,
+    let requested = match request::read(query.as_deref().unwrap_or_default()) {
+        Ok(requested) => requested,
         Err(error) => {
             // A client that is still sending does not read the response.
             let _ = axum::body::to_bytes(body, UNREAD_BYTES).await;
             return Err(error.into());
         }
     };
-    let Asked { request, is_quiet } = asked;
+    let BuildQuery { request, is_quiet } = requested;
     let names: Vec<ImageName> = request.names.iter().cloned().collect();
     let archive = async_reader(body);
     let prepared = control.builder.prepare(request, archive).await;
     let build = prepared.map_err(|error| ControlError::invalid(&error))?;
     let (output, told) = Output::new();
     bramble_threads::spawn(run(control, build, find, names, output));
-    let listener = Listener { told, is_quiet, said: String::new() };
+    let listener = Listener { told, is_quiet, suppressed: String::new() };
     let lines =
         stream::unfold(
             listener,
@@ -90,11 +90,11 @@ async fn build(
 
 /// Streams build output to a client.
 struct Listener {
-    told: mpsc::Receiver<Told>,
+    told: mpsc::Receiver<BuildMessage>,
     /// Whether to send only the image ID.
     is_quiet: bool,
     /// Suppressed output, kept in case the build fails.
-    said: String,
+    suppressed: String,
 }
 
 impl Listener {
@@ -102,21 +102,21 @@ impl Listener {
     /// and some clients reject empty lines.
     async fn next(&mut self) -> Option<String> {
         loop {
-            let Ok(told) = timeout(SILENCE, self.told.recv()).await else {
+            let Ok(told) = timeout(KEEPALIVE_INTERVAL, self.told.recv()).await else {
                 return Some(" ".to_owned());
             };
             let line = match told? {
-                Told::Text(text) if self.is_quiet => {
-                    keep(&mut self.said, &text);
+                BuildMessage::Text(text) if self.is_quiet => {
+                    keep(&mut self.suppressed, &text);
                     continue;
                 }
-                Told::Text(text) => json!({"stream": text}),
-                Told::Image(id) if self.is_quiet => json!({"stream": format!("{id}\n")}),
-                Told::Image(id) => json!({"aux": {"ID": id.to_string()}}),
-                Told::Failure { message, code } => {
+                BuildMessage::Text(text) => json!({"stream": text}),
+                BuildMessage::Image(id) if self.is_quiet => json!({"stream": format!("{id}\n")}),
+                BuildMessage::Image(id) => json!({"aux": {"ID": id.to_string()}}),
+                BuildMessage::Failure { message, code } => {
                     let detail = json!({"code": code, "message": message});
                     let error = json!({"errorDetail": detail, "error": message});
-                    let said = std::mem::take(&mut self.said);
+                    let said = std::mem::take(&mut self.suppressed);
                     let before = json!({"stream": said}).to_string() + "\n";
                     let before = if said.is_empty() { String::new() } else { before };
                     return Some(format!("{before}{error}\n"));
@@ -130,8 +130,8 @@ impl Listener {
 /// Appends output, keeping only the tail.
 fn keep(said: &mut String, text: &str) {
     said.push_str(text);
-    if said.len() > SAID_BYTES {
-        let mut start = said.len() - SAID_BYTES / 2;
+    if said.len() > OUTPUT_TAIL_BYTES {
+        let mut start = said.len() - OUTPUT_TAIL_BYTES / 2;
         while !said.is_char_boundary(start) {
             start += 1;
         }
@@ -151,24 +151,24 @@ async fn run(
         Ok(image) => {
             // Make the image usable on every node before reporting success.
             control.node.images_listed().await;
-            if output.tell(Told::Image(image.digest)).await.is_err() {
+            if output.tell(BuildMessage::Image(image.digest)).await.is_err() {
                 return;
             }
             // Send each line as a separate message: Docker's Python SDK reads the image ID from the
             // first.
             let mut text = format!("Successfully built {}\n", &image.digest.hex()[..12]);
             for name in names {
-                if output.tell(Told::Text(text)).await.is_err() {
+                if output.tell(BuildMessage::Text(text)).await.is_err() {
                     return;
                 }
                 text = format!("Successfully tagged {}\n", name.familiar());
             }
-            Told::Text(text)
+            BuildMessage::Text(text)
         }
         Err(BuildError::Gone(_)) => {
             return tracing::info!("build cancelled: the client disconnected");
         }
-        Err(error) => Told::Failure { message: chain(&error), code: error.exit_code() },
+        Err(error) => BuildMessage::Failure { message: chain(&error), code: error.exit_code() },
     };
     // The client may have disconnected.
     let _ = output.tell(told).await;

@@ -43,7 +43,7 @@ use tower::ServiceExt;
 
 use self::{
     quotes::Quoted,
-    register::{Doing, Full, Number, Register},
+    register::{Activity, Full, Number, ConnectionTable},
     tracked::Tracked,
 };
 use crate::{error::ApiError, parameters::Parameters, prefix};
@@ -52,9 +52,9 @@ pub(crate) use self::hold::Held;
 pub use self::{hold::Hold, upload::Upload};
 
 /// Timeout for a connection's first request.
-const FIRST_REQUEST: Duration = Duration::from_secs(5);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keep-alive timeout. Idle connections may be evicted earlier.
-const NEXT_REQUEST: Duration = Duration::from_secs(5 * 60);
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// How long a node that forwards an upload has to read its refusal.
 const REFUSED_UPLOAD: Duration = Duration::from_secs(2);
 /// Maximum concurrent over-limit responses. Further connections are closed silently.
@@ -130,10 +130,10 @@ impl fmt::Debug for Opened {
 /// Serves connections within limits. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Connections {
-    register: Arc<Mutex<Register>>,
+    register: Arc<Mutex<ConnectionTable>>,
     refusals: Arc<Semaphore>,
     /// Triggers a graceful shutdown of every connection.
-    rests: CancellationToken,
+    stop_token: CancellationToken,
 }
 
 impl Default for Connections {
@@ -146,16 +146,16 @@ impl Connections {
     /// Creates an empty set with these limits.
     pub fn new(limits: Limits) -> Self {
         Self {
-            register: Arc::new(Mutex::new(Register::new(limits))),
+            register: Arc::new(Mutex::new(ConnectionTable::new(limits))),
             refusals: Arc::new(Semaphore::new(REFUSALS)),
-            rests: CancellationToken::new(),
+            stop_token: CancellationToken::new(),
         }
     }
 
-    /// Closes each connection after its current response once `rests` is cancelled.
+    /// Closes each connection after its current response once `stop_token` is cancelled.
     #[must_use]
-    pub(crate) fn until(self, rests: CancellationToken) -> Self {
-        Self { rests, ..self }
+    pub(crate) fn until(self, stop_token: CancellationToken) -> Self {
+        Self { stop_token, ..self }
     }
 
     /// Serves a connection until it closes or is evicted. It is registered during the call, so
@@ -178,25 +178,25 @@ impl Connections {
     pub fn open(&self, client: Client, opening: Opening) -> impl Future<Output = ()> + use<> {
         let connections = self.clone();
         let entered = self.lock().enter(client, Instant::now()).map(|(number, end)| {
-            let place = Place { connections: self.clone(), number };
-            (Leaving(place), end)
+            let place = ConnectionHandle { connections: self.clone(), number };
+            (UnregisterGuard(place), end)
         });
         async move {
             match entered {
-                Ok((leaving, end)) => connections.attend(opening, &leaving.0, end).await,
+                Ok((leaving, end)) => connections.handle_client(opening, &leaving.0, end).await,
                 Err(Full) => connections.refuse(opening).await,
             }
         }
     }
 
-    async fn attend(&self, opening: Opening, place: &Place, end: CancellationToken) {
-        let (asked, first) = oneshot::channel();
+    async fn handle_client(&self, opening: Opening, place: &ConnectionHandle, end: CancellationToken) {
+        let (first_request, first) = oneshot::channel();
         let conversing = async {
             let opened = opening.await?;
             if self.lock().identify(place.number, opened.client.clone()).is_err() {
                 return Err(io::Error::other("the client has too many connections"));
             }
-            converse(opened, place.clone(), asked).await
+            run_session(opened, place.clone(), first_request).await
         };
         tokio::select! {
             ended = conversing => {
@@ -205,7 +205,7 @@ impl Connections {
                 }
             }
             () = end.cancelled() => tracing::debug!("closed an idle API connection at the connection limit"),
-            () = silence(first) => tracing::debug!("an API connection sent no request"),
+            () = first_request_timeout(first) => tracing::debug!("an API connection sent no request"),
         }
     }
 
@@ -225,59 +225,59 @@ impl Connections {
                 .map_err(io::Error::other)
         };
         // Best effort.
-        let _ = tokio::time::timeout(FIRST_REQUEST, served).await;
+        let _ = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, served).await;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Register> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, ConnectionTable> {
         self.register.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A handle to a connection's entry in the connection table.
 #[derive(Clone)]
-struct Place {
+struct ConnectionHandle {
     connections: Connections,
     number: Number,
 }
 
-impl Place {
-    fn begin(&self, doing: Doing) -> Result<(), Full> {
-        self.connections.lock().begin(self.number, doing, Instant::now())
+impl ConnectionHandle {
+    fn begin(&self, activity: Activity) -> Result<(), Full> {
+        self.connections.lock().begin(self.number, activity, Instant::now())
     }
 
-    fn note(&self, doing: Doing) {
-        self.connections.lock().note(self.number, doing, Instant::now());
+    fn note(&self, activity: Activity) {
+        self.connections.lock().note(self.number, activity, Instant::now());
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for ConnectionHandle {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "Place({:?})", self.number)
     }
 }
 
 /// Unregisters a connection on drop.
-struct Leaving(Place);
+struct UnregisterGuard(ConnectionHandle);
 
-impl Drop for Leaving {
+impl Drop for UnregisterGuard {
     fn drop(&mut self) {
         self.0.connections.lock().leave(self.0.number);
     }
 }
 
 /// Serves requests until the connection closes or its authorization ends.
-async fn converse(
+async fn run_session(
     opened: Opened,
-    place: Place,
-    asked: oneshot::Sender<Infallible>,
+    place: ConnectionHandle,
+    first_request: oneshot::Sender<Infallible>,
 ) -> io::Result<()> {
     let Opened { stream, client, router, end } = opened;
     let (hold, released) = Hold::new(place.clone());
-    let rests = place.connections.rests.clone();
-    let asked = Mutex::new(Some(asked));
+    let rests = place.connections.stop_token.clone();
+    let first_request = Mutex::new(Some(first_request));
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         // Cancel the first-request timeout.
-        drop(asked.lock().unwrap_or_else(PoisonError::into_inner).take());
+        drop(first_request.lock().unwrap_or_else(PoisonError::into_inner).take());
         let mut request = request.map(Body::new);
         if matches!(client, Client::Node(_)) {
             request = request.map(|body| Upload::wrap(body, REFUSED_UPLOAD));
@@ -288,7 +288,7 @@ async fn converse(
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(NEXT_REQUEST)
+        .header_read_timeout(KEEP_ALIVE_TIMEOUT)
         .half_close(true)
         .serve_connection(TokioIo::new(Quoted::new(stream)), service)
         .with_upgrades();
@@ -316,21 +316,21 @@ async fn converse(
 }
 
 /// Completes if the first request times out.
-async fn silence(first: oneshot::Receiver<Infallible>) {
+async fn first_request_timeout(first: oneshot::Receiver<Infallible>) {
     tokio::select! {
         _ = first => pending().await,
-        () = sleep(FIRST_REQUEST) => {}
+        () = sleep(FIRST_REQUEST_TIMEOUT) => {}
     }
 }
 
 /// Handles a request and tracks its activity until the response is complete.
-async fn tracked(place: Place, router: Router, request: Request) -> Result<Response, Infallible> {
-    let doing = if is_stream(&request) { Doing::Streaming } else { Doing::Answering };
-    if place.begin(doing).is_err() {
+async fn tracked(place: ConnectionHandle, router: Router, request: Request) -> Result<Response, Infallible> {
+    let activity = if is_stream(&request) { Activity::Streaming } else { Activity::Responding };
+    if place.begin(activity).is_err() {
         return Ok(full("event, log and terminal streams").into_response());
     }
     let response = answer(router, request).await?;
-    Ok(response.map(|body| Body::new(Tracked::new(body, place, doing))))
+    Ok(response.map(|body| Body::new(Tracked::new(body, place, activity))))
 }
 
 fn full(what: &str) -> ApiError {

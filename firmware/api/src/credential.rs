@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/accesses", get(list))
         .change("/bramble/accesses", post(add))
         .change("/bramble/metrics/credentials", post(add_for_metrics))
-        .change("/bramble/accesses/{name}", delete(withdraw))
+        .change("/bramble/accesses/{name}", delete(revoke_credentials))
 }
 
 async fn add(
@@ -61,7 +61,7 @@ async fn list(State(control): State<Arc<Control>>) -> Json<Vec<ListedCredential>
     Json(credentials.collect())
 }
 
-async fn withdraw(
+async fn revoke_credentials(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {

@@ -6,17 +6,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// The size of one read from a client.
 const READ_BYTES: usize = 32 * 1_024;
 /// The default: Ctrl-P, Ctrl-Q.
-const USUAL: [u8; 2] = [0x10, 0x11];
+const DEFAULT_KEYS: [u8; 2] = [0x10, 0x11];
 
 /// Detects the detach sequence in the input.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Detaching {
+pub(crate) struct DetachDetector {
     keys: Vec<u8>,
     /// The length of the matched prefix, which is withheld until the match fails.
     typed: usize,
 }
 
-impl Detaching {
+impl DetachDetector {
     /// Parses a sequence such as `ctrl-p,ctrl-q` or `q`. An empty string selects the default.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Detaching {
             _ => None,
         };
         let keys = match text {
-            "" => Some(USUAL.to_vec()),
+            "" => Some(DEFAULT_KEYS.to_vec()),
             text => text.split(',').map(key).collect(),
         };
         let invalid = || ControlError::BadRequest(format!("Invalid detach keys ({text}) provided"));
@@ -63,7 +63,7 @@ impl Detaching {
 pub(crate) async fn copy_input(
     mut client: impl AsyncRead + Unpin,
     mut input: impl AsyncWrite + Unpin,
-    mut keys: Option<Detaching>,
+    mut keys: Option<DetachDetector>,
 ) -> bool {
     let mut buffer = vec![0; READ_BYTES];
     while let Ok(length @ 1..) = client.read(&mut buffer).await {
@@ -83,16 +83,16 @@ mod tests {
 
     #[test]
     fn detach_keys_detach_and_other_input_is_forwarded() {
-        let mut usual = Detaching::parse("").expect("the defaults");
-        assert_eq!(usual, Detaching::parse("ctrl-p,ctrl-q").expect("the same"));
+        let mut usual = DetachDetector::parse("").expect("the defaults");
+        assert_eq!(usual, DetachDetector::parse("ctrl-p,ctrl-q").expect("the same"));
         assert_eq!(usual.pass(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");
         assert_eq!(usual.pass(b"\x10").as_deref(), Some(&b"\x10"[..]));
         assert_eq!(usual.pass(b"a").as_deref(), Some(&b"\x10a"[..]));
         assert_eq!(usual.pass(b"x\x10\x11y"), None);
-        assert_eq!(Detaching::parse("q").expect("a key").pass(b"quit"), None);
-        assert_eq!(Detaching::parse("ctrl-[").expect("a key").pass(b"\x1b"), None);
+        assert_eq!(DetachDetector::parse("q").expect("a key").pass(b"quit"), None);
+        assert_eq!(DetachDetector::parse("ctrl-[").expect("a key").pass(b"\x1b"), None);
         for wrong in ["ctrl-1", "alt-p", "a,,b"] {
-            assert!(Detaching::parse(wrong).is_err(), "{wrong}");
+            assert!(DetachDetector::parse(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -27,19 +27,19 @@ use bramble_control::{
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt, duplex};
 
-use self::conversation::{Streams, converse};
+use self::conversation::{Streams, run_session};
 use crate::{
     body::{self, JsonBody},
-    detach::Detaching,
+    detach::DetachDetector,
     error::ApiError,
-    hijack::{Line, Shape, hijack, join},
+    hijack::{Line, OutputFormat, hijack, join},
     parameters::Parameters,
     routes::{Routes, Target},
     websocket,
 };
 
 /// The buffer size between an exec and its client.
-const WAITING: usize = 64 * 1_024;
+const BUFFER_BYTES: usize = 64 * 1_024;
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Container)
@@ -60,7 +60,7 @@ async fn create(
     if request.cmd.is_empty() {
         return Err(ControlError::BadRequest("No exec command specified".to_owned()).into());
     }
-    Detaching::parse(&request.detach_keys)?;
+    DetachDetector::parse(&request.detach_keys)?;
     Ok((
         StatusCode::CREATED,
         Json(Created { id: exec::create(&control, &id, request)?.id.clone() }),
@@ -74,21 +74,21 @@ async fn start(
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    let asked: Start = body::read(body::json(&parts.headers, body).await?)?;
+    let requested: Start = body::read(body::json(&parts.headers, body).await?)?;
     let (exec, run) = exec::claim(&control, &id)?;
-    exec.set_size(asked.console_size);
-    if asked.detach {
+    exec.set_size(requested.console_size);
+    if requested.detach {
         let streams = launch(&control, &exec, run).await.map_err(ControlError::BadRequest)?;
-        bramble_threads::spawn(async move { converse(streams, None, false, &exec).await });
+        bramble_threads::spawn(async move { run_session(streams, None, false, &exec).await });
         return Ok(StatusCode::OK.into_response());
     }
     // The exec keeps running after its client disconnects.
-    let (near, far) = duplex(WAITING);
+    let (near, far) = duplex(BUFFER_BYTES);
     bramble_threads::spawn(async move {
-        attend(launch(&control, &exec, run).await, exec, Box::new(near), !asked.tty).await
+        handle_client(launch(&control, &exec, run).await, exec, Box::new(near), !requested.tty).await
     });
     let request = Request::from_parts(parts, Body::empty());
-    Ok(hijack(request, Shape::of(asked.tty), |line| join(line, far)))
+    Ok(hijack(request, OutputFormat::of(requested.tty), |line| join(line, far)))
 }
 
 /// `GET /bramble/exec/{id}/ws`: starts an exec for a browser. A disconnect hangs up the terminal,
@@ -104,21 +104,21 @@ async fn start_by_websocket(
         let launching =
             bramble_threads::spawn(async move { (launch(&control, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
-            attend(launched, exec, line, false).await;
+            handle_client(launched, exec, line, false).await;
         }
     })
     .map_err(ApiError)
 }
 
 /// Connects an exec to its client, or sends the start error.
-async fn attend(
+async fn handle_client(
     launched: Result<Streams, String>,
     exec: Arc<Exec>,
     mut client: Line,
     is_framed: bool,
 ) {
     match launched {
-        Ok(streams) => converse(streams, Some(client), is_framed, &exec).await,
+        Ok(streams) => run_session(streams, Some(client), is_framed, &exec).await,
         Err(reason) => {
             let line = format!("{reason}\r\n").into_bytes();
             let line = if is_framed { frame(Channel::Stdout, &line) } else { line };

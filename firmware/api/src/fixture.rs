@@ -30,7 +30,7 @@ use bramble_control::{
     Control, cluster::Cluster, credentials::token_digest, exec::record::Execs,
     live_view::viewers::Live, password::PasswordVerifier, random::random,
 };
-use bramble_engine::{Engine, LookAround, Networks, Options, Surroundings};
+use bramble_engine::{Engine, EnvironmentSource, Networks, Options, NetworkEnvironment};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{BoxedStream, Leadership, consensus::ProposeError};
 use bramble_network::ContainerLinks;
@@ -48,7 +48,7 @@ use crate::{
 
 pub use self::{
     fake_node::{FakeNode, admission, node_id},
-    client::{Answer, Client, Following},
+    client::{TestResponse, Client, Following},
 };
 
 /// The buffer size of a pipe between nodes.
@@ -80,7 +80,7 @@ pub struct World {
     /// The number of leader lookups.
     looks: AtomicUsize,
     /// Notified when an unreachable node is dialled.
-    in_vain: Notify,
+    failed_dial: Notify,
     /// The tasks that serve peer connections, with their nodes.
     served: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
     /// The shared image store.
@@ -108,7 +108,7 @@ impl World {
             apis: Mutex::default(),
             leaderships: Mutex::default(),
             looks: AtomicUsize::new(0),
-            in_vain: Notify::new(),
+            failed_dial: Notify::new(),
             served: Mutex::default(),
             images,
             directory,
@@ -200,10 +200,10 @@ impl World {
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
         std::fs::create_dir_all(layout.data_dir()).expect("a directory");
         let states = self.states.subscribe();
-        let look_around: LookAround = Arc::new(move || Surroundings {
+        let look_around: EnvironmentSource = Arc::new(move || NetworkEnvironment {
             node: node_id(number),
             map: Arc::new(network_map(&states.borrow(), 3)),
-            ..Surroundings::default()
+            ..NetworkEnvironment::default()
         });
         let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, look_around);
         let networks = networks.expect("a directory");
@@ -293,7 +293,7 @@ impl World {
             }),
             blobs: Arc::new(move |peer| {
                 let world = Arc::clone(&asking);
-                Box::pin(async move { world.ask_for_blobs(peer.id) })
+                Box::pin(async move { world.dial_blobs(peer.id) })
             }),
             sensor_readings: Arc::new(|| {
                 let readings = SensorReadings { temperature_millicelsius: Some(48_300), ..SensorReadings::default() };
@@ -318,7 +318,7 @@ impl World {
         let nodes = self.nodes.lock().expect("a lock");
         let found = nodes.iter().find(|(number, _)| node_id(**number) == node);
         let Some((_, router)) = found else {
-            self.in_vain.notify_one();
+            self.failed_dial.notify_one();
             return Err(io::ErrorKind::HostUnreachable.into());
         };
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
@@ -329,7 +329,7 @@ impl World {
     }
 
     /// Connects to a node's blob server.
-    fn ask_for_blobs(&self, node: NodeId) -> io::Result<BoxedStream> {
+    fn dial_blobs(&self, node: NodeId) -> io::Result<BoxedStream> {
         let apis = self.apis.lock().expect("a lock");
         let found = apis.iter().find(|(number, _)| node_id(**number) == node);
         let images = found.map(|(_, control)| control.images.clone());
@@ -340,8 +340,8 @@ impl World {
     }
 
     /// Waits until an unreachable node is dialled.
-    pub async fn dialled_in_vain(&self) {
-        self.in_vain.notified().await;
+    pub async fn wait_for_failed_dial(&self) {
+        self.failed_dial.notified().await;
     }
 
     /// The number of leader lookups.

@@ -60,7 +60,7 @@ async fn to(
     let response = peer::send(control, node, request).await?;
     Ok(match response.status() {
         StatusCode::SWITCHING_PROTOCOLS => {
-            hijack::pass_on(Request::from_parts(parts, Body::empty()), response).await
+            hijack::proxy_upgraded(Request::from_parts(parts, Body::empty()), response).await
         }
         _ => response.map(Body::new),
     })

@@ -25,10 +25,10 @@ use crate::{
 };
 
 /// The buffer size for clients that do not upgrade.
-const WAITING: usize = 64 * 1024;
+const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The response headers that negotiate the upgrade.
-const AGREED: [HeaderName; 3] =
+const UPGRADE_HEADERS: [HeaderName; 3] =
     [header::UPGRADE, header::SEC_WEBSOCKET_ACCEPT, header::SEC_WEBSOCKET_PROTOCOL];
 
 /// A hijacked stream. Dropping it closes the connection.
@@ -41,14 +41,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shape {
+pub(crate) enum OutputFormat {
     /// Unframed terminal output.
     Raw,
     /// Multiplexed frames (`frames`).
     Framed,
 }
 
-impl Shape {
+impl OutputFormat {
     /// The format for a process with or without a terminal.
     pub(crate) fn of(has_terminal: bool) -> Self {
         if has_terminal { Self::Raw } else { Self::Framed }
@@ -68,13 +68,13 @@ impl Shape {
 }
 
 /// Proxies another node's hijacked connection to the client.
-pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) -> Response {
+pub(crate) async fn proxy_upgraded(request: Request, mut answer: Response<Incoming>) -> Response {
     let content_type = answer.headers().get(header::CONTENT_TYPE);
-    let shape = Shape::of(content_type.is_some_and(|it| it == Shape::Raw.content_type()));
+    let shape = OutputFormat::of(content_type.is_some_and(|it| it == OutputFormat::Raw.content_type()));
     match hyper::upgrade::on(&mut answer).await {
         Ok(node) => {
             let mut response = hijack(request, shape, |line| join(line, TokioIo::new(node)));
-            for name in AGREED {
+            for name in UPGRADE_HEADERS {
                 if let Some(value) = answer.headers().get(&name) {
                     response.headers_mut().insert(name, value.clone());
                 }
@@ -112,7 +112,7 @@ where
 /// Hijacks the connection and runs `converse` after the response headers are sent.
 pub(crate) fn hijack<F>(
     mut request: Request,
-    shape: Shape,
+    shape: OutputFormat,
     converse: impl FnOnce(Line) -> F + Send + 'static,
 ) -> Response
 where
@@ -127,7 +127,7 @@ where
         }
     };
     if !request.headers().contains_key(header::UPGRADE) {
-        let (near, far) = tokio::io::duplex(WAITING);
+        let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         bramble_threads::spawn(async move {
             tokio::select! {
                 () = converse(Box::new(Held { stream: near, hold })) => {}

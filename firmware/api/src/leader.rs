@@ -51,9 +51,9 @@ mod tests {
     /// The change itself may have caused the handover, by filling the leader's disk.
     #[tokio::test]
     async fn a_deposed_leader_has_a_grace_period_to_respond() {
-        let (world, asked) = (World::new(3), Instant::now());
+        let (world, requested) = (World::new(3), Instant::now());
         world.lead(Some(3));
         leader::until_deposed(&world.control(2), node_id(1)).await;
-        assert!(asked.elapsed() >= leader::DEPOSED_GRACE);
+        assert!(requested.elapsed() >= leader::DEPOSED_GRACE);
     }
 }

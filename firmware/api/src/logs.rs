@@ -104,7 +104,7 @@ fn encoded(
     let frames = logs::read(Arc::clone(control), subject, query).filter_map(move |item| {
         std::future::ready(match item {
             Item::Line(source, line) => style.write(Some(&source), &line),
-            Item::Incomplete(message) => Some(style.complain(&message)),
+            Item::Incomplete(message) => Some(style.encode_error(&message)),
         })
     });
     frames.boxed()

@@ -84,7 +84,7 @@ async fn accept(
 async fn run_update_job(
     State(control): State<Arc<Control>>,
     body: Body,
-) -> Result<Json<update::jobs::Answer>, ApiError> {
+) -> Result<Json<update::jobs::JobResponse>, ApiError> {
     let job = update::jobs::Job::decode(&body::bytes(body, JOB_BYTES).await?)?;
     Ok(Json(job.run(control).await?))
 }

@@ -34,9 +34,9 @@ use crate::{
 };
 
 /// The minimum interval between messages; faster updates are not perceptible.
-const LIVE_EVERY: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum interval between messages, which keeps ages current.
-const LIVE_AT_LEAST: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
@@ -170,10 +170,10 @@ async fn events(State(control): State<Arc<Control>>) -> Response {
     let states = control.cluster.states.clone();
     let lines = stream::unfold((control, states, None), |(control, mut states, last)| async move {
         if let Some(last) = last {
-            let quiet = LIVE_AT_LEAST.saturating_sub(Instant::elapsed(&last));
+            let quiet = MAX_INTERVAL.saturating_sub(Instant::elapsed(&last));
             // Both a state change and a timeout trigger the next message.
             let _ = tokio::time::timeout(quiet, states.changed()).await;
-            tokio::time::sleep(LIVE_EVERY.saturating_sub(Instant::elapsed(&last))).await;
+            tokio::time::sleep(MIN_INTERVAL.saturating_sub(Instant::elapsed(&last))).await;
         }
         states.borrow_and_update();
         let line = streams::line(&json!(overview(&control)));

@@ -11,14 +11,14 @@ pub(crate) const MIN_API_VERSION: &str = "1.24";
 /// Strips a supported version prefix from the request path.
 pub(crate) fn strip(mut request: Request) -> Result<Request, ControlError> {
     let Some((version, rest)) = split(request.uri().path()) else { return Ok(request) };
-    let (asked, newest, oldest) = (number(version), number(API_VERSION), number(MIN_API_VERSION));
-    if asked > newest {
+    let (requested, newest, oldest) = (number(version), number(API_VERSION), number(MIN_API_VERSION));
+    if requested > newest {
         let message = format!(
             "client version {version} is too new. Maximum supported API version is {API_VERSION}"
         );
         return Err(ControlError::BadRequest(message));
     }
-    if asked < oldest {
+    if requested < oldest {
         let message = format!(
             "client version {version} is too old. Minimum supported API version is \
              {MIN_API_VERSION}, please upgrade your client to a newer version"

@@ -48,7 +48,7 @@ pub enum ServeError {
 pub struct Socket {
     listener: UnixListener,
     path: PathBuf,
-    rests: CancellationToken,
+    stop_token: CancellationToken,
     is_inherited: bool,
 }
 
@@ -63,7 +63,7 @@ impl Socket {
             return Ok(Self {
                 listener,
                 path: path.to_owned(),
-                rests: CancellationToken::new(),
+                stop_token: CancellationToken::new(),
                 is_inherited: true,
             });
         }
@@ -83,18 +83,18 @@ impl Socket {
         Ok(Self {
             listener,
             path: path.to_owned(),
-            rests: CancellationToken::new(),
+            stop_token: CancellationToken::new(),
             is_inherited: false,
         })
     }
 
     /// Serves connections until the future is dropped or `rest` is called.
     pub async fn serve(&self, router: Router) -> Infallible {
-        let connections = Connections::default().until(self.rests.clone());
+        let connections = Connections::default().until(self.stop_token.clone());
         loop {
             let accepted = tokio::select! {
                 biased;
-                () = self.rests.cancelled() => return pending().await,
+                () = self.stop_token.cancelled() => return pending().await,
                 accepted = self.listener.accept() => accepted,
             };
             match accepted {
@@ -115,7 +115,7 @@ impl Socket {
 
     /// Stops accepting. New connections queue for the process that inherits the [`Self::listener`].
     pub fn rest(&self) {
-        self.rests.cancel();
+        self.stop_token.cancel();
     }
 
     /// Duplicates the listener, to pass as standard input to the process that replaces this one.
@@ -130,7 +130,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        if !self.rests.is_cancelled() && !self.is_inherited {
+        if !self.stop_token.is_cancelled() && !self.is_inherited {
             // The file may already be gone.
             let _ = std::fs::remove_file(&self.path);
         }

@@ -23,7 +23,7 @@ use bramble_api_types::{
 use bramble_control::{
     Control, ControlError,
     backups::offsite::Events,
-    images::bring,
+    images::ensure_local,
     stacks::{self, DeployOptions, layout, rollback, stored, transaction, updates, upload},
     transfers::async_reader,
     volume_survey,
@@ -210,7 +210,7 @@ async fn fetch_files(
     State(control): State<Arc<Control>>,
     Path(digest): Path<String>,
 ) -> Json<bool> {
-    Json(bring(&control, &digest).await.is_some())
+    Json(ensure_local(&control, &digest).await.is_some())
 }
 
 /// The body is the archive of a content image.

@@ -95,9 +95,9 @@ fn is_up_to_date(service: &Service, task: &bramble_cluster::Task) -> bool {
     service.spec_version == task.spec_version || (!service.spec.mode.is_job() && runs_the_same())
 }
 
-fn is_desired(desired: DesiredState, asked: &str) -> bool {
+fn is_desired(desired: DesiredState, requested: &str) -> bool {
     // Docker's `accepted` is an intermediate state that Bramble skips, so it matches `running`.
-    word(desired) == asked || (asked == "accepted" && desired == DesiredState::Running)
+    word(desired) == requested || (requested == "accepted" && desired == DesiredState::Running)
 }
 
 #[cfg(test)]

@@ -42,21 +42,21 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Serves the clients whose address passes `is_welcome`, until the returned future is dropped.
+/// Serves the clients whose address passes `is_allowed`, until the returned future is dropped.
 /// Plain HTTP is redirected to HTTPS.
 pub async fn serve_tls(
     listener: TcpListener,
     config: Arc<ServerConfig>,
     connections: Connections,
     router: Router,
-    is_welcome: impl Fn(IpAddr) -> bool,
+    is_allowed: impl Fn(IpAddr) -> bool,
 ) -> Infallible {
     let acceptor = TlsAcceptor::from(config);
     let redirect: Router =
         Router::new().fallback(|request: Request| ready(redirect_to_https(&request)));
     loop {
         let (stream, address) = accept(&listener).await;
-        if !is_welcome(address.ip()) {
+        if !is_allowed(address.ip()) {
             continue;
         }
         let (client, router) = (Client::at(address.ip()), router.clone());

@@ -22,7 +22,7 @@ use tokio_tungstenite::{
 };
 use tokio_util::io::ReaderStream;
 
-use crate::hijack::{Line, Shape, hijack};
+use crate::hijack::{Line, OutputFormat, hijack};
 
 /// Bytes buffered in each direction.
 const BUFFER_BYTES: usize = 64 * 1_024;
@@ -30,7 +30,7 @@ const BUFFER_BYTES: usize = 64 * 1_024;
 const MESSAGE_BYTES: usize = 16 * 1_024 * 1_024;
 
 /// Whether a request is a WebSocket upgrade.
-pub(crate) fn is_asked_for(headers: &HeaderMap) -> bool {
+pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     let upgrade = headers.get(header::UPGRADE);
     upgrade.is_some_and(|upgrade| upgrade.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
@@ -47,7 +47,7 @@ where
     F: Future<Output = ()> + Send,
 {
     let key = request.headers().get(header::SEC_WEBSOCKET_KEY);
-    let Some(key) = key.filter(|_| is_asked_for(request.headers())) else {
+    let Some(key) = key.filter(|_| is_requested(request.headers())) else {
         let message = "this endpoint requires a WebSocket connection (`Upgrade: websocket`)";
         return Err(ControlError::BadRequest(message.to_owned()));
     };
@@ -57,7 +57,7 @@ where
     let protocols = protocols.and_then(|protocols| protocols.to_str().ok()).unwrap_or_default();
     // Some clients disconnect unless one of their protocols is accepted.
     let protocol = protocols.split(',').next().unwrap_or_default().trim().to_owned();
-    let mut response = hijack(request, Shape::Raw, |client| async move {
+    let mut response = hijack(request, OutputFormat::Raw, |client| async move {
         let (near, far) = duplex(BUFFER_BYTES);
         let mut carrying = pin!(carry(client, near));
         tokio::select! {
@@ -157,7 +157,7 @@ mod tests {
         [FIN | kind, 0x80 | length].into_iter().chain(mask).chain(content).collect()
     }
 
-    async fn hears(client: &mut DuplexStream, kind: u8, content: &[u8]) {
+    async fn assert_receives(client: &mut DuplexStream, kind: u8, content: &[u8]) {
         let mut heard = vec![0; content.len() + 2];
         client.read_exact(&mut heard).await.unwrap();
         assert_eq!((heard[0], &heard[2..]), (FIN | kind, content));
@@ -171,11 +171,11 @@ mod tests {
         assert!(head.contains("sec-websocket-accept: s3pplmbitxaq9kygzzhzrbk+xoo=\r\n"), "{head}");
         assert!(head.contains("sec-websocket-protocol: chat\r\n"), "{head}");
         client.write_all(&masked(TEXT, b"hello")).await.unwrap();
-        hears(&mut client, BINARY, b"hello").await;
+        assert_receives(&mut client, BINARY, b"hello").await;
         client.write_all(&masked(PING, b"there?")).await.unwrap();
-        hears(&mut client, PONG, b"there?").await;
+        assert_receives(&mut client, PONG, b"there?").await;
         client.write_all(&masked(CLOSE, &CLOSE_NORMAL)).await.unwrap();
-        hears(&mut client, CLOSE, &CLOSE_NORMAL).await;
+        assert_receives(&mut client, CLOSE, &CLOSE_NORMAL).await;
         assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
     }
 

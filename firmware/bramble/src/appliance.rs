@@ -32,7 +32,7 @@ use crate::{Daemon, log};
 /// The argument with which PID 1 starts the daemon.
 pub(crate) const DAEMON: &str = "appliance-daemon";
 /// The program name of PID 1.
-const FIRST: &str = "init";
+const INIT_NAME: &str = "init";
 /// The daemon's copy of the configuration that was read at boot.
 const SETTINGS: &str = "bramble.toml";
 /// The parent cgroup of all containers.
@@ -40,11 +40,11 @@ const CGROUP: &str = "/bramble";
 /// The number of daemon failures that roll back a trial boot.
 const FAILURES_ON_TRIAL: u32 = 6;
 /// The delay before rebooting after a fatal error, so that the console can be read.
-const LAST_WORDS: Duration = Duration::from_secs(30);
+const FATAL_REBOOT_DELAY: Duration = Duration::from_secs(30);
 
 /// Whether this process is PID 1 of an appliance, rather than of a container.
-pub(crate) fn is_first_process(name: &Path) -> bool {
-    std::process::id() == 1 && name.file_name().is_some_and(|name| name == FIRST)
+pub(crate) fn is_pid_1(name: &Path) -> bool {
+    std::process::id() == 1 && name.file_name().is_some_and(|name| name == INIT_NAME)
 }
 
 /// The entry point of PID 1.
@@ -66,8 +66,8 @@ pub(crate) fn run() -> ! {
     }
     let is_power_off = matches!(end, Ok(SupervisorEnd::PowerOff));
     if matches!(end, Err(_) | Ok(SupervisorEnd::Refused)) {
-        Consoles::print(&format!("rebooting in {} s", LAST_WORDS.as_secs()));
-        std::thread::sleep(LAST_WORDS);
+        Consoles::print(&format!("rebooting in {} s", FATAL_REBOOT_DELAY.as_secs()));
+        std::thread::sleep(FATAL_REBOOT_DELAY);
     }
     power::settle(&places);
     // The watchdog stays armed during a reboot, in case the kernel hangs.

@@ -69,7 +69,7 @@ impl Daemon {
         log::start_in(&self.run_dir);
         let config = self.read_config()?;
         if self.kept {
-            return self.run_kept(config);
+            return self.run_supervised(config);
         }
         if !nix::unistd::geteuid().is_root() {
             bail!("the daemon needs root to create containers: run it with sudo");
@@ -121,7 +121,7 @@ impl Daemon {
         self.layout().api_socket()
     }
 
-    fn run_kept(self, config: Config) -> Result<()> {
+    fn run_supervised(self, config: Config) -> Result<()> {
         let raft = runtime::raft().context("cannot start the Raft runtime")?;
         let runtime = runtime::general().context("cannot start the daemon's runtime")?;
         let ended =
@@ -133,10 +133,10 @@ impl Daemon {
             status_file::record_failure(&self.run_dir, &format!("{error:#}"));
         }
         match ended {
-            Ok(node::End::Orderly) => end(exit_code::END),
-            Ok(node::End::Restart) => end(exit_code::RESTART),
-            Ok(node::End::Reboot) => end(exit_code::REBOOT),
-            Ok(node::End::PowerOff) => end(exit_code::POWER_OFF),
+            Ok(node::ExitReason::Shutdown) => end(exit_code::END),
+            Ok(node::ExitReason::Restart) => end(exit_code::RESTART),
+            Ok(node::ExitReason::Reboot) => end(exit_code::REBOOT),
+            Ok(node::ExitReason::PowerOff) => end(exit_code::POWER_OFF),
             Err(error) if error.is::<InvalidToken>() => {
                 Consoles::print(&format!("{error:#}"));
                 end(exit_code::REFUSED)

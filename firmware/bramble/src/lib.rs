@@ -34,7 +34,7 @@ static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 /// Runs the internal role that the kernel or this program invoked; `None` for a user's command.
 ///
 /// Call it first in `main`: some roles must stay single-threaded and small.
-pub fn play_part() -> Option<ExitCode> {
+pub fn run_internal_role() -> Option<ExitCode> {
     // Test builds unwind. Abort as a release does, instead of continuing without the failed task.
     if cfg!(panic = "unwind") {
         let tell = std::panic::take_hook();
@@ -45,7 +45,7 @@ pub fn play_part() -> Option<ExitCode> {
     }
     let mut arguments = std::env::args_os();
     let name = arguments.next().map(PathBuf::from).unwrap_or_default();
-    if appliance::is_first_process(&name) {
+    if appliance::is_pid_1(&name) {
         appliance::run();
     }
     if name.file_name().is_some_and(|name| name == "modprobe") {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use bramble_api::{Remote, Router, listener::bind};
 use bramble_cluster::chain;
 use bramble_control::{Control, certificate::ServerCertificate};
-use bramble_host::{Sources, neighbour::is_of_the_machine};
+use bramble_host::{Sources, neighbour::is_host_root};
 use bramble_node::{CurrentAgent, HealthWarnings, credentials};
 use bramble_peering::{
     Peering,
@@ -37,7 +37,7 @@ pub(crate) async fn serve(
         .context("failed to serve the API over TLS")?;
     let open = optional_server_config(clock.clone(), maps.subscribe(), certificate.clone())
         .context("failed to serve the registry over TLS")?;
-    let is_trusted = Arc::new(|peer, own| is_of_the_machine(peer, own, &Sources::default()));
+    let is_trusted = Arc::new(|peer, own| is_host_root(peer, own, &Sources::default()));
     let registry = RegistryServer::new(
         Arc::new(open),
         maps.subscribe(),

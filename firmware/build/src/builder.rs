@@ -191,13 +191,13 @@ impl Building {
         let mut pending = required(&self.stages, self.stages.len().saturating_sub(1), &with)?;
         let mut counter = Counter { step: 0, steps: file.arguments.len() + self.steps(&pending) };
         for step in &file.arguments {
-            self.output.say(counter.next(&step.text)).await?;
+            self.output.send_text(counter.next(&step.text)).await?;
         }
         let (mut arguments, mut last) = (globals.clone(), Draft::scratch(&platform));
         while let Some(index) = pending.pop_first() {
             let stage = &self.stages[index];
             self.progress().current = index;
-            self.output.say(counter.next(&stage.text)).await?;
+            self.output.send_text(counter.next(&stage.text)).await?;
             arguments.begin_stage();
             let built =
                 self.build_stage(stage, arguments.clone(), file.escape, &platform, &mut counter);
@@ -219,7 +219,7 @@ impl Building {
         if !unused.is_empty() {
             let names = unused.join(" ");
             let text = format!("[Warning] One or more build-args [{names}] were not consumed\n");
-            self.output.say(text).await?;
+            self.output.send_text(text).await?;
         }
         Ok(last)
     }
@@ -269,7 +269,7 @@ impl Building {
         run.complete_path();
         let triggers = std::mem::take(&mut run.on_build);
         self.output
-            .say(format!(" ---> {}\n", if base == SCRATCH { String::new() } else { short(&draft) }))
+            .send_text(format!(" ---> {}\n", if base == SCRATCH { String::new() } else { short(&draft) }))
             .await?;
         let mut build = StageBuild {
             building: self,
@@ -283,16 +283,16 @@ impl Building {
         if !triggers.is_empty() {
             let plural = if triggers.len() > 1 { "s" } else { "" };
             let text = format!("# Executing {} build trigger{plural}\n", triggers.len());
-            self.output.say(text).await?;
+            self.output.send_text(text).await?;
             for step in Step::parse_all(&triggers.join("\n"))? {
                 build.step(&step).await?;
-                self.output.say(format!(" ---> {}\n", short(&build.draft))).await?;
+                self.output.send_text(format!(" ---> {}\n", short(&build.draft))).await?;
             }
         }
         for step in &stage.steps {
-            self.output.say(counter.next(&step.text)).await?;
+            self.output.send_text(counter.next(&step.text)).await?;
             build.step(step).await?;
-            self.output.say(format!(" ---> {}\n", short(&build.draft))).await?;
+            self.output.send_text(format!(" ---> {}\n", short(&build.draft))).await?;
         }
         Ok((build.draft, build.arguments))
     }

@@ -94,7 +94,7 @@ impl Building {
             Some(draft) => draft,
             None => self.image(from).await?,
         };
-        let name = rootfs_name(draw()?);
+        let name = rootfs_name(generate_id()?);
         let rootfs = self.bench.mount(&name, &draft).await?;
         names.push(name);
         Ok(rootfs)
@@ -127,7 +127,7 @@ pub(crate) fn short(draft: &Draft) -> String {
 }
 
 /// Generates a container ID.
-pub(crate) fn draw() -> Result<ContainerId, BuildError> {
+pub(crate) fn generate_id() -> Result<ContainerId, BuildError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)
         .map_err(|error| BuildError::Copy(io::Error::other(error.to_string())))?;

@@ -20,12 +20,12 @@ pub(crate) struct Command {
     /// The process and its mounts.
     pub(crate) spec: ContainerSpec,
     pub(crate) network: RunNetwork,
-    pub(crate) surroundings: Surroundings,
+    pub(crate) run_options: RunOptions,
 }
 
 /// The client's settings for all `RUN` containers of a build.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct RunOptions {
     /// The resource limits of each container.
     pub resources: ResourceLimits,
     /// The size of `/dev/shm` in bytes; 0 selects 64 MiB.
@@ -66,8 +66,8 @@ impl Command {
         engine: &Engine,
         output: &Output,
     ) -> Result<i32, RunCommandError> {
-        let Self { id, rootfs, spec, network, surroundings } = self;
-        let Surroundings { resources, shared_memory_bytes, hosts, ulimits } = surroundings;
+        let Self { id, rootfs, spec, network, run_options } = self;
+        let RunOptions { resources, shared_memory_bytes, hosts, ulimits } = run_options;
         let spec = ContainerSpec { shared_memory_bytes, hosts, ulimits, ..spec };
         // Only the client gets the output.
         let log = LogDriver { name: "none".to_owned(), ..LogDriver::default() };
@@ -77,7 +77,7 @@ impl Command {
             RunNetwork::Host => "host",
             RunNetwork::Nothing => "none",
         };
-        let network = engine.lend_network(id, network).await?;
+        let network = engine.connect_run(id, network).await?;
         let workload = Workload::new(id, Owner::Build, spec, rootfs, network);
         let result = tokio::select! {
             result = follow(engine.runtime(), workload, output) => result,
@@ -97,7 +97,7 @@ async fn follow(
     runtime.create(workload).await?;
     let mut attachment = runtime.supervisor.attach(id).await?;
     runtime.supervisor.start(id).await?;
-    pass_on(&mut attachment, output).await?;
+    forward_output(&mut attachment, output).await?;
     match runtime.supervisor.wait(id).await {
         Some(ContainerState::Exited(exit)) => Ok(exit.code),
         Some(ContainerState::NotStarted { reason, .. }) => Err(RunCommandError::NotStarted(reason)),
@@ -106,12 +106,12 @@ async fn follow(
 }
 
 /// Forwards a container's output until it exits.
-async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), RunCommandError> {
+async fn forward_output(attachment: &mut Attachment, output: &Output) -> Result<(), RunCommandError> {
     let (mut said, mut complained) = (Vec::new(), Vec::new());
     while let Some(attached) = attachment.next().await.map_err(RunCommandError::Output)? {
         let Attached::Output(stream, bytes) = attached else { continue };
-        let is_complaint = stream == LogStream::Error;
-        let rest = if is_complaint { &mut complained } else { &mut said };
+        let is_stderr = stream == LogStream::Error;
+        let rest = if is_stderr { &mut complained } else { &mut said };
         rest.extend_from_slice(&bytes);
         // A UTF-8 sequence may be split across chunks.
         let end = match std::str::from_utf8(rest) {
@@ -122,8 +122,8 @@ async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), Run
         rest.drain(..end);
         if !text.is_empty() {
             // Show stderr in red, as Docker's builder does.
-            let text = if is_complaint { format!("\x1b[91m{text}\x1b[0m") } else { text };
-            output.say(text).await?;
+            let text = if is_stderr { format!("\x1b[91m{text}\x1b[0m") } else { text };
+            output.send_text(text).await?;
         }
     }
     Ok(())

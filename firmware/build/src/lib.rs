@@ -43,10 +43,10 @@ mod stage;
 
 pub use builder::{Build, Builder, parse_platform};
 pub use building::FindImage;
-pub use command::{RunCommandError, Surroundings};
+pub use command::{RunCommandError, RunOptions};
 pub use dockerfile::{DockerfileError, RunNetwork};
 pub use error::BuildError;
-pub use output::{Gone, Output, Told};
+pub use output::{Gone, Output, BuildMessage};
 pub use request::BuildRequest;
 pub use run_config::{ChangeConfigError, RunConfig};
 pub use substitution::SubstitutionError;

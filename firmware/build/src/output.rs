@@ -8,7 +8,7 @@ const MESSAGES: usize = 256;
 
 /// A message to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Told {
+pub enum BuildMessage {
     /// A chunk of human-readable output.
     Text(String),
     /// The id of the image that was built.
@@ -29,22 +29,22 @@ pub struct Gone;
 
 /// The sending end of a build's output.
 #[derive(Debug, Clone)]
-pub struct Output(mpsc::Sender<Told>);
+pub struct Output(mpsc::Sender<BuildMessage>);
 
 impl Output {
     /// Creates an output and its receiver.
-    pub fn new() -> (Self, mpsc::Receiver<Told>) {
+    pub fn new() -> (Self, mpsc::Receiver<BuildMessage>) {
         let (sender, receiver) = mpsc::channel(MESSAGES);
         (Self(sender), receiver)
     }
 
     /// Sends text.
-    pub async fn say(&self, text: impl Into<String> + Send) -> Result<(), Gone> {
-        self.tell(Told::Text(text.into())).await
+    pub async fn send_text(&self, text: impl Into<String> + Send) -> Result<(), Gone> {
+        self.tell(BuildMessage::Text(text.into())).await
     }
 
     /// Sends a message.
-    pub async fn tell(&self, told: Told) -> Result<(), Gone> {
+    pub async fn tell(&self, told: BuildMessage) -> Result<(), Gone> {
         self.0.send(told).await.map_err(|_| Gone)
     }
 

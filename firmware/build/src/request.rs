@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{ImageName, Platform};
 
-use crate::{command::Surroundings, dockerfile::RunNetwork};
+use crate::{command::RunOptions, dockerfile::RunNetwork};
 
 /// The parameters of a build.
 #[derive(Debug, Clone, Default)]
@@ -34,5 +34,5 @@ pub struct BuildRequest {
     /// The network for `RUN` instructions.
     pub network: RunNetwork,
     /// Other settings for `RUN` containers.
-    pub surroundings: Surroundings,
+    pub run_options: RunOptions,
 }

@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 
 use crate::{
     arguments::Arguments,
-    building::{Building, draw, rootfs_name},
+    building::{Building, generate_id, rootfs_name},
     chmod,
     command::Command,
     copying::Copier,
@@ -94,7 +94,7 @@ impl StageBuild<'_> {
         let key = digest_of(text.as_bytes());
         if let Some(draft) = self.building.result_of(key) {
             self.draft = draft;
-            self.building.output.say(" ---> Using cache\n").await?;
+            self.building.output.send_text(" ---> Using cache\n").await?;
             return Ok(CacheLookup::Step);
         }
         if self.building.request.has_no_cache {
@@ -111,7 +111,7 @@ impl StageBuild<'_> {
                 if is_new {
                     self.building.note(key, &self.draft);
                 }
-                self.building.output.say(" ---> Using cache\n").await?;
+                self.building.output.send_text(" ---> Using cache\n").await?;
                 Ok(CacheLookup::Step)
             }
             None => Ok(CacheLookup::Nothing(key)),
@@ -137,7 +137,7 @@ impl StageBuild<'_> {
         &self,
         act: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
     ) -> Result<Option<NewLayer>, BuildError> {
-        let name = rootfs_name(draw()?);
+        let name = rootfs_name(generate_id()?);
         let bench = &self.building.bench;
         let rootfs = bench.mount(&name, &self.draft).await?;
         match blocking(move || act(rootfs)).await {
@@ -189,7 +189,7 @@ impl StageBuild<'_> {
         let mut mounts = mounts.finish(self.building).await?;
         let targets: Vec<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
         mounts.extend(self.script(run)?);
-        let id = draw()?;
+        let id = generate_id()?;
         let name = rootfs_name(id);
         let bench = &self.building.bench;
         let variables = environment.into_iter().map(|(name, value)| format!("{name}={value}"));
@@ -209,7 +209,7 @@ impl StageBuild<'_> {
                 RunNetwork::Default => self.building.request.network,
                 network => network,
             },
-            surroundings: self.building.request.surroundings.clone(),
+            run_options: self.building.request.run_options.clone(),
         };
         let shown = id.to_string()[..12].to_owned();
         let code = self.execute(command, targets, &shown).await;
@@ -219,7 +219,7 @@ impl StageBuild<'_> {
             return Err(BuildError::Command { command, code });
         }
         let layer = bench.take_layer(&name).await?;
-        self.building.output.say(format!("Removing intermediate container {shown}\n")).await?;
+        self.building.output.send_text(format!("Removing intermediate container {shown}\n")).await?;
         self.add(key, created_by, layer)
     }
 
@@ -230,7 +230,7 @@ impl StageBuild<'_> {
         targets: Vec<String>,
         short_id: &str,
     ) -> Result<i32, BuildError> {
-        self.building.output.say(format!(" ---> Running in {short_id}\n")).await?;
+        self.building.output.send_text(format!(" ---> Running in {short_id}\n")).await?;
         let rootfs = command.rootfs.clone();
         let points = blocking(move || MountPoints::missing(rootfs, &targets));
         let points = points.await.map_err(BuildError::Copy)?;

@@ -113,7 +113,7 @@ pub(crate) fn json_body(value: &impl Serialize) -> Result<Body> {
 }
 
 /// The body of a write request.
-fn carried(method: &Method, value: &Value) -> Result<Body> {
+fn write_body(method: &Method, value: &Value) -> Result<Body> {
     if *method == Method::DELETE { Ok(no_body()) } else { json_body(value) }
 }
 
@@ -214,7 +214,7 @@ impl Client {
         query: &Query,
         body: &Value,
     ) -> Result<Value> {
-        match self.call(method.clone(), path, query, carried(&method, body)?).await {
+        match self.call(method.clone(), path, query, write_body(&method, body)?).await {
             Err(error) if outcome::is_uncertain(&error) => {
                 self.follow_up(error, method, path, query, body).await
             }

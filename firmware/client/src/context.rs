@@ -33,11 +33,11 @@ pub(crate) fn find(directory: &Path, name: Option<&str>) -> Result<Option<Docker
     };
     let contexts = directory.join("contexts");
     for entry in fs::read_dir(contexts.join("meta")).into_iter().flatten().flatten() {
-        let said = read(&entry.path().join("meta.json")).unwrap_or_default();
-        if said["Name"] != wanted {
+        let printed = read(&entry.path().join("meta.json")).unwrap_or_default();
+        if printed["Name"] != wanted {
             continue;
         }
-        let host = said["Endpoints"]["docker"]["Host"].as_str();
+        let host = printed["Endpoints"]["docker"]["Host"].as_str();
         let host =
             host.with_context(|| format!("context {wanted} has no Docker endpoint"))?.to_owned();
         let certificates = contexts.join("tls").join(entry.file_name()).join("docker");

@@ -138,7 +138,7 @@ impl ClusterState {
                 self.update_secret_or_config(*id, *version, spec, stamp)
             }
             Command::RemoveSecretOrConfig { id } => self.remove_secret_or_config(*id),
-            Command::LetNodeGo { id } => self.let_node_go(*id, stamp),
+            Command::LetNodeGo { id } => self.mark_node_left(*id, stamp),
             Command::MoveVolumes { names, from, to, planned_at } => {
                 self.move_volumes(names, (*from, *to), *planned_at, stamp)
             }

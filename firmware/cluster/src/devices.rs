@@ -13,7 +13,7 @@ const ACCESS: &str = "rwm";
 
 /// Name prefixes under `/dev` that exist on every node. They are not reported and do not constrain
 /// placement.
-const EVERYWHERE: &[&str] = &[
+const STANDARD_DEVICES: &[&str] = &[
     "autofs",
     "btrfs-control",
     "console",
@@ -93,11 +93,11 @@ pub struct ParseDeviceError(String);
 
 impl NodeDevice {
     /// Whether every node has a device at this path.
-    pub fn is_everywhere(path: &str) -> bool {
+    pub fn is_standard_device(path: &str) -> bool {
         let name = path.strip_prefix("/dev/").unwrap_or_default();
         // `tty1` is a console that every node has, unlike `ttyUSB0`.
         let is_number = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_digit());
-        EVERYWHERE.iter().any(|known| name.strip_prefix(known).is_some_and(is_number))
+        STANDARD_DEVICES.iter().any(|known| name.strip_prefix(known).is_some_and(is_number))
     }
 }
 
@@ -127,7 +127,7 @@ impl DeviceSource {
                     let is_name = device.names.iter().any(|name| name == path);
                     if is_name { device.path.as_str() } else { path.as_str() }
                 });
-                known.or_else(|| NodeDevice::is_everywhere(path).then_some(path.as_str()))
+                known.or_else(|| NodeDevice::is_standard_device(path).then_some(path.as_str()))
             }
             Self::Usb(wanted) => {
                 let is_it = |device: &&NodeDevice| {
@@ -280,11 +280,11 @@ mod tests {
             "/dev/loop12",
             "/dev/vcsa1",
         ] {
-            assert!(NodeDevice::is_everywhere(path), "{path}");
+            assert!(NodeDevice::is_standard_device(path), "{path}");
         }
         for path in ["/dev/ttyUSB0", "/dev/ttyAMA0", "/dev/gpiomem", "/dev/video0", "/dev", "null"]
         {
-            assert!(!NodeDevice::is_everywhere(path), "{path}");
+            assert!(!NodeDevice::is_standard_device(path), "{path}");
         }
     }
 }

@@ -292,7 +292,7 @@ impl NetworkMap {
     }
 
     /// The address and node of every task and standalone container.
-    pub fn residents(&self) -> impl Iterator<Item = (NodeId, Address)> {
+    pub fn container_addresses(&self) -> impl Iterator<Item = (NodeId, Address)> {
         let tasks = self
             .tasks
             .values()

@@ -7,9 +7,9 @@ use crate::{DEVICES_LABEL, DeviceUse, Labels, Rejection};
 /// The label for privileged mode: `true`.
 const PRIVILEGED_LABEL: &str = "bramble.privileged";
 /// The label for the host PID namespace: `host`.
-const PROCESSES_LABEL: &str = "bramble.pid";
+const PID_MODE_LABEL: &str = "bramble.pid";
 /// The label for the host IPC namespace: `host`.
-const MEMORY_LABEL: &str = "bramble.ipc";
+const IPC_MODE_LABEL: &str = "bramble.ipc";
 
 /// The container's extra privileges.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,8 +41,8 @@ impl TaskPrivileges {
             }
         };
         self.is_privileged = is_said(PRIVILEGED_LABEL, "true", "false")?;
-        self.shares_processes = is_said(PROCESSES_LABEL, "host", "private")?;
-        self.shares_memory = is_said(MEMORY_LABEL, "host", "private")?;
+        self.shares_processes = is_said(PID_MODE_LABEL, "host", "private")?;
+        self.shares_memory = is_said(IPC_MODE_LABEL, "host", "private")?;
         let devices = labels.get(DEVICES_LABEL).map(String::as_str).unwrap_or_default();
         let devices = devices.split_ascii_whitespace().map(str::parse::<DeviceUse>);
         let devices = devices.collect::<Result<_, _>>();
@@ -66,8 +66,8 @@ mod tests {
     fn labels_set_privileges_that_swarm_lacks() {
         assert!(read(PRIVILEGED_LABEL, "true").expect("valid").is_privileged);
         assert!(!read(PRIVILEGED_LABEL, "false").expect("valid").is_privileged);
-        assert!(read(PROCESSES_LABEL, "host").expect("valid").shares_processes);
-        assert!(read(MEMORY_LABEL, "host").expect("valid").shares_memory);
+        assert!(read(PID_MODE_LABEL, "host").expect("valid").shares_processes);
+        assert!(read(IPC_MODE_LABEL, "host").expect("valid").shares_memory);
         let devices =
             read(DEVICES_LABEL, "usb:1a86:7523:/dev/zigbee  /dev/gpiomem").expect("valid");
         assert_eq!(devices.devices.len(), 2);
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_label() {
-        let wrong = read(PROCESSES_LABEL, "service:web").expect_err("invalid mode").to_string();
+        let wrong = read(PID_MODE_LABEL, "service:web").expect_err("invalid mode").to_string();
         assert!(wrong.contains("bramble.pid") && wrong.contains("host"), "{wrong}");
         let wrong = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();
         assert!(wrong.contains("bramble.devices") && wrong.contains("ttyUSB0"), "{wrong}");

@@ -95,7 +95,7 @@ impl Subnet {
     }
 
     /// The first subnet of length `prefix` within it that overlaps none of `taken`.
-    pub fn free_part(self, prefix: u8, taken: &[Self]) -> Option<Self> {
+    pub fn free_subnet(self, prefix: u8, taken: &[Self]) -> Option<Self> {
         let mut place = 0;
         loop {
             let candidate = Self::new(self.address(place)?, prefix);

@@ -213,8 +213,8 @@ impl TaskStatus {
 
 /// Truncates a task message to the limit. Common messages are interned.
 pub(crate) fn words(text: &str) -> ArcStr {
-    static USUAL: [ArcStr; 4] =
+    static COMMON_MESSAGES: [ArcStr; 4] =
         [literal!("started"), literal!("shutdown"), literal!("finished"), literal!("failed")];
-    let usual = USUAL.iter().find(|usual| *usual == text).cloned();
+    let usual = COMMON_MESSAGES.iter().find(|usual| *usual == text).cloned();
     usual.unwrap_or_else(|| limits::bounded(text).into())
 }

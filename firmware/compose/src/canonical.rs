@@ -37,7 +37,7 @@ const RULES: &[(&str, Rule)] = &[
 ];
 
 /// Expands all short syntax below `place`.
-pub(crate) fn write_out(value: &mut Value, place: &Place) -> Result<(), ComposeError> {
+pub(crate) fn expand_short_syntax(value: &mut Value, place: &Place) -> Result<(), ComposeError> {
     if let Some(rule) = place::find(RULES, place) {
         let written = rule(value.take());
         *value = written.map_err(|reason| ComposeError::at(place, reason))?;
@@ -45,11 +45,11 @@ pub(crate) fn write_out(value: &mut Value, place: &Place) -> Result<(), ComposeE
     }
     match value {
         Value::Object(mapping) => {
-            mapping.iter_mut().try_for_each(|(key, value)| write_out(value, &next(place, key)))
+            mapping.iter_mut().try_for_each(|(key, value)| expand_short_syntax(value, &next(place, key)))
         }
         Value::Array(members) => {
             let member = next(place, MEMBER);
-            members.iter_mut().try_for_each(|value| write_out(value, &member))
+            members.iter_mut().try_for_each(|value| expand_short_syntax(value, &member))
         }
         _ => Ok(()),
     }

@@ -6,7 +6,7 @@ use bramble_api_types::ErrorDetail;
 
 /// An error in a Compose file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}{reason}", where_it_is(.file, *.line, .place))]
+#[error("{}{reason}", location(.file, *.line, .place))]
 pub struct ComposeError {
     /// The file; empty if the error is not specific to one.
     pub file: String,
@@ -60,7 +60,7 @@ impl ComposeError {
     }
 }
 
-fn where_it_is(file: &str, line: usize, place: &str) -> String {
+fn location(file: &str, line: usize, place: &str) -> String {
     let mut text = String::new();
     if !file.is_empty() {
         text.push_str(file);

@@ -76,7 +76,7 @@ fn whole(
             let found = whole(loading, &inner, base, depth + 1)?;
             let mut model = serde_json::json!({"services": {base: found}});
             canonical::check_ports(&model).map_err(|error| error.in_file(file))?;
-            canonical::write_out(&mut model, &Place::new()).map_err(|error| error.in_file(file))?;
+            canonical::expand_short_syntax(&mut model, &Place::new()).map_err(|error| error.in_file(file))?;
             normalize::move_paths(&mut model, own_directory);
             model["services"][base].take()
         }

@@ -207,7 +207,7 @@ fn add(
     };
     canonical::check_ports(&model)?;
     unique::enforce(&mut model, &Place::new());
-    canonical::write_out(&mut model, &Place::new())?;
+    canonical::expand_short_syntax(&mut model, &Place::new())?;
     // Expansion can reveal more duplicates.
     unique::enforce(&mut model, &Place::new());
     Ok(model)

@@ -4,7 +4,7 @@ use std::{fmt, path::PathBuf};
 
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::soundness::{mirrors, proxy, registries};
+use super::validation::{mirrors, proxy, registries};
 
 /// `[images]`
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]

@@ -10,7 +10,7 @@ use toml::{Table, Value, de::DeTable};
 
 use super::{
     Config,
-    soundness::{discreet, line_at, shown, unknown_key},
+    validation::{redact, line_at, shown, unknown_key},
     text::Text,
 };
 
@@ -33,7 +33,7 @@ pub(super) struct Settings {
 }
 
 /// The result of validating settings.
-pub(super) struct Sifted {
+pub(super) struct Validated {
     pub(super) config: Config,
     pub(super) problems: Vec<Problem>,
     /// Whether a rejected setting may have been meant for `[wifi]`.
@@ -80,12 +80,12 @@ pub(super) fn gather(decoded: &Text) -> (Settings, Vec<Problem>) {
 }
 
 /// Builds a configuration from the valid settings, and reports the invalid ones.
-pub(super) fn sift(settings: Settings) -> Sifted {
+pub(super) fn validate_settings(settings: Settings) -> Validated {
     let Settings { table, lines, .. } = settings;
     let mut may_affect_wifi = false;
     // Problems are reported by line number; the order within a line is unspecified.
     let mut problems: Vec<Problem> = Vec::new();
-    let mut sound = Table::new();
+    let mut valid = Table::new();
     for (section, content) in table {
         let line = lines.get(&section).copied().unwrap_or(0);
         let Value::Table(content) = content else {
@@ -99,7 +99,7 @@ pub(super) fn sift(settings: Settings) -> Sifted {
         }
         let mut kept = Table::new();
         for (key, value) in content {
-            let (value, error) = sound_part(&[&section, &key], value);
+            let (value, error) = valid_part(&[&section, &key], value);
             if let Some(Invalid { text, is_unknown_key }) = error {
                 let line = lines.get(&format!("{section}.{key}")).copied().unwrap_or(line);
                 may_affect_wifi |= is_unknown_key || section == "wifi";
@@ -110,19 +110,19 @@ pub(super) fn sift(settings: Settings) -> Sifted {
                 kept.insert(key, value);
             }
         }
-        sound.insert(section, kept.into());
+        valid.insert(section, kept.into());
     }
     // Settings deserialize independently, so valid ones are also valid together.
-    let config = Config::deserialize(Value::Table(sound)).unwrap_or_else(|error| {
-        problems.push((0, discreet(error.message())));
+    let config = Config::deserialize(Value::Table(valid)).unwrap_or_else(|error| {
+        problems.push((0, redact(error.message())));
         Config::default()
     });
     problems.sort();
-    Sifted { config, problems: curbed(problems), may_affect_wifi }
+    Validated { config, problems: curbed(problems), may_affect_wifi }
 }
 
 /// The valid part of a value, and the error for the rest. Lists and tables can be partly valid.
-fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<Invalid>) {
+fn valid_part(path: &[&str], value: Value) -> (Option<Value>, Option<Invalid>) {
     let Err(error) = tried(nested(path, value.clone())) else { return (Some(value), None) };
     match value {
         Value::Array(elements) => {
@@ -150,7 +150,7 @@ fn tried(settings: Table) -> Result<(), Invalid> {
     match Config::deserialize(Value::Table(settings)) {
         Ok(_) => Ok(()),
         Err(error) => Err(Invalid {
-            text: discreet(error.message()),
+            text: redact(error.message()),
             is_unknown_key: unknown_key(error.message()).is_some(),
         }),
     }
@@ -256,7 +256,7 @@ fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
     let first = lines[0];
     let message = match first.parse::<Table>() {
         Ok(table) => return Ok((table, 1)),
-        Err(error) => discreet(error.message()),
+        Err(error) => redact(error.message()),
     };
     let value = first.split_once('=').map_or("", |(_, value)| value.trim_start());
     if ["[", "{", "\"\"\"", "'''"].iter().any(|opening| value.starts_with(opening)) {

@@ -16,7 +16,7 @@ mod images;
 mod lenient;
 mod network;
 mod admin;
-mod soundness;
+mod validation;
 #[cfg(test)]
 mod tests;
 mod text;
@@ -34,7 +34,7 @@ pub use images::ImagesConfig;
 pub use lenient::heading;
 pub use network::{Method, NetworkConfig, ParsePrefixedError, Prefixed, TimeConfig, WifiConfig};
 pub use admin::{AdminConfig, AdminPassword, with_admin_password};
-use soundness::{api_address, hostname, locate, mqtt_url};
+use validation::{api_address, hostname, locate, mqtt_url};
 use text::Text;
 pub use text::{SyntaxError, parse_file};
 
@@ -115,7 +115,7 @@ pub struct ClusterConfig {
 
 impl ClusterConfig {
     /// Whether a key or a token is set.
-    pub fn names_one(&self) -> bool {
+    pub fn has_key_or_token(&self) -> bool {
         self.key.is_some() || self.token.is_some()
     }
 }
@@ -301,8 +301,8 @@ impl Config {
     pub fn read_with_lines(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<(usize, String)>) {
         let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
         let has_unread_lines = !problems.is_empty();
-        let lenient::Sifted { mut config, problems: unsound, may_affect_wifi } =
-            lenient::sift(settings);
+        let lenient::Validated { mut config, problems: unsound, may_affect_wifi } =
+            lenient::validate_settings(settings);
         problems.extend(unsound);
         let downgrade =
             network::refuse_downgrade(&mut config.wifi, has_unread_lines || may_affect_wifi);

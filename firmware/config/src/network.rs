@@ -8,7 +8,7 @@ use std::{
 
 use serde::Deserialize;
 
-use super::soundness::{country, interface, passphrase, servers, ssid, vlan};
+use super::validation::{country, interface, passphrase, servers, ssid, vlan};
 
 /// `[network]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -101,7 +101,7 @@ impl Prefixed {
     }
 
     /// Whether this is a host address, and not a multicast, network or broadcast address.
-    fn is_a_hosts(self) -> bool {
+    fn is_host_address(self) -> bool {
         let host_bits = 32 - u32::from(self.prefix);
         let host = self.address.to_bits() & !(u32::MAX << host_bits);
         let is_edge = host_bits > 1 && (host == 0 || host == !(u32::MAX << host_bits));
@@ -125,8 +125,8 @@ impl FromStr for Prefixed {
         let address = address.parse().map_err(|_| ParsePrefixedError)?;
         let prefix = prefix.parse().map_err(|_| ParsePrefixedError)?;
         let prefixed = Self { address, prefix };
-        // Check the prefix first, because `is_a_hosts` shifts by it.
-        if (1..=32).contains(&prefix) && prefixed.is_a_hosts() {
+        // Check the prefix first, because `is_host_address` shifts by it.
+        if (1..=32).contains(&prefix) && prefixed.is_host_address() {
             Ok(prefixed)
         } else {
             Err(ParsePrefixedError)

@@ -43,7 +43,7 @@ fn the_uncommented_template_is_valid() {
     let text: Vec<_> =
         lines.map(|line| if is_setting(line) { filled(line) } else { line.to_owned() }).collect();
     let config = read(&text.join("\n")).expect("it is valid");
-    assert!(config.wifi.is_some() && config.mqtt.is_some() && config.cluster.names_one());
+    assert!(config.wifi.is_some() && config.mqtt.is_some() && config.cluster.has_key_or_token());
     assert_eq!(config.network.method(), Method::Static);
     assert_eq!(config.time.servers, ["192.168.1.1"]);
     assert_eq!(Config::read_lenient(&text.join("\n")), (config, Vec::new()));
@@ -172,7 +172,7 @@ fn valid_settings_are_used_and_others_reported_by_line_and_key() {
 
 #[test]
 fn garbage_in_one_place_does_not_lose_the_cluster_key() {
-    let sound = format!("[cluster]\nkey = \"{}\"\n", key());
+    let valid = format!("[cluster]\nkey = \"{}\"\n", key());
     for (before, after) in [
         ("[board]\nhostname = pi-1\n", ""),
         ("[board]\nhostname = “pi-1\n", ""),
@@ -187,7 +187,7 @@ fn garbage_in_one_place_does_not_lose_the_cluster_key() {
         ("\u{feff}", ""),
         ("", "[mqtt]\nurl = \"mqtt://h\nusername = \"x\"\n"),
     ] {
-        let text = format!("{before}{sound}{after}");
+        let text = format!("{before}{valid}{after}");
         for text in [text.clone(), text.replace('\n', "\r\n")] {
             let (config, problems) = Config::read_lenient(&text);
             assert!(config.cluster.key.is_some(), "{text}: {problems:?}");
@@ -232,8 +232,8 @@ fn problems_never_repeat_a_value() {
 
 #[test]
 fn an_endless_file_is_read_up_to_a_bound() {
-    let sound = format!("[cluster]\nkey = \"{}\"\n", key());
-    let text = sound + &"x = [\n".repeat(200_000);
+    let valid = format!("[cluster]\nkey = \"{}\"\n", key());
+    let text = valid + &"x = [\n".repeat(200_000);
     let (config, problems) = Config::read_lenient(&text);
     assert!(config.cluster.key.is_some());
     assert!(problems.len() < 64, "{}", problems.len());

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, ops::Range};
 use toml::Table;
 
 use self::encoding::{Char, Encoding, INVALID};
-use crate::soundness::{BACKSLASH, discreet, line_at};
+use crate::validation::{BACKSLASH, redact, line_at};
 
 const RICH_TEXT: &str = "the file is rich text (RTF): save bramble.toml as plain text (in \
      TextEdit, choose Format > Make Plain Text)";
@@ -59,7 +59,7 @@ pub fn parse_file(file: &[u8]) -> Result<(String, Table), SyntaxError> {
         Ok(table) => Ok((text.toml, table)),
         Err(error) => {
             let line = line_at(&text.toml, error.span().map_or(0, |span| span.start));
-            let cause = text.cause(line).unwrap_or_else(|| discreet(error.message()));
+            let cause = text.cause(line).unwrap_or_else(|| redact(error.message()));
             Err(SyntaxError { line, cause })
         }
     }

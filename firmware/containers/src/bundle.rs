@@ -12,7 +12,7 @@ use bramble_cluster::ContainerId;
 use crate::{
     ContainerFile, ContainerRequest, Layout, Owner, SpecError, VolumeError, in_root,
     protocol::{Order, OrderV1},
-    spec::{self, Written, host_resolv_conf},
+    spec::{self, BundleContents, host_resolv_conf},
     unwritable, volumes,
 };
 
@@ -22,7 +22,7 @@ const MARK: &str = ".dockerenv";
 const UNFINISHED: &str = "new";
 
 /// Marks a container whose files have changed but that has not been signalled yet.
-const UNTOLD: &str = "untold";
+const SIGNAL_PENDING: &str = "untold";
 
 /// A container could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -83,7 +83,7 @@ fn write(
     layout: &Layout,
     id: ContainerId,
     bundle: &Path,
-    written: &Written,
+    written: &BundleContents,
 ) -> Result<(), CreateError> {
     let fail = |path: PathBuf| move |source| CreateError::File { path, source };
     // Only root may read a bundle: the environment and arguments may hold secrets.
@@ -133,7 +133,7 @@ fn put(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
 /// Updates the files of a running container. Returns the marker file if the container still needs
 /// to be signalled, including for a change by an earlier daemon.
 pub(crate) fn renew_files(directory: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
-    let mark = directory.join(UNTOLD);
+    let mark = directory.join(SIGNAL_PENDING);
     for (number, file) in files.iter().enumerate() {
         let path = directory.join(number.to_string());
         if fs::read(&path)? != *file.content {

@@ -63,13 +63,13 @@ pub fn enter_delegated_cgroup() -> io::Result<Option<PathBuf>> {
 }
 
 /// Prepares `parent` to hold the containers' cgroups.
-pub(crate) fn make_room(parent: &Path) -> io::Result<()> {
-    if is_unified() { make_room_in(Path::new(ROOT), parent) } else { Ok(()) }
+pub(crate) fn prepare_parent(parent: &Path) -> io::Result<()> {
+    if is_unified() { prepare_parent_in(Path::new(ROOT), parent) } else { Ok(()) }
 }
 
 /// Creates the parent in advance. If two containers start at once and both try to create it,
 /// libcontainer fails the second.
-fn make_room_in(root: &Path, parent: &Path) -> io::Result<()> {
+fn prepare_parent_in(root: &Path, parent: &Path) -> io::Result<()> {
     fs::create_dir_all(below(root, parent))?;
     vacate(root)
 }
@@ -244,7 +244,7 @@ mod tests {
     fn the_parent_cgroup_is_created_idempotently() {
         let root = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            make_room_in(root.path(), Path::new("/deep/bramble")).unwrap();
+            prepare_parent_in(root.path(), Path::new("/deep/bramble")).unwrap();
             assert!(root.path().join("deep/bramble").is_dir());
         }
     }

@@ -39,7 +39,7 @@ pub use self::{
     terminal::{Terminal, TerminalStream},
 };
 use self::{
-    hold::Holds,
+    hold::VolumeLocks,
     wire::{Outgoing, Waiting},
 };
 use crate::{
@@ -53,7 +53,7 @@ use crate::{
 /// The capacity of the request queue.
 const CALLS: usize = 64;
 /// The daemon's heartbeat interval.
-const SIGN_EVERY: Duration = Duration::from_secs(5);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How many events a subscriber may lag behind before it misses some.
 const EVENTS: usize = 1_024;
 
@@ -78,7 +78,7 @@ struct Shared {
     events: broadcast::Sender<SupervisorEvent>,
     tasks: Vec<AbortHandle>,
     health_statuses: watch::Sender<HealthStatuses>,
-    holds: Holds,
+    holds: VolumeLocks,
 }
 
 impl Drop for Shared {
@@ -164,16 +164,16 @@ impl Supervisor {
             events,
             health_statuses: watch::Sender::default(),
             tasks,
-            holds: Holds::default(),
+            holds: VolumeLocks::default(),
         };
         let greeting = |source| ConnectError::Greeting { path: path(), source };
         match shared.call(Request::Hello { version: VERSION }, Vec::new()).await {
             Ok(Answer::Hello { run_dir, data_dir, cgroup, .. }) => {
                 shared.layout = Layout::new(run_dir, data_dir, cgroup);
-                hold::let_go_on(&shared.layout);
+                hold::resume_all(&shared.layout);
 
                 let shared = Arc::new(shared);
-                bramble_threads::spawn(give_signs_of_life(Arc::downgrade(&shared)));
+                bramble_threads::spawn(send_heartbeats(Arc::downgrade(&shared)));
                 Ok(Self { shared })
             }
             Ok(_) => Err(greeting(CallError::Gone)),
@@ -198,7 +198,7 @@ impl Supervisor {
             events,
             health_statuses: watch::Sender::default(),
             tasks: vec![],
-            holds: Holds::default(),
+            holds: VolumeLocks::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -420,13 +420,13 @@ impl Supervisor {
 
 /// Sends heartbeats while connected, to show that the async runtime makes progress. The supervisor
 /// kills and restarts a daemon that stops sending them.
-async fn give_signs_of_life(shared: Weak<Shared>) {
+async fn send_heartbeats(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         if shared.call(Request::Alive, Vec::new()).await.is_err() {
             return;
         }
         drop(shared);
-        tokio::time::sleep(SIGN_EVERY).await;
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 

@@ -12,7 +12,7 @@ use bramble_cluster::{ContainerId, Healthcheck, Timestamp};
 use bramble_threads::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 
-use self::course::Course;
+use self::course::HealthTracker;
 use crate::{
     CallError, HealthStatus, ContainerState, Health, Supervisor, Layout, supervisor::clock::now,
     runtime_spec::RuntimeSpec, spec,
@@ -21,14 +21,14 @@ use crate::{
 /// The number of results kept per container, as in Docker.
 const PROBES: usize = 5;
 /// How often to poll a paused container.
-const PAUSED: Duration = Duration::from_secs(1);
+const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the health checks of all running containers and publishes the results to
 /// [`Supervisor::health_statuses`]. Returns when the supervisor is gone. Run it once per daemon.
 pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
     let mut containers = supervisor.containers();
     // One task per checked container, which ends after the container exits.
-    let mut patients = JoinSet::new();
+    let mut check_tasks = JoinSet::new();
     loop {
         let known = Arc::clone(&containers.borrow_and_update());
         let running: BTreeMap<ContainerId, Timestamp> = known
@@ -38,12 +38,12 @@ pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
                 _ => None,
             })
             .collect();
-        let looked_at = Arc::clone(&supervisor.health_statuses().borrow());
-        let is_new = |id: &ContainerId| !looked_at.contains_key(id);
+        let inspected = Arc::clone(&supervisor.health_statuses().borrow());
+        let is_new = |id: &ContainerId| !inspected.contains_key(id);
         let new: Vec<_> = running.iter().filter(|(id, _)| is_new(id)).map(|it| *it.0).collect();
-        let is_over = looked_at.keys().any(|id| !running.contains_key(id));
+        let is_over = inspected.keys().any(|id| !running.contains_key(id));
         if is_over || !new.is_empty() {
-            let tests = tests_of(&supervisor, new).await;
+            let tests = healthchecks_of(&supervisor, new).await;
             supervisor.health_status_sender().send_modify(|health_statuses| {
                 let all = Arc::make_mut(health_statuses);
                 all.retain(|id, _| running.contains_key(id));
@@ -54,51 +54,51 @@ pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
             });
             for (id, test) in tests {
                 if let (Some(test), Some(since)) = (test, running.get(&id)) {
-                    patients.spawn(test_on(supervisor.clone(), id, *since, test));
+                    check_tasks.spawn(run_checks(supervisor.clone(), id, *since, test));
                 }
             }
         }
-        while patients.try_join_next().is_some() {}
+        while check_tasks.try_join_next().is_some() {}
         containers.changed().await.map_err(|_| CallError::Gone)?;
     }
 }
 
 /// Each container's health check, if it has one.
-async fn tests_of(
+async fn healthchecks_of(
     supervisor: &Supervisor,
     containers: Vec<ContainerId>,
 ) -> Vec<(ContainerId, Option<Healthcheck>)> {
     let layout = supervisor.layout().clone();
-    let read = move || containers.into_iter().map(|id| (id, test_of(&layout, id))).collect();
+    let read = move || containers.into_iter().map(|id| (id, healthcheck_of(&layout, id))).collect();
     spawn_blocking(read).await.unwrap_or_default()
 }
 
-fn test_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
+fn healthcheck_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
     let test = spec::healthcheck(&RuntimeSpec::load(layout, id).ok()?)?;
     probe::command(&test).is_some().then_some(test)
 }
 
 /// Checks a container until it exits.
-async fn test_on(supervisor: Supervisor, id: ContainerId, since: Timestamp, test: Healthcheck) {
+async fn run_checks(supervisor: Supervisor, id: ContainerId, since: Timestamp, test: Healthcheck) {
     let Some(command) = probe::command(&test) else { return };
     let age = now().since(since);
     let started = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
-    let mut course = Course::new(&test);
+    let mut course = HealthTracker::new(&test);
     let mut next = course.next(age);
     loop {
         sleep_until(started + next).await;
         // A paused container cannot respond.
         if supervisor.is_paused(id) {
-            next = started.elapsed() + PAUSED;
+            next = started.elapsed() + PAUSED_POLL_INTERVAL;
             continue;
         }
         let probe = probe::run(&supervisor, id, command.clone(), course.timeout()).await;
         if probe.exit_code != 0 && supervisor.is_paused(id) {
-            next = started.elapsed() + PAUSED;
+            next = started.elapsed() + PAUSED_POLL_INTERVAL;
             continue;
         }
         let age = started.elapsed();
-        course.judge(age, probe.exit_code == 0);
+        course.record_result(age, probe.exit_code == 0);
         next = course.next(age);
         let is_there = supervisor.health_status_sender().send_if_modified(|health_statuses| {
             if !health_statuses.contains_key(&id) {

@@ -17,7 +17,7 @@ const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 pub(crate) enum HostPath {
     There(PathBuf),
     /// Missing; a directory on the data partition is to be created in its place.
-    ToMake(PathBuf),
+    ToCreate(PathBuf),
     /// The path is on a share. The server is not queried to check that it exists.
     Remote(PathBuf),
     /// The path is on a disk or share that is not mounted. Holds the error message.
@@ -43,7 +43,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
             Some(outage) => HostPath::Unavailable(outage),
             None if is_share => HostPath::Remote(path),
             None if path.exists() => HostPath::There(path),
-            None => HostPath::ToMake(path),
+            None => HostPath::ToCreate(path),
         };
     }
     if source.exists() {
@@ -52,7 +52,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
     let kept = layout.paths().join(source.strip_prefix("/").unwrap_or(source));
     match (kept.exists(), layout.paths().is_dir()) {
         (true, _) => HostPath::There(kept),
-        (false, true) => HostPath::ToMake(kept),
+        (false, true) => HostPath::ToCreate(kept),
         (false, false) => HostPath::Missing,
     }
 }
@@ -61,7 +61,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
 pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
     match find(layout, source) {
         HostPath::There(path) | HostPath::Remote(path) => Some(path),
-        HostPath::ToMake(_) | HostPath::Unavailable(_) | HostPath::Missing => None,
+        HostPath::ToCreate(_) | HostPath::Unavailable(_) | HostPath::Missing => None,
     }
 }
 
@@ -74,7 +74,7 @@ pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
         // A directory on a share is created when the container starts.
         HostPath::There(_) | HostPath::Remote(_) => Ok(()),
         HostPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
-        HostPath::ToMake(path) => bramble_durable::create_dir_all(&path),
+        HostPath::ToCreate(path) => bramble_durable::create_dir_all(&path),
         HostPath::Missing => Err(io::Error::new(
             io::ErrorKind::NotFound,
             format!(
@@ -99,7 +99,7 @@ mod tests {
         assert_eq!(find(&layout, source), HostPath::Missing);
         fs::create_dir(layout.paths()).expect("made");
         let kept = directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
-        assert_eq!(find(&layout, source), HostPath::ToMake(kept.clone()));
+        assert_eq!(find(&layout, source), HostPath::ToCreate(kept.clone()));
         fs::create_dir_all(&kept).expect("made");
         assert_eq!(find(&layout, source), HostPath::There(kept));
         assert_eq!(find(&layout, directory.path()), HostPath::There(directory.path().into()));

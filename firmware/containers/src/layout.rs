@@ -67,12 +67,12 @@ impl Layout {
     }
 
     /// The log of a restartable container, which spans all of its runs.
-    pub fn lasting_log(&self, name: &str) -> PathBuf {
-        self.lasting_logs().join(name).join("log")
+    pub fn persistent_log(&self, name: &str) -> PathBuf {
+        self.persistent_logs().join(name).join("log")
     }
 
     /// The parent of those logs, with one directory per name.
-    pub fn lasting_logs(&self) -> PathBuf {
+    pub fn persistent_logs(&self) -> PathBuf {
         self.run_dir.join("logs")
     }
 

@@ -105,7 +105,7 @@ pub use request::{
 };
 pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
-pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
+pub use spec::{MIN_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use start_failure::StartFailure;
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, SupervisorEvent};
 pub use terminal_size::TerminalSize;

@@ -30,10 +30,10 @@ use nix::sys::{
     stat::{Mode, umask},
 };
 
-use self::{executor::ProgramExecutor, program::Guards, terminal::Console};
+use self::{executor::ProgramExecutor, program::ProgramOptions, terminal::Console};
 use crate::{
     Layout, cgroups, packet,
-    protocol::{HelperReport, cut_reason},
+    protocol::{HelperReport, truncate_reason},
     runtime_spec::RuntimeSpec,
     spec::{UNCONFINED, WITH_INIT},
 };
@@ -111,7 +111,7 @@ impl Arguments {
 fn start(arguments: &Arguments) -> Result<HelperReport, String> {
     let spec = RuntimeSpec::load(&arguments.layout, arguments.id)
         .map_err(|error| format!("{}: {error}", arguments.layout.config(arguments.id).display()))?;
-    let executor = ProgramExecutor(Guards {
+    let executor = ProgramExecutor(ProgramOptions {
         is_unconfined: spec.annotation(UNCONFINED).is_some(),
         has_init: spec.annotation(WITH_INIT).is_some(),
     });
@@ -165,7 +165,7 @@ fn report_created(arguments: &Arguments, pid: i32, master: Option<OwnedFd>) -> R
 fn send(control: &OwnedFd, report: &HelperReport, files: &[OwnedFd]) -> io::Result<()> {
     let report = match report {
         HelperReport::Failed { reason } => {
-            &HelperReport::Failed { reason: cut_reason(reason.clone()) }
+            &HelperReport::Failed { reason: truncate_reason(reason.clone()) }
         }
         report => report,
     };

@@ -176,7 +176,7 @@ pub(crate) enum StatusFile {
 }
 
 /// Truncates a reason to fit into a message.
-pub(crate) fn cut_reason(mut reason: String) -> String {
+pub(crate) fn truncate_reason(mut reason: String) -> String {
     reason.truncate(reason.floor_char_boundary(REASON_BYTES));
     reason
 }
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn a_long_reason_is_truncated_at_a_character_boundary() {
-        let cut = cut_reason("é".repeat(REASON_BYTES));
+        let cut = truncate_reason("é".repeat(REASON_BYTES));
         assert!(cut.len() <= REASON_BYTES && cut.len() > REASON_BYTES - 2);
     }
 }

@@ -11,13 +11,13 @@ use nix::{errno::Errno, libc};
 use rustix::fs::fstatvfs;
 
 /// Set in our project IDs to avoid the administrator's, which usually count from 1.
-const OURS: u32 = 1 << 30;
+const PROJECT_ID_FLAG: u32 = 1 << 30;
 /// `FS_XFLAG_PROJINHERIT`: new files inherit the directory's project.
 const INHERITED: u32 = 0x200;
 /// `QCMD(Q_SETQUOTA, PRJQUOTA)`.
 const SET_PROJECT_QUOTA: u32 = 0x80_0008 << 8 | 2;
 /// The minimum limit. The kernel does not report one that is smaller than a block.
-const LEAST: u64 = 64 << 10;
+const MIN_BYTES: u64 = 64 << 10;
 
 /// `struct fsxattr`.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ pub struct QuotaError(#[from] io::Error);
 /// If their file system has no project quotas, or does not enforce them.
 pub async fn limit_size(directories: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
     if bytes > 0 {
-        bramble_threads::blocking(move || limit(&directories, bytes.max(LEAST))).await?;
+        bramble_threads::blocking(move || limit(&directories, bytes.max(MIN_BYTES))).await?;
     }
     Ok(())
 }
@@ -54,7 +54,7 @@ fn limit(directories: &[PathBuf], bytes: u64) -> io::Result<()> {
     let Some(first) = directories.first() else { return Ok(()) };
     // The inode number is unique while the directory exists, so no allocation state is needed.
     let project =
-        OURS | u32::try_from(first.metadata()?.ino() % u64::from(OURS)).unwrap_or_default();
+        PROJECT_ID_FLAG | u32::try_from(first.metadata()?.ino() % u64::from(PROJECT_ID_FLAG)).unwrap_or_default();
     // `struct if_dqblk`: the hard limit in KiB is first, and the mask of valid fields is last.
     let quota = [bytes / 1_024, 0, 0, 0, 0, 0, 0, 0, libc::QIF_BLIMITS.into()];
     // SAFETY: the kernel reads as many bytes as `quota` has.

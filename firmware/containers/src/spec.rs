@@ -19,7 +19,7 @@ use oci_spec::{
 
 use self::mounts::Mounts;
 pub use self::{
-    linux::LEAST_MEMORY,
+    linux::MIN_MEMORY,
     signal::signal_number,
     user::{file_owner, identity},
 };
@@ -74,7 +74,7 @@ impl From<OciSpecError> for SpecError {
 
 /// The contents of a bundle.
 #[derive(Debug)]
-pub(crate) struct Written {
+pub(crate) struct BundleContents {
     /// The OCI runtime specification.
     pub(crate) config: RuntimeSpec,
     /// The supervisor's additional settings.
@@ -103,7 +103,7 @@ pub fn check_request(mut request: ContainerRequest) -> Result<(), SpecError> {
 }
 
 /// Writes the specification of a container.
-pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Written, SpecError> {
+pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<BundleContents, SpecError> {
     let spec = &request.spec;
     let hostname = names::hostname(spec, request.id)?;
     let (added, dropped) = (&spec.capabilities_added, &spec.capabilities_dropped);
@@ -124,7 +124,7 @@ pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Writt
         .build()?;
     // In a shared UTS namespace, this would rename the namespace's owner.
     config.set_hostname((request.sharing.hostname == Namespace::Own).then_some(hostname));
-    Ok(Written { config: RuntimeSpec(config), order: order(request)?, files, volumes, directories })
+    Ok(BundleContents { config: RuntimeSpec(config), order: order(request)?, files, volumes, directories })
 }
 
 /// The health check of a created container.

@@ -11,7 +11,7 @@ use crate::{
     DiskPath, Layout,
     host_paths::host_path,
     mount_table::MountTable,
-    volumes::{self, About, VolumeIdentity},
+    volumes::{self, VolumeMetadata, VolumeIdentity},
 };
 
 /// The size limit for the volume labels that are replicated.
@@ -41,7 +41,7 @@ fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
         return Err(io::ErrorKind::NotFound.into());
     }
     let home = layout.volumes().join(&copy.name);
-    let About { mut labels, options, .. } = About::read(&home);
+    let VolumeMetadata { mut labels, options, .. } = VolumeMetadata::read(&home);
     // A mount is not touched: its server may be unreachable.
     if options.is_empty() && volumes::replicated::mount_point(&home).is_none() {
         fs::metadata(volumes::data(&layout.volumes(), &copy.name))?;
@@ -136,7 +136,7 @@ mod tests {
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
         let directory = base.path().join("photos");
         let create = || {
-            volumes::create(&layout.volumes(), "db", &About::default()).unwrap();
+            volumes::create(&layout.volumes(), "db", &VolumeMetadata::default()).unwrap();
             fs::create_dir(&directory).unwrap();
         };
         let probe = || {

@@ -15,7 +15,7 @@ use crate::{
     Bind, Layout, OptionError, VolumeError, bundle,
     runtime_spec::RuntimeSpec,
     volumes::{
-        self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume, VolumeIdentity,
+        self, ANONYMOUS_LABEL, VolumeMetadata, BackupRecord, NewVolume, VolumeIdentity,
         replicated::{self, Backing},
     },
 };
@@ -100,7 +100,7 @@ impl VolumeStore {
         }
         volumes::check(&options)?;
         self.run(move |layout| {
-            volumes::create(&layout.volumes(), &name, &About::new(labels, options))?;
+            volumes::create(&layout.volumes(), &name, &VolumeMetadata::new(labels, options))?;
             Ok(read(&layout.volumes(), &name))
         })
         .await
@@ -168,7 +168,7 @@ impl VolumeStore {
     pub async fn accept_disk(&self, name: &str) -> io::Result<()> {
         let home = self.home(name)?;
         blocking(move || {
-            let device = About::read(&home).options.remove("device");
+            let device = VolumeMetadata::read(&home).options.remove("device");
             device.map_or(Ok(()), |device| volumes::disk::accept(&home, &device))
         })
         .await
@@ -264,7 +264,7 @@ impl VolumeStore {
 
 fn read(directory: &Path, name: &str) -> Volume {
     let home = directory.join(name);
-    let About { labels, options, created_at } = About::read(&home);
+    let VolumeMetadata { labels, options, created_at } = VolumeMetadata::read(&home);
     let (path, backup) = (volumes::data(directory, name), BackupRecord::read(&home));
     let is_unused_copy = volumes::relocation::is_unused_copy(directory, name);
     Volume { name: name.to_owned(), labels, options, created_at, path, backup, is_unused_copy }

@@ -28,7 +28,7 @@ use bramble_cluster::{
 use rustix::fs::OFlags;
 
 use crate::{Layout, in_root, layout::DISKLESS};
-pub(crate) use about::About;
+pub(crate) use about::VolumeMetadata;
 pub use about::BackupRecord;
 pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
@@ -203,7 +203,7 @@ pub(crate) fn deliver(
 fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> {
     let NewVolume { name, options, .. } = volume;
     let home = volumes.join(name);
-    let about = About::read(&home);
+    let about = VolumeMetadata::read(&home);
     // A volume on a lost node's disk is restored as a plain one, which its services must accept.
     let is_restored = about.options.is_empty()
         && about.labels.contains_key(RESTORED_FROM_LABEL)
@@ -215,7 +215,7 @@ fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> 
     if is_in_use || !has_shared_options(options) || !has_shared_options(&about.options) {
         return Err(VolumeError::Options { name: name.clone() });
     }
-    About { options: options.clone(), ..about }.write(&home).map_err(fail(name, &home))
+    VolumeMetadata { options: options.clone(), ..about }.write(&home).map_err(fail(name, &home))
 }
 
 /// Creates a missing volume and populates it from the image, before any container uses it.
@@ -229,7 +229,7 @@ pub(crate) fn make(volumes: &Path, rootfs: &Path, volume: &NewVolume) -> Result<
 fn taken(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
     let (name, home) = (&volume.name, volumes.join(&volume.name));
     loop {
-        create(volumes, name, &About::new(volume.labels.clone(), volume.options.clone()))?;
+        create(volumes, name, &VolumeMetadata::new(volume.labels.clone(), volume.options.clone()))?;
         let turn = lock(&home).map_err(fail(name, &home))?;
         // The volume may have been removed while waiting for the lock.
         if home.exists() {
@@ -244,7 +244,7 @@ fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError
     let files = data(&layout.volumes(), name);
     replicated::check_usable(&home, name)?;
     let failed = |source| VolumeError::Mount { name: name.to_owned(), source };
-    let options = About::options(&home).map_err(fail(name, &home))?;
+    let options = VolumeMetadata::options(&home).map_err(fail(name, &home))?;
     let device = Device::of(&options).map_err(|it| failed(it.into()))?;
     let Some(device) = device else { return Ok(()) };
     let user = users(layout, name).join(id.to_string());
@@ -264,7 +264,7 @@ pub(crate) fn visit(layout: &Layout, visitor: ContainerId, name: &str) -> Result
 }
 
 /// Creates an empty volume unless it exists. Returns whether it is new.
-pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, VolumeError> {
+pub(crate) fn create(volumes: &Path, name: &str, about: &VolumeMetadata) -> Result<bool, VolumeError> {
     let home = volumes.join(name);
     if home.exists() {
         return Ok(false);

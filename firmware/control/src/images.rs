@@ -23,7 +23,7 @@ mod fetch;
 pub(crate) use self::declared_volumes::stored_config;
 pub use self::{
     declared_volumes::declared_volumes,
-    fetch::{bring, for_build},
+    fetch::{ensure_local, for_build},
 };
 
 /// The node-to-node route that lists (`GET`) and edits (`POST`) one node's images.

@@ -74,7 +74,7 @@ pub async fn forward(
                     Ok(response) if response.status() != StatusCode::MISDIRECTED_REQUEST => {
                         return Ok(Some(response));
                     }
-                    Err(Lost::NoAnswer) if !call.is_read => {
+                    Err(Lost::NoResponse) if !call.is_read => {
                         return Err(ProposeError::Uncertain.into());
                     }
                     Ok(_) | Err(_) => {}

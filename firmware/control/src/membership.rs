@@ -54,7 +54,7 @@ pub trait Membership: Send + Sync + 'static {
     fn is_locked(&self) -> bool;
 
     /// Whether the manager's log is encrypted with the unlock key in its state.
-    fn has_its_lock(&self) -> bool;
+    fn is_unlock_key_stored(&self) -> bool;
 
     /// Unlocks the manager. Returns whether the key is correct.
     async fn unlock(&self, key: UnlockKey) -> Result<bool, NodeError>;

@@ -8,7 +8,7 @@
 
 mod channel;
 mod controller;
-mod courier;
+mod notifier;
 mod email;
 mod payload;
 mod quorum;
@@ -22,7 +22,7 @@ use bramble_cluster::{
     notifications::{Channel, Message, NotificationCommand},
 };
 
-use self::courier::Courier;
+use self::notifier::Notifier;
 use crate::{Control, ControlError, leader_loop, random::random};
 
 /// Sends notifications while the cluster has a channel. `warn` replaces the health warnings.
@@ -63,7 +63,7 @@ pub fn list(state: &ClusterState) -> ListedChannels {
     ListedChannels {
         channels: channels.collect(),
         warnings: Vec::from_iter(is_fragile.then(|| warning.to_owned())),
-        dashboard_url: courier::dashboard_url(state, None),
+        dashboard_url: notifier::dashboard_url(state, None),
     }
 }
 
@@ -130,7 +130,7 @@ async fn send_test(control: &Control, name: &str, channel: &Channel) -> Result<(
         page: vec!["settings".to_owned(), "notifications".to_owned()],
         ..Message::default()
     };
-    let sent = Courier::new(control, channel).send(&message).await;
+    let sent = Notifier::new(control, channel).send(&message).await;
     sent.map_err(|error| ControlError::BadRequest(format!("the test of {name} failed: {error}")))
 }
 

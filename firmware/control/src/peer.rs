@@ -43,7 +43,7 @@ pub enum Lost {
     /// It was not sent, and can be retried.
     NotSent,
     /// It may have arrived.
-    NoAnswer,
+    NoResponse,
 }
 
 /// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
@@ -92,8 +92,8 @@ pub async fn try_send(
     })?;
     *request.headers_mut() = forwarded_headers(request.headers(), cluster.node);
     let response = tokio::select! {
-        response = sender.send_request(request) => response.map_err(|_| Lost::NoAnswer)?,
-        () = lost => return Err(Lost::NoAnswer),
+        response = sender.send_request(request) => response.map_err(|_| Lost::NoResponse)?,
+        () = lost => return Err(Lost::NoResponse),
     };
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         cluster.pool.give_back(node, sender);

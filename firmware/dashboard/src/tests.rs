@@ -26,20 +26,20 @@ use crate::{certificate::DashboardCertificate, router};
 const HOST: &str = "bramble.local";
 
 /// A node's dashboard and a client that trusts its certificate.
-struct Visit {
+struct TestClient {
     address: SocketAddr,
     browser: TlsConnector,
     serving: AbortHandle,
 }
 
 /// An HTTP response.
-struct Answer {
+struct TestResponse {
     status: u16,
     head: String,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -54,9 +54,9 @@ impl Answer {
 }
 
 /// A local address that the dashboard rejects.
-const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+const BLOCKED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-impl Visit {
+impl TestClient {
     async fn begin(world: &World, node: u8) -> Self {
         Self::with_api(world, node, world.router(node)).await
     }
@@ -79,7 +79,7 @@ impl Visit {
             router(world.control(node), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
         let connections = Connections::default();
         let serving =
-            serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);
+            serve_tls(listener, certificate.config(), connections, router, |ip| ip != BLOCKED_ADDRESS);
         let serving = tokio::spawn(serving).abort_handle();
         Self { address, browser: TlsConnector::from(Arc::new(browser)), serving }
     }
@@ -99,7 +99,7 @@ impl Visit {
 
     /// Sends `target`, such as `GET /api/info`, with a token. Each of `headers` ends with CRLF.
     /// HTTP/1.0 avoids chunked responses.
-    async fn call(&self, token: &str, target: &str, headers: &str, body: &str) -> Answer {
+    async fn call(&self, token: &str, target: &str, headers: &str, body: &str) -> TestResponse {
         self.send(format!(
             "{target} HTTP/1.0\r\nHost: {HOST}\r\nAuthorization: Bearer {token}\r\n{headers}\
              Content-Length: {}\r\n\r\n{body}",
@@ -108,7 +108,7 @@ impl Visit {
         .await
     }
 
-    async fn send(&self, request: String) -> Answer {
+    async fn send(&self, request: String) -> TestResponse {
         let mut stream = self.open(&request).await;
         let mut answer = Vec::new();
         // The server may close without a TLS `close_notify`.
@@ -116,14 +116,14 @@ impl Visit {
         let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers");
         let head = String::from_utf8_lossy(&answer[..end]).into_owned();
         let status = head[9..12].parse().expect("a status");
-        Answer { status, head, body: answer.split_off(end + 4) }
+        TestResponse { status, head, body: answer.split_off(end + 4) }
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> TestResponse {
         self.send(format!("GET {path} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n")).await
     }
 
-    async fn post_from(&self, site: &str, path: &str, form: &str) -> Answer {
+    async fn post_from(&self, site: &str, path: &str, form: &str) -> TestResponse {
         self.send(format!(
             "POST {path} HTTP/1.1\r\nHost: {HOST}\r\nOrigin: {site}\r\nConnection: close\r\n\
              Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {}\r\n\r\n{form}",
@@ -132,12 +132,12 @@ impl Visit {
         .await
     }
 
-    async fn post(&self, path: &str, form: &str) -> Answer {
+    async fn post(&self, path: &str, form: &str) -> TestResponse {
         self.post_from("https://bramble.local", path, form).await
     }
 }
 
-impl Drop for Visit {
+impl Drop for TestClient {
     fn drop(&mut self) {
         self.serving.abort();
     }
@@ -147,7 +147,7 @@ impl Drop for Visit {
 async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
     let world = World::new(2);
     // Use a follower to exercise forwarding.
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     let first = visit.get("/").await;
     assert_eq!(first.status, 200, "{}", first.text());
     assert!(first.text().contains("Set password"), "{}", first.text());
@@ -191,7 +191,7 @@ async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
 #[tokio::test]
 async fn a_session_can_use_the_api_until_revoked() {
     let world = World::new(2);
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(visit.post("/sign-in", "password=open+barley").await.status, 403);
     let signed = visit.post("/sign-in", "password=open+sesame").await;
@@ -217,7 +217,7 @@ async fn a_session_can_use_the_api_until_revoked() {
 #[tokio::test]
 async fn failed_logins_are_throttled_per_client() {
     let world = World::new(1);
-    let visit = Visit::begin(&world, 1).await;
+    let visit = TestClient::begin(&world, 1).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
     for guess in 0..5 {
         let wrong = visit.post("/access", &format!("name=laptop&password=guess{guess}")).await;
@@ -233,7 +233,7 @@ async fn failed_logins_are_throttled_per_client() {
 #[tokio::test]
 async fn a_leader_change_does_not_reset_login_throttling() {
     let world = World::new(3);
-    let visit = Visit::begin(&world, 1).await;
+    let visit = TestClient::begin(&world, 1).await;
     visit.post("/password", "password=open+sesame&again=open+sesame").await;
     let mut wrong = 0;
     for leader in [1, 2, 3, 1, 2, 3] {
@@ -248,7 +248,7 @@ async fn a_leader_change_does_not_reset_login_throttling() {
 #[tokio::test]
 async fn cross_site_requests_are_rejected() {
     let world = World::new(1);
-    let visit = Visit::begin(&world, 1).await;
+    let visit = TestClient::begin(&world, 1).await;
     let form = "password=open+sesame&again=open+sesame";
     let foreign = visit.post_from("https://example.org", "/password", form).await;
     assert_eq!(foreign.status, 403);
@@ -260,7 +260,7 @@ async fn cross_site_requests_are_rejected() {
 #[tokio::test]
 async fn password_setup_closes_after_an_hour() {
     let world = World::new(1);
-    let visit = Visit::begin(&world, 1).await;
+    let visit = TestClient::begin(&world, 1).await;
     world.control(1).passwords.window.send_replace(ClaimWindow::Closed);
     assert!(visit.get("/").await.text().contains("can set one only during"));
     let late = visit.post("/password", "password=open+sesame&again=open+sesame").await;
@@ -271,9 +271,9 @@ async fn password_setup_closes_after_an_hour() {
 /// An appliance also serves the dashboard on port 443, which the firewall leaves open for services.
 #[tokio::test]
 async fn local_containers_are_rejected_before_the_handshake() {
-    let visit = Visit::begin(&World::new(1), 1).await;
+    let visit = TestClient::begin(&World::new(1), 1).await;
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-    socket.bind((SHUT_OUT, 0).into()).expect("the address is this machine's");
+    socket.bind((BLOCKED_ADDRESS, 0).into()).expect("the address is this machine's");
     let stream = socket.connect(visit.address).await.expect("it listens");
     let name = ServerName::try_from(HOST).expect("a name");
     assert!(visit.browser.connect(name, stream).await.is_err());

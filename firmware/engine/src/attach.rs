@@ -7,7 +7,7 @@ use crate::{engine::Engine, error::EngineError, event::Event, id::Id};
 
 /// An attach stream for a container's current run, or for the next if it is not running.
 #[derive(Debug)]
-pub struct Conversation {
+pub struct AttachStream {
     /// The container's output and input.
     pub attachment: Attachment,
     /// Whether the container has a TTY, which merges stdout and stderr.
@@ -17,7 +17,7 @@ pub struct Conversation {
     is_input_once: bool,
 }
 
-impl Conversation {
+impl AttachStream {
     /// Handles the end of the client's input: closes stdin if `StdinOnce` is set and there is no
     /// TTY.
     pub async fn end_input(&self) {
@@ -33,12 +33,12 @@ impl Engine {
     ///
     /// # Errors
     /// If it does not exist, or there are too many attachments.
-    pub async fn attach(&self, id: Id) -> Result<Conversation, EngineError> {
+    pub async fn attach(&self, id: Id) -> Result<AttachStream, EngineError> {
         let container = self.get(id)?;
         let (supervisor, run) = (self.supervisor().clone(), container.state.run);
         let attachment = supervisor.attach(run).await?;
         self.tell(Event::of(&container, "attach"));
         let (has_terminal, is_input_once) = (container.config.tty, container.config.stdin_once);
-        Ok(Conversation { attachment, has_terminal, supervisor, run, is_input_once })
+        Ok(AttachStream { attachment, has_terminal, supervisor, run, is_input_once })
     }
 }

@@ -84,7 +84,7 @@ pub struct Ended {
 
 /// A request to create a container.
 #[derive(Debug, Clone, Default)]
-pub struct Asked {
+pub struct CreateOptions {
     /// The name; generated if empty.
     pub name: String,
     /// The resolved image. With `None`, the image name is resolved in the local store.
@@ -172,7 +172,7 @@ impl Engine {
     /// # Errors
     /// If the log cannot be read.
     pub fn logs(&self, id: Id, query: LogQuery) -> Result<LogReader, LogError> {
-        let log = self.supervisor().layout().lasting_log(&id.to_string());
+        let log = self.supervisor().layout().persistent_log(&id.to_string());
         // The directory is missing before the first run and after a reboot.
         let directory = log.parent().unwrap_or(&log);
         let made = std::fs::create_dir_all(directory);
@@ -219,8 +219,8 @@ impl Engine {
     ///
     /// # Errors
     /// If the request is invalid, the image is missing, or the name is in use.
-    pub async fn create(&self, asked: Asked) -> Result<Arc<Container>, EngineError> {
-        let Asked { name, image, mut config, host, endpoints } = asked;
+    pub async fn create(&self, asked: CreateOptions) -> Result<Arc<Container>, EngineError> {
+        let CreateOptions { name, image, mut config, host, endpoints } = asked;
         let image = image.map_or_else(|| config.image.clone(), |digest| digest.to_string());
         let image = self.runtime().images.resolve(&image);
         let image =
@@ -326,7 +326,7 @@ impl Engine {
     }
 
     /// Subscribes to a container's exits.
-    pub(crate) fn endings(&self, id: Id) -> Result<watch::Receiver<Ended>, EngineError> {
+    pub(crate) fn subscribe_exits(&self, id: Id) -> Result<watch::Receiver<Ended>, EngineError> {
         let ended = self.read().get(&id).map(|member| member.ended.subscribe());
         ended.ok_or_else(|| EngineError::not_found(id))
     }
@@ -385,7 +385,7 @@ fn new(
     endpoints: BTreeMap<String, Endpoint>,
     mounts: Vec<crate::container::MountPoint>,
 ) -> Container {
-    let state = State { run: draw_run(), ..State::default() };
+    let state = State { run: generate_run_id(), ..State::default() };
     let (image, image_id) = (image.digest, image.id);
     let (name, created_at) = (String::new(), now());
     Container { id, name, created_at, image, image_id, config, host, endpoints, mounts, state }
@@ -398,7 +398,7 @@ fn node_name() -> String {
 }
 
 /// Generates a unique run ID.
-pub(crate) fn draw_run() -> ContainerId {
+pub(crate) fn generate_run_id() -> ContainerId {
     let half = || u128::from(getrandom::u64().unwrap_or_default());
     ContainerId::from_random(half() << 64 | half())
 }

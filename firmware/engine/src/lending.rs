@@ -16,7 +16,7 @@ impl Engine {
     ///
     /// # Errors
     /// If the network does not exist or link setup fails.
-    pub async fn lend_network(
+    pub async fn connect_run(
         &self,
         run: ContainerId,
         name: &str,

@@ -48,16 +48,16 @@ mod supervision;
 mod volumes;
 mod waiting;
 
-pub use attach::Conversation;
+pub use attach::AttachStream;
 pub use container::{Container, MountPoint, MountType, Phase, State};
 pub use endpoint::{Endpoint, IpamConfig};
-pub use engine::{Asked, Ended, Engine, Options, is_ignored_log_driver};
+pub use engine::{CreateOptions, Ended, Engine, Options, is_ignored_log_driver};
 pub use error::EngineError;
 pub use event::Event;
 pub use id::Id;
 pub use networks::{
-    AddressError, BRIDGE, CreateNetworkError, JoinError, LINKS, LookAround, Networks, PortError,
-    Propose, Proposed, RemoveNetworkError, SubnetError, Surroundings,
+    AddressError, BRIDGE, CreateNetworkError, JoinError, LINKS, EnvironmentSource, Networks, PortError,
+    Propose, Proposed, RemoveNetworkError, SubnetError, NetworkEnvironment,
 };
 
 pub use run::Change;

@@ -51,7 +51,7 @@ pub(crate) fn read(
         }
     }
     let binds = host.binds.iter().map(|text| bind(text));
-    let said = host.mounts.iter().map(|asked| at_length(layout, asked)).chain(binds);
+    let said = host.mounts.iter().map(|asked| parse_long_syntax(layout, asked)).chain(binds);
     let mut targets = Vec::new();
     for mount in said {
         let mount = mount?;
@@ -105,7 +105,7 @@ fn bind(text: &str) -> Result<MountPoint, EngineError> {
     Ok(mount)
 }
 
-fn at_length(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, EngineError> {
+fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, EngineError> {
     let mut mount = MountPoint {
         target: clean(&asked.target)?,
         is_read_only: asked.read_only,

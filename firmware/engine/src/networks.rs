@@ -48,7 +48,7 @@ const BRIDGE_ID: &str = "bramblebridge000000000001";
 
 /// The addresses and ports that local networks must not conflict with.
 #[derive(Debug, Clone, Default)]
-pub struct Surroundings {
+pub struct NetworkEnvironment {
     /// This node.
     pub node: NodeId,
     /// The networks and services of the cluster.
@@ -58,7 +58,7 @@ pub struct Surroundings {
 }
 
 /// Returns the current cluster and host network state.
-pub type LookAround = Arc<dyn Fn() -> Surroundings + Send + Sync>;
+pub type EnvironmentSource = Arc<dyn Fn() -> NetworkEnvironment + Send + Sync>;
 
 /// This node's local networks. Clones are cheap and share their state.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ struct Inner {
     store: Store,
     links: ContainerLinks,
     attached_containers: AttachedContainers,
-    look_around: LookAround,
+    environment: EnvironmentSource,
     /// Serializes the allocation of addresses and ports.
     turn: tokio::sync::Mutex<()>,
 }
@@ -177,14 +177,14 @@ impl Networks {
         data_dir: &Path,
         run_dir: &Path,
         links: &ContainerLinks,
-        look_around: LookAround,
+        environment: EnvironmentSource,
     ) -> std::io::Result<Self> {
         let store = Store::new(data_dir, run_dir);
         let networks = Mutex::new(store.read()?);
         let links = links.beside(run_dir.join(LINKS));
         let turn = tokio::sync::Mutex::default();
         let attached_containers = AttachedContainers::new();
-        let networks = Self(Arc::new(Inner { networks, store, links, attached_containers, look_around, turn }));
+        let networks = Self(Arc::new(Inner { networks, store, links, attached_containers, environment, turn }));
         networks.ensure_bridge();
         Ok(networks)
     }
@@ -227,7 +227,7 @@ impl Networks {
     /// # Errors
     /// If its name or subnets are in use.
     pub fn create(&self, spec: NetworkSpec) -> Result<Network, CreateNetworkError> {
-        let Surroundings { map, subnets: own, .. } = (self.0.look_around)();
+        let NetworkEnvironment { map, subnets: own, .. } = (self.0.environment)();
         let draw = || getrandom::u64().unwrap_or_default();
         let mut networks = self.networks();
         if networks.values().any(|network| network.spec.name == spec.name) {
@@ -312,7 +312,7 @@ impl Networks {
 
     async fn enter(&self, container: &Joining) -> Result<ContainerNetwork, JoinError> {
         let attached = self.attached_container(container).await?;
-        let shared = self.ask_cluster(attached.clone()).await?;
+        let shared = self.request_addresses(attached.clone()).await?;
         let _turn = self.0.turn.lock().await;
         let wanted = self.arrange(container, None, attached, &shared)?;
         self.link(container.run, wanted).await
@@ -394,7 +394,7 @@ impl Networks {
         attached_container: Option<AttachedContainer>,
         shared: &[Attachment],
     ) -> Result<LinkedContainer, JoinError> {
-        let Surroundings { node, map, .. } = (self.0.look_around)();
+        let NetworkEnvironment { node, map, .. } = (self.0.environment)();
         let containers = Arc::clone(&self.0.links.subscribe().borrow());
         let others: BTreeMap<_, _> =
             containers.iter().filter(|(run, _)| **run != container.run).collect();

@@ -54,17 +54,17 @@ impl Engine {
             }
             turn = self.turn(id).await?;
         }
-        let removed = self.take_away(id, with_volumes).await;
+        let removed = self.remove_stopped(id, with_volumes).await;
         drop(turn);
         removed
     }
 
     /// Removes a stopped container. The caller must hold its lock.
-    pub(crate) async fn take_away(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
+    pub(crate) async fn remove_stopped(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let name = id.to_string();
-        self.runtime().remove_log(self.supervisor().layout().lasting_log(&name)).await;
-        let log = self.supervisor().layout().lasting_logs().join(&name);
+        self.runtime().remove_log(self.supervisor().layout().persistent_log(&name)).await;
+        let log = self.supervisor().layout().persistent_logs().join(&name);
         let (unmounted, removed) =
             tokio::join!(self.inner.runtime.images.unmount(&name), remove_directory(log));
         unmounted?;

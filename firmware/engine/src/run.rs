@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::{
     connection::joining,
     container::{Container, MountPoint, MountType, Phase},
-    engine::{Engine, draw_run},
+    engine::{Engine, generate_run_id},
     error::EngineError,
     event::Event,
     id::Id,
@@ -24,7 +24,7 @@ use crate::{
 /// The default stop grace period.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long to wait for an exit after SIGKILL before reporting an error.
-const KILLING: Duration = Duration::from_secs(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// SIGKILL.
 const KILL: i32 = 9;
 /// The default exit code for a failed start.
@@ -102,7 +102,7 @@ impl Engine {
                 self.change(id, |container| {
                     let state = &mut container.state;
                     (state.exit_code, state.error) = (code, reason);
-                    state.run = draw_run();
+                    state.run = generate_run_id();
                     state.phase = match state.started_at {
                         None => Phase::Created,
                         Some(_) => Phase::Exited,
@@ -127,7 +127,7 @@ impl Engine {
         let workload = Workload {
             gateway: self.networks().node(run),
             peers: self.peers(host)?,
-            log: Some(self.supervisor().layout().lasting_log(&id.to_string())),
+            log: Some(self.supervisor().layout().persistent_log(&id.to_string())),
             log_source: LogSource {
                 id: id.to_string(),
                 name: container.name.clone(),
@@ -212,22 +212,22 @@ impl Engine {
         if !self.get(id)?.is_running() {
             return self.cancel_restart(id).await;
         }
-        let container = self.stopped_by_hand(id).await?;
+        let container = self.mark_stopped(id).await?;
         let run = container.state.run;
         let grace = match seconds {
             Some(seconds) => u64::try_from(seconds).map_or(Duration::MAX, Duration::from_secs),
             None => container.config.stop_grace_period().unwrap_or(GRACE),
         };
         match signal {
-            Some(signal) => gone_is_fine(self.supervisor().signal(run, signal).await)?,
+            Some(signal) => ignore_missing(self.supervisor().signal(run, signal).await)?,
             // The supervisor completes the stop even if this daemon exits.
-            None => gone_is_fine(self.supervisor().stop(run, Some(grace)).await)?,
+            None => ignore_missing(self.supervisor().stop(run, Some(grace)).await)?,
         }
         self.thaw(&container).await?;
         let mut ended = Box::pin(ended);
         if timeout(grace, &mut ended).await.is_err() {
-            gone_is_fine(self.supervisor().signal(run, KILL).await)?;
-            if timeout(KILLING, &mut ended).await.is_err() {
+            ignore_missing(self.supervisor().signal(run, KILL).await)?;
+            if timeout(KILL_TIMEOUT, &mut ended).await.is_err() {
                 let reason = format!("container {id} was killed but has not exited");
                 return Err(EngineError::Conflict(reason));
             }
@@ -251,17 +251,17 @@ impl Engine {
         let ends = signal == KILL || signal == own.unwrap_or(15);
         let ended = self.wait(id, Condition::NextExit)?;
         if ends {
-            self.stopped_by_hand(id).await?;
+            self.mark_stopped(id).await?;
         }
         // Emit this first: on a busy node, the `die` event can precede the supervisor's response.
         self.tell(Event::of(&container, "kill").with("signal", signal));
-        gone_is_fine(self.supervisor().signal(container.state.run, signal).await)?;
+        ignore_missing(self.supervisor().signal(container.state.run, signal).await)?;
         if ends {
             self.thaw(&container).await?;
         }
         if signal == KILL {
             // Wait so that the next request sees the exit. A timeout is not an error.
-            drop(timeout(KILLING, ended).await);
+            drop(timeout(KILL_TIMEOUT, ended).await);
         }
         Ok(())
     }
@@ -345,7 +345,7 @@ impl Engine {
         Ok(())
     }
 
-    async fn stopped_by_hand(&self, id: Id) -> Result<std::sync::Arc<Container>, EngineError> {
+    async fn mark_stopped(&self, id: Id) -> Result<std::sync::Arc<Container>, EngineError> {
         let container = self.get(id)?;
         match container.state.was_stopped {
             true => Ok(container),
@@ -378,7 +378,7 @@ impl Engine {
     }
 }
 
-fn gone_is_fine(result: Result<(), CallError>) -> Result<(), EngineError> {
+fn ignore_missing(result: Result<(), CallError>) -> Result<(), EngineError> {
     match result {
         Err(CallError::Refused(Refusal::NotFound { .. } | Refusal::NotRunning { .. })) => Ok(()),
         result => Ok(result?),

@@ -15,14 +15,14 @@ use tokio::time::sleep;
 
 use crate::{
     container::{Container, Phase},
-    engine::{Engine, draw_run},
+    engine::{Engine, generate_run_id},
     error::EngineError,
     event::Event,
     id::Id,
 };
 
 /// The exit code of a container that went down with its node.
-const UNSEEN: i32 = 255;
+const UNOBSERVED_EXIT_CODE: i32 = 255;
 /// A marker directory that the supervisor removes at startup. If it exists, the previous daemon's
 /// containers may still be running.
 const MARK: &str = "engine";
@@ -35,15 +35,15 @@ impl Engine {
         self.take_over().await;
         // The task is aborted when this future is dropped.
         let mut health = JoinSet::new();
-        health.spawn(self.clone().tell_health());
+        health.spawn(self.clone().emit_health_events());
         let (mut jobs, mut at_work) = (JoinSet::new(), BTreeSet::new());
         loop {
             runs.borrow_and_update();
-            for container in self.list().into_iter().filter(|it| self.has_news(it)) {
+            for container in self.list().into_iter().filter(|it| self.has_exited(it)) {
                 if at_work.insert(container.id) {
                     let engine = self.clone();
                     jobs.spawn(async move {
-                        engine.look_at(container.id).await;
+                        engine.check_exit(container.id).await;
                         container.id
                     });
                 }
@@ -66,7 +66,7 @@ impl Engine {
     }
 
     /// Emits an event when a container becomes healthy or unhealthy.
-    async fn tell_health(self) -> Infallible {
+    async fn emit_health_events(self) -> Infallible {
         let mut health_statuses = self.supervisor().health_statuses();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
         loop {
@@ -161,7 +161,7 @@ impl Engine {
     async fn drop_left_over(&self, id: Id) {
         let removed = async {
             let _turn = self.turn(id).await?;
-            self.take_away(id, true).await
+            self.remove_stopped(id, true).await
         };
         if let Err(error) = removed.await {
             tracing::warn!(%id, error = chain(&error), "failed to clean up a container");
@@ -169,16 +169,16 @@ impl Engine {
     }
 
     /// Whether a container that is recorded as running has exited.
-    fn has_news(&self, container: &Container) -> bool {
+    fn has_exited(&self, container: &Container) -> bool {
         let status = self.status(container.state.run);
         container.is_running() && !status.is_some_and(|it| it.state.is_live())
     }
 
-    async fn look_at(&self, id: Id) {
+    async fn check_exit(&self, id: Id) {
         let looked = async {
             let turn = self.turn(id).await?;
             let container = self.get(id)?;
-            if !self.has_news(&container) {
+            if !self.has_exited(&container) {
                 return Ok(());
             }
             let run = container.state.run;
@@ -199,7 +199,7 @@ impl Engine {
             match restart {
                 Some(delay) => self.restart_later(id, delay),
                 None if container.host.auto_remove && !state.is_kept => {
-                    self.take_away(id, true).await?;
+                    self.remove_stopped(id, true).await?;
                 }
                 None => {}
             }
@@ -226,7 +226,7 @@ impl Engine {
             let state = &mut container.state;
             (state.exit_code, state.is_out_of_memory) = (exit.code, exit.is_out_of_memory);
             (state.finished_at, state.is_paused) = (Some(exit.at), false);
-            (state.pid, state.run) = (0, draw_run());
+            (state.pid, state.run) = (0, generate_run_id());
             state.phase = if restart.is_some() { Phase::Restarting } else { Phase::Exited };
             if let Some(delay) = restart {
                 state.restart_delay = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
@@ -242,7 +242,7 @@ impl Engine {
         self.has_ended(id, exit.code);
         if exit.code != 0 && !container.state.was_stopped && !container.host.auto_remove {
             let (logs, name) = (self.runtime().logs(), id.to_string());
-            let log = self.supervisor().layout().lasting_log(&name);
+            let log = self.supervisor().layout().persistent_log(&name);
             if let Err(error) =
                 bramble_threads::blocking(move || logs.record_failure(&log, name)).await
             {
@@ -281,5 +281,5 @@ impl Engine {
 /// The exit of a container that the supervisor has no record of.
 fn unobserved_exit(container: &Container) -> ContainerExit {
     let started_at = container.state.started_at.unwrap_or_default();
-    ContainerExit { code: UNSEEN, is_out_of_memory: false, started_at, at: now() }
+    ContainerExit { code: UNOBSERVED_EXIT_CODE, is_out_of_memory: false, started_at, at: now() }
 }

@@ -29,7 +29,7 @@ impl Engine {
         id: Id,
         condition: Condition,
     ) -> Result<impl Future<Output = Ended> + Send + use<>, EngineError> {
-        let mut endings = self.endings(id)?;
+        let mut endings = self.subscribe_exits(id)?;
         let container = self.get(id)?;
         let before = endings.borrow_and_update().clone();
         let runs = matches!(container.state.phase, Phase::Running | Phase::Restarting);

@@ -22,11 +22,11 @@ pub(crate) use self::mounts::mount_one;
 pub use self::report::{Phase, Report, ReportError};
 pub use self::settings::{Requested, apply_settings};
 pub use crate::findings::Findings;
-pub(crate) use crate::findings::say;
+pub(crate) use crate::findings::print_console;
 use crate::{
     Places, clock, data,
     disk::Disk,
-    led::{Led, Sign},
+    led::{Led, LedState},
     memory,
     modules::{Coldplug, Modules},
     panics, power, profile,
@@ -39,7 +39,7 @@ use crate::{
 /// Names of modules that every board loads first, one per line.
 const BOOT_MODULES: &str = "boot.modules";
 /// The LED timer trigger, which is not loaded automatically.
-const BLINKER: &str = "ledtrig-timer";
+const LED_TRIGGER_MODULE: &str = "ledtrig-timer";
 /// The watchdog timeout during boot. Repairing a large card makes slow progress.
 const BOOT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The watchdog timeout after boot: the maximum of a Raspberry Pi's hardware.
@@ -71,7 +71,7 @@ pub fn run(built_at: Duration) -> Boot {
             coldplug.load_new(&modules);
         })
     });
-    let is_trial = boot.phase("slot", |found| know_slot(&places, disk.as_ref(), found));
+    let is_trial = boot.phase("slot", |found| detect_slot(&places, disk.as_ref(), found));
     boot.phase("clock", |found| clock::raise_to_floor(built_at, &places, found));
     let card =
         boot.phase("configuration", |found| configuration::read(&places, disk.as_ref(), found));
@@ -105,7 +105,7 @@ pub fn run(built_at: Duration) -> Boot {
     report.board = profile::of_this_board(&places.sources).map(|profile| profile.name.clone());
     report.data_is_temporary = is_temporary;
     if let Err(error) = report.save(&places.bramble_run()) {
-        say(&format!("problem: {}", chain(&error)));
+        print_console(&format!("problem: {}", chain(&error)));
     }
     Boot { report, card, watchdog }
 }
@@ -138,7 +138,7 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
             }
         }
     });
-    if let Err(error) = modules.serve_the_kernel() {
+    if let Err(error) = modules.register_modprobe() {
         findings.problem(format!("failed to enable on-demand loading of kernel modules: {error}"));
     }
     if let Err(error) = modules.create_static_nodes() {
@@ -153,8 +153,8 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
 /// Starts the LED's boot pattern. Failures are harmless.
 fn show_booting(places: &Places, modules: &Modules) {
     if let Some(mut led) = Led::of_this_board(&places.sources) {
-        let _ = modules.load(BLINKER);
-        let _ = led.show(Sign::Booting);
+        let _ = modules.load(LED_TRIGGER_MODULE);
+        let _ = led.show(LedState::Booting);
     }
 }
 
@@ -187,7 +187,7 @@ fn arm_watchdog(places: &Places, findings: &mut Findings) -> Option<Watchdog> {
 
 /// Returns whether this is a trial boot. If the slot has used up its attempt, reboots into the old
 /// slot.
-fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> bool {
+fn detect_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> bool {
     findings.problems.extend(bootloader::problems(places));
     let (Some(slot), Some(disk)) = (Slot::running(places), disk) else { return false };
     let mut card = match Card::open(disk.device()) {
@@ -201,7 +201,7 @@ fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> b
     let is_default = card.default_slot().is_ok_and(|default| default == slot);
     match verdict {
         BootVerdict::GiveUp => {
-            say("the trial boot was not committed; rebooting into the other slot");
+            print_console("the trial boot was not committed; rebooting into the other slot");
             power::reboot();
         }
         BootVerdict::FellBack => findings.note(format!("{slot}, rolled back from a trial boot")),
@@ -239,11 +239,11 @@ impl Booting {
         let took_ms = milliseconds(clock::since_power_on().saturating_sub(started));
         let Findings { note, problems } = findings;
         match &note {
-            Some(note) => say(&format!("{name} {took_ms} ms ({note})")),
-            None => say(&format!("{name} {took_ms} ms")),
+            Some(note) => print_console(&format!("{name} {took_ms} ms ({note})")),
+            None => print_console(&format!("{name} {took_ms} ms")),
         }
         for problem in &problems {
-            say(&format!("problem: {problem}"));
+            print_console(&format!("problem: {problem}"));
         }
         self.report.problems.extend(problems);
         self.report.phases.push(Phase {
@@ -258,7 +258,7 @@ impl Booting {
     fn end(self) -> Report {
         let took = milliseconds(clock::since_power_on().saturating_sub(self.began));
         let kernel = self.report.kernel_ms;
-        say(&format!("PID 1 started after {kernel} ms, booted after {took} ms"));
+        print_console(&format!("PID 1 started after {kernel} ms, booted after {took} ms"));
         self.report
     }
 }

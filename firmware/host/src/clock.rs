@@ -18,7 +18,7 @@ use nix::{
 
 use crate::{
     Places,
-    findings::{Findings, say},
+    findings::{Findings, print_console},
 };
 
 /// The file whose modification time is the time that was saved.
@@ -44,7 +44,7 @@ pub enum ClockError {
     },
     /// The time is out of range.
     #[error("cannot set the clock to {to} s: out of range")]
-    Absurd {
+    OutOfRange {
         /// Seconds since 1970.
         to: u64,
     },
@@ -63,7 +63,7 @@ pub enum ClockError {
 pub fn step(to: Duration) -> Result<(), ClockError> {
     let seconds = to.as_secs();
     if seconds > LATEST {
-        return Err(ClockError::Absurd { to: seconds });
+        return Err(ClockError::OutOfRange { to: seconds });
     }
     clock_settime(ClockId::CLOCK_REALTIME, TimeSpec::from(to))
         .map_err(|source| ClockError::Set { to: seconds, source: source.into() })
@@ -106,7 +106,7 @@ pub(crate) fn raise_to_floor(built_at: Duration, places: &Places, findings: &mut
         return;
     }
     let (said, floor_seconds) = (now.as_secs(), floor.as_secs());
-    say(&format!("the clock was behind at {said} s; advancing it to {floor_seconds} s"));
+    print_console(&format!("the clock was behind at {said} s; advancing it to {floor_seconds} s"));
     if let Err(error) = step(floor) {
         findings.problem(chain(&error));
     }
@@ -158,6 +158,6 @@ mod tests {
     fn an_absurd_time_is_not_set() {
         let to = LATEST + 1;
         let refused = step(Duration::from_secs(to));
-        assert!(matches!(refused, Err(ClockError::Absurd { to: seconds }) if seconds == to));
+        assert!(matches!(refused, Err(ClockError::OutOfRange { to: seconds }) if seconds == to));
     }
 }

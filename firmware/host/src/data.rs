@@ -225,7 +225,7 @@ impl Opening<'_> {
         if listed.is_none() && contents != Contents::Blank {
             return Err(OpenError::Unlisted { start: extent.start });
         }
-        tell_kernel(disk, &file, extent)
+        update_kernel_extent(disk, &file, extent)
             .map_err(|source| OpenError::Partition { device: device.to_owned(), source })?;
         let write_table = || {
             let changed = table.with_data(extent).filter(|_| listed != Some(extent));
@@ -287,11 +287,11 @@ impl Opening<'_> {
             .map_err(|source| OpenError::Unrepaired { symptom: symptom.clone(), source })?;
         mount_data(partition, &self.places.data).map_err(OpenError::Refused)?;
         self.notes.push("repaired".to_owned());
-        self.tell_of_repair(&symptom, how);
+        self.report_repair(&symptom, how);
         Ok(())
     }
 
-    fn tell_of_repair(&mut self, failed: &str, how: Repair) {
+    fn report_repair(&mut self, failed: &str, how: Repair) {
         let loss = match how {
             Repair::IfNeeded | Repair::Preen => "no data loss is expected",
             Repair::Whole | Repair::FromCopy => "files may be missing or in /data/lost+found",
@@ -327,7 +327,7 @@ fn cannot_be(what: &'static str, device: &Path) -> impl FnOnce(io::Error) -> Ope
 }
 
 /// Updates the kernel's extent of the data partition.
-fn tell_kernel(disk: &Disk, file: &File, wanted: Extent) -> io::Result<()> {
+fn update_kernel_extent(disk: &Disk, file: &File, wanted: Extent) -> io::Result<()> {
     let Some(known) = disk.extent(PARTITION) else {
         return ioctl::change_partition(file, PartitionChange::Add, PARTITION, wanted);
     };

@@ -66,7 +66,7 @@ fn device(number: &Path) -> Option<NodeDevice> {
     let event = text(&directory, "uevent")?;
     let name = event.lines().find_map(|line| line.strip_prefix("DEVNAME="))?;
     let path = format!("/dev/{name}");
-    if NodeDevice::is_everywhere(&path) {
+    if NodeDevice::is_standard_device(&path) {
         return None;
     }
     let usb_directory = above(&directory, "idVendor");

@@ -24,7 +24,7 @@ pub const IMAGE_WINDOW_LOG: u32 = 26;
 /// The volume label of the first partition.
 const LABEL: &[u8; 11] = b"BRAMBLE    ";
 /// The polling interval.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of disks that are examined.
 const DISKS_MAX: usize = 64;
 /// Name prefixes of virtual and other devices that cannot be the boot disk.
@@ -121,7 +121,7 @@ impl Disk {
                 return None;
             }
             meanwhile();
-            thread::sleep(PAUSE);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 

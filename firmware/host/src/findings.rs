@@ -24,6 +24,6 @@ impl Findings {
 }
 
 /// Prints a line on the console. A failure is ignored, because there is nowhere to report it.
-pub(crate) fn say(line: &str) {
+pub(crate) fn print_console(line: &str) {
     Consoles::print(line);
 }

@@ -11,7 +11,7 @@ const NAMES: &[&str] = &["ACT", "led0", "act", "green:act"];
 
 /// A state that the LED shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Sign {
+pub enum LedState {
     /// Booting: fast blinking.
     Booting,
     /// Discovering a cluster: slow blinking.
@@ -34,7 +34,7 @@ enum Pattern {
     Blink(u32, u32),
 }
 
-impl Sign {
+impl LedState {
     fn pattern(self) -> Pattern {
         match self {
             Self::Booting => Pattern::Blink(100, 100),
@@ -51,7 +51,7 @@ impl Sign {
 #[derive(Debug)]
 pub struct Led {
     directory: PathBuf,
-    shown: Option<Sign>,
+    shown: Option<LedState>,
 }
 
 impl Led {
@@ -70,7 +70,7 @@ impl Led {
     }
 
     /// Shows a state. Repeating the current one does nothing, so that the blinking stays even.
-    pub fn show(&mut self, sign: Sign) -> io::Result<()> {
+    pub fn show(&mut self, sign: LedState) -> io::Result<()> {
         if self.shown == Some(sign) {
             return Ok(());
         }
@@ -118,15 +118,15 @@ mod tests {
         let read = |file: &str| {
             fs::read_to_string(sources.sys.join("class/leds/ACT").join(file)).unwrap_or_default()
         };
-        led.show(Sign::Leader).unwrap();
+        led.show(LedState::Leader).unwrap();
         assert_eq!(
             (read("trigger"), read("delay_on"), read("delay_off")),
             ("timer".to_owned(), "1900".to_owned(), "100".to_owned())
         );
-        led.show(Sign::Member).unwrap();
+        led.show(LedState::Member).unwrap();
         assert_eq!((read("trigger"), read("brightness")), ("none".to_owned(), "255".to_owned()));
         fs::write(sources.sys.join("class/leds/ACT/brightness"), "0").unwrap();
-        led.show(Sign::Member).unwrap();
+        led.show(LedState::Member).unwrap();
         assert_eq!(read("brightness"), "0", "the pattern is not restarted");
     }
 

@@ -26,7 +26,7 @@
 
 #![deny(unsafe_code)]
 
-mod announcements;
+mod uevents;
 pub mod block;
 mod board;
 pub mod boot;
@@ -62,7 +62,7 @@ mod sysctls;
 pub mod update;
 pub mod watchdog;
 
-pub use announcements::Announcements;
+pub use uevents::Uevents;
 pub use board::{
     ReadHostError, Sources, boot_id, description, hostname, model, platform, resources, serial,
     uptime,

@@ -11,7 +11,7 @@ const LISTENS: &str = "0A";
 /// The state of an unconnected UDP socket.
 const UNCONNECTED: &str = "07";
 /// The start of the ephemeral port range, in which UDP clients look like listeners.
-const FIRST_GIVEN: u16 = 32_768;
+const FIRST_EPHEMERAL_PORT: u16 = 32_768;
 
 /// Port 53 of 127.0.0.53 and 127.0.0.54, which systemd-resolved keeps when the port is published.
 const STUB_RESOLVERS: [&str; 2] = ["3500007F:0035", "3600007F:0035"];
@@ -48,7 +48,7 @@ fn listener(line: &str, protocol: PortProtocol) -> Option<Listener> {
     let port = u16::from_str_radix(fields.get(1)?.rsplit(':').next()?, 16).ok()?;
     let inode = fields.get(9)?.parse().ok()?;
     let is_listening = match protocol {
-        PortProtocol::Udp => *fields.get(3)? == UNCONNECTED && port < FIRST_GIVEN,
+        PortProtocol::Udp => *fields.get(3)? == UNCONNECTED && port < FIRST_EPHEMERAL_PORT,
         PortProtocol::Tcp | PortProtocol::Sctp => *fields.get(3)? == LISTENS,
     };
     (is_listening && !STUB_RESOLVERS.contains(fields.get(1)?)).then_some(Listener {

@@ -142,7 +142,7 @@ impl Modules {
     }
 
     /// Routes the kernel's module requests to [`modprobe_main`].
-    pub fn serve_the_kernel(&self) -> io::Result<()> {
+    pub fn register_modprobe(&self) -> io::Result<()> {
         fs::write(self.places.sources.proc.join("sys/kernel/modprobe"), MODPROBE)
     }
 

@@ -19,7 +19,7 @@ const ROOT: &str = "0";
 ///
 /// Connections are matched by their ports, and every match must be root's: the kernel's table has
 /// too many address formats for a reliable comparison.
-pub fn is_of_the_machine(peer: SocketAddr, own: SocketAddr, sources: &Sources) -> bool {
+pub fn is_host_root(peer: SocketAddr, own: SocketAddr, sources: &Sources) -> bool {
     let tables = ["tcp", "tcp6"].map(|name| sources.proc.join("net").join(name));
     let tables = tables.map(|table| fs::read_to_string(table).unwrap_or_default());
     let lines = tables.iter().flat_map(|table| table.lines().skip(1));
@@ -79,9 +79,9 @@ mod tests {
         let (server, peer) = listener.accept()?;
         let (own, sources) = (server.local_addr()?, Sources::default());
         let is_root = fs::metadata("/proc/self")?.uid() == 0;
-        assert_eq!(is_of_the_machine(peer, own, &sources), is_root);
+        assert_eq!(is_host_root(peer, own, &sources), is_root);
         drop(client);
-        assert!(!is_of_the_machine(peer, own, &sources), "no process holds it");
+        assert!(!is_host_root(peer, own, &sources), "no process holds it");
         Ok(())
     }
 
@@ -98,7 +98,7 @@ mod tests {
         fs::create_dir_all(proc.path().join("self/ns"))?;
         fs::write(proc.path().join("self/ns/mnt"), "")?;
         let sources = Sources { proc: proc.path().to_owned(), ..Sources::default() };
-        assert!(!is_of_the_machine(peer, server.local_addr()?, &sources));
+        assert!(!is_host_root(peer, server.local_addr()?, &sources));
         drop(client);
         Ok(())
     }

@@ -19,7 +19,7 @@ use nix::{
     unistd::{Pid, sync},
 };
 
-use crate::{Places, boot::say, clock, ioctl};
+use crate::{Places, boot::print_console, clock, ioctl};
 
 /// The file with the reboot argument, below `/run`.
 pub(crate) const ARGUMENT: &str = "bramble/reboot-argument";
@@ -28,7 +28,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The wait after SIGKILL. A process may be stuck in disk I/O.
 const KILLED_GRACE: Duration = Duration::from_secs(2);
 /// The polling interval.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The maximum number of mounts to unmount.
 const MOUNTS_MAX: usize = 4096;
 
@@ -40,10 +40,10 @@ pub fn settle(places: &Places) {
     }
     end_all_processes();
     if let Err(error) = bramble_drbd::shut_down() {
-        say(&format!("problem: failed to stop a replicated volume: {}", chain(&error)));
+        print_console(&format!("problem: failed to stop a replicated volume: {}", chain(&error)));
     }
     if let Err(error) = clock::save(&places.bramble()) {
-        say(&chain(&error));
+        print_console(&chain(&error));
     }
     sync();
     let table = fs::read_to_string(places.sources.proc.join("self/mountinfo")).unwrap_or_default();
@@ -64,7 +64,7 @@ pub fn reboot() -> ! {
     if !words.is_empty()
         && let Err(error) = ioctl::reboot_with(&words)
     {
-        say(&format!("problem: failed to reboot with the argument `{words}`: {error}"));
+        print_console(&format!("problem: failed to reboot with the argument `{words}`: {error}"));
     }
     finish(RebootMode::RB_AUTOBOOT)
 }
@@ -77,7 +77,7 @@ pub fn power_off() -> ! {
 fn finish(mode: RebootMode) -> ! {
     loop {
         let Err(error) = end(mode);
-        say(&format!("problem: failed to reboot or power off: {error}"));
+        print_console(&format!("problem: failed to reboot or power off: {error}"));
         // A board that cannot power off stays here, unless the watchdog resets it.
         thread::sleep(Duration::from_secs(10));
     }
@@ -95,7 +95,7 @@ fn end_all_processes() {
             match waitpid(everybody, Some(WaitPidFlag::WNOHANG)) {
                 Err(Errno::ECHILD) => return,
                 Ok(status) if status.pid().is_some() => {}
-                _ => thread::sleep(PAUSE),
+                _ => thread::sleep(POLL_INTERVAL),
             }
         }
     }
@@ -105,7 +105,7 @@ fn end_all_processes() {
 fn seal(mount_point: &Path) {
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     if let Err(error) = mount(None::<&str>, mount_point, None::<&str>, flags, None::<&str>) {
-        say(&format!("problem: failed to remount {} read-only: {error}", mount_point.display()));
+        print_console(&format!("problem: failed to remount {} read-only: {error}", mount_point.display()));
     }
 }
 

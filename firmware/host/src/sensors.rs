@@ -19,12 +19,12 @@ pub struct Sensors {
     thermometer: Option<PathBuf>,
     /// The fallback temperature source: some kernels have no thermal zone for a Raspberry Pi.
     firmware: Option<Mailbox>,
-    processor: Option<ProcessorTime>,
+    processor: Option<CpuTime>,
 }
 
 /// The total CPU time of all cores since boot, in kernel ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct ProcessorTime {
+struct CpuTime {
     busy: u64,
     total: u64,
 }
@@ -103,22 +103,22 @@ fn find_thermometer(sources: &Sources) -> Option<PathBuf> {
     Some(zone.join("temp"))
 }
 
-fn read_processor(sources: &Sources) -> Option<ProcessorTime> {
+fn read_processor(sources: &Sources) -> Option<CpuTime> {
     parse_processor(&fs::read_to_string(sources.proc.join("stat")).ok()?)
 }
 
 /// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal.
 /// The remaining columns are already included in user time (proc_stat(5)).
-fn parse_processor(stat: &str) -> Option<ProcessorTime> {
+fn parse_processor(stat: &str) -> Option<CpuTime> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let times: Vec<u64> =
         line.split_ascii_whitespace().take(8).map_while(|word| word.parse().ok()).collect();
     let total = times.iter().sum();
     let idle = times.get(3)? + times.get(4).unwrap_or(&0);
-    Some(ProcessorTime { busy: total - idle, total })
+    Some(CpuTime { busy: total - idle, total })
 }
 
-fn load_permille(before: ProcessorTime, now: ProcessorTime) -> u32 {
+fn load_permille(before: CpuTime, now: CpuTime) -> u32 {
     let total = now.total.saturating_sub(before.total);
     let busy = now.busy.saturating_sub(before.busy).min(total);
     let permille = busy.saturating_mul(1000).checked_div(total).unwrap_or(0);

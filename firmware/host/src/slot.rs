@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Places;
 
 /// The kernel parameter that names the slot if the firmware does not.
-const WORD: &str = "bramble.slot=";
+const SLOT_PARAMETER: &str = "bramble.slot=";
 
 /// One of the card's two partitions that a board can boot from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -54,14 +54,14 @@ impl Slot {
             .and_then(Self::of_partition);
         by_firmware.or_else(|| {
             let words = places.command_line();
-            words.iter().rev().find_map(|word| Self::parse(word.strip_prefix(WORD)?))
+            words.iter().rev().find_map(|word| Self::parse(word.strip_prefix(SLOT_PARAMETER)?))
         })
     }
 
     /// `command_line` as the content of this slot's `cmdline.txt`, naming this slot and no other.
     pub fn label(self, command_line: &str) -> String {
-        let words = command_line.split_ascii_whitespace().filter(|word| !word.starts_with(WORD));
-        format!("{} {WORD}{self}\n", Vec::from_iter(words).join(" "))
+        let words = command_line.split_ascii_whitespace().filter(|word| !word.starts_with(SLOT_PARAMETER));
+        format!("{} {SLOT_PARAMETER}{self}\n", Vec::from_iter(words).join(" "))
     }
 
     fn parse(letter: &str) -> Option<Self> {

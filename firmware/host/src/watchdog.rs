@@ -16,7 +16,7 @@ use crate::ioctl;
 /// The first watchdog of a machine.
 const DEVICE: &str = "watchdog";
 /// The magic close character (linux/Documentation/watchdog).
-const FAREWELL: &[u8] = b"V";
+const MAGIC_CLOSE: &[u8] = b"V";
 
 /// An armed watchdog.
 ///
@@ -82,7 +82,7 @@ impl Watchdog {
 
     /// Stops the watchdog, if its driver allows that.
     pub fn disarm(mut self) {
-        let _ = self.file.write_all(FAREWELL);
+        let _ = self.file.write_all(MAGIC_CLOSE);
     }
 }
 

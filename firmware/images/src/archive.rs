@@ -28,7 +28,7 @@ use super::{
 };
 
 /// Bytes between progress reports.
-const TELL_EVERY_BYTES: u64 = 1 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
 /// Maximum length of a chain of links.
 const LINK_HOPS: usize = 8;
 /// Where both OCI layouts and newer `docker save` archives keep their blobs.
@@ -140,10 +140,10 @@ impl<'a> Files<'a> {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<(), LoadError> {
         let limits = Arc::clone(&self.store.limits);
-        let telling = Telling { inner: archive, bytes: 0, told: 0, total, progress };
-        let decoded = Decoded::new(telling, &limits).map_err(TarError::Read)?;
+        let progress_reader = ProgressReader { inner: archive, bytes: 0, told: 0, total, progress };
+        let decoded = Decoded::new(progress_reader, &limits).map_err(TarError::Read)?;
         let mut archive = TarReader::new(decoded, limits.archive_entries, &limits);
-        while let Some(entry) = archive.next_entry().map_err(unbomb)? {
+        while let Some(entry) = archive.next_entry().map_err(to_load_error)? {
             let shown = String::from_utf8_lossy(&entry.path).into_owned();
             let path =
                 plain(&entry.path).ok_or_else(|| LoadError::NotAFile { path: shown.clone() })?;
@@ -167,7 +167,7 @@ impl<'a> Files<'a> {
         // Drain trailing data, so that the sender does not get a broken pipe.
         let rest = limits.archive_bytes.saturating_sub(self.total);
         io::copy(&mut archive.into_inner().take(rest), &mut io::sink())
-            .map_err(|error| unbomb(TarError::Read(error)))?;
+            .map_err(|error| to_load_error(TarError::Read(error)))?;
         Ok(())
     }
 
@@ -182,7 +182,7 @@ impl<'a> Files<'a> {
         let mut chunk = vec![0; CHUNK_BYTES];
         loop {
             let count = super::unpack::fill(data, &mut chunk)
-                .map_err(|error| unbomb(TarError::Read(error)))?;
+                .map_err(|error| to_load_error(TarError::Read(error)))?;
             if count == 0 {
                 break;
             }
@@ -289,7 +289,7 @@ impl<'a> Files<'a> {
         let invalid = |source| LoadError::Document { path: path.to_owned(), source };
         let document = manifest::parse(&bytes, &self.store.limits).map_err(invalid)?;
         let Document::Index(manifests) = document else {
-            return Err(invalid(DocumentError::Shapeless));
+            return Err(invalid(DocumentError::UnknownStructure));
         };
         let mut roots: BTreeMap<Digest, BTreeSet<ImageName>> = BTreeMap::new();
         for descriptor in manifest::images(&manifests) {
@@ -409,12 +409,12 @@ fn plain(path: &[u8]) -> Option<String> {
 }
 
 /// Reports a decompression bomb as an exceeded limit instead of a read error.
-fn unbomb(error: TarError) -> LoadError {
+fn to_load_error(error: TarError) -> LoadError {
     error.over_limit().map_or(LoadError::Archive(error), LoadError::OverLimit)
 }
 
 /// A reader that reports progress.
-struct Telling<'a, R> {
+struct ProgressReader<'a, R> {
     inner: R,
     bytes: u64,
     told: u64,
@@ -422,11 +422,11 @@ struct Telling<'a, R> {
     progress: &'a mut dyn FnMut(Progress),
 }
 
-impl<R: Read> Read for Telling<'_, R> {
+impl<R: Read> Read for ProgressReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.bytes += count as u64;
-        if self.bytes - self.told >= TELL_EVERY_BYTES || (count == 0 && self.bytes != self.told) {
+        if self.bytes - self.told >= PROGRESS_INTERVAL_BYTES || (count == 0 && self.bytes != self.told) {
             self.told = self.bytes;
             (self.progress)(Progress::Reading { bytes: self.bytes, total: self.total });
         }

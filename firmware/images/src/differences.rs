@@ -139,7 +139,7 @@ impl Comparison {
         let kind = match former {
             Some(_) if is_gone => DifferenceKind::Removed,
             None if is_gone => return,
-            None if is_the_runtimes(path, stat) => {
+            None if is_runtime_mount_point(path, stat) => {
                 self.served.insert(path[..parent].to_owned());
                 return;
             }
@@ -189,7 +189,7 @@ impl Comparison {
 }
 
 /// Whether an added path is an empty mount point created by the runtime.
-fn is_the_runtimes(path: &[u8], stat: &Stat) -> bool {
+fn is_runtime_mount_point(path: &[u8], stat: &Stat) -> bool {
     let is_empty = is_directory(stat) || stat.st_size == 0;
     is_empty && MOUNT_POINTS.iter().any(|known| path.strip_prefix(b"/") == Some(known.as_bytes()))
 }

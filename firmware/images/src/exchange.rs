@@ -27,7 +27,7 @@ const FRAME_BYTES: usize = CHUNK_BYTES + 64;
 /// The variant index of [`Reply::Chunk`].
 const CHUNK: u8 = 1;
 /// The timeout for one frame.
-const FRAME_TIME: Duration = Duration::from_secs(10);
+const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client message. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +92,7 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), buffer: &mut [u8]) -> io:
         stream.write_all(buffer).await?;
         stream.flush().await
     };
-    timeout(FRAME_TIME, written).await.map_err(|_| late())?
+    timeout(FRAME_TIMEOUT, written).await.map_err(|_| late())?
 }
 
 /// Reads the next frame into `buffer`; `false` if the stream ended between two frames.
@@ -105,7 +105,7 @@ async fn receive(
     match timeout(time_limit, stream.read(&mut length[..1])).await.map_err(|_| late())?? {
         0 => return Ok(false),
         _ => {
-            timeout(FRAME_TIME, stream.read_exact(&mut length[1..])).await.map_err(|_| late())??
+            timeout(FRAME_TIMEOUT, stream.read_exact(&mut length[1..])).await.map_err(|_| late())??
         }
     };
     let length = u32::from_be_bytes(length) as usize;
@@ -114,7 +114,7 @@ async fn receive(
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     buffer.resize(length, 0);
-    timeout(FRAME_TIME, stream.read_exact(buffer)).await.map_err(|_| late())??;
+    timeout(FRAME_TIMEOUT, stream.read_exact(buffer)).await.map_err(|_| late())??;
     Ok(true)
 }
 

@@ -14,7 +14,7 @@ use bramble_cluster::{Digest, ImageName, Timestamp};
 use futures_util::future::{try_join, try_join_all};
 use tokio::sync::watch;
 
-use self::{tally::Tally, transfer::Transfer};
+use self::{tally::FetchProgress, transfer::Transfer};
 use crate::{
     BlobError, BlobSource, DocumentError, ImageConfig, ImageStore, LayerStep, LoadError, Progress,
     StoredImage, Wanted,
@@ -83,7 +83,7 @@ struct Fetch {
     store: Arc<Inner>,
     image: Digest,
     pins: Arc<Mutex<Pins>>,
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<FetchProgress>>,
     transfer: Transfer,
 }
 
@@ -104,10 +104,10 @@ impl ImageStore {
             return Err(FetchError::NoSource { image });
         }
         let store = Arc::clone(&self.inner);
-        let is_far = sources.iter().any(|source| source.is_far());
-        let new = if is_far { Pins::from_afar } else { Pins::new };
+        let is_far = sources.iter().any(|source| source.is_remote());
+        let new = if is_far { Pins::for_remote } else { Pins::new };
         let pins = Arc::new(Mutex::new(new(Arc::clone(&store))));
-        let tally = Arc::new(Mutex::new(Tally::new(Box::new(progress))));
+        let tally = Arc::new(Mutex::new(FetchProgress::new(Box::new(progress))));
         if !is_here {
             let transfer = Transfer::new(Arc::clone(&store), image, sources, Arc::clone(&tally));
             let (store, pins, tally) = (Arc::clone(&store), Arc::clone(&pins), Arc::clone(&tally));

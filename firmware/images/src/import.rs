@@ -245,7 +245,7 @@ impl<'a> Import<'a> {
                 self.pins.add(*layer);
                 budget = self.store.unpack_layer(*layer, &stack[..index], blob.digest, budget)?;
             } else {
-                budget = self.store.look_through_layer(*layer, blob.digest, budget)?;
+                budget = self.store.validate_layer(*layer, blob.digest, budget)?;
             }
         }
         Ok(())
@@ -278,13 +278,13 @@ impl Inner {
             return Ok(budget);
         }
         let (file, _) = self.blobs.open_blob(blob, None)?;
-        let workshop = self.directory.join("unpacking").join(layer.hex());
-        let tree = workshop.join("tree");
+        let work_dir = self.directory.join("unpacking").join(layer.hex());
+        let tree = work_dir.join("tree");
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| UnpackError::Io { layer, path, source }
         };
-        self.trash.discard(&workshop).map_err(failed(&workshop))?;
+        self.trash.discard(&work_dir).map_err(failed(&work_dir))?;
         fs::create_dir_all(&tree).map_err(failed(&tree))?;
         let lower = Rc::new(LowerLayers::new(self.layer_paths(below), &tree));
         let result = Unpacker::new(layer, Some(&tree), &self.limits, budget)
@@ -298,14 +298,14 @@ impl Inner {
                     .map_err(failed(&path))?;
                 Ok(budget)
             });
-        let discarded = self.trash.discard(&workshop).map_err(failed(&workshop));
+        let discarded = self.trash.discard(&work_dir).map_err(failed(&work_dir));
         let budget = result?;
         discarded?;
         Ok(budget)
     }
 
     /// Checks a layer without unpacking it: its digest, its size, its entries' paths. Blocks.
-    fn look_through_layer(
+    fn validate_layer(
         &self,
         layer: Digest,
         blob: Digest,

@@ -108,7 +108,7 @@ pub enum DocumentError {
     Json(#[from] serde_json::Error),
     /// The document has neither a configuration nor manifests.
     #[error("expected a manifest or an index")]
-    Shapeless,
+    UnknownStructure,
     /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
@@ -148,7 +148,7 @@ pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Document, DocumentE
             check_count("number of layers in an image", layers.len(), limits.layers)?;
             Ok(Document::Manifest(Manifest::of(config, layers)))
         }
-        _ => Err(DocumentError::Shapeless),
+        _ => Err(DocumentError::UnknownStructure),
     }
 }
 

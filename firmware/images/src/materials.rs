@@ -86,11 +86,11 @@ impl Workbench {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         // It needs its own parent, because unpacking moves replaced entries beside it.
-        let workshop = self.store.directory.join("unpacking").join(format!("files-{number}"));
-        let directory = workshop.join("files");
+        let work_dir = self.store.directory.join("unpacking").join(format!("files-{number}"));
+        let directory = work_dir.join("files");
         let failed = |source| MaterialError::Io { path: directory.clone(), source };
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(failed)?;
-        self.directories.lock().unwrap_or_else(PoisonError::into_inner).push(workshop);
+        self.directories.lock().unwrap_or_else(PoisonError::into_inner).push(work_dir);
         Ok(directory)
     }
 

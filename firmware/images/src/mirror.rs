@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Maximum chunks buffered for the client.
-const PIECES: usize = 4;
+const BUFFERED_CHUNKS: usize = 4;
 
 /// A manifest could not be mirrored.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ impl ImageStore {
     /// # Errors
     /// Fails if the registry does not provide the manifest.
     pub async fn mirror_manifest(&self, name: &ImageName) -> Result<FoundManifest, MirrorError> {
-        let (digest, sources) = self.ask_registries(name, None).await?;
+        let (digest, sources) = self.query_registries(name, None).await?;
         let inner = Arc::clone(&self.inner);
         let here = crate::blocking(move || inner.blobs.read_document(digest)).await;
         let bytes = match here {
@@ -80,9 +80,9 @@ impl ImageStore {
     ) -> Result<MirroredBlob, MirrorError> {
         let pinned = format!("{}@{blob}", name.repository()).parse();
         let name = pinned.unwrap_or_else(|_| name.clone());
-        let (_, sources) = self.ask_registries(&name, None).await?;
+        let (_, sources) = self.query_registries(&name, None).await?;
         let (begin, begun) = oneshot::channel();
-        let (sender, pieces) = mpsc::channel(PIECES);
+        let (sender, pieces) = mpsc::channel(BUFFERED_CHUNKS);
         bramble_threads::spawn(relay(self.clone(), sources, blob, begin, sender));
         let size = begun.await.unwrap_or(Err(SourceError::Missing))?;
         Ok(MirroredBlob { size, pieces })

@@ -69,7 +69,7 @@ impl Outline {
     pub(crate) fn parse(bytes: &[u8], limits: &Limits) -> Result<Self, DocumentError> {
         let outline: Self = serde_json::from_slice(bytes)?;
         if outline.manifests.is_none() && outline.config.is_none() {
-            return Err(DocumentError::Shapeless);
+            return Err(DocumentError::UnknownStructure);
         }
         check_count(
             "number of manifests in an index",

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The upload chunk size.
-const PIECE_BYTES: usize = 64 * 1_024;
+const CHUNK_BYTES: usize = 64 * 1_024;
 
 /// The state of one blob in a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum PushStep {
 }
 
 /// A progress callback for a push.
-pub type TellPush = Arc<dyn Fn(Digest, PushStep) + Send + Sync>;
+pub type PushProgress = Arc<dyn Fn(Digest, PushStep) + Send + Sync>;
 
 /// The result of a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +87,7 @@ impl ImageStore {
         image: Digest,
         name: &ImageName,
         credentials: Option<Credentials>,
-        tell: TellPush,
+        tell: PushProgress,
     ) -> Result<Published, PublishError> {
         let stored = self.find(image).ok_or(PublishError::Unknown { digest: image })?;
         let (blobs, limits) = (self.inner.blobs.clone(), Arc::clone(&self.inner.limits));
@@ -123,7 +123,7 @@ impl ImageStore {
         session: &mut Session,
         (blob, total): (Digest, u64),
         from: Option<&str>,
-        tell: &TellPush,
+        tell: &PushProgress,
     ) -> Result<(), PublishError> {
         let look = Call::new(Method::HEAD, format!("blobs/{blob}"));
         let looked = session.send(look.allowing(StatusCode::NOT_FOUND)).await?;
@@ -141,10 +141,10 @@ impl ImageStore {
             return Ok(());
         }
         let location = begun.header(header::LOCATION).unwrap_or_default().to_owned();
-        drop(begun.bytes(PIECE_BYTES).await?);
+        drop(begun.bytes(CHUNK_BYTES).await?);
         let joint = if location.contains('?') { '&' } else { '?' };
         let (file, _) = self.open_blob(&blob.into(), 0).await?;
-        let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(file), PIECE_BYTES);
+        let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK_BYTES);
         let (told, mut bytes) = (Arc::clone(tell), 0);
         let chunks = pieces.inspect_ok(move |piece| {
             bytes += piece.len() as u64;

@@ -56,7 +56,7 @@ impl ImageStore {
     ) -> Result<Pulled, PullError> {
         let mut backoff = Backoff::new(Backoff::PULL);
         let (mut digest, mut registries) = loop {
-            let result = self.ask_registries(name, credentials.clone()).await;
+            let result = self.query_registries(name, credentials.clone()).await;
             match result.as_ref().err().and_then(|error| error.refusal().retry_delay()) {
                 Some(delay) if backoff.wait(delay).await => {}
                 _ => break result?,
@@ -80,7 +80,7 @@ impl ImageStore {
     }
 
     /// Resolves a name at the first mirror or registry that knows it. Returns all as sources.
-    pub(crate) async fn ask_registries(
+    pub(crate) async fn query_registries(
         &self,
         name: &ImageName,
         credentials: Option<Credentials>,
@@ -101,7 +101,7 @@ impl ImageStore {
             }
         }
         let Some(digest) = found else {
-            let nobody = || RegistryError::Senseless {
+            let nobody = || RegistryError::ProtocolViolation {
                 registry: name.repository().to_owned(),
                 reason: "has no usable endpoint".to_owned(),
             };

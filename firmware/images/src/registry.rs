@@ -118,11 +118,11 @@ pub struct Credentials {
 impl Credentials {
     /// Parses Docker's JSON format. Returns `None` if it is invalid or anonymous.
     pub fn read(json: &[u8]) -> Option<Self> {
-        serde_json::from_slice(json).ok().filter(|read: &Self| !read.is_nobody())
+        serde_json::from_slice(json).ok().filter(|read: &Self| !read.is_anonymous())
     }
 
     /// Whether the credentials are empty.
-    pub fn is_nobody(&self) -> bool {
+    pub fn is_anonymous(&self) -> bool {
         self.username.is_empty() && self.identity_token.is_empty()
     }
 

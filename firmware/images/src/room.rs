@@ -30,7 +30,7 @@ struct Candidate {
     /// Whether a container uses it.
     is_in_use: bool,
     /// Whether a user named it.
-    is_given: bool,
+    is_user_named: bool,
     /// Whether it is a service's current or previous image, which a failover or rollback needs
     /// immediately.
     is_services: bool,
@@ -40,7 +40,7 @@ struct Candidate {
 /// used recently. A service's image is never removed: this node may hold the last copy.
 fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) -> Vec<Digest> {
     let age = if is_scarce { RECENT } else { OLD };
-    candidates.retain(|it| !it.is_in_use && !it.is_given && !it.is_services);
+    candidates.retain(|it| !it.is_in_use && !it.is_user_named && !it.is_services);
     candidates.retain(|it| now.since(it.used_at) >= age);
     candidates.sort_by_key(|it| (it.used_at, it.image));
     candidates.into_iter().map(|it| it.image).collect()
@@ -88,7 +88,7 @@ impl Inner {
                 image: image.digest,
                 used_at: self.used_at(image.manifest),
                 is_in_use: containers.values().any(|(used, _)| *used == image.digest),
-                is_given: image.named_at != Timestamp::default(),
+                is_user_named: image.named_at != Timestamp::default(),
                 is_services: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
             });
             let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
@@ -121,7 +121,7 @@ impl Inner {
                 image: *digest,
                 used_at: self.used_at(*digest),
                 is_in_use: false,
-                is_given: artifact.named_at != Timestamp::default(),
+                is_user_named: artifact.named_at != Timestamp::default(),
                 is_services: services.contains(digest),
             });
             let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
@@ -189,7 +189,7 @@ mod tests {
     fn image(byte: u8, age: Duration) -> Candidate {
         let used_at = Timestamp::default() + OLD * 2 - age;
         let image = Digest::from_bytes([byte; 32]);
-        Candidate { image, used_at, is_in_use: false, is_given: false, is_services: false }
+        Candidate { image, used_at, is_in_use: false, is_user_named: false, is_services: false }
     }
 
     fn gone(images: &[Candidate], is_scarce: bool) -> Vec<u8> {
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn images_in_use_or_named_by_a_user_are_kept() {
         let used = Candidate { is_in_use: true, ..image(1, OLD * 2) };
-        let given = Candidate { is_given: true, ..image(2, OLD * 2) };
+        let given = Candidate { is_user_named: true, ..image(2, OLD * 2) };
         assert!(gone(&[used, given], true).is_empty());
     }
 

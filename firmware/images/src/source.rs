@@ -25,7 +25,7 @@ pub trait BlobSource: Display + Send {
     }
 
     /// Whether the source is outside the LAN, where outages of some seconds are expected.
-    fn is_far(&self) -> bool {
+    fn is_remote(&self) -> bool {
         false
     }
 }

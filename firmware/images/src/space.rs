@@ -9,7 +9,7 @@ use std::{
 use rustix::fs::fstatvfs;
 
 /// Maximum bytes written between checks.
-const LOOK_EVERY_BYTES: u64 = 8 << 20;
+const CHECK_INTERVAL_BYTES: u64 = 8 << 20;
 
 /// There is not enough disk space for images.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,20 +41,20 @@ impl DiskFull {
 pub(super) struct SpaceWatch {
     path: PathBuf,
     reserve_bytes: u64,
-    until_look: u64,
+    bytes_until_check: u64,
 }
 
 impl SpaceWatch {
     /// Monitors writes under `path`. The first write triggers a check.
     pub(super) fn new(path: &Path, reserve_bytes: u64) -> Self {
-        Self { path: path.to_owned(), reserve_bytes, until_look: 0 }
+        Self { path: path.to_owned(), reserve_bytes, bytes_until_check: 0 }
     }
 
     /// Checks free space before `count` bytes are written to the disk of `fd`.
     pub(super) fn before_write(&mut self, fd: impl AsFd, count: usize) -> io::Result<()> {
         let count = count as u64;
-        if self.until_look >= count {
-            self.until_look -= count;
+        if self.bytes_until_check >= count {
+            self.bytes_until_check -= count;
             return Ok(());
         }
         let free_bytes = free_bytes(fd.as_fd())?;
@@ -63,7 +63,7 @@ impl SpaceWatch {
         }
         // Check more often as space runs out.
         let spare = (free_bytes - self.reserve_bytes - count) / 2;
-        self.until_look = spare.min(LOOK_EVERY_BYTES);
+        self.bytes_until_check = spare.min(CHECK_INTERVAL_BYTES);
         Ok(())
     }
 

@@ -28,7 +28,7 @@ mod tree;
 
 pub(super) use lower::LowerLayers;
 pub(super) use path::{Location, PathError};
-pub(super) use tree::{Present, Tree};
+pub(super) use tree::{WriteEntryError, Tree};
 
 /// Marks a deleted name.
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
@@ -333,14 +333,14 @@ impl<'a> Unpacker<'a> {
     fn write(
         &mut self,
         entry: &Entry,
-        act: impl FnOnce(&mut Tree) -> Result<(), Present>,
+        act: impl FnOnce(&mut Tree) -> Result<(), WriteEntryError>,
     ) -> Result<(), UnpackError> {
         let Some(tree) = &mut self.tree else { return Ok(()) };
         let checked = self.space.before_write(&*tree, INODE_BYTES);
-        match checked.map_err(Present::Io).and_then(|()| act(tree)) {
+        match checked.map_err(WriteEntryError::Io).and_then(|()| act(tree)) {
             Ok(()) => Ok(()),
-            Err(Present::Refused(reason)) => Err(self.refused(entry, reason)),
-            Err(Present::Io(source)) => Err(self.failed(entry, source)),
+            Err(WriteEntryError::Refused(reason)) => Err(self.refused(entry, reason)),
+            Err(WriteEntryError::Io(source)) => Err(self.failed(entry, source)),
         }
     }
 
@@ -421,7 +421,7 @@ impl<R: Read> Read for Hashing<R> {
     }
 }
 
-impl From<PathError> for Present {
+impl From<PathError> for WriteEntryError {
     fn from(error: PathError) -> Self {
         Self::Refused(error.to_string())
     }

@@ -62,7 +62,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::timing::COMMIT_TIMEOUT;
 pub use self::{
-    alone::AloneError,
+    alone::ForceNewClusterError,
     error::{BootstrapError, StartError},
     import::needs_import,
     locking::UnlockError,
@@ -166,7 +166,7 @@ struct Inner {
     /// Held during a leadership transfer caused by a full disk.
     last_hand_over: tokio::sync::Mutex<LastHandOver>,
     /// The free bytes that each other manager last reported to this leader.
-    others_room: Mutex<BTreeMap<NodeId, u64>>,
+    peer_free_bytes: Mutex<BTreeMap<NodeId, u64>>,
 }
 
 impl fmt::Debug for Inner {
@@ -237,7 +237,7 @@ impl Consensus {
                 lifecycle: tokio::sync::Mutex::new(true),
                 voting: tokio::sync::Mutex::new(()),
                 last_hand_over: tokio::sync::Mutex::default(),
-                others_room: Mutex::default(),
+                peer_free_bytes: Mutex::default(),
             }),
         };
         let events = voters::handle_events(Arc::downgrade(&consensus.inner), events);
@@ -249,7 +249,7 @@ impl Consensus {
             return Ok(consensus);
         }
         match consensus.rejoin().await {
-            Err(error) if error.is_newer() => consensus.stand_aside(&error).await,
+            Err(error) if error.is_newer() => consensus.disable_until_update(&error).await,
             rejoined => rejoined?,
         }
         Ok(consensus)
@@ -269,7 +269,7 @@ impl Consensus {
 
     /// Disables Raft and leaves its files untouched until newer firmware starts. The node stays
     /// reachable for an update.
-    async fn stand_aside(&self, error: &StartError) {
+    async fn disable_until_update(&self, error: &StartError) {
         let reason = chain(error);
         tracing::error!(error = reason, "this node is not a Raft member");
         *self.inner.lifecycle.lock().await = false;
@@ -365,7 +365,7 @@ impl Consensus {
     /// Stops Raft until the process restarts. A leader first transfers leadership if it can. All
     /// acknowledged entries are already durable.
     pub async fn shutdown(&self) {
-        self.hand_over_to_anybody().await;
+        self.hand_over_to_best_voter().await;
         *self.inner.lifecycle.lock().await = false;
         if !self.end(SHUTDOWN_TIMEOUT).await {
             tracing::debug!("the Raft log is still in use");

@@ -75,13 +75,13 @@ impl ConsensusHandle {
     /// Time since the last quorum acknowledgement, if this node is the leader and it is recent.
     pub(crate) fn live_quorum_age(&self) -> Option<Duration> {
         let is_here = self.leadership.borrow().is_leader_here;
-        is_here.then(|| (self.quorum_age)()).flatten().filter(|age| *age < QUORUM_LIVES)
+        is_here.then(|| (self.quorum_age)()).flatten().filter(|age| *age < MAX_QUORUM_AGE)
     }
 }
 
 /// After this long without a quorum acknowledgement, a leader may have been deposed unawares. It
 /// stops answering heartbeats and opening sessions.
-const QUORUM_LIVES: Duration = Duration::from_millis(500);
+const MAX_QUORUM_AGE: Duration = Duration::from_millis(500);
 
 #[cfg(test)]
 pub(crate) mod in_memory;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{NodeId, Timestamp, SensorReadings};
-use bramble_planner::{Contact, Heard, timing::DOWN_AFTER};
+use bramble_planner::{Contact, SessionView, timing::DOWN_AFTER};
 use tokio::sync::{oneshot, watch};
 
 /// If a session was active within this time, another instance with the same identity is a cloned SD
@@ -20,13 +20,13 @@ pub(crate) struct Contacts(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    book: Mutex<Book>,
+    book: Mutex<ContactTable>,
     /// Counts connects, disconnects and leave notices, which affect plans. Excludes heartbeats.
     edges: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct ContactTable {
     /// The leader's term, or 0 if this node is not the leader.
     term: u64,
     leading_since: Timestamp,
@@ -87,7 +87,7 @@ impl Contacts {
         book.stepped_to = now + length;
         book.leading_since = book.leading_since + length;
         for known in book.nodes.values_mut() {
-            known.contact.last_heard = known.contact.last_heard + length;
+            known.contact.last_contact = known.contact.last_contact + length;
         }
     }
 
@@ -122,7 +122,7 @@ impl Contacts {
         let now = book.stepped_to.max(now);
         if let Some(known) = book.nodes.get(&node) {
             let is_alive =
-                known.contact.is_connected && now.since(known.contact.last_heard) < ALIVE;
+                known.contact.is_connected && now.since(known.contact.last_contact) < ALIVE;
             if is_alive && known.instance != instance {
                 return Err(CopiedIdentity { node });
             }
@@ -130,7 +130,7 @@ impl Contacts {
         book.sessions += 1;
         let session = book.sessions;
         let (replaced, is_replaced) = oneshot::channel();
-        let contact = Contact { last_heard: now, is_connected: true, is_leaving: false };
+        let contact = Contact { last_contact: now, is_connected: true, is_leaving: false };
         let sensor_readings = book.nodes.remove(&node).and_then(|known| known.sensor_readings);
         let known = Known { contact, sensor_readings, session, instance, replaced: Some(replaced) };
         book.nodes.insert(node, known);
@@ -140,10 +140,10 @@ impl Contacts {
     }
 
     /// The liveness input for the planner.
-    pub(crate) fn heard(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> Heard {
+    pub(crate) fn heard(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> SessionView {
         let book = self.book();
         let contacts = book.nodes.iter().map(|(node, known)| (*node, known.contact));
-        Heard {
+        SessionView {
             leader,
             leading_since: book.leading_since,
             former_leader: book.former_leader,
@@ -168,12 +168,12 @@ impl Contacts {
         self.0.edges.send_modify(|edges| *edges += 1);
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
+    fn book(&self) -> MutexGuard<'_, ContactTable> {
         self.0.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Book {
+impl ContactTable {
     /// Resets the record if the term has changed.
     fn enter(&mut self, term: u64, now: Timestamp) {
         if self.term != term {
@@ -188,8 +188,8 @@ impl OpenContact {
     pub(crate) fn heard(&self, now: Timestamp, readings: Option<SensorReadings>) {
         let mut has_returned = false;
         self.change(|known| {
-            has_returned = now >= known.contact.last_heard + DOWN_AFTER;
-            known.contact.last_heard = known.contact.last_heard.max(now);
+            has_returned = now >= known.contact.last_contact + DOWN_AFTER;
+            known.contact.last_contact = known.contact.last_contact.max(now);
             if readings.is_some() {
                 known.sensor_readings = readings;
             }

@@ -9,7 +9,7 @@ use bramble_cluster::Timestamp;
 use bramble_planner::{Reason, why::Decision};
 
 /// Maximum stored decisions. The oldest is evicted first.
-const REMEMBERED: usize = 256;
+const MAX_DECISIONS: usize = 256;
 
 /// The latest decisions. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -26,7 +26,7 @@ impl Decisions {
                 continue;
             }
             known.retain(|it| it.reason.text != reason.text);
-            if known.len() == REMEMBERED {
+            if known.len() == MAX_DECISIONS {
                 known.pop_front();
             }
             known.push_back(Decision { at, reason });
@@ -59,10 +59,10 @@ mod tests {
             decisions.all().into_iter().map(|it| it.reason.text).collect()
         };
         assert_eq!(texts(&decisions), ["b", "a"]);
-        for number in 0..REMEMBERED {
+        for number in 0..MAX_DECISIONS {
             decisions.add(Timestamp::from_millis(3), vec![reason(&number.to_string())]);
         }
-        assert_eq!(texts(&decisions).len(), REMEMBERED);
+        assert_eq!(texts(&decisions).len(), MAX_DECISIONS);
         assert_eq!(texts(&decisions)[0], "0");
     }
 }

@@ -22,7 +22,7 @@ use tokio::{
 
 pub(crate) use self::{
     batch::{Batch, Taken},
-    map::Drawn,
+    map::ComputedMap,
 };
 use crate::{consensus_handle::ConsensusHandle, contacts::Contacts};
 
@@ -33,7 +33,7 @@ const SESSIONS: usize = 2 * limits::NODES;
 const BATCHES: usize = 1_024;
 
 /// Returns the leader and managers known to a worker.
-pub(crate) type Directions = Arc<dyn Fn() -> (Option<Peer>, Vec<Peer>) + Send + Sync>;
+pub(crate) type RedirectTargets = Arc<dyn Fn() -> (Option<Peer>, Vec<Peer>) + Send + Sync>;
 
 /// A connection that a node opened for its session.
 pub(crate) struct Caller<S> {
@@ -46,7 +46,7 @@ pub(crate) struct Caller<S> {
 pub(crate) struct Dispatcher {
     context: Context,
     batches: mpsc::Receiver<Batch>,
-    maps: watch::Sender<Drawn>,
+    maps: watch::Sender<ComputedMap>,
 }
 
 /// State shared by all sessions.
@@ -55,18 +55,18 @@ pub(crate) struct Context {
     pub(crate) consensus: ConsensusHandle,
     pub(crate) contacts: Contacts,
     pub(crate) batches: mpsc::Sender<Batch>,
-    pub(crate) directions: Directions,
-    pub(crate) maps: watch::Receiver<Drawn>,
+    pub(crate) directions: RedirectTargets,
+    pub(crate) maps: watch::Receiver<ComputedMap>,
 }
 
 impl Dispatcher {
     pub(crate) fn new(
         consensus: ConsensusHandle,
         contacts: Contacts,
-        directions: Directions,
+        directions: RedirectTargets,
     ) -> Self {
         let (sender, batches) = mpsc::channel(BATCHES);
-        let (maps, drawn) = watch::channel(Drawn::default());
+        let (maps, drawn) = watch::channel(ComputedMap::default());
         let context = Context { consensus, contacts, batches: sender, directions, maps: drawn };
         Self { context, batches, maps }
     }

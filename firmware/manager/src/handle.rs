@@ -20,20 +20,20 @@ use tokio::{
 use crate::{
     Leadership, admission,
     consensus::{
-        AloneError, Consensus, ConsensusConfig, BootstrapError, LogError, ProposeError, StartError,
+        ForceNewClusterError, Consensus, ConsensusConfig, BootstrapError, LogError, ProposeError, StartError,
         UnlockError, VotersError,
     },
     consensus_handle::ConsensusHandle,
     contacts::Contacts,
     decisions::Decisions,
     directory,
-    dispatcher::{Caller, Directions, Dispatcher},
+    dispatcher::{Caller, RedirectTargets, Dispatcher},
     leader::Leader,
     locking, membership,
 };
 
 /// Maximum concurrent Raft connections: a few per node, because workers also propose.
-const CONVERSATIONS: usize = 1_024;
+const MAX_CONNECTIONS: usize = 1_024;
 
 /// Maximum queued sessions of the local agent, which opens one at a time.
 const OWN_SESSIONS: usize = 4;
@@ -75,7 +75,7 @@ impl Manager {
         let mut tasks = JoinSet::new();
         if let Some(incoming) = peering.incoming(Protocol::Raft) {
             let _context = peering.raft_runtime().enter();
-            tasks.spawn(converse(consensus.clone(), incoming));
+            tasks.spawn(serve_messages(consensus.clone(), incoming));
         }
         if let Some(admissions) = peering.admissions() {
             tasks.spawn(admission::run(consensus.clone(), peering.clone(), admissions));
@@ -140,7 +140,7 @@ impl Manager {
     }
 
     /// Whether the log on disk matches the cluster's autolock setting and unlock key.
-    pub fn has_its_lock(&self) -> bool {
+    pub fn is_unlock_key_stored(&self) -> bool {
         let state = Arc::clone(&self.consensus.state().borrow());
         state.cluster().is_some_and(|it| self.consensus.has_lock(it.unlock_key.as_ref()))
     }
@@ -204,8 +204,8 @@ impl Manager {
     }
 
     /// Forces a new cluster with this node as its only manager, after the others are lost.
-    pub async fn go_on_alone(&self) -> Result<(), AloneError> {
-        self.consensus.go_on_alone().await
+    pub async fn force_new_cluster(&self) -> Result<(), ForceNewClusterError> {
+        self.consensus.force_new_cluster().await
     }
 
     /// Waits until storage fails or a background task exits, which is fatal to the daemon.
@@ -264,7 +264,7 @@ pub(crate) fn consensus_config(directory: PathBuf, peering: &Peering) -> Consens
 }
 
 /// Redirect targets from peering's directory.
-fn directions(peering: Peering) -> Directions {
+fn directions(peering: Peering) -> RedirectTargets {
     Arc::new(move || {
         let directory = peering.directory();
         let leader: Option<Peer> = directory.leader().map(|leader| directory.peer(leader));
@@ -286,11 +286,11 @@ fn managers(peering: &Peering) -> Vec<NodeId> {
 }
 
 /// Serves incoming Raft connections.
-async fn converse(consensus: Consensus, mut incoming: mpsc::Receiver<PeerStream>) {
+async fn serve_messages(consensus: Consensus, mut incoming: mpsc::Receiver<PeerStream>) {
     let mut conversations = JoinSet::new();
     loop {
         tokio::select! {
-            stream = incoming.recv(), if conversations.len() < CONVERSATIONS => {
+            stream = incoming.recv(), if conversations.len() < MAX_CONNECTIONS => {
                 let Some(stream) = stream else { return };
                 let (consensus, peer) = (consensus.clone(), stream.peer());
                 conversations.spawn(async move {

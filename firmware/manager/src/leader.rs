@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 use bramble_cluster::{Applied, Command, NodeId, Timestamp};
 use bramble_peering::Clock;
 use bramble_planner::{
-    Heard, Plan, Planner,
+    SessionView, Plan, Planner,
     clock::{Step, plan_step, running_since},
 };
 use futures_util::future::BoxFuture;
@@ -38,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// Proposal timeout. The next round plans again.
-const PROPOSAL: Duration = COMMIT_TIMEOUT;
+const PROPOSAL_TIMEOUT: Duration = COMMIT_TIMEOUT;
 
 /// The time for extended credentials to reach the nodes before the clock steps.
 const MAP_DELAY: Duration = Duration::from_millis(300);
@@ -145,7 +145,7 @@ impl Leader {
     }
 
     /// Steps the cluster clock if it is behind. Returns whether it did.
-    async fn step_clock(&mut self, leadership: &Leadership, heard: &Heard, now: Timestamp) -> bool {
+    async fn step_clock(&mut self, leadership: &Leadership, heard: &SessionView, now: Timestamp) -> bool {
         let Some((cluster, nodes)) = self.clocks.clone() else { return false };
         let mut known = nodes.members();
         known.insert(self.consensus.me, nodes.own());
@@ -178,7 +178,7 @@ impl Leader {
 
     /// Proposes the planned commands. Returns whether any took effect.
     async fn propose(&mut self, term: u64, commands: Vec<Command>) -> bool {
-        let proposal = timeout(PROPOSAL, (self.consensus.propose)(commands.clone()));
+        let proposal = timeout(PROPOSAL_TIMEOUT, (self.consensus.propose)(commands.clone()));
         let mut leadership = self.consensus.leadership.clone();
         let is_deposed = |seen: &Leadership| !seen.is_leader_here || seen.term != term;
         let proposed = tokio::select! {

@@ -11,9 +11,9 @@ use crate::{Leadership, consensus::Consensus};
 /// The time allowed for each preceding manager.
 const TURN: Duration = Duration::from_millis(400);
 /// Lets the request that changed the setting complete first.
-const BREATH: Duration = Duration::from_millis(100);
+const START_DELAY: Duration = Duration::from_millis(100);
 /// Retry delay after a failure.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Keeps the log in line with the autolock setting.
 pub(crate) async fn run(consensus: Consensus) {
@@ -37,7 +37,7 @@ async fn follow(consensus: Consensus) -> Infallible {
                 sleep(turn).await;
             }
             if wanted(&consensus).as_ref() == Some(&lock) && !set(&consensus, lock.as_ref()).await {
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
             continue;
         }
@@ -83,7 +83,7 @@ fn turn(leadership: &Leadership, me: NodeId) -> Duration {
     let mut voters: Vec<NodeId> = leadership.voters.iter().copied().collect();
     voters.sort_by_key(|voter| Some(*voter) == leadership.leader);
     let place = voters.iter().position(|voter| *voter == me).unwrap_or(0);
-    BREATH + TURN * u32::try_from(place).unwrap_or(0)
+    START_DELAY + TURN * u32::try_from(place).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -143,7 +143,7 @@ mod tests {
         let (consensus, peering) = start_node(directory.path()).await;
         // With a zero timeout, almost nothing has been applied.
         if let Err(error) = reconcile_within(Duration::ZERO, &consensus, &peering).await {
-            assert!(!error.is_damage(), "{error}");
+            assert!(!error.is_corruption(), "{error}");
         }
         reconcile(&consensus, &peering).await.expect("reconciliation succeeds");
         assert_eq!(peering.membership().borrow().member().map(|it| it.cluster), Some(id));

@@ -56,7 +56,7 @@ impl TestNode {
         let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
         let config = directory.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
-        let agent = tokio::spawn(be_there(manager.clone(), peering.clone()));
+        let agent = tokio::spawn(maintain_session(manager.clone(), peering.clone()));
         let situation = tokio::spawn(announce(manager.clone(), peering.clone()));
         Self { peering, manager, agent, situation }
     }
@@ -96,7 +96,7 @@ async fn announce(manager: Manager, peering: Peering) {
 }
 
 /// Maintains a session with the current leader.
-async fn be_there(manager: Manager, peering: Peering) {
+async fn maintain_session(manager: Manager, peering: Peering) {
     loop {
         let stream = manager.session().expect("a local session");
         let mut directions = session(stream, &peering).await;
@@ -269,8 +269,8 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
         bootstrap_node.peering.adopt(&cluster).expect("a member");
     }
     until("the other cluster admits nodes", || leadership(&kept).is_leader_here).await;
-    let place = node.peering.ask_for_place(&kept.peer()).await.expect("a membership");
-    node.peering.take_place(place).expect("entered");
+    let place = node.peering.request_membership(&kept.peer()).await.expect("a membership");
+    node.peering.install_membership(place).expect("entered");
     // The daemon restarts for its new membership before the log is deleted.
     node.manager.shutdown().await;
     node.die().await;

@@ -18,7 +18,7 @@ use crate::{
     container_links::{ContainerLinks, LinkError},
     linked::{LinkMap, RESOLVER},
     mesh::{self, MeshInputs, TunnelKeys},
-    names::{Asker, Askers, NameServer, OwnNames},
+    names::{DnsClient, DnsClients, NameServer, OwnNames},
     floating_ip, silence,
 };
 
@@ -52,7 +52,7 @@ pub async fn serve_containers(
     // Separate tasks, so that neither delays the other.
     let mut beside = JoinSet::new();
     beside.spawn(floating_ip::share_address(node, map.clone(), problem));
-    beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
+    beside.spawn(serve_dns(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
         never = keep_mesh(node, &map, links, &keys, &proxy_dir) => never,
         never = keys.renew() => never,
@@ -112,17 +112,17 @@ pub async fn serve_containers_alone(links: &ContainerLinks, resolv_conf: PathBuf
     };
     tokio::select! {
         never = mesh::run(NodeId::default(), inputs) => never,
-        never = answer_names(links.clone(), map, resolv_conf) => never,
+        never = serve_dns(links.clone(), map, resolv_conf) => never,
     }
 }
 
-async fn answer_names(
+async fn serve_dns(
     links: ContainerLinks,
     map: watch::Receiver<Arc<NetworkMap>>,
     resolv_conf: PathBuf,
 ) -> Infallible {
     let mut linked = links.subscribe();
-    let (sender, askers) = watch::channel(Arc::new(who_asks(&linked.borrow_and_update())));
+    let (sender, askers) = watch::channel(Arc::new(dns_clients(&linked.borrow_and_update())));
     let address = SocketAddr::new(RESOLVER.0.into(), RESOLVER.1);
     let server = loop {
         match NameServer::bind(address).await {
@@ -133,7 +133,7 @@ async fn answer_names(
     };
     let follow = async {
         loop {
-            sender.send_replace(Arc::new(who_asks(&linked.borrow_and_update())));
+            sender.send_replace(Arc::new(dns_clients(&linked.borrow_and_update())));
             if linked.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
@@ -145,14 +145,14 @@ async fn answer_names(
     }
 }
 
-fn who_asks(containers: &LinkMap) -> Askers {
-    let mut askers = Askers::new();
+fn dns_clients(containers: &LinkMap) -> DnsClients {
+    let mut askers = DnsClients::new();
     let own_names = Arc::new(OwnNames::of(containers));
     for (id, container) in containers {
         let resolvers = container.resolvers.iter().map(|ip| SocketAddr::new(*ip, 53));
         let mesh = container.places.iter().map(|place| place.network);
         let lan = container.lan_interfaces.iter().map(|place| place.network);
-        let asker = Asker {
+        let asker = DnsClient {
             container: *id,
             networks: mesh.chain(lan).collect(),
             resolvers: resolvers.collect(),

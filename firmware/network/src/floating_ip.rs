@@ -23,7 +23,7 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-use self::claim::{Claim, Company, Order};
+use self::claim::{Claim, Candidates, Action};
 use crate::{
     KernelError,
     arp::Arp,
@@ -154,7 +154,7 @@ async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, Kerne
 }
 
 /// The other nodes that can hold the address.
-fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
+fn candidates(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Candidates {
     let addresses = |node: &MappedNode| {
         let ips = node.addresses.iter().map(|address| address.ip());
         ips.filter(|ip| subnet.contains(*ip)).filter_map(ipv4).collect::<Vec<_>>()
@@ -164,7 +164,7 @@ fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
     let is_before = |(id, node): &(&NodeId, &MappedNode)| {
         node.is_ready && place(id) < place(&me) && !addresses(node).is_empty()
     };
-    Company {
+    Candidates {
         before: u32::try_from(others.clone().filter(is_before).count()).unwrap_or(u32::MAX),
         addresses: others.flat_map(|(_, node)| addresses(node)).collect(),
     }
@@ -195,7 +195,7 @@ impl Member<'_> {
         let own: Vec<_> = links.iter().filter_map(|link| link.hardware).collect();
         let hardware = self.place.link.hardware.unwrap_or_default();
         let mut claim = Claim::new(self.address, hardware, is_held, Instant::now());
-        claim.set_company(company(&map.borrow(), self.me, self.place.subnet));
+        claim.set_candidates(candidates(&map.borrow(), self.me, self.place.subnet));
         loop {
             let due = claim.wake_at().unwrap_or_else(Instant::now);
             tokio::select! {
@@ -204,8 +204,8 @@ impl Member<'_> {
                 bytes = socket.receive() => {
                     let arp = bytes.ok().and_then(|bytes| Arp::decode(&bytes));
                     if let Some(arp) = arp.filter(|arp| !own.contains(&arp.sender)) {
-                        let orders = claim.hear(&arp, Instant::now());
-                        self.obey(&socket, orders).await?;
+                        let orders = claim.handle_packet(&arp, Instant::now());
+                        self.perform(&socket, orders).await?;
                     }
                 }
                 event = events.recv() => {
@@ -222,30 +222,30 @@ impl Member<'_> {
                     if wanted(&map) != Some(self.address) {
                         return Ok(());
                     }
-                    claim.set_company(company(&map, self.me, self.place.subnet));
+                    claim.set_candidates(candidates(&map, self.me, self.place.subnet));
                 }
                 () = sleep_until(due.into()) => {
                     let orders = claim.tick(Instant::now());
-                    self.obey(&socket, orders).await?;
+                    self.perform(&socket, orders).await?;
                 }
             }
             self.report(&claim);
         }
     }
 
-    async fn obey(&self, socket: &ArpSocket, orders: Vec<Order>) -> Result<(), ShareError> {
+    async fn perform(&self, socket: &ArpSocket, orders: Vec<Action>) -> Result<(), ShareError> {
         let (index, interface, address) =
             (self.place.link.index, &self.place.link.name, self.address);
         for order in orders {
             match order {
                 // A failed send is treated as packet loss.
-                Order::Send { to, arp } => drop(socket.send_to(to, &arp.encode())),
-                Order::Take => {
+                Action::Send { to, arp } => drop(socket.send_to(to, &arp.encode())),
+                Action::Take => {
                     self.kernel.keep_shared(None).await?;
                     self.kernel.add_shared(index, address).await?;
                     tracing::info!(%address, %interface, "this node now holds the floating IP");
                 }
-                Order::GiveUp => {
+                Action::GiveUp => {
                     self.kernel.keep_shared(None).await?;
                     tracing::info!(%address, %interface, "another node holds the floating IP");
                 }

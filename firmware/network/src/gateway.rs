@@ -38,7 +38,7 @@ const PREFIX: &str = "bramble-lab";
 /// The chain that has a rule for each opened interface, with its name as the comment.
 const OPENED: &str = "opened";
 /// Routes with a prefix this short count as default routes, not as subnets in use.
-const WAY_OUT_PREFIX: u8 = 7;
+const DEFAULT_ROUTE_PREFIX: u8 = 7;
 const ALL_FORWARDING: &str = "net.ipv4.ip_forward";
 
 /// A lab's subnet, host interface and nftables table, all derived from one number.
@@ -67,7 +67,7 @@ impl Gateway {
         });
         let routes = routes
             .iter()
-            .filter(|route| route.dst_len() > WAY_OUT_PREFIX)
+            .filter(|route| route.dst_len() > DEFAULT_ROUTE_PREFIX)
             .filter_map(|route| Some(Subnet::new(*route.destination()?, route.dst_len())));
         Ok(free_beside(&addresses.chain(routes).collect::<Vec<_>>()))
     }

@@ -83,7 +83,7 @@ pub(crate) async fn join(
     }
     let host = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     let inside = Connection::<Route>::new_in(namespace).map_err(explain("open the namespace"))?;
-    answer_by_cable(&inside, cable).await?;
+    route_replies_via_veth(&inside, cable).await?;
     for (index, place) in places.iter().enumerate() {
         let IpAddr::V4(ip) = place.ip else { continue };
         let name = format!("eth{}", index + 1);
@@ -182,7 +182,7 @@ async fn node_addresses(node: &Connection<Route>) -> Result<Vec<(u32, Ipv4Addr)>
 }
 
 /// Routes replies from mesh addresses through the node, even if the client is on the LAN.
-async fn answer_by_cable(
+async fn route_replies_via_veth(
     inside: &Connection<Route>,
     cable: Cable<'_>,
 ) -> Result<(), LanLinkError> {

@@ -61,7 +61,7 @@ pub use linked::{
     PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
 };
 pub use mdns::{announce_local_names, announce_node_name};
-pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
+pub use names::{DnsClient, DnsClients, NameServer, NamesError, OwnNames};
 pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};
 pub use floating_ip::share_address;

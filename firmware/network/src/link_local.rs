@@ -38,7 +38,7 @@ pub(crate) struct Claim {
 
 /// An action for the caller to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Action {
     /// Broadcast a packet.
     Send(Arp),
     /// Assign the address.
@@ -88,11 +88,11 @@ impl Claim {
     }
 
     /// Ends the claim because a better address is available.
-    pub(crate) fn withdraw(&mut self) -> Option<Order> {
+    pub(crate) fn withdraw(&mut self) -> Option<Action> {
         let was_held = matches!(self.state, State::Holding { .. });
         self.state = State::Idle;
         self.conflicts = 0;
-        was_held.then_some(Order::GiveUp)
+        was_held.then_some(Action::GiveUp)
     }
 
     /// When to call [`Claim::tick`], if ever.
@@ -105,19 +105,19 @@ impl Claim {
     }
 
     /// Handles expired timers.
-    pub(crate) fn tick(&mut self, now: Instant) -> Vec<Order> {
+    pub(crate) fn tick(&mut self, now: Instant) -> Vec<Action> {
         match self.state {
             State::Probing { sent, next } if next <= now && sent < PROBES => {
                 let more = self.random.below(PROBE_PAUSE_MAX - PROBE_PAUSE_MIN);
                 let sent = sent + 1;
                 let pause = if sent < PROBES { PROBE_PAUSE_MIN + more } else { ANNOUNCE_WAIT };
                 self.state = State::Probing { sent, next: now + pause };
-                vec![Order::Send(Arp::probe(self.hardware, self.candidate))]
+                vec![Action::Send(Arp::probe(self.hardware, self.candidate))]
             }
             State::Probing { next, .. } if next <= now => {
                 let next = Some(now + ANNOUNCE_PAUSE);
                 self.state = State::Holding { announced: 1, next, defended: None };
-                vec![Order::Take(self.candidate), self.announce()]
+                vec![Action::Take(self.candidate), self.announce()]
             }
             State::Holding { announced, next: Some(next), defended } if next <= now => {
                 let announced = announced + 1;
@@ -130,7 +130,7 @@ impl Claim {
     }
 
     /// Handles a received ARP packet.
-    pub(crate) fn hear(&mut self, arp: &Arp, now: Instant) -> Vec<Order> {
+    pub(crate) fn handle_packet(&mut self, arp: &Arp, now: Instant) -> Vec<Action> {
         if arp.sender == self.hardware {
             return Vec::new();
         }
@@ -148,7 +148,7 @@ impl Claim {
                     defended.is_some_and(|at| now.saturating_duration_since(at) < DEFEND_INTERVAL);
                 if is_second {
                     self.choose_another(now);
-                    return vec![Order::GiveUp];
+                    return vec![Action::GiveUp];
                 }
                 self.state = State::Holding { announced, next, defended: Some(now) };
                 vec![self.announce()]
@@ -165,8 +165,8 @@ impl Claim {
         self.state = State::Probing { sent: 0, next };
     }
 
-    fn announce(&self) -> Order {
-        Order::Send(Arp::announcement(self.hardware, self.candidate))
+    fn announce(&self) -> Action {
+        Action::Send(Arp::announcement(self.hardware, self.candidate))
     }
 }
 
@@ -181,14 +181,14 @@ fn choose(random: &mut Random) -> Ipv4Addr {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Claim, Order};
+    use super::{Claim, Action};
     use crate::arp::Arp;
 
     const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];
     const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
     /// Ticks until no timer remains. Returns the actions and the elapsed time.
-    fn settle(claim: &mut Claim, now: &mut Instant) -> (Vec<Order>, Duration) {
+    fn settle(claim: &mut Claim, now: &mut Instant) -> (Vec<Action>, Duration) {
         let began = *now;
         let mut orders = Vec::new();
         while let Some(next) = claim.wake_at() {
@@ -198,9 +198,9 @@ mod tests {
         (orders, *now - began)
     }
 
-    fn taken(orders: &[Order]) -> Option<std::net::Ipv4Addr> {
+    fn taken(orders: &[Action]) -> Option<std::net::Ipv4Addr> {
         orders.iter().find_map(|order| match order {
-            Order::Take(address) => Some(*address),
+            Action::Take(address) => Some(*address),
             _ => None,
         })
     }
@@ -214,10 +214,10 @@ mod tests {
         let (orders, took) = settle(&mut claim, &mut now);
         let address = taken(&orders).expect("no conflict");
         assert!(address.is_link_local() && !matches!(address.octets(), [_, _, 0 | 255, _]));
-        let probe = Order::Send(Arp::probe(ME, address));
-        let announcement = Order::Send(Arp::announcement(ME, address));
+        let probe = Action::Send(Arp::probe(ME, address));
+        let announcement = Action::Send(Arp::announcement(ME, address));
         let expected =
-            [probe, probe, probe, Order::Take(address), announcement, announcement].to_vec();
+            [probe, probe, probe, Action::Take(address), announcement, announcement].to_vec();
         assert_eq!(orders, expected);
         assert!(took >= Duration::from_secs(6) && took <= Duration::from_secs(9), "{took:?}");
 
@@ -236,11 +236,11 @@ mod tests {
         let mut claim = Claim::new(ME);
         claim.make(now);
         now = claim.wake_at().expect("a probe is due");
-        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
+        let [Action::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
         let first = probe.target_address;
         let mine = Arp::announcement(ME, first);
-        assert_eq!(claim.hear(&mine, now), [], "an echo is not a conflict");
-        assert_eq!(claim.hear(&Arp::announcement(OTHER, first), now), []);
+        assert_eq!(claim.handle_packet(&mine, now), [], "an echo is not a conflict");
+        assert_eq!(claim.handle_packet(&Arp::announcement(OTHER, first), now), []);
         let (orders, _) = settle(&mut claim, &mut now);
         assert!(taken(&orders).is_some_and(|address| address != first));
     }
@@ -251,8 +251,8 @@ mod tests {
         let mut claim = Claim::new(ME);
         claim.make(now);
         now = claim.wake_at().expect("a probe is due");
-        let [Order::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
-        claim.hear(&Arp::probe(OTHER, probe.target_address), now);
+        let [Action::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
+        claim.handle_packet(&Arp::probe(OTHER, probe.target_address), now);
         let address = taken(&settle(&mut claim, &mut now).0);
         assert!(address.is_some_and(|address| address != probe.target_address));
     }
@@ -264,16 +264,16 @@ mod tests {
         claim.make(now);
         let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
         let rival = Arp::announcement(OTHER, address);
-        let defence = Order::Send(Arp::announcement(ME, address));
-        assert_eq!(claim.hear(&rival, now), [defence]);
+        let defence = Action::Send(Arp::announcement(ME, address));
+        assert_eq!(claim.handle_packet(&rival, now), [defence]);
         now += Duration::from_secs(11);
         assert_eq!(
-            claim.hear(&rival, now),
+            claim.handle_packet(&rival, now),
             [defence],
             "the address is defended again after the interval"
         );
         now += Duration::from_secs(1);
-        assert_eq!(claim.hear(&rival, now), [Order::GiveUp]);
+        assert_eq!(claim.handle_packet(&rival, now), [Action::GiveUp]);
         assert!(taken(&settle(&mut claim, &mut now).0).is_some_and(|other| other != address));
     }
 
@@ -287,9 +287,9 @@ mod tests {
         while now < began + Duration::from_secs(600) {
             now = claim.wake_at().expect("a timer is pending");
             for order in claim.tick(now) {
-                let Order::Send(probe) = order else { panic!("expected a probe") };
+                let Action::Send(probe) = order else { panic!("expected a probe") };
                 sent += 1;
-                claim.hear(&Arp::announcement(OTHER, probe.target_address), now);
+                claim.handle_packet(&Arp::announcement(OTHER, probe.target_address), now);
             }
         }
         assert!(sent < 25, "{sent} probes in ten minutes");
@@ -304,7 +304,7 @@ mod tests {
         claim.make(now);
         let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
         claim.plugged_in(now);
-        let announcement = Order::Send(Arp::announcement(ME, address));
+        let announcement = Action::Send(Arp::announcement(ME, address));
         assert_eq!(settle(&mut claim, &mut now).0, [announcement, announcement]);
     }
 
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(claim.withdraw(), None, "nothing was held yet");
         claim.make(now);
         settle(&mut claim, &mut now);
-        assert_eq!(claim.withdraw(), Some(Order::GiveUp));
+        assert_eq!(claim.withdraw(), Some(Action::GiveUp));
         assert!(!claim.is_made());
     }
 }

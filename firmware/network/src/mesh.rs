@@ -56,7 +56,7 @@ pub(crate) const SECURE_PORT: u16 = 7421;
 /// Retry delay after a kernel error.
 const RETRY: Duration = Duration::from_secs(2);
 /// Changes within this time are applied together.
-const GATHER: Duration = Duration::from_millis(2);
+const DEBOUNCE: Duration = Duration::from_millis(2);
 
 /// The mesh's inputs. Each may change at any time.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut kernel = None;
     let mut applied = Plan::default();
     let mut pools = Pools::new(inputs.proxy_dir.take());
-    let mut complaint = String::new();
+    let mut last_error = String::new();
     loop {
         let map = Arc::clone(&inputs.map.borrow_and_update());
         let proxy_ports = plan::ingress::proxy_ports(&map);
@@ -109,7 +109,7 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
         let done = match result {
             Ok(kernel) => {
                 applied = plan;
-                complaint.clear();
+                last_error.clear();
                 tokio::select! {
                     changed = changed(&mut inputs, kernel) => changed,
                     () = occupied::changed(&proxy_ports, &occupied) => Ok(()),
@@ -119,12 +119,12 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
             Err(error) => Err(error),
         };
         match done {
-            Ok(()) => sleep(GATHER).await,
+            Ok(()) => sleep(DEBOUNCE).await,
             Err(error) => {
                 let text = bramble_cluster::chain(&error);
-                if text != complaint {
+                if text != last_error {
                     tracing::warn!("failed to configure the container network: {text}");
-                    complaint = text;
+                    last_error = text;
                 }
                 // Read the kernel's state again on the next attempt.
                 kernel = None;
@@ -182,7 +182,7 @@ impl Kernel {
 async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), KernelError> {
     let changed = tokio::select! {
         flushed = kernel.flushes.next() => {
-            kernel.rules.doubt();
+            kernel.rules.invalidate();
             return flushed;
         }
         deleted = kernel.deletions.next(|subnet| kernel.tunnel.rejects(subnet)) => {

@@ -38,20 +38,20 @@ use crate::random::Random;
 use answer::{Answer, Record, answer};
 use message::{QUERY_BYTES_MAX, Query, Relayed, Transport};
 pub use own::OwnNames;
-use places::{Place, Places};
+use places::{Place, Permits};
 
 /// The timeout for reading a query or writing a response over TCP.
 const IDLE: Duration = Duration::from_secs(10);
 /// The backoff after a socket error, such as a lack of memory or descriptors.
-const BREATH: Duration = Duration::from_millis(100);
+const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The permitted clients, by each of their addresses. Register a container before it starts,
 /// because unknown clients are refused.
-pub type Askers = BTreeMap<IpAddr, Asker>;
+pub type DnsClients = BTreeMap<IpAddr, DnsClient>;
 
 /// A container that may send queries.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asker {
+pub struct DnsClient {
     /// The container's ID.
     pub container: ContainerId,
     /// The container's networks. If a name exists on several, the first wins.
@@ -88,12 +88,12 @@ pub struct NameServer {
 /// The inputs for responses.
 #[derive(Debug, Clone)]
 struct Sources {
-    askers: watch::Receiver<Arc<Askers>>,
+    clients: watch::Receiver<Arc<DnsClients>>,
     map: watch::Receiver<Arc<NetworkMap>>,
     resolv_conf: PathBuf,
     /// The server's address, which is never used as an upstream.
     own: IpAddr,
-    places: Places,
+    places: Permits,
 }
 
 /// How a query is handled.
@@ -107,7 +107,7 @@ enum Step {
 /// A query to forward.
 struct Relay {
     query: Query,
-    asker: Asker,
+    client: DnsClient,
     /// Whether the name is known not to belong to the cluster.
     is_certain: bool,
 }
@@ -134,12 +134,12 @@ impl NameServer {
     /// Serves until the future is dropped. `resolv_conf` lists the node's resolvers.
     pub async fn serve(
         self,
-        askers: watch::Receiver<Arc<Askers>>,
+        clients: watch::Receiver<Arc<DnsClients>>,
         map: watch::Receiver<Arc<NetworkMap>>,
         resolv_conf: PathBuf,
     ) -> Infallible {
         let own = self.address.ip();
-        let sources = Sources { askers, map, resolv_conf, own, places: Places::default() };
+        let sources = Sources { clients, map, resolv_conf, own, places: Permits::default() };
         tokio::select! {
             never = answer_datagrams(Arc::new(self.datagrams), sources.clone()) => never,
             never = answer_connections(self.connections, sources) => never,
@@ -155,7 +155,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
         tokio::select! {
             received = socket.recv_from(&mut bytes) => {
                 let Ok((length, from)) = received else {
-                    sleep(BREATH).await;
+                    sleep(ERROR_BACKOFF).await;
                     continue;
                 };
                 match sources.decide(&bytes[..length], from.ip(), Transport::Udp) {
@@ -163,7 +163,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
                     // A response that cannot be sent immediately is dropped, which UDP permits.
                     Some(Step::Answer(answer)) => drop(socket.try_send_to(&answer, from)),
                     Some(Step::Relay(relay)) => {
-                        let Some(place) = sources.places.take(Some(relay.asker.container)) else {
+                        let Some(place) = sources.places.take(Some(relay.client.container)) else {
                             drop(socket.try_send_to(&relay.failure(Transport::Udp), from));
                             continue;
                         };
@@ -188,13 +188,13 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((stream, from)) = accepted else {
-                    sleep(BREATH).await;
+                    sleep(ERROR_BACKOFF).await;
                     continue;
                 };
-                let container = sources.askers.borrow().get(&from.ip()).map(|it| it.container);
+                let container = sources.clients.borrow().get(&from.ip()).map(|it| it.container);
                 // Concurrency is bounded by the permits in `places`.
                 if let Some(place) = sources.places.take(container) {
-                    connections.spawn(attend(stream, from.ip(), sources.clone(), place));
+                    connections.spawn(serve_connection(stream, from.ip(), sources.clone(), place));
                 }
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
@@ -203,7 +203,7 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
 }
 
 /// Serves a TCP connection's queries in order until it closes or times out.
-async fn attend(mut stream: TcpStream, from: IpAddr, sources: Sources, _place: Place) {
+async fn serve_connection(mut stream: TcpStream, from: IpAddr, sources: Sources, _place: Place) {
     while let Ok(Ok(query)) = timeout(IDLE, relay::read(&mut stream, QUERY_BYTES_MAX)).await {
         let answer = match sources.decide(&query, from, Transport::Tcp) {
             None => return,
@@ -220,18 +220,18 @@ impl Sources {
     /// Decides how to handle a message; `None` if it is not a query.
     fn decide(&self, bytes: &[u8], from: IpAddr, transport: Transport) -> Option<Step> {
         let query = Query::read(bytes)?;
-        let Some(asker) = self.askers.borrow().get(&from).cloned() else {
+        let Some(client) = self.clients.borrow().get(&from).cloned() else {
             return Some(Step::Answer(query.answer(Rcode::REFUSED, &[], transport)));
         };
         let found = query.question().map(|question| {
-            if let Some(answer) = asker.own_names.answer(&question, &asker) {
+            if let Some(answer) = client.own_names.answer(&question, &client) {
                 return answer;
             }
             let map = Arc::clone(&self.map.borrow());
-            if let Some(answer) = asker.own_names.itself(&question, &asker, &map) {
+            if let Some(answer) = client.own_names.itself(&question, &client, &map) {
                 return answer;
             }
-            let shared = asker.networks.iter().filter(|id| !asker.own_names.has(**id));
+            let shared = client.networks.iter().filter(|id| !client.own_names.has(**id));
             answer(&question, &shared.copied().collect::<Vec<_>>(), &map)
         });
         let ours = |code, records| Some(Step::Answer(query.answer(code, records, transport)));
@@ -242,10 +242,10 @@ impl Sources {
             // Not a name lookup: leave it to the upstream resolvers.
             None => true,
         };
-        if !asker.has_way_out {
+        if !client.has_way_out {
             return ours(Rcode::SERVFAIL, &[]);
         }
-        Some(Step::Relay(Relay { query, asker, is_certain }))
+        Some(Step::Relay(Relay { query, client, is_certain }))
     }
 
     /// Queries the resolvers. For a `.local` name, also queries mDNS and uses the first response
@@ -282,7 +282,7 @@ impl Sources {
 
     /// Returns the upstream response, or SERVFAIL if there is none.
     async fn relay(&self, relay: Relay, transport: Transport) -> Vec<u8> {
-        let mut resolvers = relay.asker.resolvers.clone();
+        let mut resolvers = relay.client.resolvers.clone();
         if resolvers.is_empty() {
             resolvers = resolvers::read(&self.resolv_conf).await;
         }

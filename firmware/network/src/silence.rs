@@ -24,10 +24,10 @@ use tokio::{
 use crate::publish::publish;
 
 /// The probe interval.
-const EVERY: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Unanswered probes before a node is unreachable. Counting probes instead of time avoids false
 /// alarms when this node is slow to read replies, or was stalled and sent nothing.
-const SILENT_AFTER: u8 = 2;
+const MAX_MISSED_PROBES: u8 = 2;
 /// Delay before reopening the socket.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Enough for a reply's IP and ICMP headers.
@@ -35,9 +35,9 @@ const ANSWER: usize = 128;
 
 /// The number of probes since each monitored node's last reply.
 #[derive(Debug, Default)]
-struct Hearing(BTreeMap<NodeId, (IpAddr, u8)>);
+struct MissedProbes(BTreeMap<NodeId, (IpAddr, u8)>);
 
-impl Hearing {
+impl MissedProbes {
     /// Counts another probe for each node. Returns the unreachable ones.
     fn ask(&mut self, nodes: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
         self.0.retain(|id, (ip, _)| nodes.get(id) == Some(ip));
@@ -45,10 +45,10 @@ impl Hearing {
             let (_, asked) = self.0.entry(*id).or_insert((*ip, 0));
             *asked = asked.saturating_add(1);
         }
-        self.0.iter().filter(|(_, (_, asked))| *asked > SILENT_AFTER).map(|(id, _)| *id).collect()
+        self.0.iter().filter(|(_, (_, asked))| *asked > MAX_MISSED_PROBES).map(|(id, _)| *id).collect()
     }
 
-    fn hear(&mut self, from: IpAddr) {
+    fn handle_packet(&mut self, from: IpAddr) {
         for (_, asked) in self.0.values_mut().filter(|(ip, _)| *ip == from) {
             *asked = 0;
         }
@@ -72,7 +72,7 @@ pub(crate) async fn listen(
     mut map: watch::Receiver<Arc<NetworkMap>>,
     silent: watch::Sender<BTreeSet<NodeId>>,
 ) -> Infallible {
-    let mut hearing = Hearing::default();
+    let mut hearing = MissedProbes::default();
     loop {
         // Stay idle while no other node has a backend.
         if map.wait_for(|map| !serving(map, me).is_empty()).await.is_err() {
@@ -89,21 +89,21 @@ pub(crate) async fn listen(
 async fn ask(
     me: NodeId,
     map: &mut watch::Receiver<Arc<NetworkMap>>,
-    hearing: &mut Hearing,
+    hearing: &mut MissedProbes,
     silent: &watch::Sender<BTreeSet<NodeId>>,
 ) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_nonblocking(true)?;
     // A raw socket, wrapped only for the asynchronous datagram API.
     let socket = UdpSocket::from_std(socket.into())?;
-    let mut ticks = interval(EVERY);
+    let mut ticks = interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut answer = [0; ANSWER];
     loop {
         tokio::select! {
             received = socket.recv_from(&mut answer) => {
                 if let Ok((length, from)) = received && is_answer(&answer[..length]) {
-                    hearing.hear(from.ip());
+                    hearing.handle_packet(from.ip());
                 }
             }
             _ = ticks.tick() => {
@@ -154,11 +154,11 @@ mod tests {
     #[test]
     fn a_node_is_unreachable_from_two_lost_replies_until_it_responds() {
         let (id, ip) = (NodeId::from_random(2), IpAddr::from([10, 0, 0, 2]));
-        let (mut hearing, nodes) = (Hearing::default(), BTreeMap::from([(id, ip)]));
+        let (mut hearing, nodes) = (MissedProbes::default(), BTreeMap::from([(id, ip)]));
         for _ in 0..2 {
             assert!(hearing.ask(&nodes).is_empty() && hearing.ask(&nodes).is_empty());
             assert!((0..300).all(|_| hearing.ask(&nodes) == [id].into()));
-            hearing.hear(ip);
+            hearing.handle_packet(ip);
         }
         assert!(
             (0..9).all(|_| hearing.ask(&BTreeMap::new()).is_empty()),

@@ -29,7 +29,7 @@ const PORT: u16 = 123;
 /// Timeout for one server.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// How long to wait for further servers after a response.
-const OTHERS_HAVE: Duration = Duration::from_millis(700);
+const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum servers queried at once.
 const SERVERS_MAX: usize = 8;
 /// Maximum addresses tried per host name.
@@ -37,7 +37,7 @@ const ADDRESSES_MAX: usize = 2;
 
 /// No trustworthy time is available.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum QueryError {
     /// No server returned a valid response.
     #[error("no time server returned a valid time ({})", reasons.join("; "))]
     Nobody {
@@ -46,7 +46,7 @@ pub enum AskError {
     },
     /// The servers refused further requests.
     #[error("the time servers refused further requests")]
-    Unwelcome,
+    KissOfDeath,
     /// The servers disagree.
     #[error(transparent)]
     Disagreement(#[from] Disagreement),
@@ -60,17 +60,17 @@ enum ServerError {
     #[error("{server} did not respond")]
     Silent { server: String },
     #[error("rejected the response from {server}")]
-    Answer { server: String, source: datagram::AnswerError },
+    Answer { server: String, source: datagram::ResponseError },
 }
 
 /// Queries all servers (names or addresses, with an optional port) and returns the majority's time.
 ///
 /// # Errors
 /// Fails if there is no valid response or no majority.
-pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
+pub async fn ask(servers: &[String]) -> Result<Sample, QueryError> {
     let mut asked = JoinSet::new();
     for server in servers.iter().take(SERVERS_MAX) {
-        asked.spawn(ask_name(server.clone()));
+        asked.spawn(query_name(server.clone()));
     }
     let mut samples = Vec::new();
     let mut reasons = Vec::new();
@@ -80,7 +80,7 @@ pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
         match ended {
             Ok(Ok(sample)) => {
                 samples.push(sample);
-                time_limit = OTHERS_HAVE;
+                time_limit = STRAGGLER_TIMEOUT;
             }
             Ok(Err(error)) => {
                 unwelcome += u32::from(error.is_unwelcome());
@@ -92,19 +92,19 @@ pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
     }
     if samples.is_empty() {
         let all_unwelcome = unwelcome > 0 && usize::try_from(unwelcome) == Ok(reasons.len());
-        return Err(if all_unwelcome { AskError::Unwelcome } else { AskError::Nobody { reasons } });
+        return Err(if all_unwelcome { QueryError::KissOfDeath } else { QueryError::Nobody { reasons } });
     }
     Ok(vote::agree(&samples)?)
 }
 
 impl ServerError {
     fn is_unwelcome(&self) -> bool {
-        matches!(self, Self::Answer { source: datagram::AnswerError::Unwelcome { .. }, .. })
+        matches!(self, Self::Answer { source: datagram::ResponseError::KissOfDeath { .. }, .. })
     }
 }
 
 /// Tries a name's addresses in order until one returns a valid response.
-async fn ask_name(server: String) -> Result<Sample, ServerError> {
+async fn query_name(server: String) -> Result<Sample, ServerError> {
     let network = |source| ServerError::Network { server: server.clone(), source };
     let lookup = async {
         // An IPv6 address may come without brackets.
@@ -123,7 +123,7 @@ async fn ask_name(server: String) -> Result<Sample, ServerError> {
     };
     let mut last = ServerError::Silent { server: server.clone() };
     for address in addresses {
-        match ask_address(&server, address).await {
+        match query_address(&server, address).await {
             Ok(sample) => return Ok(sample),
             Err(error) => last = error,
         }
@@ -131,7 +131,7 @@ async fn ask_name(server: String) -> Result<Sample, ServerError> {
     Err(last)
 }
 
-async fn ask_address(server: &str, address: SocketAddr) -> Result<Sample, ServerError> {
+async fn query_address(server: &str, address: SocketAddr) -> Result<Sample, ServerError> {
     let network = |source| ServerError::Network { server: server.to_owned(), source };
     let local: SocketAddr = if address.is_ipv4() {
         (std::net::Ipv4Addr::UNSPECIFIED, 0).into()
@@ -155,7 +155,7 @@ async fn ask_address(server: &str, address: SocketAddr) -> Result<Sample, Server
         let length = received.map_err(network)?;
         match datagram::read(&bytes[..length], nonce, sent_at, sent.elapsed()) {
             // Possibly spoofed by an off-path attacker. Wait for the real response.
-            Err(datagram::AnswerError::Foreign) => {}
+            Err(datagram::ResponseError::Foreign) => {}
             Err(source) => return Err(ServerError::Answer { server: server.to_owned(), source }),
             Ok(sample) => return Ok(sample),
         }

@@ -172,7 +172,7 @@ impl Uplink {
                 again_at = Some(again_at.map_or(at, |known: Instant| known.min(at)));
             }
         }
-        self.tell(&carriers, choice.problems).await?;
+        self.publish_status(&carriers, choice.problems).await?;
         Ok(again_at)
     }
 
@@ -341,7 +341,7 @@ impl Uplink {
     }
 
     /// Publishes the status and writes `resolv.conf`.
-    async fn tell(
+    async fn publish_status(
         &mut self,
         carriers: &[(Link, u32)],
         mut problems: Vec<String>,

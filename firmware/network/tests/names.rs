@@ -15,7 +15,7 @@ use bramble_cluster::{
     Address, ContainerId, MappedEndpoint, MappedNetwork, MappedTask, NetworkDriver, NetworkId,
     NetworkMap, NodeId, ServiceId, Slot, TaskId,
 };
-use bramble_network::{Asker, Askers, NameServer};
+use bramble_network::{DnsClient, DnsClients, NameServer};
 use domain::{
     base::{
         Message, MessageBuilder, Name, Ttl,
@@ -35,7 +35,7 @@ const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// Containers with the node's resolvers, with their own and without egress, and an unknown client.
 const CONTAINER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 const WITH_RESOLVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 2);
-const SHUT_IN: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 3);
+const WITHOUT_EGRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 3);
 const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 4);
 
 const BACKEND: NetworkId = NetworkId::from_random(1);
@@ -54,7 +54,7 @@ enum By {
 struct TestNode {
     server: SocketAddr,
     map: watch::Sender<Arc<NetworkMap>>,
-    _askers: watch::Sender<Arc<Askers>>,
+    _askers: watch::Sender<Arc<DnsClients>>,
     _directory: tempfile::TempDir,
 }
 
@@ -67,7 +67,7 @@ impl TestNode {
         for resolver in resolvers {
             writeln!(file, "nameserver {resolver}").expect("it is written");
         }
-        let asker = |number, resolvers: &[SocketAddr]| Asker {
+        let asker = |number, resolvers: &[SocketAddr]| DnsClient {
             container: ContainerId::from_random(number),
             networks: vec![BACKEND],
             resolvers: resolvers.to_vec(),
@@ -75,10 +75,10 @@ impl TestNode {
             own_names: Arc::default(),
             links: Vec::new(),
         };
-        let askers = Askers::from([
+        let askers = DnsClients::from([
             (CONTAINER.into(), asker(1, &[])),
             (WITH_RESOLVERS.into(), asker(2, own)),
-            (SHUT_IN.into(), Asker { has_way_out: false, ..asker(3, own) }),
+            (WITHOUT_EGRESS.into(), DnsClient { has_way_out: false, ..asker(3, own) }),
         ]);
         let (askers, for_askers) = watch::channel(Arc::new(askers));
         let (map, for_map) = watch::channel(Arc::new(map(2)));
@@ -298,8 +298,8 @@ async fn queries_of_a_container_without_egress_are_not_forwarded() {
     let resolver = resolver([192, 0, 2, 1]).await;
     let node = TestNode::start(&[resolver], &[resolver]).await;
     for by in [By::Datagram, By::Stream] {
-        assert_eq!(addresses(&node.ask(SHUT_IN, by, "web").await).len(), 1);
-        let failed = node.ask(SHUT_IN, by, "known.example").await;
+        assert_eq!(addresses(&node.ask(WITHOUT_EGRESS, by, "web").await).len(), 1);
+        let failed = node.ask(WITHOUT_EGRESS, by, "known.example").await;
         assert_eq!((failed.header().rcode(), addresses(&failed).len()), (Rcode::SERVFAIL, 0));
         let known = node.ask(CONTAINER, by, "known.example").await;
         assert_eq!(known.header().rcode(), Rcode::NOERROR, "other containers are unaffected");

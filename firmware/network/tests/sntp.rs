@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use bramble_network::sntp::{self, AskError, Fallback};
+use bramble_network::sntp::{self, QueryError, Fallback};
 
 /// Starts a server whose clock is `ahead_s` seconds ahead. `change` edits each response.
 fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> String {
@@ -54,12 +54,12 @@ async fn a_majority_outvotes_a_wrong_server() {
 #[tokio::test]
 async fn two_conflicting_servers_are_rejected() {
     let outcome = sntp::ask(&[sound(0), sound(3600)]).await;
-    assert!(matches!(outcome, Err(AskError::Disagreement(_))), "{outcome:?}");
+    assert!(matches!(outcome, Err(QueryError::Disagreement(_))), "{outcome:?}");
 }
 
 #[tokio::test]
 async fn invalid_servers_are_ignored() {
-    let insane = [
+    let implausible = [
         server(50, |answer| answer[1] = 0),
         server(50, |answer| answer[0] |= 0xc0),
         server(50, |answer| answer[1] = 16),
@@ -68,7 +68,7 @@ async fn invalid_servers_are_ignored() {
         "127.0.0.1:1".to_owned(),
         sound(3),
     ];
-    let sample = sntp::ask(&insane).await.expect("one server is valid");
+    let sample = sntp::ask(&implausible).await.expect("one server is valid");
     assert!((2_500_000_000..3_500_000_000).contains(&sample.ahead_ns), "{sample:?}");
 }
 
@@ -78,10 +78,10 @@ async fn unresponsive_servers_time_out() {
     let name = silent.local_addr().expect("an address").to_string();
     let began = Instant::now();
     let outcome = sntp::ask(&[name]).await;
-    assert!(matches!(outcome, Err(AskError::Nobody { .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(QueryError::Nobody { .. })), "{outcome:?}");
     assert!(began.elapsed() < Duration::from_secs(5));
     let unwelcome = server(0, refuse);
-    assert!(matches!(sntp::ask(&[unwelcome]).await, Err(AskError::Unwelcome)));
+    assert!(matches!(sntp::ask(&[unwelcome]).await, Err(QueryError::KissOfDeath)));
 }
 
 fn refuse(answer: &mut [u8; 48]) {
@@ -104,7 +104,7 @@ async fn a_time_server_that_refused_is_skipped_and_later_groups_are_spared() {
     for _ in 0..2 {
         fallback.ask(&groups).await.unwrap();
     }
-    assert!(matches!(fallback.ask(&groups[..1]).await, Err(AskError::Unwelcome)));
+    assert!(matches!(fallback.ask(&groups[..1]).await, Err(QueryError::KissOfDeath)));
     assert_eq!(Vec::from_iter(requests.try_iter()), ["first"]);
 }
 
@@ -130,7 +130,7 @@ impl Chrony {
             .unwrap();
         let chrony = Self { process, group: vec![address.to_string()], _directory: directory };
         let started = Instant::now();
-        while let Err(error @ AskError::Nobody { .. }) = sntp::ask(&chrony.group).await
+        while let Err(error @ QueryError::Nobody { .. }) = sntp::ask(&chrony.group).await
             && !error.to_string().contains("rejected the response")
         {
             assert!(started.elapsed() < Duration::from_secs(60), "{error}");

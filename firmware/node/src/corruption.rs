@@ -92,8 +92,8 @@ fn corrupt_group(cause: &(dyn Error + 'static)) -> Option<Group> {
     if let Some(OpenStoreError::Index(IndexError::Damaged { path, .. })) = cause.downcast_ref() {
         return Some(if path.ends_with("pushed") { ARTIFACTS } else { IMAGES });
     }
-    let is_corrupt = cause.downcast_ref().is_some_and(bramble_peering::StartError::is_damage)
-        || cause.downcast_ref().is_some_and(bramble_manager::consensus::StartError::is_damage);
+    let is_corrupt = cause.downcast_ref().is_some_and(bramble_peering::StartError::is_corruption)
+        || cause.downcast_ref().is_some_and(bramble_manager::consensus::StartError::is_corruption);
     is_corrupt.then_some(CLUSTER)
 }
 

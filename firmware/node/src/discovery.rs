@@ -105,7 +105,7 @@ impl Intent {
         Ok(match token {
             _ if leave::has_left(data_dir) => Self::Wait,
             Some(token) => Self::PresentToken(Invitation { token, addresses: config.join.clone() }),
-            None if config.names_one() => Self::Discover,
+            None if config.has_key_or_token() => Self::Discover,
             None if requests_approval(config, is_appliance) => Self::RequestApproval,
             None => Self::Wait,
         })
@@ -114,7 +114,7 @@ impl Intent {
 
 /// Whether the node requests approval from any cluster. An appliance has no shell to join from.
 pub fn requests_approval(config: &ClusterConfig, is_appliance: bool) -> bool {
-    !config.names_one() && config.ask.unwrap_or(is_appliance)
+    !config.has_key_or_token() && config.ask.unwrap_or(is_appliance)
 }
 
 /// This node's history with a neighbour.
@@ -291,7 +291,7 @@ impl Discovery {
         found: &Neighbours,
     ) -> Result<Duration, DiscoveryError> {
         let Some(neighbour) = found.get(&via) else { return Ok(JOIN_RETRY) };
-        let place = match self.peering.ask_for_place(&neighbour.peer()).await {
+        let place = match self.peering.request_membership(&neighbour.peer()).await {
             Ok(place) => place,
             Err(error) => {
                 self.refused_by(via, into, &error);
@@ -299,7 +299,7 @@ impl Discovery {
             }
         };
         info!(%into, %via, "this cluster is unused; merging into the other cluster");
-        self.peering.take_place(place).map_err(failed_to("join the other cluster"))?;
+        self.peering.install_membership(place).map_err(failed_to("join the other cluster"))?;
         self.manager.dissolve().await.map_err(failed_to("discard the unused cluster"))?;
         Ok(POLL_INTERVAL)
     }
@@ -362,7 +362,7 @@ impl Discovery {
                     is_used: cluster.is_used,
                 }),
                 is_manager: cluster.is_some_and(|cluster| cluster.is_manager),
-                first_heard: history.since.saturating_duration_since(began),
+                first_seen: history.since.saturating_duration_since(began),
                 refusals: history.refusals,
             };
             (*id, considered)

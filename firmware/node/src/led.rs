@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use bramble_host::led::{Led, Sign};
+use bramble_host::led::{Led, LedState};
 use bramble_manager::Manager;
 use bramble_peering::{Membership, Peering};
 use tokio::time::{Instant, sleep_until};
@@ -31,7 +31,7 @@ pub async fn run(
         let has_warnings = !warnings.borrow_and_update().is_empty();
         let is_blinking = Instant::now() < blink_until;
         let usual = sign(is_member, is_leader, has_warnings);
-        if let Err(error) = led.show(if is_blinking { Sign::Identify } else { usual }) {
+        if let Err(error) = led.show(if is_blinking { LedState::Identify } else { usual }) {
             tracing::debug!(%error, "failed to set the status LED");
         }
         tokio::select! {
@@ -44,11 +44,11 @@ pub async fn run(
     }
 }
 
-fn sign(is_member: bool, is_leader: bool, has_warnings: bool) -> Sign {
+fn sign(is_member: bool, is_leader: bool, has_warnings: bool) -> LedState {
     match (has_warnings, is_member, is_leader) {
-        (true, ..) => Sign::Fault,
-        (_, true, true) => Sign::Leader,
-        (_, true, false) => Sign::Member,
-        (_, false, _) => Sign::Discovering,
+        (true, ..) => LedState::Fault,
+        (_, true, true) => LedState::Leader,
+        (_, true, false) => LedState::Member,
+        (_, false, _) => LedState::Discovering,
     }
 }

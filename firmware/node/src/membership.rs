@@ -11,7 +11,7 @@ use bramble_control::{
 };
 use bramble_manager::{
     Manager,
-    consensus::{AloneError, UnlockError},
+    consensus::{ForceNewClusterError, UnlockError},
 };
 use bramble_peering::{PendingNode, JoinError, JoinToken, Membership as Known, Peering};
 use tokio::sync::{mpsc, oneshot};
@@ -69,8 +69,8 @@ impl Membership for NodeMembership {
         self.manager.is_locked()
     }
 
-    fn has_its_lock(&self) -> bool {
-        self.manager.has_its_lock()
+    fn is_unlock_key_stored(&self) -> bool {
+        self.manager.is_unlock_key_stored()
     }
 
     async fn unlock(&self, key: UnlockKey) -> Result<bool, NodeError> {
@@ -96,10 +96,10 @@ impl Membership for NodeMembership {
     }
 
     async fn force_new_cluster(&self) -> Result<(), NodeError> {
-        self.manager.go_on_alone().await.map_err(|error| match error {
-            AloneError::Led => NodeError::InUse(error.to_string()),
-            AloneError::NoLog => NodeError::Invalid(error.to_string()),
-            AloneError::Log(_) => failed(error),
+        self.manager.force_new_cluster().await.map_err(|error| match error {
+            ForceNewClusterError::Led => NodeError::InUse(error.to_string()),
+            ForceNewClusterError::NoLog => NodeError::Invalid(error.to_string()),
+            ForceNewClusterError::Log(_) => failed(error),
         })
     }
 

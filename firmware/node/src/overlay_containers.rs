@@ -15,5 +15,5 @@ pub async fn run(networks: Networks, agent: CurrentAgent, manager: Manager) -> I
         let manager = manager.clone();
         Box::pin(async move { manager.propose(commands).await.map_err(|error| chain(&error)) })
     });
-    networks.attend_cluster(maps, propose).await
+    networks.sync_with_cluster(maps, propose).await
 }

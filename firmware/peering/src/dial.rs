@@ -92,7 +92,7 @@ pub enum AttemptError {
     Impostor,
     /// The certificate has expired and the peer is not a known member.
     #[error("the peer's certificate has expired")]
-    RanOut,
+    Expired,
     /// The greeting could not be sent.
     #[error("failed to send the handshake")]
     Greeting(#[source] SendError),
@@ -209,11 +209,11 @@ impl Dialer {
         let shown = certificate::shown(stream.get_ref().1);
         let shown = shown.and_then(|shown| NodeCertificate::read(chain::first(&shown)).ok());
         let shown = shown.ok_or(AttemptError::Impostor)?;
-        let has_run_out = shown.has_run_out(self.trust.clock().now());
+        let has_run_out = shown.has_expired(self.trust.clock().now());
         match self.connections.membership_state(shown.node, shown.public_key.digest()) {
-            MembershipState::Member | MembershipState::Unheard => Ok(()),
+            MembershipState::Member | MembershipState::NoList => Ok(()),
             MembershipState::Removed | MembershipState::Impostor => Err(AttemptError::Impostor),
-            MembershipState::Unknown if has_run_out => Err(AttemptError::RanOut),
+            MembershipState::Unknown if has_run_out => Err(AttemptError::Expired),
             MembershipState::Unknown => Ok(()),
         }
     }

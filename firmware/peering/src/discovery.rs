@@ -40,13 +40,13 @@ const LEADER_HOST: &str = "bramble.local.";
 /// Maximum tracked neighbours, more than a home LAN has.
 const NEIGHBOURS: usize = 256;
 /// Interface poll interval in seconds. Bounds the delay in announcing a new lease.
-const INTERFACES_EVERY: u32 = 1;
+const INTERFACE_POLL_SECONDS: u32 = 1;
 /// How long to wait before mDNS is started again.
 const RESTART: Duration = Duration::from_secs(1);
 /// How long a suspect neighbour has to respond.
-const DOUBT: Duration = Duration::from_secs(2);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the mDNS goodbye.
-const FAREWELL: Duration = Duration::from_millis(500);
+const GOODBYE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Finds other nodes, and announces this one.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub(crate) struct Mdns {
     pub(crate) listen: SocketAddr,
     pub(crate) key: CurrentKey,
     /// Whether to accept neighbours with any cluster key while this node has none.
-    pub(crate) hears_all: bool,
+    pub(crate) accepts_any_key: bool,
     pub(crate) instance: Instance,
     pub(crate) trust: Trust,
     pub(crate) directory: Directory,
@@ -63,8 +63,8 @@ pub(crate) struct Mdns {
     pub(crate) status: watch::Receiver<MemberStatus>,
     pub(crate) neighbours: watch::Sender<Arc<Neighbours>>,
     /// Unresponsive nodes to verify.
-    pub(crate) doubts: mpsc::Receiver<NodeId>,
-    pub(crate) farewell: mpsc::Receiver<tokio::sync::oneshot::Sender<()>>,
+    pub(crate) verifications: mpsc::Receiver<NodeId>,
+    pub(crate) goodbye: mpsc::Receiver<tokio::sync::oneshot::Sender<()>>,
 }
 
 impl Mdns {
@@ -81,7 +81,7 @@ impl Mdns {
     async fn run_daemon(&mut self) -> Result<(), mdns_sd::Error> {
         let daemon = ServiceDaemon::new()?;
         let _guard = Guard(daemon.clone());
-        daemon.set_ip_check_interval(INTERFACES_EVERY)?;
+        daemon.set_ip_check_interval(INTERFACE_POLL_SECONDS)?;
         daemon.disable_interface(IfKind::All)?;
         daemon.enable_interface(self.selection())?;
         let monitor = daemon.monitor()?;
@@ -107,11 +107,11 @@ impl Mdns {
                     let membership = membership.borrow().clone();
                     self.announce(&daemon, &membership)?;
                 }
-                Some(node) = self.doubts.recv() => {
-                    daemon.verify(format!("{node}.{SERVICE}"), DOUBT)?;
+                Some(node) = self.verifications.recv() => {
+                    daemon.verify(format!("{node}.{SERVICE}"), VERIFY_TIMEOUT)?;
                 }
-                Some(done) = self.farewell.recv() => {
-                    bid_farewell(&daemon, self.trust.node()).await;
+                Some(done) = self.goodbye.recv() => {
+                    send_goodbye(&daemon, self.trust.node()).await;
                     let _ = done.send(());
                     std::future::pending::<()>().await;
                 }
@@ -194,7 +194,7 @@ impl Mdns {
         let theirs = announcement.cluster.map(|cluster| cluster.id);
         let is_of_our_cluster = ours.is_some() && ours == theirs;
         let tag = self.key.tag();
-        let may_be_ours = if tag.is_some() { tag == announcement.tag } else { self.hears_all };
+        let may_be_ours = if tag.is_some() { tag == announcement.tag } else { self.accepts_any_key };
         if !is_of_our_cluster && !may_be_ours {
             return;
         }
@@ -267,13 +267,13 @@ impl Drop for Guard {
 }
 
 /// Sends the mDNS goodbye and stops the responder.
-async fn bid_farewell(daemon: &ServiceDaemon, node: NodeId) {
+async fn send_goodbye(daemon: &ServiceDaemon, node: NodeId) {
     let said = [SERVICE, LEADER_SERVICE].map(|kind| daemon.unregister(&format!("{node}.{kind}")));
     for said in said.into_iter().flatten() {
-        let _ = timeout(FAREWELL, said.recv_async()).await;
+        let _ = timeout(GOODBYE_TIMEOUT, said.recv_async()).await;
     }
     if let Ok(stopped) = daemon.shutdown() {
-        let _ = timeout(FAREWELL, stopped.recv_async()).await;
+        let _ = timeout(GOODBYE_TIMEOUT, stopped.recv_async()).await;
     }
 }
 

@@ -41,7 +41,7 @@ use crate::{
 };
 
 /// Response timeout, which includes the time for a quorum to commit the admission.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Maximum hops when following redirects.
 const HOPS: usize = 3;
@@ -53,9 +53,9 @@ const RETRY_EXPIRED: Duration = Duration::from_secs(2);
 /// How far a manager's state may lag behind the network map.
 const LAGGING: Duration = Duration::from_millis(500);
 /// Minimum delay between renewal steps.
-const BREATH: Duration = Duration::from_millis(100);
+const MIN_DELAY: Duration = Duration::from_millis(100);
 /// Maximum sleep.
-const LOOK_AGAIN: Duration = Duration::from_secs(3_600);
+const POLL_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Joining or certificate renewal failed.
 #[derive(Debug, thiserror::Error)]
@@ -230,8 +230,8 @@ async fn ask_one(
         |address| dial::handshake(connector.clone(), name.clone(), address, Protocol::Join);
     let (address, mut stream) =
         dial::race(&peer.addresses, attempt).await.map_err(JoinError::Unreachable)?;
-    let conversation = converse(trust, credential, description, address, &mut stream);
-    let answer = timeout(ANSWER_TIMEOUT, conversation).await;
+    let conversation = exchange(trust, credential, description, address, &mut stream);
+    let answer = timeout(RESPONSE_TIMEOUT, conversation).await;
     let answer = answer.map_err(|_| JoinError::TimedOut { address })??;
     let binding = ChannelBinding::of(stream.get_ref().1).map_err(JoinError::Binding)?;
     let mut time = None;
@@ -286,7 +286,7 @@ fn configuration(
     Ok((config, name))
 }
 
-async fn converse(
+async fn exchange(
     trust: &Trust,
     credential: &Credential,
     description: &NodeDescription,
@@ -337,14 +337,14 @@ impl Renewal {
         let (mut membership, mut authority) = (trust.membership(), trust.authority());
         loop {
             let stepped = trust.clock().stepped();
-            let pause = self.step().await.max(BREATH);
+            let pause = self.step().await.max(MIN_DELAY);
             // Ignore the change caused by this renewal.
             membership.mark_unchanged();
             // The senders cannot close while this loop holds `trust`.
             tokio::select! {
                 () = sleep(pause) => {}
                 () = stepped => {}
-                _ = membership.changed() => sleep(BREATH).await,
+                _ = membership.changed() => sleep(MIN_DELAY).await,
                 _ = authority.changed() => {}
             }
         }
@@ -354,13 +354,13 @@ impl Renewal {
     async fn step(&self) -> Duration {
         let trust = &self.dialer.trust;
         let (Some(member), Some(certificate)) = (trust.member(), trust.certificate()) else {
-            return LOOK_AGAIN;
+            return POLL_INTERVAL;
         };
         let now = trust.clock().now();
         let is_of_another = |wanted: &MappedAuthority| !member.is_certified_by(wanted);
         let is_replaced = trust.authority().borrow().as_ref().is_some_and(is_of_another);
         if now < certificate.renew_at() && !is_replaced {
-            return certificate.renew_at().since(now).min(LOOK_AGAIN);
+            return certificate.renew_at().since(now).min(POLL_INTERVAL);
         }
         match self.renew(&member).await {
             Ok(()) => {
@@ -412,8 +412,8 @@ fn after_renewal(renewed: &NodeCertificate, now: Timestamp) -> Duration {
     let left = renewed.not_after.since(now);
     match now < renewed.renew_at() {
         true => Duration::ZERO,
-        false if left == Duration::ZERO => LOOK_AGAIN,
-        false => (left * 2 / 3).min(LOOK_AGAIN),
+        false if left == Duration::ZERO => POLL_INTERVAL,
+        false => (left * 2 / 3).min(POLL_INTERVAL),
     }
 }
 

@@ -99,7 +99,7 @@ pub use discovery::{
     interfaces::Interfaces,
 };
 pub use join::{
-    ANSWER_TIMEOUT, JoinError,
+    RESPONSE_TIMEOUT, JoinError,
     pending_nodes::PendingNode,
     messages::{JoinMethod, JoinRefusal},
     server::{Admission, AdmissionRequest},

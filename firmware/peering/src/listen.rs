@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// Retry delay after running out of file descriptors.
-const BREATH: Duration = Duration::from_millis(100);
+const MIN_DELAY: Duration = Duration::from_millis(100);
 
 /// Maximum queued connections per protocol. Further ones are rejected.
 const WAITING: usize = 64;
@@ -90,7 +90,7 @@ impl Listener {
                             let (lost, listener) = (permit.lost(), self.clone());
                             conversations.spawn(async move {
                                 tokio::select! {
-                                    () = listener.attend(stream, from, permit) => {}
+                                    () = listener.handle_connection(stream, from, permit) => {}
                                     () = lost => tracing::debug!(%from, "dropping a pending connection: connection limit reached"),
                                 }
                             });
@@ -98,7 +98,7 @@ impl Listener {
                     }
                     Err(error) => {
                         tracing::warn!(%error, "failed to accept a connection");
-                        sleep(BREATH).await;
+                        sleep(MIN_DELAY).await;
                     }
                 },
                 Some(_) = conversations.join_next(), if !conversations.is_empty() => {}
@@ -113,7 +113,7 @@ impl Listener {
         }
     }
 
-    async fn attend(self, stream: TcpStream, from: SocketAddr, permit: HandshakePermit) {
+    async fn handle_connection(self, stream: TcpStream, from: SocketAddr, permit: HandshakePermit) {
         let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         let hello = timeout_at(deadline.into(), read_hello(stream)).await;
         let (protocol, start) = match hello.unwrap_or(Err(AcceptError::TimedOut)) {
@@ -234,7 +234,7 @@ impl Listener {
     async fn admit(&self, shown: &NodeCertificate, protocol: Protocol) -> Result<(), Refusal> {
         let Dialer { trust, connections, .. } = &self.dialer;
         let key = shown.public_key.digest();
-        let has_run_out = shown.has_run_out(trust.clock().now());
+        let has_run_out = shown.has_expired(trust.clock().now());
         // Raft vets unknown nodes itself, because a partitioned manager may learn of new members
         // only from one of them.
         let membership_state = match protocol {
@@ -244,9 +244,9 @@ impl Listener {
         match membership_state {
             MembershipState::Member => Ok(()),
             MembershipState::Removed => Err(Refusal::Removed),
-            MembershipState::Unheard if !has_run_out => Ok(()),
+            MembershipState::NoList if !has_run_out => Ok(()),
             MembershipState::Unknown if protocol == Protocol::Raft && !has_run_out => Ok(()),
-            MembershipState::Impostor | MembershipState::Unheard | MembershipState::Unknown => Err(Refusal::Unknown),
+            MembershipState::Impostor | MembershipState::NoList | MembershipState::Unknown => Err(Refusal::Unknown),
         }
     }
 }

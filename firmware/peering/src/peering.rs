@@ -103,8 +103,8 @@ pub(crate) struct Parts {
 #[derive(Debug)]
 pub(crate) struct DiscoveryHandle {
     pub(crate) neighbours: watch::Receiver<Arc<Neighbours>>,
-    pub(crate) doubts: mpsc::Sender<NodeId>,
-    pub(crate) farewell: mpsc::Sender<oneshot::Sender<()>>,
+    pub(crate) verifications: mpsc::Sender<NodeId>,
+    pub(crate) goodbye: mpsc::Sender<oneshot::Sender<()>>,
     /// Keeps `neighbours` open, so that watchers block instead of failing.
     pub(crate) _open: watch::Sender<Arc<Neighbours>>,
 }
@@ -208,19 +208,19 @@ impl Peering {
 
     /// Queries an unresponsive neighbour by mDNS and forgets it unless it replies in two seconds.
     pub fn doubt(&self, node: NodeId) {
-        let _ = self.0.discovery.doubts.try_send(node);
+        let _ = self.0.discovery.verifications.try_send(node);
     }
 
     /// Joins a neighbour's cluster with the cluster key or the administrator's approval.
     pub async fn join(&self, peer: &Peer) -> Result<(), JoinError> {
         self.check_discovering()?;
-        let place = self.ask_for_place(peer).await?;
-        self.take_place(place)
+        let place = self.request_membership(peer).await?;
+        self.install_membership(place)
     }
 
     /// Obtains a membership in a neighbour's cluster without installing it. Used when this node's
     /// cluster is about to be merged into that one.
-    pub async fn ask_for_place(&self, peer: &Peer) -> Result<Place, JoinError> {
+    pub async fn request_membership(&self, peer: &Peer) -> Result<Place, JoinError> {
         let credential = match self.0.key.get() {
             Some(key) => Credential::Key(key),
             None if self.0.applies => Credential::Nothing,
@@ -235,7 +235,7 @@ impl Peering {
 
     /// Durably replaces this node's membership with the granted one. Wipe the log afterwards, not
     /// before: startup must wipe any log whose cluster differs from [`Peering::membership`].
-    pub fn take_place(&self, place: Place) -> Result<(), JoinError> {
+    pub fn install_membership(&self, place: Place) -> Result<(), JoinError> {
         let Dialer { trust, directory, .. } = &self.0.dialer;
         let managers = place.0.managers.clone();
         trust.enter(place.0).map_err(JoinError::Membership)?;
@@ -251,12 +251,12 @@ impl Peering {
         addresses: &[SocketAddr],
     ) -> Result<(), JoinError> {
         self.check_discovering()?;
-        let place = self.ask_by_token(token, addresses).await?;
-        self.take_place(place)
+        let place = self.request_membership_by_token(token, addresses).await?;
+        self.install_membership(place)
     }
 
-    /// Like [`Peering::ask_for_place`], but with a join token.
-    pub async fn ask_by_token(
+    /// Like [`Peering::request_membership`], but with a join token.
+    pub async fn request_membership_by_token(
         &self,
         token: &JoinToken,
         addresses: &[SocketAddr],
@@ -310,7 +310,7 @@ impl Peering {
             updated_at: now,
             spec: Default::default(),
             authority: authority::create(id).map_err(BootstrapError::Authority)?,
-            join_secrets: authority::draw_join_secrets().map_err(BootstrapError::Authority)?,
+            join_secrets: authority::generate_join_secrets().map_err(BootstrapError::Authority)?,
             former_authorities: Vec::new(),
             unlock_key: None,
         };
@@ -462,7 +462,7 @@ impl Peering {
     /// Sends the mDNS goodbye, saves the time, and stops all connections and tasks.
     pub async fn shut_down(&self) {
         let (done, said) = oneshot::channel();
-        if self.0.discovery.farewell.try_send(done).is_ok() {
+        if self.0.discovery.goodbye.try_send(done).is_ok() {
             let _ = said.await;
         }
         if let Err(error) = self.clock().save() {

@@ -75,7 +75,7 @@ impl Discovery {
 }
 
 /// Maximum neighbours queued for verification.
-const DOUBTS: usize = 64;
+const MAX_PENDING_VERIFICATIONS: usize = 64;
 
 /// Debounce delay for saving the manager list, which changes in bursts.
 const MANAGERS_SETTLED_AFTER: Duration = Duration::from_secs(2);
@@ -108,7 +108,7 @@ pub enum StartError {
 
 impl StartError {
     /// Whether persisted state is corrupt, so that retrying cannot help.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         let (Self::Directory(store) | Self::Identity(IdentityError::Store(store))) = self else {
             return matches!(self, Self::Identity(IdentityError::Damaged { .. }));
         };
@@ -218,31 +218,31 @@ fn discover(
     dialer: &Dialer,
     discovery: Discovery,
     key: CurrentKey,
-    hears_all: bool,
+    accepts_any_key: bool,
     status: watch::Receiver<MemberStatus>,
 ) -> DiscoveryHandle {
     let (sender, neighbours) = watch::channel(Arc::default());
-    let (doubts, doubted) = mpsc::channel(DOUBTS);
-    let (farewell, farewells) = mpsc::channel(1);
+    let (verifications, doubted) = mpsc::channel(MAX_PENDING_VERIFICATIONS);
+    let (goodbye, farewells) = mpsc::channel(1);
     if let Discovery::Mdns(interfaces) = discovery {
         let Dialer { trust, directory, problems, instance, listen, .. } = dialer.clone();
         let mdns = Mdns {
             interfaces,
             listen,
             key,
-            hears_all,
+            accepts_any_key,
             instance,
             trust,
             directory,
             problems,
             status,
             neighbours: sender.clone(),
-            doubts: doubted,
-            farewell: farewells,
+            verifications: doubted,
+            goodbye: farewells,
         };
         tasks.spawn(mdns.run());
     }
-    DiscoveryHandle { neighbours, doubts, farewell, _open: sender }
+    DiscoveryHandle { neighbours, verifications, goodbye, _open: sender }
 }
 
 /// Persists the manager list, so that a restarted node finds its cluster without mDNS.

@@ -177,9 +177,9 @@ impl Trust {
     }
 
     /// Records a member's clock reading. This node's own readings are ignored.
-    pub(crate) fn learn_time(&self, member: NodeId, told: Timestamp) {
+    pub(crate) fn learn_time(&self, member: NodeId, reported: Timestamp) {
         if member != self.node() {
-            self.0.clock.learn(member, told);
+            self.0.clock.learn(member, reported);
         }
     }
 

@@ -21,7 +21,7 @@ use bramble_cluster::{
     SpreadPreference, SubnetSpec, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp,
     UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, format::SchemaCapabilities,
 };
-use bramble_planner::{Contact, Heard, Planner};
+use bramble_planner::{Contact, SessionView, Planner};
 
 #[global_allocator]
 static HEAP: Counting = Counting(AtomicUsize::new(0));
@@ -48,7 +48,7 @@ unsafe impl GlobalAlloc for Counting {
 #[derive(Default)]
 struct Leader {
     state: ClusterState,
-    heard: Heard,
+    heard: SessionView,
     now: Timestamp,
     planner: Planner,
     /// The total planning time, in milliseconds.
@@ -193,7 +193,7 @@ impl Leader {
 
     fn pass_a_minute(&mut self) {
         self.now = self.now + Duration::from_secs(60);
-        let contact = Contact { last_heard: self.now, is_connected: true, is_leaving: false };
+        let contact = Contact { last_contact: self.now, is_connected: true, is_leaving: false };
         self.heard.contacts = self.state.nodes().keys().map(|node| (*node, contact)).collect();
         self.settle();
     }

@@ -11,14 +11,14 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::{is_going_on, is_paused},
+    orchestrator::update::{is_in_progress, is_paused},
     view::{Group, host_ports},
     volumes::replication::requests::dependents,
 };
 
 /// The services that have not converged.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Agenda {
+pub(crate) struct DirtySet {
     /// The dirty services, with the affected slots for those in `filled`.
     due: BTreeMap<ServiceId, BTreeSet<Slot>>,
     /// Services whose slots can be planned independently: they have no rollout, and are global or
@@ -28,7 +28,7 @@ pub(crate) struct Agenda {
     pub(crate) balanced: BTreeSet<ServiceId>,
 }
 
-impl Agenda {
+impl DirtySet {
     /// Marks a whole service dirty. Returns whether the dirty set grew.
     pub(crate) fn add(&mut self, service: ServiceId) -> bool {
         let was_at_rest = self.due.insert(service, BTreeSet::new()).is_none();
@@ -144,7 +144,7 @@ impl Agenda {
     pub(crate) fn rest(&mut self, group: &Group<'_>) {
         self.due.remove(&group.id);
         let service =
-            group.service.filter(|it| group.only.is_none() && !is_going_on(it) && !is_paused(it));
+            group.service.filter(|it| group.only.is_none() && !is_in_progress(it) && !is_paused(it));
         let is_filled = service.is_some_and(|service| match service.spec.mode {
             ServiceMode::Replicated { replicas } => {
                 u32::try_from(group.kept_slots().count()) == Ok(replicas)

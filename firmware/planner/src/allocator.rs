@@ -33,8 +33,8 @@ const FIRST_PORT: u16 = 30_000;
 /// Makes the missing allocations for nodes, networks and services.
 pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
     let state = view.state;
-    if !is_understood(state) {
-        draft.restless.extend(view.groups.iter().map(|group| group.id));
+    if !supports_networks(state) {
+        draft.unconverged.extend(view.groups.iter().map(|group| group.id));
         return;
     }
     number_nodes(state, draft);
@@ -45,7 +45,7 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
 }
 
 /// Whether all live nodes support networks. None are created until then.
-fn is_understood(state: &ClusterState) -> bool {
+fn supports_networks(state: &ClusterState) -> bool {
     static USED: LazyLock<format::Used> =
         LazyLock::new(|| format::used(&Command::NumberNode { id: NodeId::default(), number: 1 }));
     state.nodes().values().all(|node| node.lacks(&USED).is_none())
@@ -133,7 +133,7 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
             (false, 0) => PREFIX,
             (false, prefix) => prefix,
         };
-        pool.free_part(prefix, taken)
+        pool.free_subnet(prefix, taken)
     })
 }
 
@@ -152,7 +152,7 @@ fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
     // Names that hash to the same address get their addresses in the same order each time.
     services.sort_unstable_by_key(|service| &service.spec.name);
     for service in services {
-        draft.attend(service.id, |draft| {
+        draft.plan_service(service.id, |draft| {
             let endpoint = Endpoint {
                 addresses: virtual_addresses(view.state, service, &mut view.addresses, draft),
                 ports: published_ports(view.state, service, &mut ports),

@@ -8,7 +8,7 @@
 //! # Rules
 //! - A node that discovers a member joins it immediately.
 //! - The lowest ID bootstraps after [`BOOTSTRAP_AFTER`], or from [`DISCOVERY_PERIOD`] on if it has discovered
-//!   peers but no new one for [`QUIET_FOR`]. A lone node always waits the full time.
+//!   peers but no new one for [`QUIET_PERIOD`]. A lone node always waits the full time.
 //! - A node waits an extra [`TIMEOUT`] per lower ID, so a hung node cannot block it forever.
 //! - Of two clusters, the used one survives, then the older, then the lower ID
 //!   ([`ClusterFacts::survives`]). Both sides compare the same facts and so agree. A used cluster
@@ -29,7 +29,7 @@ use bramble_cluster::{ClusterId, NodeId, Timestamp};
 pub const DISCOVERY_PERIOD: Duration = Duration::from_secs(2);
 
 /// The time without a new neighbour required to bootstrap before [`BOOTSTRAP_AFTER`].
-pub const QUIET_FOR: Duration = Duration::from_secs(1);
+pub const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// The maximum discovery time of the node with the lowest ID.
 pub const BOOTSTRAP_AFTER: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ pub struct Neighbour {
     /// Whether it announces itself as a manager.
     pub is_manager: bool,
     /// When it was discovered, on the same clock as [`decide`]'s `elapsed`.
-    pub first_heard: Duration,
+    pub first_seen: Duration,
     /// The number of join requests that it has rejected since discovery began.
     pub refusals: u32,
 }
@@ -157,8 +157,8 @@ fn bootstrap_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duratio
     if lower > 0 {
         return BOOTSTRAP_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
     }
-    match neighbours.values().map(|neighbour| neighbour.first_heard).max() {
-        Some(last) => (DISCOVERY_PERIOD + jitter(me)).max(last.saturating_add(QUIET_FOR)).min(BOOTSTRAP_AFTER),
+    match neighbours.values().map(|neighbour| neighbour.first_seen).max() {
+        Some(last) => (DISCOVERY_PERIOD + jitter(me)).max(last.saturating_add(QUIET_PERIOD)).min(BOOTSTRAP_AFTER),
         None => BOOTSTRAP_AFTER + jitter(me),
     }
 }

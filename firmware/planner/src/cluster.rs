@@ -10,10 +10,10 @@ use bramble_cluster::{
 };
 
 use crate::{
-    agenda::Agenda,
+    agenda::DirtySet,
     allocator, authority,
     draft::Draft,
-    heard::Heard,
+    heard::SessionView,
     history, liveness, membership,
     orchestrator::{self, rebalance},
     plan::Plan,
@@ -30,7 +30,7 @@ use crate::{
 /// A plan's commands are applied in order but do not depend on each other's outcomes, and the next
 /// plan starts from whichever state results. A plan without commands or voters means that there is
 /// nothing to do before `wake_at`.
-pub fn plan_cluster(state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
+pub fn plan_cluster(state: &ClusterState, heard: &SessionView, now: Timestamp) -> Plan {
     Planner::default().plan(state, heard, now)
 }
 
@@ -44,14 +44,14 @@ pub struct Planner {
     leading_since: Timestamp,
     now: Timestamp,
     tally: Tally,
-    agenda: Agenda,
+    agenda: DirtySet,
     /// The sidecars, network owners and colocated services of the last plan.
     grouped: BTreeSet<ServiceId>,
 }
 
 impl Planner {
     /// See [`plan_cluster`]. States may arrive in any order, and a plan need not be applied.
-    pub fn plan(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
+    pub fn plan(&mut self, state: &ClusterState, heard: &SessionView, now: Timestamp) -> Plan {
         let plan = self.plan_once(state, heard, now);
         // A pending task's reason can change when an earlier one takes resources or an address.
         let takes = plan.commands.iter().any(|command| {
@@ -66,7 +66,7 @@ impl Planner {
         self.tally == other.tally
     }
 
-    fn plan_once(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
+    fn plan_once(&mut self, state: &ClusterState, heard: &SessionView, now: Timestamp) -> Plan {
         let mut draft = Draft::new(state, now);
         let verdicts = liveness::judge(state, heard, &mut draft);
         self.catch_up(state, heard, verdicts, now);
@@ -92,7 +92,7 @@ impl Planner {
         authority::settle(state, &mut draft);
         membership::set_roles(&view, &mut draft);
         let voters = membership::choose_voters(&view, &mut draft);
-        for group in view.groups.iter().filter(|group| !draft.restless.contains(&group.id)) {
+        for group in view.groups.iter().filter(|group| !draft.unconverged.contains(&group.id)) {
             // A task may be waiting only for resources that this plan allocated to others.
             if draft.is_empty() || !self.tally.waiting.contains_key(&group.id) {
                 self.agenda.rest(group);
@@ -108,7 +108,7 @@ impl Planner {
     fn catch_up(
         &mut self,
         state: &ClusterState,
-        heard: &Heard,
+        heard: &SessionView,
         verdicts: BTreeMap<NodeId, NodeState>,
         now: Timestamp,
     ) {

@@ -19,7 +19,7 @@ pub(crate) struct Draft<'a> {
     /// The planning time.
     pub(crate) now: Timestamp,
     /// The services with an action or a timer in this plan.
-    pub(crate) restless: BTreeSet<ServiceId>,
+    pub(crate) unconverged: BTreeSet<ServiceId>,
     /// The number of wake-ups requested.
     timers: usize,
     commands: Vec<Command>,
@@ -47,7 +47,7 @@ impl<'a> Draft<'a> {
     pub(crate) fn new(state: &ClusterState, now: Timestamp) -> Self {
         Self {
             now,
-            restless: BTreeSet::new(),
+            unconverged: BTreeSet::new(),
             timers: 0,
             clock_steps: Arc::clone(state.clock_steps()),
             commands: Vec::new(),
@@ -66,14 +66,14 @@ impl<'a> Draft<'a> {
     }
 
     /// Plans one service, and records whether that produced an action or a timer.
-    pub(crate) fn attend(&mut self, service: ServiceId, plan: impl FnOnce(&mut Self)) {
+    pub(crate) fn plan_service(&mut self, service: ServiceId, plan: impl FnOnce(&mut Self)) {
         let size = |it: &Self| {
             it.commands.len() + it.last.len() + it.reasons.len() + it.requests.len() + it.timers
         };
         let before = size(self);
         plan(self);
         if size(self) != before {
-            self.restless.insert(service);
+            self.unconverged.insert(service);
         }
     }
 
@@ -91,7 +91,7 @@ impl<'a> Draft<'a> {
     pub(crate) fn room_for(&mut self, missing: usize, service: ServiceId) -> usize {
         let room = limits::COMMANDS.saturating_sub(self.requests.len());
         if missing > room {
-            self.restless.insert(service);
+            self.unconverged.insert(service);
         }
         missing.min(room)
     }

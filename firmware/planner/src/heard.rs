@@ -6,7 +6,7 @@ use bramble_cluster::{NodeId, Timestamp};
 
 /// The leader's in-memory view of the nodes. It never enters the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Heard {
+pub struct SessionView {
     /// The leader, which is this node.
     pub leader: NodeId,
     /// When it was elected.
@@ -23,7 +23,7 @@ pub struct Heard {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Contact {
     /// The time of its last message.
-    pub last_heard: Timestamp,
+    pub last_contact: Timestamp,
     /// Whether it has a session. A disconnected node may reconnect before it counts as down.
     pub is_connected: bool,
     /// Whether it announced its shutdown, so that its tasks are replaced first.

@@ -3,7 +3,7 @@
 use bramble_cluster::{DesiredState, Task, TaskCause, limits};
 
 use crate::{
-    draft::Draft, orchestrator::update::is_going_on, timing::REBALANCE_COOL_DOWN, view::View,
+    draft::Draft, orchestrator::update::is_in_progress, timing::REBALANCE_COOL_DOWN, view::View,
 };
 
 /// Removes each slot's oldest terminal tasks beyond the history limit, and those marked for
@@ -16,7 +16,7 @@ pub(crate) fn prune(view: &View<'_>, draft: &mut Draft<'_>) {
     for group in &view.groups {
         // A rollout counts failures from the failed tasks, so keep one per slot.
         let limit = if group.service.is_some_and(is_going_on) { limit.max(1) } else { limit };
-        draft.attend(group.id, |draft| group.slots().for_each(|it| prune_slot(it, limit, draft)));
+        draft.plan_service(group.id, |draft| group.slots().for_each(|it| prune_slot(it, limit, draft)));
     }
 }
 

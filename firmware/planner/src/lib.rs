@@ -7,7 +7,7 @@
 //! arguments, and decisions are returned as data.
 //!
 //! # The cluster's plan
-//! The leader calls [`plan_cluster`] with the state, its session data ([`Heard`]) and the time, and
+//! The leader calls [`plan_cluster`] with the state, its session data ([`SessionView`]) and the time, and
 //! proposes the [`Plan`]'s commands as one entry. It repeats until the plan is empty, then plans
 //! again at [`Plan::wake_at`] or on any change. The steps, in order:
 //! - `liveness` determines which nodes are up. Later steps use its results, so the plan that marks
@@ -98,7 +98,7 @@ mod world;
 
 pub use assignment::{assignment, detached_task, may_alter_assignment};
 pub use cluster::{Planner, plan_cluster};
-pub use heard::{Contact, Heard};
+pub use heard::{Contact, SessionView};
 pub use membership::standby;
 pub use network_map::{may_alter_map, network_map};
 pub use node::plan_node;

@@ -11,7 +11,7 @@ use bramble_cluster::{ClusterState, Command, Node, NodeId, NodeState, Timestamp}
 
 use crate::{
     draft::Draft,
-    heard::Heard,
+    heard::SessionView,
     plan::Subject,
     timing::{DOWN_AFTER, LEADER_GRACE, SUSPECT_AFTER, extended_timeout},
 };
@@ -19,7 +19,7 @@ use crate::{
 /// Determines each node's state for the rest of the plan, and proposes the changes.
 pub(crate) fn judge(
     state: &ClusterState,
-    heard: &Heard,
+    heard: &SessionView,
     draft: &mut Draft<'_>,
 ) -> BTreeMap<NodeId, NodeState> {
     let extended = extended_timeout(state).unwrap_or_default();
@@ -52,7 +52,7 @@ pub(crate) fn judge(
     verdicts
 }
 
-fn verdict(node: &Node, heard: &Heard, extended: Duration, draft: &mut Draft<'_>) -> NodeState {
+fn verdict(node: &Node, heard: &SessionView, extended: Duration, draft: &mut Draft<'_>) -> NodeState {
     if node.has_left {
         // Any remaining heartbeats are part of its departure.
         return NodeState::Down;
@@ -84,12 +84,12 @@ fn verdict(node: &Node, heard: &Heard, extended: Duration, draft: &mut Draft<'_>
 }
 
 /// The node's last heartbeat in this term.
-fn last_heard(node: NodeId, heard: &Heard) -> Option<Timestamp> {
-    let last_heard = heard.contacts.get(&node)?.last_heard;
+fn last_heard(node: NodeId, heard: &SessionView) -> Option<Timestamp> {
+    let last_heard = heard.contacts.get(&node)?.last_contact;
     (last_heard >= heard.leading_since).then_some(last_heard)
 }
 
-fn silence(node: &Node, heard: &Heard, now: Timestamp) -> String {
+fn silence(node: &Node, heard: &SessionView, now: Timestamp) -> String {
     let since = last_heard(node.id, heard).unwrap_or(heard.leading_since);
     let tenths = now.since(since).as_millis() / 100;
     let whose = if last_heard(node.id, heard).is_some() { "" } else { " by the new leader" };

@@ -52,10 +52,10 @@ pub use self::report::is_plain_exit;
 pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(10);
 
 /// SIGKILL is repeated if the container has not exited after this long.
-pub const KILL_AGAIN_AFTER: Duration = Duration::from_secs(1);
+pub const KILL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A report that was not acknowledged for this long is sent again.
-pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(1);
+pub const REPORT_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A node's next actions and reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Planning<'_> {
     }
 
     /// Whether `instant` has been reached. If not, schedules a wake-up for it.
-    fn has_come(&mut self, instant: Timestamp) -> bool {
+    fn is_reached(&mut self, instant: Timestamp) -> bool {
         let has_come = self.now >= instant;
         if !has_come {
             self.wake_at(instant);

@@ -43,7 +43,7 @@ use crate::{
 /// Decides which tasks to stop and which to create. The scheduler places the new ones.
 pub(crate) fn orchestrate<'a>(view: &View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     for group in &view.groups {
-        draft.attend(group.id, |draft| {
+        draft.plan_service(group.id, |draft| {
             let mut updating = BTreeSet::new();
             reconcile(view, sidecars, group, &mut updating, draft);
             if let Some(service) = group.service {

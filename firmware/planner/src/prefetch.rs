@@ -108,7 +108,7 @@ fn is_eligible(node: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
     let total = node.node.description.resources;
     node.is_open()
         && filter::can_host(node, spec)
-        && !filter::is_barred(node, spec)
+        && !filter::lacks_encryption(node, spec)
         && spec.resources.reserved_memory_bytes <= total.memory_bytes
         && spec.resources.reserved_nano_cpus <= total.nano_cpus
 }

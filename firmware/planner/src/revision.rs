@@ -14,7 +14,7 @@ use bramble_cluster::{
 use crate::{
     draft::Draft,
     health::crash_loop,
-    orchestrator::{restart, update::is_going_on},
+    orchestrator::{restart, update::is_in_progress},
     timing::GOOD_RUN,
     volumes::handover,
     waits::{self, TaskWait},
@@ -127,7 +127,7 @@ impl<'a> Judge<'a> {
         if service.spec.labels.contains_key(SCHEDULE_LABEL) {
             return Verdict::Converged;
         }
-        let replaces_tasks = is_going_on(service) || service.spec.mode.is_job();
+        let replaces_tasks = is_in_progress(service) || service.spec.mode.is_job();
         let claims = state.tasks_of(service.id).filter(|task| {
             task.desired == DesiredState::Running
                 && (!replaces_tasks || task.spec_version == service.spec_version)
@@ -141,7 +141,7 @@ impl<'a> Judge<'a> {
             ServiceMode::GlobalJob => 1,
             ServiceMode::Global => 0,
         };
-        if let Some(update) = service.update_status.as_ref().filter(|_| is_going_on(service)) {
+        if let Some(update) = service.update_status.as_ref().filter(|_| is_in_progress(service)) {
             verdicts.push(Verdict::Waiting(format!("service {name}: {}", update.message)));
         } else if verdicts.len() < wanted as usize {
             verdicts.push(Verdict::Waiting(String::new()));
@@ -200,7 +200,7 @@ impl<'a> Judge<'a> {
     fn has_given_up(&mut self, service: &Service, task: &Task) -> bool {
         if restart::next_at(task).is_none() {
             // During an update, its failure action decides.
-            return !is_going_on(service);
+            return !is_in_progress(service);
         }
         let looped = crash_loop(self.state, self.now, task).map_or(0, |found| found.exits);
         let first_exit =

@@ -29,7 +29,7 @@ use crate::{
     draft::{Draft, Request},
     plan::Subject,
     sidecars::{self, Sidecars},
-    timing::EXPLAIN_AGAIN_AFTER,
+    timing::EXPLAIN_INTERVAL,
     view::{View, index_of, slot_name},
     volumes::location::{Location, Locator, Wait},
 };
@@ -102,7 +102,7 @@ pub(crate) fn schedule<'a>(
         let search = counted
             .entry(service.id)
             .or_insert_with(|| Search::new(view, sidecars, colocation, service, draft));
-        draft.attend(service.id, |draft| give(view, service, task, search, draft));
+        draft.plan_service(service.id, |draft| give(view, service, task, search, draft));
     }
     for requests in requests.chunk_by(|one, other| one.service.id == other.service.id) {
         let service = requests[0].service;
@@ -143,7 +143,7 @@ fn give<'a>(
     };
     let is_news = !error.is_empty() && task.status.error != error;
     let is_first = task.status.error.is_empty();
-    if is_news && (is_first || draft.is_due(task.updated_at + EXPLAIN_AGAIN_AFTER)) {
+    if is_news && (is_first || draft.is_due(task.updated_at + EXPLAIN_INTERVAL)) {
         let name = slot_name(view, &task.service_name, task.slot);
         draft.reason(Subject::Task(task.id), format!("{name}: {error}"));
         let reason = view.state.storable_reason(reason);

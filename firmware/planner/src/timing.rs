@@ -91,7 +91,7 @@ pub const REBALANCE_COOL_DOWN: Duration = Duration::from_secs(5);
 pub const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 
 /// The minimum interval between updates of a pending task's reason.
-pub const EXPLAIN_AGAIN_AFTER: Duration = Duration::from_secs(1);
+pub const EXPLAIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The downtime after which a node's tasks are orphaned.
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3_600);

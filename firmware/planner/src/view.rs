@@ -16,7 +16,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::Heard, tally::Tally,
+    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::SessionView, tally::Tally,
     timing::DOWN_AFTER,
 };
 
@@ -27,7 +27,7 @@ const GROUPINGS: usize = 8;
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) state: &'a ClusterState,
-    pub(crate) heard: &'a Heard,
+    pub(crate) heard: &'a SessionView,
     pub(crate) now: Timestamp,
     /// The nodes, sorted by ID.
     pub(crate) nodes: Vec<NodeInfo<'a>>,
@@ -79,7 +79,7 @@ impl<'a> View<'a> {
     /// A view for inspecting nodes without planning.
     pub(crate) fn new(
         state: &'a ClusterState,
-        heard: &'a Heard,
+        heard: &'a SessionView,
         verdicts: &BTreeMap<NodeId, NodeState>,
         now: Timestamp,
     ) -> Self {
@@ -88,7 +88,7 @@ impl<'a> View<'a> {
 
     pub(crate) fn with(
         state: &'a ClusterState,
-        heard: &'a Heard,
+        heard: &'a SessionView,
         verdicts: &BTreeMap<NodeId, NodeState>,
         now: Timestamp,
         (tally, groups): (Cow<'a, Tally>, Vec<Group<'a>>),

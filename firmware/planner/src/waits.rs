@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, DesiredState, StatusReason, Task, TaskId, TaskState, Timestamp,
 };
 
-use crate::{heard::Heard, scheduler::Probe, view::View, volumes::location::Wait};
+use crate::{heard::SessionView, scheduler::Probe, view::View, volumes::location::Wait};
 
 /// Why a task that shows an error has not started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub fn of_tasks<'a>(
     now: Timestamp,
     tasks: impl IntoIterator<Item = &'a Task>,
 ) -> BTreeMap<TaskId, TaskWait> {
-    let (heard, mut waits) = (Heard::default(), BTreeMap::new());
+    let (heard, mut waits) = (SessionView::default(), BTreeMap::new());
     let mut probe = None;
     for task in tasks {
         let status = &task.status;

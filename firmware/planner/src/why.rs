@@ -15,7 +15,7 @@ pub use self::{node::why_node, service::why_service, task::why_task};
 use crate::plan::{Reason, Subject};
 
 /// The window after a node's failure in which task moves are attributed to it.
-const SOON: Duration = Duration::from_secs(5);
+const ATTRIBUTION_WINDOW: Duration = Duration::from_secs(5);
 
 /// An explanation of an object's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl Decision {
     fn has_moved(&self, task: &Task, node: NodeId, state: &ClusterState) -> bool {
         task.cause == TaskCause::Moved
             && self.at <= task.created_at
-            && task.created_at.since(self.at) < SOON
+            && task.created_at.since(self.at) < ATTRIBUTION_WINDOW
             && before(state, task).is_some_and(|before| before.node == Some(node))
     }
 }
@@ -95,7 +95,7 @@ fn tasks(state: &ClusterState, subject: Subject) -> impl Iterator<Item = &Task> 
 }
 
 /// A task's display name: `web.2`, or `web` for a global service.
-fn called(task: &Task) -> String {
+fn display_name(task: &Task) -> String {
     match task.slot {
         Slot::Replica(number) => format!("{}.{number}", task.service_name),
         Slot::Node(_) => task.service_name.clone(),

@@ -10,8 +10,8 @@ use bramble_cluster::{
 };
 
 use crate::{
-    Contact, Heard, Plan, Planner, assignment, may_alter_assignment, may_alter_map, network_map,
-    plan_cluster, rehearsal::stage::obey,
+    Contact, SessionView, Plan, Planner, assignment, may_alter_assignment, may_alter_map, network_map,
+    plan_cluster, rehearsal::stage::instant_report,
 };
 
 /// The maximum number of plans at one instant before planning counts as divergent.
@@ -22,7 +22,7 @@ pub(crate) const MIB: u64 = 1 << 20;
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) state: ClusterState,
-    pub(crate) heard: Heard,
+    pub(crate) heard: SessionView,
     pub(crate) now: Timestamp,
     /// Each of its plans is compared with a fresh one.
     planner: Planner,
@@ -57,7 +57,7 @@ impl World {
         let now = Timestamp::from_millis(1_000_000);
         let mut world = Self {
             state: ClusterState::default(),
-            heard: Heard::default(),
+            heard: SessionView::default(),
             now,
             planner: Planner::default(),
         };
@@ -85,7 +85,7 @@ impl World {
             world.apply(vec![Command::AdmitNode(Box::new(admission(number)))]);
         }
         for number in 1..=count {
-            world.hear(number);
+            world.record_heartbeat(number);
         }
         world.settle();
         // Let all initial grace periods expire.
@@ -138,7 +138,7 @@ impl World {
     pub(crate) fn work(&mut self) -> bool {
         let mut did = false;
         for node in self.present() {
-            if let Some(reports) = obey(&self.state, node, self.now) {
+            if let Some(reports) = instant_report(&self.state, node, self.now) {
                 did = true;
                 self.apply(vec![reports]);
             }
@@ -163,7 +163,7 @@ impl World {
         self.now = self.now + duration;
         for node in present {
             if let Some(contact) = self.heard.contacts.get_mut(&node) {
-                contact.last_heard = self.now;
+                contact.last_contact = self.now;
             }
         }
     }
@@ -177,8 +177,8 @@ impl World {
         }
     }
 
-    pub(crate) fn hear(&mut self, number: u128) {
-        let contact = Contact { last_heard: self.now, is_connected: true, is_leaving: false };
+    pub(crate) fn record_heartbeat(&mut self, number: u128) {
+        let contact = Contact { last_contact: self.now, is_connected: true, is_leaving: false };
         self.heard.contacts.insert(id(number), contact);
     }
 
@@ -189,7 +189,7 @@ impl World {
         }
         self.pass(crate::timing::DOWN_AFTER);
         if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
-            contact.last_heard = self.heard.leading_since;
+            contact.last_contact = self.heard.leading_since;
         }
     }
 

@@ -2,7 +2,7 @@
 //! behaviour.
 
 use axum::{body::Body, http::Request};
-use bramble_api::fixture::{Answer, Client, World};
+use bramble_api::fixture::{TestResponse, Client, World};
 use bramble_cluster::Digest;
 use bramble_control::credentials::token_digest;
 use serde_json::{Value, json};
@@ -34,7 +34,7 @@ impl Registry {
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
-    ) -> Answer {
+    ) -> TestResponse {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
@@ -42,7 +42,7 @@ impl Registry {
         self.0.request(request.body(Body::from(body.to_vec())).expect("a request")).await
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    async fn get(&self, path: &str) -> TestResponse {
         self.send("GET", path, &[], b"").await
     }
 
@@ -66,7 +66,7 @@ impl Registry {
         digest
     }
 
-    async fn put(&self, repository: &str, reference: &str, kind: &str, document: &Value) -> Answer {
+    async fn put(&self, repository: &str, reference: &str, kind: &str, document: &Value) -> TestResponse {
         let path = format!("/v2/{repository}/manifests/{reference}");
         self.send("PUT", &path, &[("Content-Type", kind)], document.to_string().as_bytes()).await
     }
@@ -90,13 +90,13 @@ impl Registry {
     }
 }
 
-fn header(answer: &Answer, name: &str) -> String {
+fn header(answer: &TestResponse, name: &str) -> String {
     let value = answer.headers.get(name).unwrap_or_else(|| panic!("no {name}: {answer:?}"));
     value.to_str().expect("text").to_owned()
 }
 
 /// The error code of a response.
-fn code(answer: &Answer) -> String {
+fn code(answer: &TestResponse) -> String {
     let refusal: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     refusal["errors"][0]["code"].as_str().unwrap_or_default().to_owned()
 }
@@ -415,7 +415,7 @@ async fn deletion_takes_effect_immediately() {
 }
 
 /// Pushes an image with one file.
-async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &str) -> Answer {
+async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &str) -> TestResponse {
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_ustar();
     header.set_mode(0o644);

@@ -68,10 +68,10 @@ impl Device {
         }
     }
 
-    /// Builds the message. The device is available while any node in `told_by` is online.
-    fn message(self, mut device: Value, told_by: impl IntoIterator<Item = NodeId>) -> Value {
+    /// Builds the message. The device is available while any node in `publishers` is online.
+    fn message(self, mut device: Value, publishers: impl IntoIterator<Item = NodeId>) -> Value {
         let topic = |node| json!({"topic": of_node(node, "availability")});
-        let availability: Vec<Value> = told_by.into_iter().map(topic).collect();
+        let availability: Vec<Value> = publishers.into_iter().map(topic).collect();
         device["identifiers"] = json!([self.id]);
         device["manufacturer"] = "Bramble".into();
         json!({

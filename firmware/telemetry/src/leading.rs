@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Payloads by their topics.
-pub(crate) type Kept = BTreeMap<String, Vec<u8>>;
+pub(crate) type RetainedMessages = BTreeMap<String, Vec<u8>>;
 
 /// All retained messages that the leader, `me`, publishes.
 pub(crate) fn kept(
@@ -27,7 +27,7 @@ pub(crate) fn kept(
     is_commanded: bool,
     offers: &Offers,
     problems: &[Problem],
-) -> Kept {
+) -> RetainedMessages {
     let id = cluster.id;
     let managers = managers(state, me);
     let mut kept = vec![

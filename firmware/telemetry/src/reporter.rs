@@ -27,13 +27,13 @@ use crate::{
 };
 
 /// How long a starting node needs to read its sensors and learn its membership.
-const SETTLE: Duration = Duration::from_secs(2);
+const STARTUP_DELAY: Duration = Duration::from_secs(2);
 /// The interval between node reports.
-const REPORT_EVERY: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a node pauses its reports after its topics were cleared.
-const SILENCE: Duration = Duration::from_secs(600);
+const WITHDRAWAL_PAUSE: Duration = Duration::from_secs(600);
 /// The batching delay for cluster changes, of which a rollout has hundreds.
-const GATHER: Duration = Duration::from_millis(100);
+const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// The maximum logged length of a rejected message's topic.
 const TOPIC_SHOWN: usize = 160;
 
@@ -49,7 +49,7 @@ pub(crate) struct Reporter<'a> {
     commands: mpsc::Sender<Command>,
     outbox: Outbox,
     /// The cluster state last published, while this node is the leader.
-    told: Option<Told>,
+    published: Option<Published>,
     /// The pending subscriptions.
     filters: Vec<String>,
     /// The end of the pause that follows the clearing of this node's topics, which the leader does
@@ -64,7 +64,7 @@ pub(crate) struct Reporter<'a> {
 
 /// The state and the topics that the leader has published.
 #[derive(Debug)]
-struct Told {
+struct Published {
     state: Arc<ClusterState>,
     topics: BTreeSet<String>,
     has_problems: bool,
@@ -88,12 +88,12 @@ impl<'a> Reporter<'a> {
             observed,
             commands,
             outbox: Outbox::default(),
-            told: None,
+            published: None,
             filters: Vec::new(),
             withdrawn_until: None,
             repeated_at: None,
             is_repeat_wanted: false,
-            settled_at: Instant::now() + SETTLE,
+            settled_at: Instant::now() + STARTUP_DELAY,
         }
     }
 
@@ -111,36 +111,36 @@ impl<'a> Reporter<'a> {
         let mut leadership = self.sources.control.cluster.leadership.clone();
         leadership.mark_changed();
         let mut next_report = self.settled_at;
-        let mut next_look: Option<Instant> = None;
+        let mut next_cluster_report: Option<Instant> = None;
         loop {
             if connection.is_up {
                 self.send(&connection);
             }
             tokio::select! {
-                Some(signal) = connection.next() => self.hear(signal),
+                Some(signal) = connection.next() => self.handle_signal(signal),
                 () = sleep_until(next_report) => {
-                    next_report = Instant::now() + REPORT_EVERY;
+                    next_report = Instant::now() + REPORT_INTERVAL;
                     self.publish_node();
                     // A crash loop warning expires without any state change.
-                    if self.told.as_ref().is_some_and(|told| told.has_problems) {
-                        self.look_at_cluster();
+                    if self.published.as_ref().is_some_and(|told| told.has_problems) {
+                        self.publish_cluster();
                     }
                 }
                 Ok(()) = warnings.changed() => self.publish_node(),
-                Ok(()) = self.states.changed(), if next_look.is_none() => {
-                    next_look = Some(Instant::now() + GATHER);
+                Ok(()) = self.states.changed(), if next_cluster_report.is_none() => {
+                    next_cluster_report = Some(Instant::now() + BATCH_DELAY);
                 }
-                () = sleep_until(next_look.unwrap_or(next_report)), if next_look.is_some() => {
-                    next_look = None;
-                    self.look_at_cluster();
+                () = sleep_until(next_cluster_report.unwrap_or(next_report)), if next_cluster_report.is_some() => {
+                    next_cluster_report = None;
+                    self.publish_cluster();
                 }
                 Ok(()) = leadership.changed() => {
-                    if leadership.borrow_and_update().is_leader_here != self.told.is_some() {
-                        self.look_at_cluster();
+                    if leadership.borrow_and_update().is_leader_here != self.published.is_some() {
+                        self.publish_cluster();
                     }
                 }
-                Ok(()) = self.offers.changed() => self.look_at_cluster(),
-                Ok(()) = self.observed.changed() => self.look_at_cluster(),
+                Ok(()) = self.offers.changed() => self.publish_cluster(),
+                Ok(()) = self.observed.changed() => self.publish_cluster(),
             }
         }
     }
@@ -156,15 +156,15 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    fn hear(&mut self, signal: Signal) {
+    fn handle_signal(&mut self, signal: Signal) {
         let url = &self.config.url;
         match signal {
             Signal::Connected => {
                 info!(%url, "connected to the MQTT broker");
-                self.appear();
+                self.publish_online();
                 self.outbox.start_over();
                 self.filters = topics::for_node(self.node, self.config.commands);
-                if let Some(cluster) = self.told.as_ref().and_then(|told| told.state.cluster()) {
+                if let Some(cluster) = self.published.as_ref().and_then(|told| told.state.cluster()) {
                     self.filters.extend(topics::for_leader(cluster.id, self.config.commands));
                 }
                 self.publish_node();
@@ -195,14 +195,14 @@ impl<'a> Reporter<'a> {
             },
             (_, b"") => {}
             _ => {
-                self.take_back(&received.topic);
+                self.clear_leftovers(&received.topic);
                 self.queue_command(subject, received);
             }
         }
     }
 
     /// Publishes `online`.
-    fn appear(&mut self) {
+    fn publish_online(&mut self) {
         self.withdrawn_until = None;
         let availability = topics::of_node(self.node, "availability");
         self.outbox.put_state(availability, b"online".to_vec());
@@ -210,7 +210,7 @@ impl<'a> Reporter<'a> {
 
     /// Resends all states if requested. This is rate-limited, because events queue behind states.
     fn repeat_if_wanted(&mut self) {
-        let is_soon = self.repeated_at.is_some_and(|at| at.elapsed() < REPORT_EVERY);
+        let is_soon = self.repeated_at.is_some_and(|at| at.elapsed() < REPORT_INTERVAL);
         if self.is_repeat_wanted && !is_soon {
             self.is_repeat_wanted = false;
             self.repeated_at = Some(Instant::now());
@@ -225,12 +225,12 @@ impl<'a> Reporter<'a> {
         for topic in leading::of_gone_node(self.node) {
             self.outbox.clear_state(&topic);
         }
-        self.withdrawn_until = Some(Instant::now() + SILENCE);
+        self.withdrawn_until = Some(Instant::now() + WITHDRAWAL_PAUSE);
     }
 
     /// Clears the retained topics of a removed object.
-    fn take_back(&mut self, topic: &str) {
-        let Some(Told { state, .. }) = &self.told else { return };
+    fn clear_leftovers(&mut self, topic: &str) {
+        let Some(Published { state, .. }) = &self.published else { return };
         let Some(cluster) = state.cluster() else { return };
         for topic in [
             leading::leftovers(cluster, state, topic),
@@ -246,7 +246,7 @@ impl<'a> Reporter<'a> {
     fn queue_command(&self, subject: Subject, received: &Received) {
         let state = self.states.borrow().clone();
         let is_ours = match subject.cluster() {
-            Some(id) => self.told.is_some() && state.cluster().is_some_and(|it| it.id == id),
+            Some(id) => self.published.is_some() && state.cluster().is_some_and(|it| it.id == id),
             None => subject == Subject::Reboot(self.node),
         };
         let Received { topic, payload, is_retained } = received;
@@ -266,7 +266,7 @@ impl<'a> Reporter<'a> {
             return;
         }
         if self.withdrawn_until.is_some() {
-            self.appear();
+            self.publish_online();
         }
         let (node, report) = (self.node, self.sources.report());
         let device = discovery::node_config(node, &report, self.config.commands);
@@ -276,7 +276,7 @@ impl<'a> Reporter<'a> {
         self.outbox.put_state(topics::of_node(node, "state"), state.into_bytes());
     }
 
-    fn look_at_cluster(&mut self) {
+    fn publish_cluster(&mut self) {
         let leads = self.sources.control.cluster.leadership.borrow().is_leader_here;
         let state = self.states.borrow_and_update().clone();
         let Some(cluster) = state.cluster() else { return };
@@ -284,7 +284,7 @@ impl<'a> Reporter<'a> {
             return self.stop_leading();
         }
         let (me, is_commanded) = (self.node, self.config.commands);
-        let events = match &self.told {
+        let events = match &self.published {
             Some(told) => events_between(&told.state, &state),
             None => {
                 self.filters.extend(topics::for_leader(cluster.id, is_commanded));
@@ -303,7 +303,7 @@ impl<'a> Reporter<'a> {
         for (topic, payload) in kept {
             self.outbox.put_state(topic, payload);
         }
-        let before = self.told.take().map(|told| told.topics).unwrap_or_default();
+        let before = self.published.take().map(|told| told.topics).unwrap_or_default();
         for topic in before.difference(&topics) {
             match Subject::of(topic) {
                 // The node is back and publishes its own availability.
@@ -316,13 +316,13 @@ impl<'a> Reporter<'a> {
                 self.outbox.clear_state(&topic);
             }
         }
-        self.told =
-            Some(Told { state: Arc::clone(&state), topics, has_problems: !problems.is_empty() });
+        self.published =
+            Some(Published { state: Arc::clone(&state), topics, has_problems: !problems.is_empty() });
     }
 
     /// Leaves the cluster topics to the next leader.
     fn stop_leading(&mut self) {
-        for topic in self.told.take().map(|told| told.topics).unwrap_or_default() {
+        for topic in self.published.take().map(|told| told.topics).unwrap_or_default() {
             self.outbox.forget_state(&topic);
         }
     }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{
     discovery,
-    leading::{Kept, managers},
+    leading::{RetainedMessages, managers},
     report::volume_state,
     topics::{self, Subject, of_volume, volume_device},
 };
@@ -46,7 +46,7 @@ pub(crate) fn retained(
     leader: NodeId,
     observed: &Observations,
     problems: &[Problem],
-) -> Kept {
+) -> RetainedMessages {
     let managers = managers(state, leader);
     let messages = published(state).flat_map(|volume| {
         [

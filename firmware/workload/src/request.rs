@@ -11,7 +11,7 @@ use bramble_cluster::{
     Ulimit, chain,
 };
 use bramble_containers::{
-    ContainerFile, ContainerRequest, Device, LEAST_MEMORY, Namespace, NetworkMode, OwnNetwork,
+    ContainerFile, ContainerRequest, Device, MIN_MEMORY, Namespace, NetworkMode, OwnNetwork,
     Owner, Privileges, Sharing, check_request,
     logs::{Destination, LogSource},
 };
@@ -179,7 +179,7 @@ impl HostConfig {
 
     /// Rejects at creation what would otherwise fail at the start.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
-        if (1..LEAST_MEMORY).contains(&self.limits().limit_memory_bytes) {
+        if (1..MIN_MEMORY).contains(&self.limits().limit_memory_bytes) {
             return Err(InvalidConfig("Minimum memory limit allowed is 6MB".to_owned()));
         }
         self.share()?;

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::{
     card::Card,
     command::{given, run, wait_at},
-    dice::fresh_seed,
+    rng::fresh_seed,
     faulty_card::{Disk, FaultyCard},
     machine::Model,
 };

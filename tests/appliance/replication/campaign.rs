@@ -8,7 +8,7 @@ use super::{
     cluster::Cluster,
     faults::{FAULTS, Fault, Round, USB_NODE},
 };
-use crate::dice::{Dice, fresh_seed};
+use crate::rng::{Rng, fresh_seed};
 
 const DEFAULT: &str = "isolate-primary,split,cut-primary";
 /// How often in a row a fault may miss the state that it aims at.
@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 5;
 #[test]
 fn no_acknowledged_row_is_lost() {
     let seed = figures::length("BRAMBLE_REPLICATION_SEED", fresh_seed());
-    let mut dice = Dice(seed);
+    let mut dice = Rng(seed);
     let faults = env::var("BRAMBLE_REPLICATION_FAULTS").unwrap_or_else(|_| DEFAULT.to_owned());
     let faults = schedule(&faults, &mut dice);
     println!("{} faults, BRAMBLE_REPLICATION_SEED={seed}", faults.len());
@@ -69,7 +69,7 @@ fn run(cluster: &mut Cluster, number: u32, fault: &Fault, seed: u64) -> bool {
 }
 
 /// The faults for a list of names or for a count. Every kind occurs before any is repeated.
-fn schedule(request: &str, dice: &mut Dice) -> Vec<&'static Fault> {
+fn schedule(request: &str, dice: &mut Rng) -> Vec<&'static Fault> {
     let Ok(count) = request.parse::<usize>() else {
         let names: Vec<_> = FAULTS.iter().map(|fault| fault.name).collect();
         let find = |name| {
@@ -89,7 +89,7 @@ fn schedule(request: &str, dice: &mut Dice) -> Vec<&'static Fault> {
 
 #[test]
 fn a_hundred_rounds_have_every_fault_by_its_weight() {
-    let faults = schedule("100", &mut Dice(7));
+    let faults = schedule("100", &mut Rng(7));
     for fault in FAULTS {
         assert_eq!(faults.iter().filter(|it| it.name == fault.name).count(), fault.weight * 2);
     }

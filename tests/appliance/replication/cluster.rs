@@ -86,7 +86,7 @@ impl Cluster {
         println!("console logs: {}", segment.directory().display());
         write_image(segment.directory());
         let boards = start_together([1, 2].map(|node| board(&segment, node, seed, &adjust)).into());
-        let has_joined = || boards.iter().any(|board| board.console().says(HAS_STANDBY));
+        let has_joined = || boards.iter().any(|board| board.console().has_printed(HAS_STANDBY));
         wait_at(PACE, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
         let (computer, ledger) = (Computer::new(&segment), Ledger::listen(&segment));
         computer.log_in(&format!("https://{}", dhcp::address(1)));

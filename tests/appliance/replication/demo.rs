@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use super::{cluster::Cluster, workload::REPLICATED};
-use crate::dice::fresh_seed;
+use crate::rng::fresh_seed;
 
 #[test]
 fn a_database_survives_the_loss_of_its_node() {

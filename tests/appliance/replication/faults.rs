@@ -9,7 +9,7 @@ use super::{
     workload::{UPLOADS, VOLUME},
 };
 use crate::{
-    dice::Dice,
+    rng::Rng,
     faulty_card::Disk,
     machine::{API_READY, BOOT, Machine},
 };
@@ -65,7 +65,7 @@ pub const FAULTS: &[Fault] = &[
 
 pub struct Round<'a> {
     cluster: &'a mut Cluster,
-    dice: Dice,
+    dice: Rng,
     primary: u8,
     secondary: u8,
 }
@@ -74,7 +74,7 @@ impl<'a> Round<'a> {
     pub fn new(cluster: &'a mut Cluster, seed: u64) -> Self {
         let primary = cluster.wait_for_write();
         let mut round =
-            Self { secondary: cluster.other(primary), cluster, dice: Dice(seed), primary };
+            Self { secondary: cluster.other(primary), cluster, dice: Rng(seed), primary };
         round.sleep(0, 1);
         round
     }

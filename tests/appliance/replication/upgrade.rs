@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     command::{given, wait_for},
-    dice::fresh_seed,
+    rng::fresh_seed,
     machine::{API_READY, BOOT},
 };
 

@@ -25,7 +25,7 @@ impl Witness {
     pub fn join(segment: &Segment, token: &str) -> Self {
         let namespace = format!("{}-{NAME}", segment.namespace());
         run("ip", &["netns", "add", &namespace]);
-        segment.lay_cable(&namespace, &["10.77.0.3/24"]);
+        segment.add_veth(&namespace, &["10.77.0.3/24"]);
         let log = File::create(segment.directory().join("witness.log")).expect("a log");
         let program = given("BRAMBLE_BINARY").display().to_string();
         let mut command = in_namespace(&namespace, "KILL", &program);

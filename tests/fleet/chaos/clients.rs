@@ -18,7 +18,7 @@ use super::ledger::{
     Change, Ledger, MARKS_MAX, Outcome, Services, Wanted, services, specification,
 };
 use crate::{
-    http::{Answer, ask},
+    http::{Response, ask},
     lab::Lab,
 };
 
@@ -70,13 +70,13 @@ impl Clients {
         self.complaints.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_running(&self) -> bool {
         !self.is_over.load(Ordering::Relaxed)
     }
 
     /// Writes through random nodes.
     pub(super) fn write(&self, mut random: Random) {
-        while self.goes_on() {
+        while self.is_running() {
             let writing = self.writing.read().unwrap_or_else(PoisonError::into_inner);
             let socket = random.pick(&self.sockets);
             let present = self.ledger().present();
@@ -144,7 +144,7 @@ impl Clients {
     /// acknowledged before the request.
     pub(super) fn read(&self, node: u8) {
         let mut last = Services::new();
-        while self.goes_on() {
+        while self.is_running() {
             sleep(READ_EVERY);
             let promises = self.ledger().promises();
             let asked = Instant::now();
@@ -174,7 +174,7 @@ fn goes_back(last: &Services, now: &Services) -> Vec<String> {
     last.iter().filter_map(complaint).collect()
 }
 
-fn outcome(answer: Option<&Answer>) -> Outcome {
+fn outcome(answer: Option<&Response>) -> Outcome {
     match answer.map(|answer| answer.status) {
         Some(200..300) => Outcome::Acknowledged,
         Some(400..500) => Outcome::Refused,

@@ -48,7 +48,7 @@ enum Victims {
 
 /// Simultaneous faults, and the pause that follows them.
 #[derive(Debug)]
-pub(super) struct Blow {
+pub(super) struct FaultRound {
     faults: Vec<Fault>,
     quiet: Duration,
 }
@@ -69,7 +69,7 @@ impl fmt::Display for Fault {
     }
 }
 
-impl Blow {
+impl FaultRound {
     pub(super) fn draw(random: &mut Random, nodes: u8) -> Self {
         let count = random.pick(&[1, 1, 2]);
         let faults = (0..count).map(|_| Fault::draw(random, nodes)).collect();
@@ -90,7 +90,7 @@ impl Blow {
 }
 
 /// Reverts anything that overlapping faults left behind.
-pub(super) fn make_good(lab: &Lab, disks: &[Disk]) {
+pub(super) fn heal_all(lab: &Lab, disks: &[Disk]) {
     for disk in disks {
         disk.thaw();
         disk.clear();

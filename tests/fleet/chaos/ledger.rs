@@ -67,7 +67,7 @@ pub(super) struct Ledger {
 
 /// Guarantees that every later read must satisfy.
 #[derive(Debug)]
-pub(super) struct Promises {
+pub(super) struct Guarantees {
     made: Vec<(String, Vec<u64>)>,
     removed: Vec<String>,
 }
@@ -129,13 +129,13 @@ impl Ledger {
         present.map(|(name, it)| (name.clone(), it.id.clone(), it.changes.len())).collect()
     }
 
-    pub(super) fn promises(&self) -> Promises {
+    pub(super) fn promises(&self) -> Guarantees {
         let present = self.services.iter().filter(|(_, known)| known.is_present());
         let made = present.map(|(name, known)| (name.clone(), known.acknowledged().collect()));
         let is_removed = |known: &Known| known.removed == Some(Outcome::Acknowledged);
         let removed = self.services.iter().filter(|(_, known)| is_removed(known));
         let removed = removed.map(|(name, _)| name.clone()).collect();
-        Promises { made: made.collect(), removed }
+        Guarantees { made: made.collect(), removed }
     }
 
     /// Checks the converged state while writers are paused, and resolves unknown outcomes.
@@ -197,7 +197,7 @@ impl Known {
     }
 }
 
-impl Promises {
+impl Guarantees {
     /// Excludes services whose removal has started in the meantime.
     pub(super) fn still_good(mut self, ledger: &Ledger) -> Self {
         let is_present = |name: &String| ledger.services.get(name).is_some_and(Known::is_present);

@@ -13,8 +13,8 @@ use crate::{
 };
 
 /// How long the cluster must stay converged.
-const WELL_FOR: Duration = Duration::from_secs(1);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const STABLE_FOR: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a task may take to move.
 const MOVE_MILLISECONDS: u64 = 2_000;
@@ -36,7 +36,7 @@ pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services),
             }
             Ok((services, None)) => {
                 let since = *well.get_or_insert_with(|| began.elapsed());
-                if began.elapsed() > since + WELL_FOR {
+                if began.elapsed() > since + STABLE_FOR {
                     println!("  at rest after {:.2} s; last: {last}", since.as_secs_f64());
                     return Ok((since, services));
                 }
@@ -46,7 +46,7 @@ pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services),
         if began.elapsed() > longest {
             return Err(format!("no rest within {longest:?}: {last}"));
         }
-        std::thread::sleep(LOOK_EVERY);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -64,7 +64,7 @@ impl<'a> Backend<'a> {
         assert!(read_head(&mut output).starts_with("HTTP/1.1 101"));
         for node in 1..=2 {
             self.home.project.lab.crash(node);
-            self.home.project.lab.wait_until_whole();
+            self.home.project.lab.wait_until_ready();
             self.home.await_page(node, "https://bramble.local", "[200]");
             input.write_all(CLIENT_FRAME).unwrap();
             expect(&mut server, CLIENT_FRAME);

@@ -47,7 +47,7 @@ impl World {
 
     /// Waits until the cluster has recovered from a fault and ended the work that it interrupted.
     pub(super) fn wait_until_idle(&self) {
-        self.lab().wait_until_whole();
+        self.lab().wait_until_ready();
         // Once this has committed, so has any change that a killed client had submitted.
         let change = format!("bramble node update --label-add step={} board1", self.step_number());
         self.lab().wait("a change commits", || self.site.project.shell(&change).status.success());

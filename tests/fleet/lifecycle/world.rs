@@ -311,7 +311,7 @@ impl Drop for World {
                           bramble why; bramble operation ls; bramble stack logs --tail 3 shop";
             println!(
                 "{}\n{}\n{}{}\n{}\nto repeat: tests/run lifecycle --seed {} --sequence '{}'",
-                self.lab().story(),
+                self.lab().diagnostics(),
                 self.transcript.join("\n"),
                 self.printed("stdout"),
                 self.printed("stderr"),

@@ -63,7 +63,7 @@ fn elect(project: &Project) {
     lab.cut(old);
     lab.wait("another node leads", || lab.leader(old % 3 + 1).is_some_and(|new| new != old));
     lab.heal(old);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn corruption_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
     (1..=2).for_each(|node| lab.kill(node));
     (1..=2).for_each(|node| lab.start(node));
     new.set_link("up");
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     project.run(&restore);
     assert_shop(&new, &expected);
     project.refused(&offsite("restore --volume shop_data --overwrite"), "shop_data: ");

@@ -133,7 +133,7 @@ fn a_worker_pulls_and_builds_from_two_registries() {
     let shown = project.run(&format!(
         "set -e; {CURL} localhost/bramble/registries; docker service inspect app_web app_db
          bramble doctor --output bundle.tar.gz || true; tar -xzOf bundle.tar.gz"
-    )) + &project.lab.story();
+    )) + &project.lab.diagnostics();
     assert!(!shown.contains(FIRST.0) && !shown.contains(SECOND.0));
     let internal = format!("{CURL} -d '\"127.0.0.1:5001\"' localhost/bramble/registry-credentials");
     project.refused(&internal, "only nodes");

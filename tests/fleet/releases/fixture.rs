@@ -92,7 +92,7 @@ impl Fixture {
     pub(super) fn start(&self) {
         (1..=self.lab.nodes).for_each(|node| self.lab.kill(node));
         (1..=self.lab.nodes).for_each(|node| self.lab.start(node));
-        self.lab.wait_until_whole();
+        self.lab.wait_until_ready();
     }
 
     /// Checks that the cluster has the objects that the earlier release reported, and no others.

@@ -41,7 +41,7 @@ impl Cluster {
     /// Moves a node to a release, and checks that it takes part and that no data is lost.
     fn switch(&mut self, node: u8, release: &Release) {
         release.restart(&self.lab, node);
-        self.lab.wait_until_whole();
+        self.lab.wait_until_ready();
         self.assert_has_data();
         for service in self.journals.keys() {
             update(&self.lab, service, "--force");
@@ -60,7 +60,7 @@ impl Cluster {
     /// Disconnects other leaders until a node is elected.
     fn elect(&self, node: u8) {
         self.lab.wait("the node leads", || {
-            self.lab.wait_until_whole();
+            self.lab.wait_until_ready();
             let Some(leader) = self.lab.leader(node) else { return false };
             if leader != node {
                 self.lab.cut(leader);

@@ -50,7 +50,7 @@ fn format_1_cluster() {
     docker(&lab, "node rm --force board4");
     next_task(&lab, "db", &first);
     release.restart(&lab, 4);
-    lab.wait_until_whole();
+    lab.wait_until_ready();
     schedule_only_on(&lab, &[2]);
     update(&lab, "db", "--force");
 

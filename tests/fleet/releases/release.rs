@@ -37,7 +37,7 @@ impl Release {
                 nodes.len() == usize::from(node) && (node < 3 || managers == 3)
             });
         }
-        lab.wait_until_whole();
+        lab.wait_until_ready();
         lab
     }
 

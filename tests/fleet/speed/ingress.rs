@@ -31,7 +31,7 @@ fn https_recovers_after_a_node_is_lost() {
     home.create("photos", ROUTE);
     for id in ["ingress-failover-holder", "ingress-failover-leader", "ingress-failover-other"] {
         let outages = (0..figures::rounds(5)).map(|_| {
-            lab.wait_until_whole();
+            lab.wait_until_ready();
             sleep(Duration::from_secs(3));
             lab.wait("all tasks run", || {
                 [PROXY, "photos"].iter().all(|it| lab.running(1, it).len() == 3)

@@ -28,7 +28,7 @@ fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone(
     let (disk, project);
     project = Project::new(1);
     disk = Disk::give(&project.lab, 1, 1_000);
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     let journal = Journal::deploy(project);
     let project = &journal.project;
     journal.publish("fills");
@@ -116,7 +116,7 @@ fn lose_in_each_phase(choose: impl Fn(&Journal) -> u8) {
             project.await_output("docker node ls", "Down");
             lab.start(node);
             journal.start_registry(node);
-            lab.wait_until_whole();
+            lab.wait_until_ready();
             let result = journal.operation("it ends", |operation| operation["State"] != "running");
             println!("{behaviour}: lost board{node} while {reached}: {}", result["Error"]);
             result

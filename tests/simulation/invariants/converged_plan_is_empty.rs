@@ -3,7 +3,7 @@
 //! cluster's next plan is empty.
 
 use bramble_cluster::{ClusterState, Command, Entry, Timestamp, UpdateState};
-use bramble_planner::{Heard, plan_cluster};
+use bramble_planner::{SessionView, plan_cluster};
 
 use super::verdict::{Verdict, broken};
 use crate::world::World;
@@ -14,7 +14,7 @@ const NAME: &str = "converged_plan_is_empty";
 const ROUNDS: usize = 40;
 
 /// Plans at one instant until there is nothing to plan.
-pub(in super::super) fn settles(state: &ClusterState, heard: &Heard, now: Timestamp) -> Verdict {
+pub(in super::super) fn settles(state: &ClusterState, heard: &SessionView, now: Timestamp) -> Verdict {
     let (mut state, mut heard) = (state.clone(), heard.clone());
     let mut last = String::new();
     for _ in 0..ROUNDS {

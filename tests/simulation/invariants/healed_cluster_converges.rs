@@ -32,7 +32,7 @@ pub(in super::super) fn check(world: &World) -> Verdict {
         check_service(state, service)?;
     }
     for (place, node) in world.nodes.iter().enumerate() {
-        check_node(state, node).map_err(|breach| super::verdict::Breach {
+        check_node(state, node).map_err(|breach| super::verdict::Violation {
             text: format!("node {place}: {}", breach.text),
             ..breach
         })?;
@@ -45,7 +45,7 @@ pub(in super::super) fn check(world: &World) -> Verdict {
 }
 
 /// Reports that the run did not converge.
-pub(in super::super) fn restless(minutes: u64) -> Verdict {
+pub(in super::super) fn not_converged(minutes: u64) -> Verdict {
     broken(
         NAME,
         format!("the state is still changing {minutes} minutes after all faults were healed"),

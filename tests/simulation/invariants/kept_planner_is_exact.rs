@@ -1,9 +1,9 @@
 //! **Incremental planning is exact.** Each plan equals that of a fresh planner.
 
 use bramble_cluster::{ClusterState, Timestamp};
-use bramble_planner::{Heard, Plan, Planner};
+use bramble_planner::{SessionView, Plan, Planner};
 
-use super::verdict::{Breach, broken};
+use super::verdict::{Violation, broken};
 
 const NAME: &str = "kept_planner_is_exact";
 
@@ -11,9 +11,9 @@ const NAME: &str = "kept_planner_is_exact";
 pub(in super::super) fn plan(
     kept: &mut Planner,
     state: &ClusterState,
-    heard: &Heard,
+    heard: &SessionView,
     now: Timestamp,
-) -> Result<Plan, Breach> {
+) -> Result<Plan, Violation> {
     let mut new = Planner::default();
     let (plan, right) = (kept.plan(state, heard, now), new.plan(state, heard, now));
     if !kept.counts_as(&new) {

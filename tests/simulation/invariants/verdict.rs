@@ -2,7 +2,7 @@
 
 /// An invariant violation.
 #[derive(Debug, Clone)]
-pub struct Breach {
+pub struct Violation {
     /// The invariant's file name.
     pub invariant: &'static str,
     /// The details.
@@ -10,8 +10,8 @@ pub struct Breach {
 }
 
 /// The result of an invariant check.
-pub(in super::super) type Verdict = Result<(), Breach>;
+pub(in super::super) type Verdict = Result<(), Violation>;
 
 pub(in super::super) fn broken(invariant: &'static str, text: String) -> Verdict {
-    Err(Breach { invariant, text })
+    Err(Violation { invariant, text })
 }

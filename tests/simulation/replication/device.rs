@@ -11,7 +11,7 @@ use super::{
     history::Contents,
     site::{Device, Host, Image, Place, Replica, SIZES, Site, VOLUMES, volume_id},
 };
-use crate::{Breach, invariants::Verdict};
+use crate::{Violation, invariants::Verdict};
 
 impl Device {
     pub(super) fn is_frozen(&self) -> bool {
@@ -69,7 +69,7 @@ impl Site {
         for host in self.hosts.iter().filter(is_listed) {
             if host.copies[volume].image.is_some_and(is_stale) {
                 let text = format!("{} is listed as in sync, but is stale", host.id);
-                return Err(Breach { invariant: "no_stale_promotion", text });
+                return Err(Violation { invariant: "no_stale_promotion", text });
             }
         }
         Ok(())
@@ -177,7 +177,7 @@ impl Site {
         }
     }
 
-    fn write(&mut self, place @ (host, volume): Place, onto: Contents) -> Result<Contents, Breach> {
+    fn write(&mut self, place @ (host, volume): Place, onto: Contents) -> Result<Contents, Violation> {
         // A fenced primary may still read old data, but cannot complete a write.
         if self.hosts[host].id == self.volume(volume).node {
             self.check_contents(place, onto)?;
@@ -189,7 +189,7 @@ impl Site {
         let (writer, primary) = (self.hosts[host].id, self.volume(volume).node);
         if writer != primary {
             let text = format!("{writer} completed a write after the claim of {primary}");
-            return Err(Breach { invariant: "one_writer", text });
+            return Err(Violation { invariant: "one_writer", text });
         }
         self.check_contents(place, write)?;
         self.histories[volume].acknowledged = write;
@@ -204,6 +204,6 @@ impl Site {
             "the task on {} lacks write {}",
             self.hosts[host].id, self.histories[volume].acknowledged
         );
-        Err(Breach { invariant: "no_lost_write", text })
+        Err(Violation { invariant: "no_lost_write", text })
     }
 }

@@ -10,7 +10,7 @@ use super::{
     Weakening,
     site::{Daemon, Host, Place, SIZES, Site, VOLUMES, volume_id},
 };
-use crate::{Breach, invariants::Verdict};
+use crate::{Violation, invariants::Verdict};
 
 const TICK: u64 = 200;
 const FAULT_TICKS: u64 = 600;
@@ -125,7 +125,7 @@ impl Site {
         }
         let hosts =
             Vec::from_iter(self.hosts.iter().map(|it| (it.id, it.copies, &it.daemon.workers)));
-        Err(Breach {
+        Err(Violation {
             invariant: "volume_recovers",
             text: format!("{:?} on {hosts:?}", self.state.volumes().all()),
         })

@@ -10,7 +10,7 @@ use bramble_cluster::{
     format::SchemaCapabilities,
 };
 use bramble_planner::{
-    Contact, Heard, Planner,
+    Contact, SessionView, Planner,
     volumes::mirror::{Link, Memory, Step},
 };
 
@@ -18,7 +18,7 @@ use super::{
     Counts, Weakening,
     history::{Contents, History},
 };
-use crate::{Breach, Options, Random, invariants::Verdict, world::World};
+use crate::{Violation, Options, Random, invariants::Verdict, world::World};
 
 /// The sizes of the volumes. A larger one takes longer to resync.
 pub(super) const SIZES: [u64; 3] = [32 << 20, 64 << 20, 256 << 20];
@@ -134,7 +134,7 @@ pub(super) struct Site {
     /// Whether a disk has failed or been destroyed since the last recovery.
     pub(super) has_lost_disk: bool,
     is_traced: bool,
-    heard: Heard,
+    heard: SessionView,
     planner: Planner,
     /// The pending proposals, by commit time and ticket.
     proposals: BTreeMap<(u64, u64), Vec<Command>>,
@@ -157,7 +157,7 @@ impl Site {
             is_healing: true,
             has_lost_disk: false,
             is_traced,
-            heard: Heard { leader, voters: [leader].into(), ..Heard::default() },
+            heard: SessionView { leader, voters: [leader].into(), ..SessionView::default() },
             planner: Planner::default(),
             proposals: BTreeMap::new(),
         };
@@ -302,7 +302,7 @@ impl Site {
         for node in Vec::from_iter(present.chain([self.heard.leader])) {
             self.heard
                 .contacts
-                .insert(node, Contact { last_heard: now, is_connected: true, is_leaving: false });
+                .insert(node, Contact { last_contact: now, is_connected: true, is_leaving: false });
         }
         let commands = self.planner.plan(&self.state, &self.heard, now).commands;
         commands.iter().try_for_each(|command| self.check_nomination(command))?;
@@ -332,7 +332,7 @@ impl Site {
                 && volume.replication.as_ref().is_none_or(|record| !record.is_in_sync(*nominee))
         };
         match volumes.find(is_behind).filter(|_| is_voluntary) {
-            Some(volume) => Err(Breach {
+            Some(volume) => Err(Violation {
                 invariant: "groups_fail_over_whole",
                 text: format!("{nominee} was nominated for {id}, but lacks {}", volume.copy.name),
             }),

@@ -89,7 +89,7 @@ impl World {
         };
         if node.disk.holds(&volume.copy) && !node.containers.iter().any(mounts) {
             self.nodes[place].disk.0.remove(name);
-            self.judges.ledger.destroyed.insert(volume.copy.id);
+            self.checkers.ledger.destroyed.insert(volume.copy.id);
         }
     }
 
@@ -111,7 +111,7 @@ impl World {
 
     fn give_up(&mut self, volume: &Volume, command: VolumeCommand) -> Command {
         if !self.options.ignores_consent {
-            self.judges.ledger.given_up.insert(volume.copy.id);
+            self.checkers.ledger.given_up.insert(volume.copy.id);
         }
         Command::Volume(command)
     }

@@ -30,7 +30,7 @@ struct Stored<T> {
 /// A record could not be written.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to write {}", path.display())]
-pub(super) struct KeepError {
+pub(super) struct SaveError {
     path: PathBuf,
     #[source]
     source: io::Error,
@@ -63,22 +63,22 @@ impl Record {
         self.read(&self.refusals)
     }
 
-    pub(super) fn keep_refusals(&self, refusals: &[Refusal]) -> Result<(), KeepError> {
+    pub(super) fn save_refusals(&self, refusals: &[Refusal]) -> Result<(), SaveError> {
         self.write(&self.refusals, &refusals)
     }
 
-    pub(super) fn keep_map(&self, map: &NetworkMap) -> Result<(), KeepError> {
+    pub(super) fn save_map(&self, map: &NetworkMap) -> Result<(), SaveError> {
         self.write(&self.map, map)
     }
 
     /// Omits secrets, configs and registry credentials. Tasks that need them wait for the leader.
-    pub(super) fn keep_assignment(&self, assignment: &Assignment) -> Result<(), KeepError> {
+    pub(super) fn save_assignment(&self, assignment: &Assignment) -> Result<(), SaveError> {
         let Assignment { generation, mut tasks, .. } = assignment.clone();
         tasks.iter_mut().for_each(|task| task.registry_login = Content::default());
         self.write(&self.assignment, &Assignment { generation, tasks, ..Assignment::default() })
     }
 
-    pub(super) fn keep_confirmed_at(&self, at: Timestamp) -> Result<(), KeepError> {
+    pub(super) fn save_confirmed_at(&self, at: Timestamp) -> Result<(), SaveError> {
         self.write(&self.confirmed_at, &at)
     }
 
@@ -96,8 +96,8 @@ impl Record {
     }
 
     /// Replaces the file atomically, so that a crash leaves the old version.
-    fn write<T: Serialize>(&self, path: &Path, value: &T) -> Result<(), KeepError> {
-        let fail = |source| KeepError { path: path.to_owned(), source };
+    fn write<T: Serialize>(&self, path: &Path, value: &T) -> Result<(), SaveError> {
+        let fail = |source| SaveError { path: path.to_owned(), source };
         let bytes = format::encode(&Stored { cluster: self.cluster, value });
         let new = path.with_extension("new");
         fs::write(&new, bytes).and_then(|()| fs::rename(&new, path)).map_err(fail)

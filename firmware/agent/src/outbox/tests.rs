@@ -48,11 +48,11 @@ fn a_transient_state_is_not_reported() {
     let now = Instant::now();
     outbox.put(report(1, TaskState::Preparing), now);
     assert_eq!(sent(&outbox, now), None);
-    assert_eq!(outbox.next_due(), Some(now + PASSING));
+    assert_eq!(outbox.next_due(), Some(now + TRANSIENT_STATE_DELAY));
     outbox.put(report(1, TaskState::Running), now);
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running])));
     outbox.put(report(2, TaskState::Preparing), now);
-    assert_eq!(sent(&outbox, now + PASSING), Some((2, vec![TaskState::Preparing])));
+    assert_eq!(sent(&outbox, now + TRANSIENT_STATE_DELAY), Some((2, vec![TaskState::Preparing])));
 }
 
 #[test]

@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Found, Listing, Search, Session, search::learn};
 
 /// After this long without a heartbeat response, other managers are tried in parallel.
-const UNANSWERED: Duration = Duration::from_millis(500);
+const SEARCH_AFTER: Duration = Duration::from_millis(500);
 
 /// After this long without a response, the connection is closed.
-const SILENT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A message that cannot be sent for this long ends the session.
 const SEND: Duration = Duration::from_secs(2);
@@ -98,7 +98,7 @@ impl<'a> Open<'a> {
                 Event::Heartbeat(Ok(())) => self.beat().await,
                 Event::Heartbeat(Err(error)) => Err(closed(error)),
                 Event::Reports => self.report().await,
-                Event::Images => self.tell_images().await,
+                Event::Images => self.report_images().await,
                 Event::Devices => self.describe().await,
                 Event::Leaving => self.leave().await,
             };
@@ -118,7 +118,7 @@ impl<'a> Open<'a> {
         self.session.prefetches.set_orders(Vec::new());
         // Heartbeat first: the leader's liveness timer depends on it.
         self.beat().await?;
-        self.tell_images().await?;
+        self.report_images().await?;
         self.leave().await
     }
 
@@ -201,11 +201,11 @@ impl<'a> Open<'a> {
 
     async fn beat(&mut self) -> Result<(), Ended> {
         let silence = self.answered_at.elapsed();
-        if silence >= UNANSWERED && self.search.is_none() {
+        if silence >= SEARCH_AFTER && self.search.is_none() {
             tracing::info!(leader = %self.welcome.leader, "the leader is not responding; trying other managers");
             self.search = Some(self.session.search());
         }
-        if silence >= SILENT
+        if silence >= RESPONSE_TIMEOUT
             && let Some(search) = self.search.take()
         {
             return Err(Ended::Silent(search));
@@ -251,7 +251,7 @@ impl<'a> Open<'a> {
         self.send(NodeMessage::Reports { sequence, reports }).await
     }
 
-    async fn tell_images(&mut self) -> Result<(), Ended> {
+    async fn report_images(&mut self) -> Result<(), Ended> {
         let Listing { number, images } = self.session.images.borrow_and_update().clone();
         self.send(NodeMessage::Images { sequence: number, images: images.to_vec() }).await
     }

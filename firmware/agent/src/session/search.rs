@@ -27,7 +27,7 @@ const ATTEMPT: Duration = Duration::from_secs(3);
 const PAUSE_FIRST: Duration = Duration::from_millis(100);
 
 /// The maximum retry delay. The delay doubles with each consecutive failure.
-const PAUSE_MOST: Duration = Duration::from_secs(2);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A newly opened session.
 pub(super) struct Found {
@@ -50,7 +50,7 @@ enum Answer {
 pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Managers>) -> Found {
     let mut news = managers.subscribe();
     let mut asking =
-        Asking { dial, hello, in_flight: FuturesUnordered::new(), nodes: BTreeMap::new() };
+        SearchState { dial, hello, in_flight: FuturesUnordered::new(), nodes: BTreeMap::new() };
     let mut next_start = Instant::now();
     loop {
         let known = news.borrow_and_update().clone();
@@ -77,22 +77,22 @@ pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Manag
 }
 
 /// The state of a search.
-struct Asking {
+struct SearchState {
     dial: Dial,
     hello: Hello,
     in_flight: FuturesUnordered<BoxFuture<'static, (NodeId, Answer)>>,
-    nodes: BTreeMap<NodeId, Asked>,
+    nodes: BTreeMap<NodeId, RetryState>,
 }
 
 /// The retry state of one manager.
 #[derive(Debug, Clone, Copy)]
-struct Asked {
+struct RetryState {
     is_in_flight: bool,
-    again_at: Instant,
+    retry_at: Instant,
     pause: Duration,
 }
 
-impl Asking {
+impl SearchState {
     /// The manager that is due next, and when. The last known leader wins ties.
     fn candidate(&self, known: &Managers) -> Option<(Peer, Instant)> {
         let now = Instant::now();
@@ -101,7 +101,7 @@ impl Asking {
             .iter()
             .filter_map(|peer| match self.nodes.get(&peer.id) {
                 Some(asked) if asked.is_in_flight => None,
-                Some(asked) => Some((peer, asked.again_at.max(now))),
+                Some(asked) => Some((peer, asked.retry_at.max(now))),
                 None => Some((peer, now)),
             })
             .min_by_key(|(peer, at)| (*at, known.leader != Some(peer.id)))
@@ -109,7 +109,7 @@ impl Asking {
     }
 
     fn ask(&mut self, peer: Peer) {
-        let asked = Asked { is_in_flight: true, again_at: Instant::now(), pause: PAUSE_FIRST };
+        let asked = RetryState { is_in_flight: true, retry_at: Instant::now(), pause: PAUSE_FIRST };
         let id = peer.id;
         self.nodes.entry(id).or_insert(asked).is_in_flight = true;
         let (dial, hello) = (Arc::clone(&self.dial), self.hello.clone());
@@ -132,7 +132,7 @@ impl Asking {
         let now = Instant::now();
         let asked = self.nodes.get_mut(&node)?;
         asked.is_in_flight = false;
-        asked.again_at = now + asked.pause;
+        asked.retry_at = now + asked.pause;
         match answer {
             Answer::Opened(found) => return Some(*found),
             Answer::Elsewhere { leader, managers: peers } => {
@@ -140,16 +140,16 @@ impl Asking {
                 let hint = leader.as_ref().map(|leader| leader.id);
                 learn(managers, leader, peers);
                 if let Some(asked) = hint.and_then(|hint| self.nodes.get_mut(&hint)) {
-                    asked.again_at = asked.again_at.min(now + PAUSE_FIRST / 4);
+                    asked.retry_at = asked.retry_at.min(now + PAUSE_FIRST / 4);
                 }
             }
             Answer::Refused { reason } => {
                 tracing::warn!(board = %node, reason, "the leader refused a session");
-                asked.pause = (asked.pause * 2).min(PAUSE_MOST);
+                asked.pause = (asked.pause * 2).min(PAUSE_MAX);
             }
             Answer::Failed { reason } => {
                 tracing::debug!(board = %node, reason, "failed to contact a manager");
-                asked.pause = (asked.pause * 2).min(PAUSE_MOST);
+                asked.pause = (asked.pause * 2).min(PAUSE_MAX);
             }
         }
         None

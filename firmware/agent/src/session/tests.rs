@@ -20,7 +20,7 @@ use super::*;
 use crate::clock::NodeClock;
 
 /// The timeout for every step of these tests.
-const SOON: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A stub manager and its incoming connections.
 struct StubManager {
@@ -126,7 +126,7 @@ impl World {
     /// Accepts the next connection to manager `number` and reads its hello.
     async fn asked(&mut self, number: usize) -> Leading {
         let incoming = &mut self.nodes[number - 1].incoming;
-        let stream = timeout(SOON, incoming.recv()).await.expect("in time").expect("a connection");
+        let stream = timeout(TIMEOUT, incoming.recv()).await.expect("in time").expect("a connection");
         let (sender, mut receiver) = leader_side(stream);
         let hello = match receiver.receive().await {
             Ok(Some(NodeMessage::Hello(hello))) => hello,
@@ -149,7 +149,7 @@ impl World {
         let id = self.nodes[number - 1].id;
         let mut current = self.orders.subscribe();
         let led = current.wait_for(|current| current.leader == Some(id));
-        timeout(SOON, led).await.expect("in time").expect("open");
+        timeout(TIMEOUT, led).await.expect("in time").expect("open");
     }
 }
 
@@ -159,7 +159,7 @@ impl Leading {
     }
 
     async fn receive(&mut self) -> NodeMessage {
-        let message = timeout(SOON, self.receiver.receive()).await.expect("in time");
+        let message = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
         message.expect("valid").expect("the session is open")
     }
 
@@ -316,7 +316,7 @@ async fn a_leader_that_responds_again_is_kept() {
         first.answer(number).await;
     }
     let Leading { mut receiver, .. } = other;
-    let hung_up = timeout(SOON, receiver.receive()).await.expect("in time");
+    let hung_up = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
     assert!(matches!(hung_up, Ok(None)), "{hung_up:?}");
     assert_eq!(world.orders.subscribe().borrow().leader, Some(peer(1).id));
 }
@@ -339,7 +339,7 @@ async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
             }
         }
     };
-    assert_eq!(timeout(SOON, described).await.expect("the change is sent"), "renamed");
+    assert_eq!(timeout(TIMEOUT, described).await.expect("the change is sent"), "renamed");
 }
 
 #[tokio::test]
@@ -352,7 +352,7 @@ async fn a_heartbeat_response_overrides_other_leader_hints() {
     let number = leading.heartbeat().await;
     leading.answer(number).await;
     let is_first = |known: &Managers| known.leader == Some(peer(1).id);
-    timeout(SOON, managers.wait_for(is_first)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, managers.wait_for(is_first)).await.expect("in time").expect("open");
 }
 
 #[tokio::test]
@@ -362,7 +362,7 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
     leading.send(assignment(2, 10)).await;
     let mut current = world.orders.subscribe();
     let is_second = |current: &crate::orders::Current| current.assignment.generation.term == 2;
-    timeout(SOON, current.wait_for(is_second)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, current.wait_for(is_second)).await.expect("in time").expect("open");
     drop(leading);
     let mut deposed = world.welcomed(1, 1).await;
     deposed.send(assignment(1, 99)).await;
@@ -372,7 +372,7 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
         assert_eq!(generation.term, 2, "a stale assignment was accepted");
         generation.version == Version(11)
     };
-    timeout(SOON, current.wait_for(is_eleventh)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, current.wait_for(is_eleventh)).await.expect("in time").expect("open");
 }
 
 #[tokio::test]
@@ -422,7 +422,7 @@ async fn images_are_reported_initially_and_on_change() {
     while leading.receive().await != (NodeMessage::Images { sequence: 3, images: images.clone() }) {
     }
     leading.send(LeaderMessage::ImagesTaken { sequence: 3 }).await;
-    timeout(SOON, world.listed.wait_for(|listed| *listed == 3))
+    timeout(TIMEOUT, world.listed.wait_for(|listed| *listed == 3))
         .await
         .expect("in time")
         .expect("open");

@@ -17,7 +17,7 @@ use super::{
     Managers,
     search::{Found, find, learn},
 };
-use crate::{introduction, surroundings::OwnSession};
+use crate::{introduction, transport::OwnSession};
 
 /// The session is closed after this long without a heartbeat response.
 const TIMEOUT: Duration = Duration::from_secs(1);

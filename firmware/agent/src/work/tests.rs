@@ -122,12 +122,12 @@ fn only_task_containers_are_observed() {
 fn only_assigned_or_present_tasks_are_retained() {
     let mut work = Work::default();
     let other = TaskId::from_random(2);
-    work.know(&assignment(&[ID, other]), &containers(&None));
+    work.record_assignment(&assignment(&[ID, other]), &containers(&None));
     assert!(work.observed(&containers(&None), None, |it| it).tasks[&ID].spec.is_some());
-    work.know(&assignment(&[other]), &containers(&running()));
+    work.record_assignment(&assignment(&[other]), &containers(&running()));
     let seen = work.observed(&containers(&running()), None, |it| it);
     assert!(seen.tasks[&ID].spec.is_some(), "its grace period still holds");
-    work.know(&assignment(&[]), &containers(&None));
+    work.record_assignment(&assignment(&[]), &containers(&None));
     assert!(work.observed(&containers(&None), None, |it| it).tasks.is_empty());
 }
 

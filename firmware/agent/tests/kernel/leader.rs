@@ -26,7 +26,7 @@ use tokio::{
 use crate::test_node::TIMEOUT;
 
 /// The listener for the agent's sessions.
-pub(crate) struct Door {
+pub(crate) struct SessionListener {
     pub(crate) incoming: mpsc::Receiver<DuplexStream>,
 }
 
@@ -50,7 +50,7 @@ impl Drop for Leader {
 }
 
 /// The state that the serving task shares with the test.
-struct Heard {
+struct ReceivedState {
     reported: watch::Sender<BTreeMap<TaskId, TaskStatus>>,
     images: watch::Sender<Vec<Image>>,
     is_leaving: watch::Sender<bool>,
@@ -59,12 +59,12 @@ struct Heard {
 
 impl Leader {
     /// Accepts the agent's next session.
-    pub(crate) async fn welcome(door: &mut Door) -> Self {
+    pub(crate) async fn welcome(door: &mut SessionListener) -> Self {
         Self::welcome_in(door, 1).await
     }
 
     /// Accepts the agent's next session in `term`.
-    pub(crate) async fn welcome_in(door: &mut Door, term: u64) -> Self {
+    pub(crate) async fn welcome_in(door: &mut SessionListener, term: u64) -> Self {
         let stream = timeout(TIMEOUT, door.incoming.recv()).await.expect("in time").expect("open");
         let (mut sender, mut receiver) = leader_side(stream);
         let hello = receiver.receive().await.expect("valid").expect("a hello");
@@ -77,7 +77,7 @@ impl Leader {
         let (images_sender, images) = watch::channel(Vec::new());
         let (leaving_sender, is_leaving) = watch::channel(false);
         let answers = Arc::new(AtomicBool::new(true));
-        let heard = Heard {
+        let heard = ReceivedState {
             reported: reported_sender,
             images: images_sender,
             is_leaving: leaving_sender,
@@ -125,7 +125,7 @@ impl Leader {
     }
 
     /// Waits until a task reports an error.
-    pub(crate) async fn until_trouble(&self, task: &AssignedTask) -> String {
+    pub(crate) async fn until_error(&self, task: &AssignedTask) -> String {
         let mut reported = self.reported.clone();
         let says = |status: &TaskStatus| !status.error.is_empty();
         let told = reported.wait_for(|reported| reported.get(&task.id).is_some_and(says));
@@ -141,7 +141,7 @@ async fn serve(
     mut sender: Sender<LeaderMessage>,
     mut receiver: Receiver<NodeMessage>,
     mut queue: mpsc::Receiver<LeaderMessage>,
-    heard: Heard,
+    heard: ReceivedState,
 ) {
     loop {
         let answer = tokio::select! {
@@ -159,7 +159,7 @@ async fn serve(
     }
 }
 
-fn hear(heard: &Heard, message: NodeMessage) -> Option<LeaderMessage> {
+fn hear(heard: &ReceivedState, message: NodeMessage) -> Option<LeaderMessage> {
     match message {
         NodeMessage::Heartbeat { number, .. } => {
             heard.answers.load(Ordering::SeqCst).then_some(LeaderMessage::HeartbeatAnswer {

@@ -150,7 +150,7 @@ async fn a_restarted_daemon_does_not_start_rejected_tasks() {
     let mut task = node.sleeper(1);
     Arc::make_mut(&mut task.spec).container.hostname = "{{.Nosuch}}".to_owned();
     leader.assign(std::slice::from_ref(&task)).await;
-    let error = leader.until_trouble(&task).await;
+    let error = leader.until_error(&task).await;
     assert_eq!(leader.status(&task).state, TaskState::Rejected);
     // The next daemon finds an assignment in which the task could start.
     let tasks = [node.sleeper(1), node.sleeper(2)];
@@ -248,7 +248,7 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
     }
     leader.assign(&[pinned.clone(), unpinned.clone()]).await;
     for task in [&pinned, &unpinned] {
-        let error = leader.until_trouble(task).await;
+        let error = leader.until_error(task).await;
         assert!(error.contains("localhost:1") && error.contains("; retrying in "), "{error}");
         assert_eq!(leader.status(task).state, TaskState::Preparing);
     }

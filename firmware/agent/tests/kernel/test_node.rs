@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_agent::{Agent, AgentConfig, LINKS, Managers, Surroundings};
+use bramble_agent::{Agent, AgentConfig, LINKS, Managers, Transport};
 use bramble_cluster::{
     AssignedTask, ClusterId, ContainerId, ContainerSpec, DesiredState, Digest, ImageName,
     ImageReference, NodeDescription, NodeId, OnPartition, Peer, ResourceLimits, ServiceId, Slot,
@@ -33,7 +33,7 @@ use nix::{
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::leader::{Door, Leader};
+use crate::leader::{SessionListener, Leader};
 
 /// The timeout for every step of these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ pub(crate) struct TestNode {
     pub(crate) layout: Layout,
     pub(crate) images: ImageStore,
     pub(crate) image: Digest,
-    door: mpsc::Sender<tokio::io::DuplexStream>,
+    listener: mpsc::Sender<tokio::io::DuplexStream>,
     /// Dials the node's blob source.
     pub(crate) blobs: Dial,
     supervisor: Child,
@@ -57,7 +57,7 @@ pub(crate) struct TestNode {
 
 impl TestNode {
     /// Returns a node and the listener for its agent's sessions.
-    pub(crate) async fn start() -> (Self, Door) {
+    pub(crate) async fn start() -> (Self, SessionListener) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
         let directory = tempfile::tempdir().expect("a directory");
         let number = NODES.fetch_add(1, Ordering::Relaxed);
@@ -68,10 +68,10 @@ impl TestNode {
         let supervisor = command.spawn().expect("a supervisor");
         let images = store(directory.path().join("data/images"));
         let image = add_image(&images).await;
-        let (door, incoming) = mpsc::channel(8);
+        let (listener, incoming) = mpsc::channel(8);
         let blobs: Dial =
             Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
-        (Self { layout, images, image, door, blobs, supervisor, directory }, Door { incoming })
+        (Self { layout, images, image, listener, blobs, supervisor, directory }, SessionListener { incoming })
     }
 
     pub(crate) async fn connect(&self) -> Supervisor {
@@ -88,7 +88,7 @@ impl TestNode {
     /// Starts an agent, as a new daemon would.
     pub(crate) async fn agent(&self) -> Agent {
         let supervisor = self.connect().await;
-        let door = self.door.clone();
+        let door = self.listener.clone();
         let sessions: Dial = Arc::new(move |_| {
             let door = door.clone();
             Box::pin(async move {
@@ -98,7 +98,7 @@ impl TestNode {
             })
         });
         let leader = Peer { id: NodeId::from_random(1), addresses: Vec::new() };
-        let surroundings = Surroundings {
+        let surroundings = Transport {
             sessions,
             blobs: Arc::clone(&self.blobs),
             describe: Arc::new(|| NodeDescription {
@@ -293,6 +293,6 @@ pub(crate) async fn load_image(images: &ImageStore, builder: &ImageBuilder, name
 }
 
 /// Accepts the agent's next session with a stub leader.
-pub(crate) async fn session(door: &mut Door) -> Leader {
+pub(crate) async fn session(door: &mut SessionListener) -> Leader {
     Leader::welcome(door).await
 }

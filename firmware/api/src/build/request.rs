@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::json::InvalidField;
-use bramble_build::{BuildRequest, RunNetwork, Surroundings, parse_platform};
+use bramble_build::{BuildRequest, RunNetwork, RunOptions, parse_platform};
 use bramble_cluster::{ResourceLimits, Ulimit};
 use bramble_control::ControlError;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -13,13 +13,13 @@ use crate::parameters::is_true;
 /// Parameters that affect only the client or request fixed behaviour.
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];
 /// Repeatable parameters.
-const MANY: [&str; 2] = ["t", "extrahosts"];
+const REPEATABLE: [&str; 2] = ["t", "extrahosts"];
 /// The `version` that selects the classic builder.
 const CLASSIC: &str = "1";
 
 /// A parsed build request.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct BuildQuery {
     pub(super) request: BuildRequest,
     /// Whether to send only the image ID.
     pub(super) is_quiet: bool,
@@ -27,23 +27,23 @@ pub(super) struct Asked {
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct AskedUlimit {
+struct RequestedUlimit {
     name: String,
     soft: i64,
     hard: i64,
 }
 
 /// Parses the parameters and rejects unknown ones that are set.
-pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
-    let mut asked = Asked { request: BuildRequest::default(), is_quiet: false };
+pub(super) fn read(query: &str) -> Result<BuildQuery, ControlError> {
+    let mut requested = BuildQuery { request: BuildRequest::default(), is_quiet: false };
     let (mut quota, mut period) = (0, 100_000);
-    let mut said = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         if value.is_empty() || (name != "version" && IGNORED.contains(&&*name)) {
             continue;
         }
         // The first duplicate wins, as in Docker, whose Python SDK sends the Dockerfile name twice.
-        if !MANY.contains(&&*name) && !said.insert(name.clone()) {
+        if !REPEATABLE.contains(&&*name) && !seen.insert(name.clone()) {
             continue;
         }
         match &*name {
@@ -52,22 +52,22 @@ pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
                 let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
                 return Err(ControlError::Unsupported(message.to_owned()));
             }
-            "q" => asked.is_quiet = is_true(&value),
+            "q" => requested.is_quiet = is_true(&value),
             "cpuquota" => quota = number(&name, &value)?,
             "cpuperiod" if value != "0" => period = number(&name, &value)?,
             "cpuperiod" => {}
-            _ => read_one(&mut asked.request, &name, &value)?,
+            _ => read_one(&mut requested.request, &name, &value)?,
         }
     }
     if quota > 0 {
         let billionths = quota.saturating_mul(1_000_000_000) / period.max(1);
-        asked.request.surroundings.resources.limit_nano_cpus = billionths;
+        requested.request.run_options.resources.limit_nano_cpus = billionths;
     }
-    Ok(asked)
+    Ok(requested)
 }
 
 fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), ControlError> {
-    let Surroundings { resources, shared_memory_bytes, hosts, ulimits } = &mut request.surroundings;
+    let RunOptions { resources, shared_memory_bytes, hosts, ulimits } = &mut request.run_options;
     let ResourceLimits { limit_memory_bytes, .. } = resources;
     match name {
         "dockerfile" => value.clone_into(&mut request.dockerfile),
@@ -92,9 +92,9 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         "shmsize" => *shared_memory_bytes = number(name, value)?,
         "extrahosts" => hosts.push(host(value)?),
         "ulimits" => {
-            let asked: Option<Vec<AskedUlimit>> = json(name, value)?;
-            let ulimit = |AskedUlimit { name, soft, hard }| Ulimit { name, soft, hard };
-            *ulimits = asked.unwrap_or_default().into_iter().map(ulimit).collect();
+            let requested: Option<Vec<RequestedUlimit>> = json(name, value)?;
+            let ulimit = |RequestedUlimit { name, soft, hard }| Ulimit { name, soft, hard };
+            *ulimits = requested.unwrap_or_default().into_iter().map(ulimit).collect();
         }
         "platform" => {
             let platform = parse_platform(value);

@@ -1,4 +1,4 @@
-use bramble_control::images::bring;
+use bramble_control::images::ensure_local;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -29,15 +29,15 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
     let query = "/build?version=1&t=mine&t=mine:2&rm=1&memory=0&ulimits=null&buildargs=%7B%22V%22%3A%222%22%7D\
                  &labels=%7B%22c%22%3A%22it%27s+%24A%22%7D&cpusetcpus=&networkmode=default&shmsize=0";
     let built = node.send("POST", query, context(&[("Dockerfile", file)])).await;
-    let told = lines(&built.body);
-    assert_eq!(built.status, 200, "{told:?}");
-    assert_eq!(told[0]["stream"], "Step 1/6 : FROM scratch\n");
-    let said: Vec<_> = told.iter().filter_map(|line| line["stream"].as_str()).collect();
+    let messages = lines(&built.body);
+    assert_eq!(built.status, 200, "{messages:?}");
+    assert_eq!(messages[0]["stream"], "Step 1/6 : FROM scratch\n");
+    let output_lines: Vec<_> = messages.iter().filter_map(|line| line["stream"].as_str()).collect();
     assert!(
-        said.ends_with(&["Successfully tagged mine:2\n", "Successfully tagged mine:latest\n"]),
-        "{said:?}"
+        output_lines.ends_with(&["Successfully tagged mine:2\n", "Successfully tagged mine:latest\n"]),
+        "{output_lines:?}"
     );
-    let id = told.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("an id");
+    let id = messages.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("an id");
     let inspected = node.get("/images/mine:2/json").await.json();
     assert_eq!(inspected["Id"], id);
     let config = &inspected["Config"];
@@ -59,26 +59,26 @@ async fn a_build_uses_a_base_image_from_another_node() {
     assert_eq!(world.node(1).send("POST", "/build?t=base", file).await.status, 200);
     let file = context(&[("Dockerfile", "FROM base\nLABEL b=c\n")]);
     let built = world.node(2).send("POST", "/build?t=app", file).await;
-    let told = lines(&built.body);
+    let messages = lines(&built.body);
     assert!(
-        told.iter().any(|line| line["stream"] == "Successfully tagged app:latest\n"),
-        "{told:?}"
+        messages.iter().any(|line| line["stream"] == "Successfully tagged app:latest\n"),
+        "{messages:?}"
     );
-    assert!(!String::from_utf8_lossy(&built.body).contains("Pulling"), "{told:?}");
+    assert!(!String::from_utf8_lossy(&built.body).contains("Pulling"), "{messages:?}");
     let here = world.node(2).get("/images/base/json?node=board2").await.json();
     assert_eq!(here["Config"]["Env"][1], "A=1", "{here}");
     // Fetch the image the way container creation does.
-    assert!(bring(&world.control(3), "app").await.is_some());
+    assert!(ensure_local(&world.control(3), "app").await.is_some());
     assert_eq!(world.node(3).get("/images/app/json?node=board3").await.status, 200);
     // A tag moved on another node replaces a fetched copy, but not a locally built image.
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=2\n")]);
     assert_eq!(world.node(1).send("POST", "/build?t=base", file).await.status, 200);
-    let newer = bring(&world.control(1), "base").await;
-    assert_eq!(bring(&world.control(2), "base").await, newer);
+    let newer = ensure_local(&world.control(1), "base").await;
+    assert_eq!(ensure_local(&world.control(2), "base").await, newer);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=3\n")]);
     assert_eq!(world.node(2).send("POST", "/build?t=base", file).await.status, 200);
-    assert_ne!(bring(&world.control(2), "base").await, newer);
-    assert_eq!(bring(&world.control(1), "base").await, newer);
+    assert_ne!(ensure_local(&world.control(2), "base").await, newer);
+    assert_eq!(ensure_local(&world.control(1), "base").await, newer);
 }
 
 /// Serves files over HTTP.
@@ -164,13 +164,13 @@ async fn invalid_builds_are_rejected_with_a_reason() {
     }
     let file = [("Dockerfile", "FROM localhost:1/none")];
     let missing = node.send("POST", "/build?q=1", context(&file)).await;
-    let told = lines(&missing.body);
+    let messages = lines(&missing.body);
     assert_eq!(
-        told[0]["stream"], "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
+        messages[0]["stream"], "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
         "a quiet client gets the earlier output"
     );
-    assert_eq!(told[1]["errorDetail"]["code"], 1);
-    let error = told[1]["error"].as_str().expect("a string");
+    assert_eq!(messages[1]["errorDetail"]["code"], 1);
+    let error = messages[1]["error"].as_str().expect("a string");
     assert!(error.contains("registry localhost:1 cannot be reached"), "{error}");
     for path in ["/grpc", "/session"] {
         assert_eq!(node.post(path, &Value::Null).await.status, 501);

@@ -14,12 +14,12 @@ use tokio::{
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{Place, register::Doing};
+use super::{ConnectionHandle, register::Activity};
 
 /// Keeps a connection registered. Available in every request's extensions.
 #[derive(Clone)]
 pub struct Hold {
-    place: Place,
+    place: ConnectionHandle,
     end: CancellationToken,
     /// Never used to send: the connection waits for all senders to drop.
     _held: mpsc::Sender<Infallible>,
@@ -34,7 +34,7 @@ impl fmt::Debug for Hold {
 impl Hold {
     /// Returns a hold and a future that completes when all clones are dropped. Dropping the future
     /// cancels them.
-    pub(super) fn new(place: Place) -> (Self, impl Future<Output = ()>) {
+    pub(super) fn new(place: ConnectionHandle) -> (Self, impl Future<Output = ()>) {
         let (held, mut released) = mpsc::channel(1);
         let end = CancellationToken::new();
         let guard: DropGuard = end.clone().drop_guard();
@@ -57,7 +57,7 @@ impl Hold {
 
     /// Records stream activity on the connection.
     pub(crate) fn note(&self) {
-        self.place.note(Doing::Streaming);
+        self.place.note(Activity::Streaming);
     }
 }
 

@@ -21,11 +21,11 @@ pub(super) struct Number(u64);
 
 /// A connection's activity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Doing {
+pub(super) enum Activity {
     /// It is waiting for a request.
     Waiting,
     /// It is handling a request.
-    Answering,
+    Responding,
     /// It is sending an open-ended stream, such as events or followed logs.
     Streaming,
 }
@@ -37,7 +37,7 @@ pub(super) struct Full;
 #[derive(Debug)]
 struct Entry {
     client: Client,
-    doing: Doing,
+    doing: Activity,
     /// When the activity started, or when the stream last wrote data.
     since: Instant,
     end: CancellationToken,
@@ -45,13 +45,13 @@ struct Entry {
 
 /// The table of a listener's open connections.
 #[derive(Debug)]
-pub(super) struct Register {
+pub(super) struct ConnectionTable {
     limits: Limits,
     entries: BTreeMap<Number, Entry>,
     next: u64,
 }
 
-impl Register {
+impl ConnectionTable {
     pub(super) fn new(limits: Limits) -> Self {
         Self { limits, entries: BTreeMap::new(), next: 0 }
     }
@@ -65,12 +65,12 @@ impl Register {
         let is_over = self.count(&client, |_| true) >= self.limits.per_client;
         if is_over || self.entries.len() >= self.limits.connections {
             let only = is_over.then_some(&client);
-            self.give_way(only, |entry| entry.doing == Doing::Waiting)?;
+            self.evict(only, |entry| entry.doing == Activity::Waiting)?;
         }
         let number = Number(self.next);
         self.next += 1;
         let end = CancellationToken::new();
-        let entry = Entry { client, doing: Doing::Waiting, since: now, end: end.clone() };
+        let entry = Entry { client, doing: Activity::Waiting, since: now, end: end.clone() };
         self.entries.insert(number, entry);
         Ok((number, end))
     }
@@ -82,7 +82,7 @@ impl Register {
             return Ok(());
         }
         if self.count(&client, |_| true) >= self.limits.per_client {
-            self.give_way(Some(&client), |entry| entry.doing == Doing::Waiting)?;
+            self.evict(Some(&client), |entry| entry.doing == Activity::Waiting)?;
         }
         if let Some(entry) = self.entries.get_mut(&number) {
             entry.client = client;
@@ -91,27 +91,27 @@ impl Register {
     }
 
     /// Records the start of a request.
-    pub(super) fn begin(&mut self, number: Number, doing: Doing, now: Instant) -> Result<(), Full> {
+    pub(super) fn begin(&mut self, number: Number, activity: Activity, now: Instant) -> Result<(), Full> {
         let Some(entry) = self.entries.get(&number) else { return Err(Full) };
-        if doing == Doing::Streaming {
+        if activity == Activity::Streaming {
             let client = entry.client.clone();
-            let is_stream = |entry: &Entry| entry.doing == Doing::Streaming;
+            let is_stream = |entry: &Entry| entry.doing == Activity::Streaming;
             let is_over = self.count(&client, is_stream) >= self.limits.streams_per_client;
             let streams = self.entries.values().filter(|entry| is_stream(entry)).count();
             if is_over || streams >= self.limits.streams {
-                self.give_way(is_over.then_some(&client), |entry| {
+                self.evict(is_over.then_some(&client), |entry| {
                     is_stream(entry) && now.saturating_duration_since(entry.since) >= QUIET_AFTER
                 })?;
             }
         }
-        self.note(number, doing, now);
+        self.note(number, activity, now);
         Ok(())
     }
 
     /// Records a connection's activity.
-    pub(super) fn note(&mut self, number: Number, doing: Doing, now: Instant) {
+    pub(super) fn note(&mut self, number: Number, activity: Activity, now: Instant) {
         if let Some(entry) = self.entries.get_mut(&number) {
-            (entry.doing, entry.since) = (doing, now);
+            (entry.doing, entry.since) = (activity, now);
         }
     }
 
@@ -125,7 +125,7 @@ impl Register {
     }
 
     /// Evicts an eligible connection of `only`, or else of the client with the most.
-    fn give_way(
+    fn evict(
         &mut self,
         only: Option<&Client>,
         may_end: impl Fn(&Entry) -> bool,
@@ -158,13 +158,13 @@ mod tests {
         Limits { connections: 6, per_client: 4, streams: 3, streams_per_client: 2 };
 
     struct Test {
-        register: Register,
+        register: ConnectionTable,
         start: Instant,
     }
 
     impl Test {
         fn new() -> Self {
-            Self { register: Register::new(LIMITS), start: Instant::now() }
+            Self { register: ConnectionTable::new(LIMITS), start: Instant::now() }
         }
 
         fn at(&self, second: u64) -> Instant {
@@ -176,9 +176,9 @@ mod tests {
             self.register.enter(Client::Process(process), now).expect("below the limit")
         }
 
-        fn begin(&mut self, number: Number, doing: Doing, second: u64) -> Result<(), Full> {
+        fn begin(&mut self, number: Number, activity: Activity, second: u64) -> Result<(), Full> {
             let now = self.at(second);
-            self.register.begin(number, doing, now)
+            self.register.begin(number, activity, now)
         }
     }
 
@@ -207,7 +207,7 @@ mod tests {
         let mut test = Test::new();
         for _ in 0..4 {
             let (number, _) = test.enter(1, 0);
-            assert_eq!(test.begin(number, Doing::Answering, 0), Ok(()));
+            assert_eq!(test.begin(number, Activity::Responding, 0), Ok(()));
         }
         let now = test.at(100);
         assert_eq!(test.register.enter(Client::Process(1), now).err(), Some(Full));
@@ -218,18 +218,18 @@ mod tests {
     fn a_new_stream_evicts_only_an_idle_stream() {
         let mut test = Test::new();
         let streams: Vec<_> = (0..3).map(|_| test.enter(1, 0)).collect();
-        assert_eq!(test.begin(streams[0].0, Doing::Streaming, 0), Ok(()));
-        assert_eq!(test.begin(streams[1].0, Doing::Streaming, 0), Ok(()));
-        assert_eq!(test.begin(streams[2].0, Doing::Streaming, 9), Err(Full));
+        assert_eq!(test.begin(streams[0].0, Activity::Streaming, 0), Ok(()));
+        assert_eq!(test.begin(streams[1].0, Activity::Streaming, 0), Ok(()));
+        assert_eq!(test.begin(streams[2].0, Activity::Streaming, 9), Err(Full));
         let now = test.at(9);
-        test.register.note(streams[0].0, Doing::Streaming, now);
-        assert_eq!(test.begin(streams[2].0, Doing::Streaming, 10), Ok(()));
+        test.register.note(streams[0].0, Activity::Streaming, now);
+        assert_eq!(test.begin(streams[2].0, Activity::Streaming, 10), Ok(()));
         assert!(streams[1].1.is_cancelled() && !streams[0].1.is_cancelled());
         let (number, _) = test.enter(2, 11);
-        assert_eq!(test.begin(number, Doing::Streaming, 11), Ok(()));
+        assert_eq!(test.begin(number, Activity::Streaming, 11), Ok(()));
         let (number, _) = test.enter(3, 12);
-        assert_eq!(test.begin(number, Doing::Streaming, 12), Err(Full));
-        assert_eq!(test.begin(number, Doing::Answering, 12), Ok(()));
+        assert_eq!(test.begin(number, Activity::Streaming, 12), Err(Full));
+        assert_eq!(test.begin(number, Activity::Responding, 12), Ok(()));
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
         let mut test = Test::new();
         let (number, end) = test.enter(1, 0);
         test.register.leave(number);
-        assert_eq!(test.begin(number, Doing::Answering, 1), Err(Full));
+        assert_eq!(test.begin(number, Activity::Responding, 1), Err(Full));
         assert!(!end.is_cancelled() && test.register.entries.is_empty());
     }
 }

@@ -9,18 +9,18 @@ use std::{
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
 
-use super::{Place, register::Doing};
+use super::{ConnectionHandle, register::Activity};
 
 /// A body, and the connection that sends it.
 pub(super) struct Tracked {
     body: Body,
-    place: Place,
-    doing: Doing,
+    place: ConnectionHandle,
+    doing: Activity,
 }
 
 impl Tracked {
-    pub(super) fn new(body: Body, place: Place, doing: Doing) -> Self {
-        Self { body, place, doing }
+    pub(super) fn new(body: Body, place: ConnectionHandle, activity: Activity) -> Self {
+        Self { body, place, doing: activity }
     }
 }
 
@@ -33,8 +33,8 @@ impl HttpBody for Tracked {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        if self.doing == Doing::Streaming && frame.is_ready() {
-            self.place.note(Doing::Streaming);
+        if self.doing == Activity::Streaming && frame.is_ready() {
+            self.place.note(Activity::Streaming);
         }
         frame
     }
@@ -50,7 +50,7 @@ impl HttpBody for Tracked {
 
 impl Drop for Tracked {
     fn drop(&mut self) {
-        self.place.note(Doing::Waiting);
+        self.place.note(Activity::Waiting);
     }
 }
 

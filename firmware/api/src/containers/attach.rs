@@ -14,29 +14,29 @@ use bramble_control::{
     containers::{Kind, Subject},
     logs::relay,
 };
-use bramble_engine::Conversation;
+use bramble_engine::AttachStream;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf, split};
 
 use crate::{
-    detach::{Detaching, copy_input},
+    detach::{DetachDetector, copy_input},
     error::ApiError,
-    hijack::{Line, Shape, hijack},
+    hijack::{Line, OutputFormat, hijack},
     parameters::Parameters,
     websocket,
 };
 
 /// The requested streams.
 #[derive(Debug, Clone, Copy)]
-struct Wanted {
+struct AttachOptions {
     output: bool,
     errors: bool,
     input: bool,
-    shape: Shape,
+    shape: OutputFormat,
 }
 
 /// Delay between the response headers and replayed logs. Docker's Python SDK discards data that
 /// arrives with the headers.
-const HEAD_START: Duration = Duration::from_millis(20);
+const REPLAY_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) async fn attach(
     State(control): State<Arc<Control>>,
@@ -57,19 +57,19 @@ pub(super) async fn attach_by_websocket(
 ) -> Result<Response, ApiError> {
     let mut view = View::open(&control, &name, &parameters).await?;
     // WebSocket messages need no further framing.
-    view.wanted.shape = Shape::Raw;
+    view.wanted.shape = OutputFormat::Raw;
     websocket::answer(request, |line| view.show(line)).map_err(ApiError)
 }
 
 /// An attachment to a container.
 struct View {
-    wanted: Wanted,
+    wanted: AttachOptions,
     /// Past output.
     before: Option<LogReader>,
     /// The live streams.
-    conversation: Option<Conversation>,
+    conversation: Option<AttachStream>,
     /// The detach keys, if there is a terminal.
-    detaching: Option<Detaching>,
+    detaching: Option<DetachDetector>,
 }
 
 impl View {
@@ -100,13 +100,13 @@ impl View {
             true => Some(control.engine.attach(container.id).await?),
             false => None,
         };
-        let wanted = Wanted {
+        let wanted = AttachOptions {
             output: wants("stdout"),
             errors: wants("stderr"),
             input: wants("stdin") && container.config.open_stdin,
-            shape: Shape::of(container.config.tty),
+            shape: OutputFormat::of(container.config.tty),
         };
-        let keys = Detaching::parse(parameters.text("detachKeys"))?;
+        let keys = DetachDetector::parse(parameters.text("detachKeys"))?;
         let detaching = container.config.tty.then_some(keys);
         Ok(Self { wanted, before, conversation, detaching })
     }
@@ -115,7 +115,7 @@ impl View {
         let Self { wanted, before, conversation, detaching } = self;
         let (typed, mut shown) = split(line);
         if let Some(mut log) = before {
-            tokio::time::sleep(HEAD_START).await;
+            tokio::time::sleep(REPLAY_DELAY).await;
             while let Ok(Some(entry)) = log.next_now() {
                 if wanted.show(&mut shown, entry.stream, relay::text(&entry)).await.is_err() {
                     return;
@@ -123,14 +123,14 @@ impl View {
             }
         }
         if let Some(conversation) = conversation {
-            converse(conversation, wanted, (typed, detaching), &mut shown).await;
+            run_session(conversation, wanted, (typed, detaching), &mut shown).await;
         }
         // The client may have disconnected.
         drop(shown.shutdown().await);
     }
 }
 
-impl Wanted {
+impl AttachOptions {
     async fn show(
         &self,
         shown: &mut WriteHalf<Line>,
@@ -146,10 +146,10 @@ impl Wanted {
 }
 
 /// Copies the streams until the container exits, or the client disconnects or detaches.
-async fn converse(
-    mut conversation: Conversation,
-    wanted: Wanted,
-    typed: (ReadHalf<Line>, Option<Detaching>),
+async fn run_session(
+    mut conversation: AttachStream,
+    wanted: AttachOptions,
+    typed: (ReadHalf<Line>, Option<DetachDetector>),
     shown: &mut WriteHalf<Line>,
 ) {
     let mut typed = Some(typed);

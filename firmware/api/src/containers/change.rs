@@ -118,10 +118,10 @@ pub(super) async fn update(
     body: Body,
 ) -> Result<Json<Value>, ApiError> {
     let container = Subject::find_standalone(&control, &name, "update")?;
-    let asked = body::json(&headers, body).await?;
-    let policy = asked.get("RestartPolicy").cloned();
+    let requested = body::json(&headers, body).await?;
+    let policy = requested.get("RestartPolicy").cloned();
     let policy: Option<RestartPolicy> = policy.map(body::read).transpose()?;
-    let host: HostConfig = body::read(asked)?;
+    let host: HostConfig = body::read(requested)?;
     let mut warnings = super::create::unused("", &host.rest);
     warnings.extend(super::create::memory_warning(host.memory.max(host.memory_reservation)));
     control.engine.update(container.id, &host, policy).await?;

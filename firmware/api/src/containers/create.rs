@@ -11,8 +11,8 @@ use axum::{
 use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
 use bramble_build::parse_platform;
 use bramble_cluster::Platform;
-use bramble_control::{Control, ControlError, images::bring};
-use bramble_engine::{Asked, is_ignored_log_driver};
+use bramble_control::{Control, ControlError, images::ensure_local};
+use bramble_engine::{CreateOptions, is_ignored_log_driver};
 use bramble_workload::{Config, HostConfig, Passthrough};
 use serde_json::{Value, json};
 
@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Settings that have no effect or match fixed behaviour, and so need no warning.
-const AS_IT_IS: [(&str, &[&str]); 6] = [
+const SILENTLY_IGNORED: [(&str, &[&str]); 6] = [
     ("ArgsEscaped", &[]),
     ("ContainerIDFile", &[]),
     ("Runtime", &["runc", "io.containerd.runc.v2"]),
@@ -49,28 +49,28 @@ pub(super) async fn create(
     let mut networking = take("NetworkingConfig");
     let endpoints = networking.as_object_mut().and_then(|it| it.remove("EndpointsConfig"));
     let config: Config = read(Value::Object(body))?;
-    let asked = Asked {
+    let requested = CreateOptions {
         name: parameters.text("name").to_owned(),
-        image: bring(&control, &config.image).await,
+        image: ensure_local(&control, &config.image).await,
         config,
         endpoints: read(endpoints.unwrap_or_else(|| json!({})))?,
         host,
     };
     if let Some(platform) = parameters.non_empty("platform") {
-        is_for(&control, &asked.config.image, platform).await?;
+        is_for(&control, &requested.config.image, platform).await?;
     }
-    let mut warnings = unused("", &asked.config.rest);
-    warnings.extend(unused("HostConfig.", &asked.host.rest));
-    warnings.extend(memory_warning(asked.host.memory.max(asked.host.memory_reservation)));
-    warnings.extend(label_warnings(&asked.config.labels, LabelTarget::Container));
-    let driver = &asked.host.log_config.kind;
+    let mut warnings = unused("", &requested.config.rest);
+    warnings.extend(unused("HostConfig.", &requested.host.rest));
+    warnings.extend(memory_warning(requested.host.memory.max(requested.host.memory_reservation)));
+    warnings.extend(label_warnings(&requested.config.labels, LabelTarget::Container));
+    let driver = &requested.host.log_config.kind;
     if is_ignored_log_driver(driver) {
         warnings.push(format!(
             "log driver {driver} is not supported: logs stay on the node; read them with `docker \
              logs`"
         ));
     }
-    let container = control.engine.create(asked).await?;
+    let container = control.engine.create(requested).await?;
     let answer = json!({ "Id": container.id.to_string(), "Warnings": warnings });
     Ok((StatusCode::CREATED, Json(answer)))
 }
@@ -87,8 +87,8 @@ async fn is_for(control: &Control, image: &str, platform: &str) -> Result<(), Co
 }
 
 fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ControlError> {
-    let asked = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
-    if *has == asked {
+    let requested = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
+    if *has == requested {
         return Ok(());
     }
     Err(ControlError::Missing(format!(
@@ -107,17 +107,17 @@ pub(super) fn memory_warning(bytes: i64) -> Option<String> {
 /// Returns a warning for each ignored setting.
 pub(super) fn unused(prefix: &str, rest: &Passthrough) -> Vec<String> {
     let Value::Object(rest) = json!(rest) else { return Vec::new() };
-    let is_news = |(name, value): &(&String, &Value)| {
+    let needs_warning = |(name, value): &(&String, &Value)| {
         // Docker's client sends -1 for "unlimited".
         if **value == json!(-1) {
             return false;
         }
-        let known = AS_IT_IS.iter().find(|(known, _)| known == name);
+        let known = SILENTLY_IGNORED.iter().find(|(known, _)| known == name);
         known.is_none_or(|(_, words)| {
             !words.is_empty() && !value.as_str().is_some_and(|value| words.contains(&value))
         })
     };
-    let rest = rest.iter().filter(is_news).map(|(name, value)| (name.clone(), value.clone()));
+    let rest = rest.iter().filter(needs_warning).map(|(name, value)| (name.clone(), value.clone()));
     let left = leftovers(&Value::Object(rest.collect()), &json!({}));
     left.iter().map(|name| format!("{prefix}{name} is not supported and was ignored")).collect()
 }

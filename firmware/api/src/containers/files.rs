@@ -157,7 +157,7 @@ fn refused(container: &str, error: &FilesError) -> ControlError {
         FilesError::Missing { path } => ControlError::Missing(format!(
             "Could not find the file {path} in container {container}"
         )),
-        FilesError::Io { source, .. } if is_the_archives_fault(source) => {
+        FilesError::Io { source, .. } if is_invalid_archive(source) => {
             ControlError::invalid(error)
         }
         FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
@@ -165,7 +165,7 @@ fn refused(container: &str, error: &FilesError) -> ControlError {
     }
 }
 
-fn is_the_archives_fault(error: &io::Error) -> bool {
+fn is_invalid_archive(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidFilename, InvalidInput, UnexpectedEof};
     matches!(error.kind(), InvalidData | InvalidFilename | InvalidInput | UnexpectedEof)
 }

@@ -17,7 +17,7 @@ pub(super) const fn word(health: Health) -> &'static str {
 }
 
 /// The suffix after `Up 5 minutes`.
-pub(super) const fn behind_status(health: Health) -> &'static str {
+pub(super) const fn status_suffix(health: Health) -> &'static str {
     match health {
         Health::Untested => "",
         Health::Starting => " (health: starting)",

@@ -187,7 +187,7 @@ impl Listed {
             ("restarting", code) => {
                 format!("Restarting ({}) {elapsed} ago", code.unwrap_or_default())
             }
-            (_, None) => format!("Up {elapsed}{}", health::behind_status(self.health)),
+            (_, None) => format!("Up {elapsed}{}", health::status_suffix(self.health)),
             (_, Some(code)) => format!("Exited ({code}) {elapsed} ago"),
         };
         let mut shown = json!({
@@ -264,17 +264,17 @@ fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     // Traefik picks any of a container's addresses, and cannot reach the one on the ingress network.
     let is_backend = task.spec.container.labels.keys().any(|key| key.starts_with("traefik."));
     let shown = task.attachments.iter().filter(|attachment| {
-        let (id, asked) = (attachment.network.to_string(), &task.spec.networks);
-        !is_backend || task.attachments.len() == 1 || asked.iter().any(|it| it.target == id)
+        let (id, requested) = (attachment.network.to_string(), &task.spec.networks);
+        !is_backend || task.attachments.len() == 1 || requested.iter().any(|it| it.target == id)
     });
     let places = shown.map(|attachment| {
         let id = attachment.network.to_string();
         let network = map.networks.get(&attachment.network);
-        let asked = task.spec.networks.iter().filter(|asked| asked.target == id);
+        let requested = task.spec.networks.iter().filter(|requested| requested.target == id);
         let place = json!({
             "NetworkID": id,
             "EndpointID": task.id.to_string(),
-            "Aliases": asked.flat_map(|asked| &asked.aliases).collect::<Vec<_>>(),
+            "Aliases": requested.flat_map(|requested| &requested.aliases).collect::<Vec<_>>(),
             "IPAddress": attachment.ip,
             "IPPrefixLen": attachment.subnet.prefix(),
         });

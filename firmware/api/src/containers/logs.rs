@@ -45,7 +45,7 @@ pub(super) async fn logs(
     let frames = entries.filter_map(move |entry| {
         std::future::ready(match entry {
             Ok(entry) => style.write(None, &entry),
-            Err(error) => Some(style.complain(&format!("{error}\n"))),
+            Err(error) => Some(style.encode_error(&format!("{error}\n"))),
         })
     });
     Ok(streams::respond(style.shape.content_type(), frames))

@@ -17,7 +17,7 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
     let has = networks.container(container.state.run).unwrap_or_default();
     let hardware = has.hardware().map(|bytes| bytes.map(|byte| format!("{byte:02x}")).join(":"));
     let hardware = hardware.unwrap_or_default();
-    let places = container.endpoints.iter().map(|(key, asked)| {
+    let places = container.endpoints.iter().map(|(key, requested)| {
         let network = networks.find(key);
         let shared = if network.is_none() { networks.shared(key) } else { None };
         let name = shared.as_ref().map(|(_, network)| network.name.clone());
@@ -37,14 +37,14 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
         let attached = has.attached_container.iter().flat_map(|attached| &attached.places);
         let mut names = attached.filter(|place| Some(place.network) == id).map(|place| &place.names);
         let names = own.map(|own| &own.names).or_else(|| names.next_back());
-        let links = (!asked.links.is_empty()).then_some(&asked.links);
+        let links = (!requested.links.is_empty()).then_some(&requested.links);
         let shown = json!({
-            "IPAMConfig": asked.ipam_config,
+            "IPAMConfig": requested.ipam_config,
             "Links": links,
-            "Aliases": (!asked.aliases.is_empty()).then_some(&asked.aliases),
-            "MacAddress": if is_there { hardware.as_str() } else { &asked.mac_address },
-            "DriverOpts": asked.driver_opts,
-            "GwPriority": asked.gw_priority,
+            "Aliases": (!requested.aliases.is_empty()).then_some(&requested.aliases),
+            "MacAddress": if is_there { hardware.as_str() } else { &requested.mac_address },
+            "DriverOpts": requested.driver_opts,
+            "GwPriority": requested.gw_priority,
             "NetworkID": id.map(|id| id.to_string()).unwrap_or_default(),
             "EndpointID": if is_there { container.id.to_string() } else { String::new() },
             "Gateway": gateway(true),

@@ -21,14 +21,14 @@ use crate::{
 };
 
 /// The sampling interval when streaming.
-const EVERY: Duration = Duration::from_secs(1);
+const STREAM_INTERVAL: Duration = Duration::from_secs(1);
 /// The gap between the two samples of a single response, long enough for the kernel's tick
 /// resolution.
-const ONCE: Duration = Duration::from_millis(500);
+const SAMPLE_GAP: Duration = Duration::from_millis(500);
 
 /// One usage sample.
 #[derive(Debug, Clone, Default)]
-struct Look {
+struct Sample {
     /// The sampling time; `None` for an empty sample.
     at: Option<Timestamp>,
     usage: Usage,
@@ -42,27 +42,27 @@ pub(super) async fn stats(
 ) -> Result<Response, ApiError> {
     let Subject { id, name, .. } = Subject::find(&control, &id)?;
     let is_followed = parameters.get("stream").is_none_or(is_true);
-    let first = look(&control, &id).await;
+    let first = sample(&control, &id).await;
     if !is_followed {
-        let mut looks = [Look::default(), first];
-        if !parameters.flag("one-shot") && looks[1].at.is_some() {
-            tokio::time::sleep(ONCE).await;
-            looks = [std::mem::take(&mut looks[1]), look(&control, &id).await];
+        let mut samples = [Sample::default(), first];
+        if !parameters.flag("one-shot") && samples[1].at.is_some() {
+            tokio::time::sleep(SAMPLE_GAP).await;
+            samples = [std::mem::take(&mut samples[1]), sample(&control, &id).await];
         }
-        let [before, now] = looks;
+        let [before, now] = samples;
         return Ok(axum::Json(to_json(&id, &name, &before, &now)).into_response());
     }
-    let beginning = (Look::default(), Some(first));
+    let beginning = (Sample::default(), Some(first));
     let lines = stream::unfold(beginning, move |(before, first)| {
         let (control, id, name) = (Arc::clone(&control), id.clone(), name.clone());
         async move {
             let now = match first {
                 Some(first) => first,
                 None => {
-                    tokio::time::sleep(EVERY).await;
+                    tokio::time::sleep(STREAM_INTERVAL).await;
                     // End the stream when the container is removed.
                     Subject::find(&control, &id).ok()?;
-                    look(&control, &id).await
+                    sample(&control, &id).await
                 }
             };
             let line = streams::line(&to_json(&id, &name, &before, &now));
@@ -73,15 +73,15 @@ pub(super) async fn stats(
 }
 
 /// Samples a container's usage, which is zero if it is not running.
-async fn look(control: &Control, id: &str) -> Look {
+async fn sample(control: &Control, id: &str) -> Sample {
     let run = Subject::find(control, id).ok().and_then(|container| container.run());
-    let Some(run) = run else { return Look::default() };
+    let Some(run) = run else { return Sample::default() };
     let usage = control.containers.usage(run).await;
-    Look { at: Some(now()), usage }
+    Sample { at: Some(now()), usage }
 }
 
-fn to_json(id: &str, name: &str, before: &Look, now: &Look) -> Value {
-    let instant = |look: &Look| look.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
+fn to_json(id: &str, name: &str, before: &Sample, now: &Sample) -> Value {
+    let instant = |look: &Sample| look.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
     let usage = &now.usage;
     let mut stats = json!({
         "read": instant(now),
@@ -110,7 +110,7 @@ fn pids(usage: &Usage) -> Value {
     }
 }
 
-fn cpu(look: &Look) -> Value {
+fn cpu(look: &Sample) -> Value {
     let usage = &look.usage;
     let mut cpu = json!({
         "cpu_usage": {
@@ -135,7 +135,7 @@ fn cpu(look: &Look) -> Value {
     cpu
 }
 
-fn memory(look: &Look) -> Value {
+fn memory(look: &Sample) -> Value {
     let usage = &look.usage;
     if look.at.is_none() {
         return json!({});
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn stats_include_the_inputs_for_percentages() {
-        let look = |seconds: u64| Look {
+        let look = |seconds: u64| Sample {
             at: Some(Timestamp::from_millis(seconds * 1_000)),
             usage: Usage {
                 cpu: Duration::from_millis(500 * seconds),
@@ -234,7 +234,7 @@ mod tests {
 
     #[test]
     fn a_stopped_container_has_empty_stats() {
-        let nothing = Look::default();
+        let nothing = Sample::default();
         let stats = to_json("1", "web", &nothing, &nothing);
         assert_eq!(stats["read"], "0001-01-01T00:00:00Z");
         assert_eq!((&stats["memory_stats"], &stats["pids_stats"]), (&json!({}), &json!({})));

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::{error::ApiError, parameters::Parameters};
 
 /// The default `ps_args`.
-const USUAL: &str = "-ef";
+const DEFAULT_ARGUMENTS: &str = "-ef";
 /// The columns of `ps -ef`.
 const FULL: [&str; 8] = ["user", "pid", "ppid", "c", "stime", "tty", "time", "cmd"];
 /// The columns of `ps aux`.
@@ -41,7 +41,7 @@ pub(super) async fn top(
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let columns = columns(parameters.get("ps_args").unwrap_or(USUAL))?;
+    let columns = columns(parameters.get("ps_args").unwrap_or(DEFAULT_ARGUMENTS))?;
     let run = Subject::find(&control, &id)?.running()?;
     let host =
         HostInfo { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };

@@ -13,17 +13,17 @@ use tokio::{
 };
 
 use crate::{
-    detach::{Detaching, copy_input},
+    detach::{DetachDetector, copy_input},
     hijack::Line,
 };
 
 /// The size of one read.
-const PIECE: usize = 32 * 1_024;
+const CHUNK_BYTES: usize = 32 * 1_024;
 /// The limit on output drained after exit, which covers a full pipe buffer.
-const LAST_BYTES: usize = 1_024 * 1_024;
+const DRAIN_BYTES: usize = 1_024 * 1_024;
 /// The read timeout after exit. Child processes may keep the streams open indefinitely, while the
 /// process's own output is already buffered.
-const LAST_WORDS: Duration = Duration::from_millis(100);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
@@ -42,8 +42,8 @@ pub(super) enum Preparation {
 }
 
 /// Creates the streams that the client requested.
-pub(super) fn prepare(asked: &Create) -> io::Result<(ExecIo, Preparation)> {
-    if asked.tty {
+pub(super) fn prepare(requested: &Create) -> io::Result<(ExecIo, Preparation)> {
+    if requested.tty {
         let (io, terminal) = ExecIo::terminal()?;
         return Ok((io, Preparation::Terminal(terminal)));
     }
@@ -51,15 +51,15 @@ pub(super) fn prepare(asked: &Create) -> io::Result<(ExecIo, Preparation)> {
     let (piped, input, output, error) = ExecIo::piped()?;
     let mut streams = Streams { input: None, sources: Vec::new(), terminal: None };
     let mut io = nothing;
-    if asked.attach_stdin {
+    if requested.attach_stdin {
         io.stdin = piped.stdin;
         streams.input = Some(Box::new(input));
     }
-    if asked.attach_stdout {
+    if requested.attach_stdout {
         io.stdout = piped.stdout;
         streams.sources.push(Source::new(Channel::Stdout, Box::new(output)));
     }
-    if asked.attach_stderr {
+    if requested.attach_stderr {
         io.stderr = piped.stderr;
         streams.sources.push(Source::new(Channel::Stderr, Box::new(error)));
     }
@@ -84,42 +84,42 @@ struct Source {
     channel: Channel,
     reader: Reader,
     /// The last chunk, preceded by space for a frame header.
-    piece: Vec<u8>,
+    chunk: Vec<u8>,
 }
 
 impl Source {
     fn new(channel: Channel, reader: Reader) -> Self {
-        Self { channel, reader, piece: Vec::new() }
+        Self { channel, reader, chunk: Vec::new() }
     }
 
     /// Reads a chunk and returns its length, or 0 at end of file.
     async fn read(&mut self) -> usize {
-        self.piece.clear();
-        self.piece.reserve(HEADER_BYTES + PIECE);
-        self.piece.resize(HEADER_BYTES, 0);
-        self.reader.read_buf(&mut self.piece).await.unwrap_or(0)
+        self.chunk.clear();
+        self.chunk.reserve(HEADER_BYTES + CHUNK_BYTES);
+        self.chunk.resize(HEADER_BYTES, 0);
+        self.reader.read_buf(&mut self.chunk).await.unwrap_or(0)
     }
 
     /// The last chunk, framed if requested.
     fn written(&mut self, is_framed: bool) -> &[u8] {
         if !is_framed {
-            return &self.piece[HEADER_BYTES..];
+            return &self.chunk[HEADER_BYTES..];
         }
-        let length = self.piece.len() - HEADER_BYTES;
-        self.piece[..HEADER_BYTES].copy_from_slice(&header(self.channel, length));
-        &self.piece
+        let length = self.chunk.len() - HEADER_BYTES;
+        self.chunk[..HEADER_BYTES].copy_from_slice(&header(self.channel, length));
+        &self.chunk
     }
 }
 
 /// Copies the streams until the process exits. Output is drained even without a client, so the
 /// process never blocks.
-pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: bool, exec: &Exec) {
-    let (listening, speaking) = client.map(split).unzip();
+pub(super) async fn run_session(streams: Streams, client: Option<Line>, is_framed: bool, exec: &Exec) {
+    let (read_half, write_half) = client.map(split).unzip();
     let Streams { input, mut sources, terminal } = streams;
     // The keys were validated when the exec was created.
-    let keys = terminal.as_ref().and_then(|_| Detaching::parse(&exec.request.detach_keys).ok());
+    let keys = terminal.as_ref().and_then(|_| DetachDetector::parse(&exec.request.detach_keys).ok());
     let typing = async {
-        if let (Some(client), Some(mut input)) = (listening, input) {
+        if let (Some(client), Some(mut input)) = (read_half, input) {
             if copy_input(client, &mut input, keys).await {
                 return;
             }
@@ -142,7 +142,7 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
         pending().await
     };
     tokio::select! {
-        () = show(&mut sources, speaking, is_framed, exec) => return,
+        () = show(&mut sources, write_half, is_framed, exec) => return,
         () = typing => {}
         () = resizing => {}
     }
@@ -165,11 +165,11 @@ async fn show(
                 biased;
                 (length, index, _) = reading => (length, index),
                 () = exec.ended() => {
-                    last_bytes = Some(LAST_BYTES);
+                    last_bytes = Some(DRAIN_BYTES);
                     continue;
                 }
             },
-            Some(_) => match timeout(LAST_WORDS, reading).await {
+            Some(_) => match timeout(DRAIN_TIMEOUT, reading).await {
                 Ok((length, index, _)) => (length, index),
                 Err(_) => break,
             },

@@ -7,7 +7,7 @@ use crate::fixture::{FakeNode, World, containers, node_id};
 
 /// A process's output and exit code.
 #[derive(Debug, PartialEq, Eq)]
-struct Said {
+struct ExecOutput {
     output: String,
     error: String,
     code: Value,
@@ -22,43 +22,43 @@ fn nodes() -> std::sync::Arc<World> {
 }
 
 /// Runs `sh -c line` through a node, with `input` on stdin.
-async fn exec(world: &World, node: u8, line: &str, input: &[u8]) -> Said {
+async fn exec(world: &World, node: u8, line: &str, input: &[u8]) -> ExecOutput {
     let client = world.node(node);
     let container = containers::running().id;
-    let asked = json!({
+    let requested = json!({
         "Cmd": ["sh", "-c", line],
         "AttachStdin": true,
         "AttachStdout": true,
         "AttachStderr": true,
     });
-    let created = client.post(&format!("/containers/{container}/exec"), &asked).await;
+    let created = client.post(&format!("/containers/{container}/exec"), &requested).await;
     assert_eq!(created.status, 201, "{}", created.message());
     let id = created.json()["Id"].as_str().expect("an id").to_owned();
     assert_eq!(record::node(&id), Some(node_id(2)), "it belongs to the container's node");
-    let (head, said) = converse(world, node, &id, input).await;
+    let (head, said) = run_session(world, node, &id, input).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();
     let (output, error) = unframed(&said);
-    Said { output, error, code: inspected["ExitCode"].clone() }
+    ExecOutput { output, error, code: inspected["ExitCode"].clone() }
 }
 
 /// Starts an exec on a new connection, and returns the response headers and the data after them.
-async fn converse(world: &World, node: u8, id: &str, input: &[u8]) -> (String, Vec<u8>) {
+async fn run_session(world: &World, node: u8, id: &str, input: &[u8]) -> (String, Vec<u8>) {
     let stream = world.dial(node_id(node)).expect("a node");
-    let (mut listening, mut speaking) = tokio::io::split(stream);
+    let (mut read_half, mut write_half) = tokio::io::split(stream);
     let head = format!(
         "POST /v1.45/exec/{id}/start HTTP/1.1\r\nHost: docker\r\n\
          Connection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}"
     );
     let said = async {
-        speaking.write_all(head.as_bytes()).await.expect("it is sent");
+        write_half.write_all(head.as_bytes()).await.expect("it is sent");
         // Writes fail if the process has exited.
-        let _ = speaking.write_all(input).await;
-        let _ = speaking.shutdown().await;
+        let _ = write_half.write_all(input).await;
+        let _ = write_half.shutdown().await;
     };
     let mut answer = Vec::new();
-    let heard = async { listening.read_to_end(&mut answer).await.expect("a response") };
+    let heard = async { read_half.read_to_end(&mut answer).await.expect("a response") };
     tokio::join!(said, heard);
     let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers") + 4;
     let body = answer.split_off(end);
@@ -90,7 +90,7 @@ async fn exec_streams_work_through_any_node() {
         let line = "tr a-z A-Z; echo oops >&2; exit 3";
         let said = exec(&world, node, line, b"hello").await;
         let expected =
-            Said { output: "HELLO".to_owned(), error: "oops\n".to_owned(), code: json!(3) };
+            ExecOutput { output: "HELLO".to_owned(), error: "oops\n".to_owned(), code: json!(3) };
         assert_eq!(said, expected, "node {node}");
     }
 }
@@ -101,8 +101,8 @@ async fn a_client_without_an_upgrade_receives_output() {
     let world = nodes();
     let client = world.node(1);
     let path = format!("/containers/{}/exec", containers::running().id);
-    let asked = json!({"Cmd": ["echo", "hello"], "AttachStdout": true});
-    let created = client.post(&path, &asked).await.json();
+    let requested = json!({"Cmd": ["echo", "hello"], "AttachStdout": true});
+    let created = client.post(&path, &requested).await.json();
     let id = created["Id"].as_str().expect("an id");
     let said = client.post(&format!("/exec/{id}/start"), &json!({})).await;
     assert_eq!((said.status, unframed(&said.body).0.as_str()), (200, "hello\n"));
@@ -136,7 +136,7 @@ async fn a_missing_program_has_the_shell_exit_code() {
     let path = format!("/containers/{container}/exec");
     let created = client.post(&path, &json!({"Cmd": ["/no/such/program"]})).await.json();
     let id = created["Id"].as_str().expect("an id");
-    let (_, said) = converse(&world, 1, id, b"").await;
+    let (_, said) = run_session(&world, 1, id, b"").await;
     assert!(unframed(&said).0.contains("executable file not found in $PATH"));
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();
     assert_eq!((&inspected["ExitCode"], &inspected["Running"]), (&json!(127), &json!(false)));

@@ -6,7 +6,7 @@ use crate::connections::{Client, Connections, Limits};
 
 /// Echoes input until end of file.
 async fn echo(request: Request) -> Response {
-    hijack(request, Shape::Raw, |line| async move {
+    hijack(request, OutputFormat::Raw, |line| async move {
         let (mut heard, mut said) = split(line);
         drop(copy(&mut heard, &mut said).await);
         drop(said.shutdown().await);
@@ -83,12 +83,12 @@ async fn a_half_closed_client_reads_until_the_server_closes() {
     let joined = tokio::spawn(join(near, far));
     client.write_all(b"a request").await.expect("received");
     client.shutdown().await.expect("sent");
-    let mut asked = String::new();
-    server.read_to_string(&mut asked).await.expect("a request");
+    let mut requested = String::new();
+    server.read_to_string(&mut requested).await.expect("a request");
     server.write_all(b"a response").await.expect("received");
     drop(server);
     let mut answered = String::new();
     client.read_to_string(&mut answered).await.expect("a response");
-    assert_eq!((asked.as_str(), answered.as_str()), ("a request", "a response"));
+    assert_eq!((requested.as_str(), answered.as_str()), ("a request", "a response"));
     joined.await.expect("it ends while the client is connected");
 }

@@ -29,14 +29,14 @@ const REGISTRY_CONFIG: HeaderName = HeaderName::from_static("x-registry-config")
 
 /// The request's registry credentials, if any.
 pub(crate) fn of_request(headers: &HeaderMap) -> Option<Credentials> {
-    read::<Credentials>(headers, &REGISTRY_AUTH).filter(|it| !it.is_nobody())
+    read::<Credentials>(headers, &REGISTRY_AUTH).filter(|it| !it.is_anonymous())
 }
 
 /// The credentials for all registries that a build request carries.
 pub(crate) fn logins(headers: &HeaderMap) -> Logins {
     let configs: Option<BTreeMap<String, Credentials>> = read(headers, &REGISTRY_CONFIG);
     let configs = configs.into_iter().flatten();
-    Logins::new(configs.filter(|(_, credentials)| !credentials.is_nobody()))
+    Logins::new(configs.filter(|(_, credentials)| !credentials.is_anonymous()))
 }
 
 /// Decodes a base64 JSON header with any padding. As in Docker, invalid values are ignored, because
@@ -55,7 +55,7 @@ pub(super) async fn log_in(
     Json(config): Json<Credentials>,
 ) -> Result<Json<Value>, ApiError> {
     let registry = config.server_address.clone();
-    let credentials = (!config.is_nobody()).then_some(config).ok_or_else(|| {
+    let credentials = (!config.is_anonymous()).then_some(config).ok_or_else(|| {
         ControlError::BadRequest("a username and a password are required to log in".to_owned())
     })?;
     logins::check(&control, &registry, credentials).await?;

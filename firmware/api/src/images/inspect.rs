@@ -5,7 +5,7 @@ use bramble_control::images::catalog::CatalogImage;
 use serde_json::{Value, json};
 
 /// Defaults for the fields that an image's configuration omits.
-fn unsaid() -> Value {
+fn config_defaults() -> Value {
     json!({
         "Hostname": "",
         "Domainname": "",
@@ -32,7 +32,7 @@ pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
     let (repo_tags, repo_digests) = references(&entry.image.digest, &entry.image.names);
     let text = |key: &str| config[key].as_str().unwrap_or_default();
     let layers = config.pointer("/rootfs/diff_ids").cloned().unwrap_or_else(|| json!([]));
-    let mut run = unsaid();
+    let mut run = config_defaults();
     if let (Some(run), Some(said)) = (run.as_object_mut(), config["config"].as_object()) {
         run.extend(said.clone());
     }

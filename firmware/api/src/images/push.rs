@@ -13,7 +13,7 @@ use bramble_control::{
     images::{catalog::Scope, push},
     peer::{self, Call},
 };
-use bramble_images::{Published, PushStep, TellPush};
+use bramble_images::{Published, PushStep, PushProgress};
 use serde_json::{Value, json};
 
 use super::{credentials, layer_progress::LayerProgress};
@@ -51,7 +51,7 @@ pub(super) async fn push(
     .await
 }
 
-fn reporter(progress: Arc<Mutex<LayerProgress>>) -> TellPush {
+fn reporter(progress: Arc<Mutex<LayerProgress>>) -> PushProgress {
     Arc::new(move |blob, step| {
         let (status, bytes) = match step {
             PushStep::Preparing => ("Preparing", None),

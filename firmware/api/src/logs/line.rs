@@ -10,7 +10,7 @@ use bramble_control::{
     },
 };
 
-use crate::{hijack::Shape, parameters::Parameters};
+use crate::{hijack::OutputFormat, parameters::Parameters};
 
 /// Log format options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) struct Style {
     has_times: bool,
     /// Whether to prefix the source.
     has_details: bool,
-    pub(crate) shape: Shape,
+    pub(crate) shape: OutputFormat,
 }
 
 impl Style {
@@ -34,7 +34,7 @@ impl Style {
             has_errors: parameters.flag("stderr"),
             has_times: parameters.flag("timestamps"),
             has_details: parameters.flag("details"),
-            shape: Shape::of(is_raw),
+            shape: OutputFormat::of(is_raw),
         };
         if !style.has_output && !style.has_errors {
             let message = "Bad parameters: you must choose at least one stream (stdout, stderr)";
@@ -71,7 +71,7 @@ impl Style {
     }
 
     /// Encodes a daemon error, at which clients stop reading.
-    pub(crate) fn complain(&self, message: &str) -> Vec<u8> {
+    pub(crate) fn encode_error(&self, message: &str) -> Vec<u8> {
         self.shape.encode(Channel::Engine, message.into())
     }
 }

@@ -120,7 +120,7 @@ fn some_node(pinned: Option<Role>) -> bramble_cluster::Node {
 
 #[test]
 fn only_a_role_change_pins_the_role() {
-    for (pinned, asked, expected) in [
+    for (pinned, requested, expected) in [
         (None, "worker", None),
         (None, "", None),
         (None, "manager", Some(Role::Manager)),
@@ -128,9 +128,9 @@ fn only_a_role_change_pins_the_role() {
         (Some(Role::Manager), "worker", Some(Role::Worker)),
         (Some(Role::Worker), "worker", Some(Role::Worker)),
     ] {
-        let wanted = NodeSpec { role: asked.to_owned(), ..NodeSpec::default() };
+        let wanted = NodeSpec { role: requested.to_owned(), ..NodeSpec::default() };
         let wanted = wanted.into_cluster(&some_node(pinned)).expect("valid");
-        assert_eq!(wanted.role, expected, "{pinned:?} {asked}");
+        assert_eq!(wanted.role, expected, "{pinned:?} {requested}");
     }
 }
 

@@ -75,7 +75,7 @@ async fn a_change_waits_for_the_next_leader_when_the_old_one_is_lost() {
     world.cut(1);
     let client = world.node(2);
     let election = async {
-        world.dialled_in_vain().await;
+        world.wait_for_failed_dial().await;
         world.lead(Some(3));
     };
     let spec = web();

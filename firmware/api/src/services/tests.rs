@@ -86,8 +86,8 @@ async fn invalid_services_are_rejected_without_changes() {
 #[tokio::test]
 async fn a_service_waits_for_an_image_whose_registry_is_unreachable() {
     let world = World::new(1);
-    let asked = with("/TaskTemplate/ContainerSpec/Image", json!("localhost:1/nginx"));
-    let answer = world.node(1).post("/services/create", &asked).await;
+    let requested = with("/TaskTemplate/ContainerSpec/Image", json!("localhost:1/nginx"));
+    let answer = world.node(1).post("/services/create", &requested).await;
     assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
     let warnings = answer.json()["Warnings"].to_string();
     assert!(warnings.contains("registry localhost:1 cannot be reached"), "{warnings}");

@@ -6,7 +6,7 @@ mod layout;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, World, unique},
+    fixture::{TestResponse, Client, World, unique},
     routes::Permission,
 };
 
@@ -30,7 +30,7 @@ fn request(compose: &str) -> Value {
 }
 
 /// `action kind name` of each change in a response.
-fn changes(answer: &Answer) -> Vec<String> {
+fn changes(answer: &TestResponse) -> Vec<String> {
     assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
     let answer = answer.json();
     let word = |value: &Value| value.as_str().expect("a word").to_owned();

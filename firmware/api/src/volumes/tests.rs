@@ -11,8 +11,8 @@ fn names(answer: &Value) -> Vec<&str> {
 async fn volumes_are_created_listed_inspected_and_removed() {
     let world = World::new(1);
     let node = world.node(1);
-    let asked = json!({"Name": "films", "Labels": {"room": "kitchen"}, "DriverOpts": null});
-    let created = node.post("/volumes/create", &asked).await;
+    let requested = json!({"Name": "films", "Labels": {"room": "kitchen"}, "DriverOpts": null});
+    let created = node.post("/volumes/create", &requested).await;
     assert_eq!(created.status, 201, "{}", created.message());
     let created = created.json();
     assert_eq!(created["Driver"], "local");
@@ -52,15 +52,15 @@ async fn volumes_are_created_listed_inspected_and_removed() {
 async fn invalid_volumes_are_rejected() {
     let world = World::new(1);
     let node = world.node(1);
-    for (asked, status, word) in [
+    for (requested, status, word) in [
         (json!({"Name": "a/b"}), 400, "invalid volume name"),
         (json!({"Name": "a", "Driver": "rexray"}), 404, "unknown volume driver `rexray`"),
         (json!({"Name": "a", "DriverOpts": {"type": "nfs"}}), 400, "\"device\""),
         (json!({"Name": "a", "DriverOpts": {"colour": "red"}}), 400, "\"colour\""),
         (json!({"Name": "a", "ClusterVolumeSpec": {"Group": "x"}}), 501, "ClusterVolumeSpec"),
     ] {
-        let refused = node.post("/volumes/create", &asked).await;
-        assert_eq!(refused.status, status, "{asked}");
+        let refused = node.post("/volumes/create", &requested).await;
+        assert_eq!(refused.status, status, "{requested}");
         assert!(refused.message().contains(word), "{}", refused.message());
     }
 }

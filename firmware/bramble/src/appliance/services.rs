@@ -34,7 +34,7 @@ pub(crate) fn start(
 }
 
 /// Prints on the console that the API is ready, with the time since PID 1 started.
-pub(crate) fn say_ready(report: Option<&Report>) {
+pub(crate) fn print_ready(report: Option<&Report>) {
     let kernel = report.map_or(0, |report| report.kernel_ms);
     let now = u64::try_from(clock::since_power_on().as_millis()).unwrap_or(u64::MAX);
     Consoles::print(&format!("API ready after {} ms", now.saturating_sub(kernel)));

@@ -5,7 +5,7 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    bramble::play_part().unwrap_or_else(|| {
+    bramble::run_internal_role().unwrap_or_else(|| {
         eprintln!(
             "bramble: the appliance has no CLI: use `docker` or `bramble` on another machine"
         );

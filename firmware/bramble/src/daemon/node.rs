@@ -25,7 +25,7 @@ use bramble_control::{
     Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
     operating_system::Power, password::PasswordVerifier,
 };
-use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
+use bramble_engine::{Engine, EnvironmentSource, Networks, Options as EngineOptions, NetworkEnvironment};
 use bramble_host::{Sources, boot::Report, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::Manager;
@@ -63,9 +63,9 @@ const REQUESTS: usize = 4;
 
 /// The reason why the daemon exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
+pub(crate) enum ExitReason {
     /// A shutdown was requested. The supervisor exits too.
-    Orderly,
+    Shutdown,
     /// The node left its cluster, and the daemon restarts.
     Restart,
     /// The supervisor exits too, and the node reboots.
@@ -75,7 +75,7 @@ pub(crate) enum End {
 }
 
 /// The components of a running node.
-struct Parts {
+struct Components {
     supervisor: Supervisor,
     engine: Engine,
     links: ContainerLinks,
@@ -97,7 +97,7 @@ pub(crate) async fn run(
     config: Config,
     warnings: HealthWarnings,
     raft: &Handle,
-) -> Result<End> {
+) -> Result<ExitReason> {
     let report = load_report(daemon, &warnings);
     let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
     let mut tasks = Tasks::new();
@@ -125,13 +125,13 @@ pub(crate) async fn run(
         serve_api(&config, &parts, &control, &certificate, Arc::clone(&socket), &mut tasks)?;
     let dashboard_fingerprint =
         serve_dashboard(daemon, &config, &parts, &control, router, certificate, &mut tasks);
-    let Parts { peering, manager, agent, os, .. } = &parts;
+    let Components { peering, manager, agent, os, .. } = &parts;
     let disk = report.as_ref().and_then(|report| report.disk.clone());
     let sources = password_sources(daemon, &config, disk.clone(), was_member);
     let context = Arc::clone(&control);
     tasks.spawn(admin_password::run(context, peering.clone(), sources, warnings.clone()).map(Ok));
     if let Some(network) = network.clone() {
-        services::say_ready(report.as_ref());
+        services::print_ready(report.as_ref());
         if let Some(led) = Led::of_this_board(&Sources::default()) {
             tasks.spawn(
                 led::run(led, peering.clone(), manager.clone(), warnings.clone()).err_into(),
@@ -161,18 +161,18 @@ pub(crate) async fn run(
 /// Runs the agent until there is a reason to exit. Shuts down cleanly, except after a failure.
 async fn supervise(
     daemon: &Daemon,
-    parts: &Parts,
+    parts: &Components,
     socket: &Socket,
     mut tasks: Tasks,
     [mut terminate, mut interrupt]: [Signal; 2],
-) -> Result<End> {
+) -> Result<ExitReason> {
     let end = tokio::select! {
-        _ = terminate.recv() => Ok(End::Orderly),
-        _ = interrupt.recv() => Ok(End::Orderly),
-        () = parts.restart.notified() => Ok(End::Restart),
+        _ = terminate.recv() => Ok(ExitReason::Shutdown),
+        _ = interrupt.recv() => Ok(ExitReason::Shutdown),
+        () = parts.restart.notified() => Ok(ExitReason::Restart),
         Some(power) = parts.os.shutdown_requested() => Ok(match power {
-            Power::Reboot => End::Reboot,
-            Power::Off => End::PowerOff,
+            Power::Reboot => ExitReason::Reboot,
+            Power::Off => ExitReason::PowerOff,
         }),
         ended = run_agent(daemon, parts) => ended,
         error = ending::first_failure(&mut tasks, &daemon.data_dir) => Err(error),
@@ -216,7 +216,7 @@ async fn start(
     report: Option<&Report>,
     warnings: &HealthWarnings,
     raft: &Handle,
-) -> Result<Parts> {
+) -> Result<Components> {
     let mut description = describe(daemon, config)?;
     add_storage_labels(&mut description, daemon);
     if let Some(mqtt) = &config.mqtt {
@@ -264,7 +264,7 @@ async fn start(
     }
     let (agent, restart) = (CurrentAgent::default(), Arc::default());
     let links = ContainerLinks::new(daemon.run_dir.join(bramble_agent::LINKS));
-    let look_around = look_around(&peering, &agent);
+    let look_around = host_network_usage(&peering, &agent);
     let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, look_around);
     let networks = networks.context("failed to load this node's networks")?;
     let own = EngineOptions { supervisor: supervisor.clone(), images: images.clone(), networks };
@@ -272,23 +272,23 @@ async fn start(
     let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone())
         .with_host_config(daemon.config.as_deref().filter(|_| !daemon.appliance));
     let warnings = warnings.clone();
-    Ok(Parts { supervisor, engine, links, images, peering, manager, agent, restart, warnings, os })
+    Ok(Components { supervisor, engine, links, images, peering, manager, agent, restart, warnings, os })
 }
 
 /// Provides the addresses and ports that local networks must not conflict with.
-fn look_around(peering: &Peering, agent: &CurrentAgent) -> LookAround {
+fn host_network_usage(peering: &Peering, agent: &CurrentAgent) -> EnvironmentSource {
     let (peering, agent) = (peering.clone(), agent.clone());
     Arc::new(move || {
         let map = agent.get().map(|agent| Arc::clone(&agent.network_map().borrow()));
         let mut subnets = peering.description().networks;
         // A single address may be a resolver that runs on one of the node's own networks.
         subnets.retain(|subnet| subnet.size() > 1);
-        Surroundings { node: peering.node_id(), map: map.unwrap_or_default(), subnets }
+        NetworkEnvironment { node: peering.node_id(), map: map.unwrap_or_default(), subnets }
     })
 }
 
 /// Runs the agent while this node is a member. The daemon restarts when the membership ends.
-async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
+async fn run_agent(daemon: &Daemon, parts: &Components) -> Result<ExitReason> {
     let mut membership = parts.peering.membership();
     let member = tokio::select! {
         // Check membership first: even briefly running standalone would tear down the mesh.
@@ -328,7 +328,7 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
             membership.member().is_none_or(|member| member.cluster != cluster)
         }) => {
             lost.context("peering has stopped")?;
-            Ok(End::Restart)
+            Ok(ExitReason::Restart)
         }
     }
 }
@@ -337,7 +337,7 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
 fn start_discovery(
     daemon: &Daemon,
     config: &Config,
-    Parts { peering, manager, agent, .. }: &Parts,
+    Components { peering, manager, agent, .. }: &Components,
     network: Option<watch::Receiver<Status>>,
     tasks: &mut Tasks,
 ) -> Result<(mpsc::Sender<Request>, bool)> {
@@ -362,7 +362,7 @@ fn start_discovery(
 
 fn membership(
     daemon: &Daemon,
-    parts: &Parts,
+    parts: &Components,
     discovers: bool,
     requests: mpsc::Sender<Request>,
     socket: Arc<Socket>,
@@ -388,7 +388,7 @@ async fn control(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    Parts { supervisor, engine, images, peering, manager, agent, warnings, os, .. }: &Parts,
+    Components { supervisor, engine, images, peering, manager, agent, warnings, os, .. }: &Components,
     membership: NodeMembership,
 ) -> Arc<Control> {
     let node = Arc::new(ThisNode {

@@ -8,19 +8,19 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Client, Query, Refused, carried, escape, is_not_found};
+use super::{Client, Query, Refused, write_body, escape, is_not_found};
 
 /// How long to wait for quorum.
-const MANAGERS_WITHIN: Duration = Duration::from_secs(60);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Poll interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Cluster resources with a `/create` endpoint.
 const OBJECTS: [&str; 5] = ["/services/", "/secrets/", "/configs/", "/networks/", "/nodes/"];
 
 /// The object state that shows that a change was applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Sign {
+enum Evidence {
     /// The object exists.
     There,
     /// The object no longer exists.
@@ -30,18 +30,18 @@ enum Sign {
 }
 
 /// The path to inspect and the expected result; `None` if the outcome is not observable.
-fn sign(method: &Method, path: &str, query: &Query, body: &Value) -> Option<(String, Sign)> {
+fn sign(method: &Method, path: &str, query: &Query, body: &Value) -> Option<(String, Evidence)> {
     let objects = OBJECTS.iter().find(|objects| path.starts_with(**objects));
     if *method == Method::DELETE {
-        return objects.map(|_| (path.to_owned(), Sign::Gone));
+        return objects.map(|_| (path.to_owned(), Evidence::Gone));
     }
     if let Some(objects) = path.strip_suffix("create").filter(|it| OBJECTS.contains(it)) {
         let name = body.get("Name")?.as_str()?;
-        return Some((format!("{objects}{}", escape(name)), Sign::There));
+        return Some((format!("{objects}{}", escape(name)), Evidence::There));
     }
     let object = path.strip_suffix("/update")?;
     let version = query.0.split(['?', '&']).find_map(|it| it.strip_prefix("version="))?;
-    Some((object.to_owned(), Sign::Later(version.parse().ok()?)))
+    Some((object.to_owned(), Evidence::Later(version.parse().ok()?)))
 }
 
 impl Client {
@@ -63,10 +63,10 @@ impl Client {
         let started = Instant::now();
         // Listing fails while there is no leader.
         while let Err(error) = self.get::<Value>("/nodes", &Query::new()).await {
-            if started.elapsed() >= MANAGERS_WITHIN {
+            if started.elapsed() >= QUORUM_TIMEOUT {
                 return Err(error.context(lost));
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(POLL_INTERVAL).await;
         }
         let found = match self.get::<Value>(&object, &Query::new()).await {
             Ok(found) => Some(found),
@@ -74,18 +74,18 @@ impl Client {
             Err(error) => return Err(error.context(lost)),
         };
         let is_made = match (&sign, &found) {
-            (Sign::There, Some(_)) | (Sign::Gone, None) => true,
-            (Sign::Later(version), Some(found)) => {
+            (Evidence::There, Some(_)) | (Evidence::Gone, None) => true,
+            (Evidence::Later(version), Some(found)) => {
                 read::<Version>(&found["Version"]).is_ok_and(|current| current.index > *version)
             }
             _ => false,
         };
         if !is_made {
-            let carried = carried(&method, body)?;
+            let carried = write_body(&method, body)?;
             return self.call(method, path, query, carried).await;
         }
         // The object has the same ID field as the lost response.
-        Ok(found.filter(|_| sign == Sign::There).unwrap_or_default())
+        Ok(found.filter(|_| sign == Evidence::There).unwrap_or_default())
     }
 }
 
@@ -117,15 +117,15 @@ mod tests {
         let found = |path: &str, sign| Some((path.to_owned(), sign));
         assert_eq!(
             sign(&post, "/services/create", &nothing, &web),
-            found("/services/web", Sign::There)
+            found("/services/web", Evidence::There)
         );
         assert_eq!(
             sign(&post, "/services/web/update", &update, &web),
-            found("/services/web", Sign::Later(7))
+            found("/services/web", Evidence::Later(7))
         );
         assert_eq!(
             sign(&delete, "/nodes/a", &nothing, &Value::Null),
-            found("/nodes/a", Sign::Gone)
+            found("/nodes/a", Evidence::Gone)
         );
         // A one-time response cannot be recovered.
         assert_eq!(sign(&post, "/bramble/accesses", &nothing, &web), None);

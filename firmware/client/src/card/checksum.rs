@@ -24,7 +24,7 @@ pub(crate) enum ChecksumError {
     },
     /// The checksum file does not contain a checksum.
     #[error("{path} contains no SHA-256 checksum")]
-    NoSum {
+    NoChecksum {
         /// The checksum file.
         path: PathBuf,
     },
@@ -61,14 +61,14 @@ pub(crate) fn expected(image: &Path) -> Result<Option<String>, ChecksumError> {
     let sum = text.split_ascii_whitespace().next().unwrap_or_default().to_ascii_lowercase();
     match sum.len() == 64 && sum.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         true => Ok(Some(sum)),
-        false => Err(ChecksumError::NoSum { path }),
+        false => Err(ChecksumError::NoChecksum { path }),
     }
 }
 
 /// Verifies the image against its checksum file. Returns whether that file exists.
 pub(crate) fn verify(image: &Path, tell: impl FnMut(u64)) -> Result<bool, ChecksumError> {
     let Some(expected) = expected(image)? else { return Ok(false) };
-    let found = sum_of(image, tell)?;
+    let found = checksum_of(image, tell)?;
     match found == expected {
         true => Ok(true),
         false => Err(ChecksumError::Differs { path: image.to_owned(), found, expected }),
@@ -78,13 +78,13 @@ pub(crate) fn verify(image: &Path, tell: impl FnMut(u64)) -> Result<bool, Checks
 /// Writes the image's checksum file.
 pub(crate) fn renew(image: &Path) -> Result<(), ChecksumError> {
     let name = image.file_name().unwrap_or_default().to_string_lossy();
-    let line = format!("{}  {name}\n", sum_of(image, |_| {})?);
+    let line = format!("{}  {name}\n", checksum_of(image, |_| {})?);
     let path = beside(image);
     fs::write(&path, line).map_err(|source| ChecksumError::File { path, source })
 }
 
 /// Returns a file's checksum in hex. Calls `tell` with the size of each chunk.
-fn sum_of(path: &Path, mut tell: impl FnMut(u64)) -> Result<String, ChecksumError> {
+fn checksum_of(path: &Path, mut tell: impl FnMut(u64)) -> Result<String, ChecksumError> {
     let mut context = Context::new(&SHA256);
     let read = read_chunks(path, |chunk| {
         context.update(chunk);

@@ -13,7 +13,7 @@ use bramble_images::zstd_decoder;
 use super::medium::first_partition;
 
 /// The size of one read.
-pub(crate) const PIECE: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 /// The granularity of holes in a sparse copy.
 const HOLE: usize = 64 << 10;
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
@@ -81,7 +81,7 @@ impl Image {
         let source = file.try_clone().map_err(failed)?;
         let mut reader: Box<dyn Read> = match is_compressed {
             true => {
-                let buffered = BufReader::with_capacity(PIECE, source);
+                let buffered = BufReader::with_capacity(CHUNK_BYTES, source);
                 Box::new(zstd_decoder(buffered, IMAGE_WINDOW_LOG).map_err(failed)?)
             }
             false => Box::new(source),
@@ -135,7 +135,7 @@ impl Image {
     ) -> Result<(), ImageError> {
         let failed = |source| ImageError::Write { path: out.to_owned(), source };
         let mut file = File::create(out).map_err(failed)?;
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; CHUNK_BYTES];
         let mut length = 0;
         loop {
             let count = self.read(&mut piece)?;
@@ -159,7 +159,7 @@ impl Image {
 
 /// Passes a file to `consume` in chunks.
 pub(crate) fn read_chunks(path: &Path, mut consume: impl FnMut(&[u8])) -> io::Result<()> {
-    let (mut file, mut chunk) = (File::open(path)?, vec![0; PIECE]);
+    let (mut file, mut chunk) = (File::open(path)?, vec![0; CHUNK_BYTES]);
     while let count @ 1.. = file.read(&mut chunk)? {
         consume(&chunk[..count]);
     }

@@ -131,12 +131,12 @@ mod tests {
     use minisign::KeyPair;
 
     use super::*;
-    use crate::card::image::PIECE;
+    use crate::card::image::CHUNK_BYTES;
 
     /// A directory with an image, public keys `a` and `b`, and a signature by `a`.
     fn signed() -> tempfile::TempDir {
         let directory = tempfile::tempdir().expect("a directory");
-        let image = vec![7; (PIECE * 2) + 5];
+        let image = vec![7; (CHUNK_BYTES * 2) + 5];
         for name in ["b", "a"] {
             let pair = KeyPair::generate_unencrypted_keypair().expect("keys");
             let public = pair.pk.to_box().expect("a key").into_string();
@@ -156,7 +156,7 @@ mod tests {
         let mut seen = 0;
         let key = verify(&path("image"), &[path("b"), path("a")], |count| seen += count);
         assert_eq!(key.expect("it is signed"), path("a"));
-        assert_eq!(seen, PIECE as u64 * 2 + 5);
+        assert_eq!(seen, CHUNK_BYTES as u64 * 2 + 5);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use ring::digest::{Context, Digest, SHA256};
 
 use super::{
     disk::Disk,
-    image::{Image, ImageError, PIECE},
+    image::{Image, ImageError, CHUNK_BYTES},
 };
 
 /// Bytes between flushes, which keep the progress display accurate.
@@ -101,7 +101,7 @@ pub(crate) fn write(
     // `O_EXCL` fails if the disk was mounted since the check, and blocks mounts during the write.
     let mut device = open(path, OpenOptions::new().write(true), OFlag::O_EXCL)?;
     let mut sum = Context::new(&SHA256);
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; CHUNK_BYTES];
     let (mut at, mut flushed) = (0, 0);
     loop {
         let count = image.read(&mut piece)?;
@@ -146,9 +146,9 @@ fn read_back(
         // Some devices lack `O_DIRECT`; the cache was dropped above.
         Err(_) => open(path, &mut options, OFlag::empty())?,
     };
-    let mut memory = vec![0; PIECE + ALIGNMENT];
+    let mut memory = vec![0; CHUNK_BYTES + ALIGNMENT];
     let offset = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
-    let piece = &mut memory[offset..offset + PIECE];
+    let piece = &mut memory[offset..offset + CHUNK_BYTES];
     let mut sum = Context::new(&SHA256);
     let mut at = 0;
     while at < length {

@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::{
     printable::printable,
-    question::{is_agreed, typed},
+    question::{is_confirmed, typed},
 };
 
 /// The choices for an application from a store.
@@ -70,7 +70,7 @@ fn require_consents(questions: &Questions, answers: &mut Answers, prompts: bool)
         }
         let (id, services) = (&consent.id, consent.services.join(", "));
         let request = printable(&format!("{id} ({services}): {}", consent.description));
-        if prompts && is_agreed(&format!("{request}\nAllow it?"), "--allow")? {
+        if prompts && is_confirmed(&format!("{request}\nAllow it?"), "--allow")? {
             answers.consents.insert(id.clone());
         } else if !consent.is_optional {
             missing.push(format!("\n  --allow {request}"));

@@ -139,7 +139,7 @@ impl Card {
                 "settings": shown(settings),
                 "changed": outcome.changed,
                 "problems": problems,
-                "drawn_key": outcome.drawn_key,
+                "drawn_key": outcome.generated_key,
             });
             return print(&format!("{all}\n"));
         }
@@ -151,7 +151,7 @@ impl Card {
                 print(&format!("{line}\n"))?;
             }
         }
-        if let Some(key) = &outcome.drawn_key {
+        if let Some(key) = &outcome.generated_key {
             print(&format!("Cluster key (use it on every SD card of this cluster): {key}\n"))?;
         }
         for problem in problems {
@@ -204,7 +204,7 @@ fn problems(settings: &Settings) -> Vec<String> {
     let (config, problems) = Config::read_with_lines(settings.text());
     // Inserting a setting changes the line numbers of those below it.
     let mut problems = Vec::from_iter(problems.into_iter().map(|(_, text)| text));
-    if !config.cluster.names_one() {
+    if !config.cluster.has_key_or_token() {
         problems.push(NO_CLUSTER.to_owned());
     }
     problems

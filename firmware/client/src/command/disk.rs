@@ -16,7 +16,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
 use serde::Serialize;
 
-use super::{human::decimal_size, output::ListFormat, question::is_agreed};
+use super::{human::decimal_size, output::ListFormat, question::is_confirmed};
 use crate::api::{Client, Query, escape, json_body};
 
 const ROUTE: &str = "/bramble/disks";
@@ -187,7 +187,7 @@ impl MoveData {
             }
             false => format!("Reboot {node}? It stays offline while its data is copied."),
         };
-        ensure!(self.yes || is_agreed(&question, "--yes")?, "cancelled");
+        ensure!(self.yes || is_confirmed(&question, "--yes")?, "cancelled");
         let uuid = match &to {
             Some(name) => find(client, name).await?.source,
             None => String::new(),

@@ -19,7 +19,7 @@ use clap::Args;
 use ratatui_crossterm::crossterm::terminal;
 
 use self::streams::RawMode;
-use super::{ending::Ending, human::short_id, ps, values::environment};
+use super::{ending::Exit, human::short_id, ps, values::environment};
 use crate::api::{Client, Query, escape, is_not_found};
 
 /// The terminal's size is polled, because Windows has no signal for a change.
@@ -74,7 +74,7 @@ impl Exec {
         let status: Status = client.get(&format!("{path}/json"), &Query::new()).await?;
         match status.exit_code {
             Some(0) => Ok(()),
-            Some(code) => Err(Ending::silent(u8::try_from(code).unwrap_or(u8::MAX)).into()),
+            Some(code) => Err(Exit::silent(u8::try_from(code).unwrap_or(u8::MAX)).into()),
             None => bail!("detached from the command, which is still running"),
         }
     }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{
     human::decimal_size,
     output::{ListFormat, Table, print},
-    question::is_agreed,
+    question::is_confirmed,
     transfer::start_bar,
 };
 use crate::card::{
@@ -62,7 +62,7 @@ impl Flash {
         let image = Image::open(file)?;
         let is_signed = check_signature(file, &self.trust, self.quiet)?;
         let disk = disks.writable(device)?;
-        if !self.yes && !is_agreed(&question(device, &disk), "--yes")? {
+        if !self.yes && !is_confirmed(&question(device, &disk), "--yes")? {
             bail!("nothing was written");
         }
         let bar = bar(self.quiet, "checking", image.file_length());

@@ -22,7 +22,7 @@ use tokio::io::DuplexStream;
 use super::{
     human::{ago, decimal_size, short_id},
     output::{InspectFormat, ListFormat, Table, print},
-    question::is_agreed,
+    question::is_confirmed,
     transfer::{Reader, body, open, progress},
 };
 use crate::api::{Client, Query, collect, escape};
@@ -128,7 +128,7 @@ impl Image {
                 let place = node.as_ref().map_or_else(|| "all nodes".to_owned(), Clone::clone);
                 let question =
                     format!("All {which} images will be removed from {place}. Continue?");
-                if !force && !is_agreed(&question, "--force")? {
+                if !force && !is_confirmed(&question, "--force")? {
                     return Ok(());
                 }
                 filters.extend(all.then(|| "dangling=false".to_owned()));
@@ -239,7 +239,7 @@ fn layout_archive(directory: &Path) -> Result<DuplexStream> {
     if !directory.join("index.json").exists() {
         bail!("{} is not an OCI layout: it has no index.json", directory.display());
     }
-    let (reader, writer) = tokio::io::duplex(super::transfer::PIECE_BYTES);
+    let (reader, writer) = tokio::io::duplex(super::transfer::CHUNK_BYTES);
     let directory = directory.to_owned();
     bramble_threads::spawn_blocking(move || {
         let writer = tokio_util::io::SyncIoBridge::new(writer);

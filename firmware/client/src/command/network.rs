@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use super::{
     human::short_id,
     output::{InspectFormat, ListFormat, Table, print},
-    question::is_agreed,
+    question::is_confirmed,
     values::labels,
 };
 use crate::api::{Client, Query, escape, is_not_found};
@@ -138,7 +138,7 @@ impl Network {
             }
             Self::Prune { filters, force } => {
                 let question = "All unused networks will be removed. Continue?";
-                if !force && !is_agreed(question, "--force")? {
+                if !force && !is_confirmed(question, "--force")? {
                     return Ok(());
                 }
                 let query = Query::new().with_filters(&filters)?;

@@ -5,12 +5,12 @@ use std::io::{self, IsTerminal, Write};
 use anyhow::{Context, Result, bail};
 
 /// Prompts for confirmation. Without a terminal, fails and suggests `flag`.
-pub(super) fn is_agreed(question: &str, flag: &str) -> Result<bool> {
+pub(super) fn is_confirmed(question: &str, flag: &str) -> Result<bool> {
     let answer = ask(question, " [y/N]", flag)?;
     Ok(["y", "yes"].contains(&answer.to_ascii_lowercase().as_str()))
 }
 
-/// [`is_agreed`] for a confirmation that must be typed out.
+/// [`is_confirmed`] for a confirmation that must be typed out.
 pub(super) fn typed(question: &str, flag: &str) -> Result<String> {
     ask(question, "", flag)
 }

@@ -36,7 +36,7 @@ use self::{
     waiting::Deployment,
 };
 use super::{
-    ending::Ending,
+    ending::Exit,
     logs::StackLogs,
     output::{ListFormat, print, warn},
     ps::{self, TaskFormat},
@@ -177,8 +177,8 @@ impl Stack {
                     }
                     Ok(preview.is_unchanged())
                 };
-                let is_unchanged = is_unchanged.await.map_err(|error| Ending::failed(2, error))?;
-                if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
+                let is_unchanged = is_unchanged.await.map_err(|error| Exit::failed(2, error))?;
+                if is_unchanged { Ok(()) } else { Err(Exit::silent(1).into()) }
             }
             Self::Update(update) => update.run(client).await,
             Self::Updates(command) => {

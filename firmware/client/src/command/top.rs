@@ -22,25 +22,25 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::{cluster::Cluster, drawing::Picture, terminal::Terminal, view::View};
+use self::{cluster::Cluster, drawing::Screen, terminal::Terminal, view::View};
 use super::output::{ListFormat, Table};
 use crate::api::{Client, Query, lines::Lines};
 
 /// Maximum line size. The first line is a full snapshot.
 const LINE_BYTES_MAX: usize = 64 << 20;
 /// Read timeout. The leader sends sensor readings every two seconds.
-const SILENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between reconnection attempts.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// Idle redraw interval, which keeps ages current.
 const TICK: Duration = Duration::from_secs(1);
 /// The capacity of the queue of changes to draw.
 const CHANGES_MAX: usize = 64;
 
 /// An event from the connection.
-enum News {
+enum StreamEvent {
     /// A full snapshot after connecting.
-    Everything(Change),
+    Snapshot(Change),
     Change(Change),
     /// The node does not respond.
     Lost(anyhow::Error),
@@ -76,25 +76,25 @@ pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
 
 async fn open(client: &Client) -> Result<Lines> {
     let query = Query::new();
-    let answer = timeout(SILENCE, client.open("/bramble/live", &query));
+    let answer = timeout(READ_TIMEOUT, client.open("/bramble/live", &query));
     let answer = answer.await.context("the node did not respond")??;
     Ok(Lines::of(answer.into_body(), LINE_BYTES_MAX))
 }
 
 async fn next(lines: &mut Lines) -> Result<Change> {
-    let change = timeout(SILENCE, lines.next()).await.context("the node did not respond")??;
+    let change = timeout(READ_TIMEOUT, lines.next()).await.context("the node did not respond")??;
     change.context("the node closed the stream")
 }
 
 /// Forwards changes, and reconnects when the stream stalls.
-async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<News>) -> Result<Infallible> {
+async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<StreamEvent>) -> Result<Infallible> {
     loop {
         // A timeout does not mean the node is down: without a leader it has no changes to send.
         while let Ok(change) = next(&mut lines).await {
-            news.send(News::Change(change)).await?;
+            news.send(StreamEvent::Change(change)).await?;
         }
         lines = loop {
-            sleep(AGAIN_AFTER).await;
+            sleep(RECONNECT_DELAY).await;
             let reached = async {
                 let mut lines = open(client).await?;
                 let everything = next(&mut lines).await?;
@@ -102,17 +102,17 @@ async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<News>) -> 
             };
             match reached.await {
                 Ok((lines, everything)) => {
-                    news.send(News::Everything(everything)).await?;
+                    news.send(StreamEvent::Snapshot(everything)).await?;
                     break lines;
                 }
-                Err(error) => news.send(News::Lost(error)).await?,
+                Err(error) => news.send(StreamEvent::Lost(error)).await?,
             }
         };
     }
 }
 
 /// Draws until the user quits.
-async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()> {
+async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<StreamEvent>) -> Result<()> {
     let mut terminal = Terminal::open().context("cannot draw on the terminal")?;
     let mut events = terminal::events();
     let is_coloured = env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
@@ -125,7 +125,7 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
             None => cluster.summary(),
         };
         let summary = (summary.0.as_str(), summary.1);
-        let picture = Picture { summary, lists: &lists, view: &view, is_coloured };
+        let picture = Screen { summary, lists: &lists, view: &view, is_coloured };
         terminal.draw(|buffer| picture.draw(buffer))?;
         tokio::select! {
             event = events.recv() => match event.transpose()? {
@@ -135,12 +135,12 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
                 Some(_) => {}
             },
             told = news.recv() => match told {
-                Some(News::Lost(error)) => lost = Some(error),
-                Some(News::Change(change)) => {
+                Some(StreamEvent::Lost(error)) => lost = Some(error),
+                Some(StreamEvent::Change(change)) => {
                     cluster.take(change)?;
                     (lost, heard) = (None, Instant::now());
                 }
-                Some(News::Everything(everything)) => {
+                Some(StreamEvent::Snapshot(everything)) => {
                     cluster = Cluster::default();
                     cluster.take(everything)?;
                     (lost, heard) = (None, Instant::now());

@@ -22,7 +22,7 @@ use tokio_util::io::ReaderStream;
 use crate::api::{Body, lines::Lines};
 
 /// The size of one read.
-pub(super) const PIECE_BYTES: usize = 64 * 1_024;
+pub(super) const CHUNK_BYTES: usize = 64 * 1_024;
 /// The size limit of a progress line.
 const LINE_BYTES_MAX: usize = 64 << 10;
 /// The progress bar's redraw interval.
@@ -70,7 +70,7 @@ pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
 /// A streaming request body that reports progress.
 pub(super) fn body(reader: Reader, bar: &ProgressBar) -> Body {
     let bar = bar.clone();
-    let chunks = ReaderStream::with_capacity(reader, PIECE_BYTES);
+    let chunks = ReaderStream::with_capacity(reader, CHUNK_BYTES);
     let chunks = chunks.inspect_ok(move |chunk| bar.inc(chunk.len() as u64));
     BodyExt::boxed(StreamBody::new(chunks.map_ok(Frame::data)))
 }

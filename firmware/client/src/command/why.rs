@@ -1,7 +1,7 @@
 //! `bramble why …`
 
 use anyhow::Result;
-use bramble_api_types::why::Why as Told;
+use bramble_api_types::why::Why as Explanation;
 use clap::Args;
 use jiff::Timestamp;
 
@@ -29,13 +29,13 @@ impl Why {
             Some(name) => Query::new().with("of", resolve(client, name).await?),
             None => Query::new(),
         };
-        let why: Told = client.get("/bramble/why", &query.with_flag("backups", true)).await?;
+        let why: Explanation = client.get("/bramble/why", &query.with_flag("backups", true)).await?;
         self.format.print(&why, || print(&describe(&why, Timestamp::now())))
     }
 }
 
 /// Formats the explanation, its supporting facts and the leader's decisions.
-fn describe(why: &Told, now: Timestamp) -> String {
+fn describe(why: &Explanation, now: Timestamp) -> String {
     let mut text = format!("{}\n", why.answer);
     let problems = problems::describe(&why.problems, now);
     if why.kind == "cluster" && !problems.is_empty() {
@@ -64,11 +64,11 @@ mod tests {
     fn the_explanation_precedes_its_supporting_facts() {
         let fact = |about: &str, text: &str| Fact { about: about.into(), text: text.into() };
         let at = "2026-01-01T00:00:00Z".to_owned();
-        let mut why = Told {
+        let mut why = Explanation {
             answer: "web.2 runs on pi-1 for 12 s.".to_owned(),
             facts: vec![fact("web.2", "came from pi-2"), fact("pi-10", "is drained")],
             decisions: vec![Decision { at, text: "web.2 moves to pi-1".to_owned() }],
-            ..Told::default()
+            ..Explanation::default()
         };
         let now = "2026-01-01T00:00:12Z".parse().expect("an instant");
         let answer = "web.2 runs on pi-1 for 12 s.\n";

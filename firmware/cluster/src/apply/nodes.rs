@@ -176,7 +176,7 @@ impl ClusterState {
         })
     }
 
-    pub(super) fn let_node_go(&mut self, id: NodeId, stamp: Stamp) -> Outcome {
+    pub(super) fn mark_node_left(&mut self, id: NodeId, stamp: Stamp) -> Outcome {
         let message = "it left the cluster".to_owned();
         self.change_node(id, stamp, |node| {
             let is_news = !node.has_left;

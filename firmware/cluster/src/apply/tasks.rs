@@ -40,8 +40,8 @@ impl ClusterState {
             });
         }
         if let Some(node) = new.node {
-            self.check_place((new.service, &service.spec.task, new.slot), node)?;
-            self.check_room(node, &service.spec.task.resources)?;
+            self.check_placement((new.service, &service.spec.task, new.slot), node)?;
+            self.check_capacity(node, &service.spec.task.resources)?;
             self.check_addresses(&new.addresses)?;
         }
         let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
@@ -84,8 +84,8 @@ impl ClusterState {
         if task.desired != DesiredState::Running {
             return Err(Rejection::Backwards { id });
         }
-        self.check_place((task.service, &task.spec, task.slot), node)?;
-        self.check_room(node, &task.spec.resources)?;
+        self.check_placement((task.service, &task.spec, task.slot), node)?;
+        self.check_capacity(node, &task.spec.resources)?;
         self.check_addresses(addresses)?;
         self.change_task(id, stamp, |task| {
             task.node = Some(node);
@@ -216,7 +216,7 @@ impl ClusterState {
 
     /// Rejects a placement that separates a task from its local volumes, however stale the plan
     /// was.
-    fn check_place(
+    fn check_placement(
         &self,
         (service, spec, slot): (ServiceId, &TaskSpec, Slot),
         node: NodeId,
@@ -228,7 +228,7 @@ impl ClusterState {
     }
 
     /// Rejects a placement that overcommits a node, however stale the plan was.
-    fn check_room(&self, id: NodeId, needs: &ResourceLimits) -> Result<(), Rejection> {
+    fn check_capacity(&self, id: NodeId, needs: &ResourceLimits) -> Result<(), Rejection> {
         let node = self.node(id).ok_or_else(|| self.no_node(id))?;
         let reserved = self.reserved_on(id);
         let has = node.description.resources;

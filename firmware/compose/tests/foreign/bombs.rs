@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use crate::{deploy, worked};
+use crate::{deploy, cpu_time};
 
 /// Time limit, relative to a [`large`] file, for bombs that are detected only after parsing. The
 /// classic alias bomb gets a third of that file's time.
@@ -21,9 +21,9 @@ fn peak() -> u64 {
 fn large() -> Duration {
     let values: String = (0..12_000).map(|number| format!("  a{number}: x\n")).collect();
     let text = format!("x-a:\n{values}services: {{web: {{image: x}}}}\n");
-    let began = worked();
+    let began = cpu_time();
     assert_eq!(deploy(text.as_bytes(), &[]), Ok(1));
-    worked() - began
+    cpu_time() - began
 }
 
 /// Ten levels of nine aliases each.
@@ -99,9 +99,9 @@ fn expansion_bombs_are_rejected_quickly() {
     ];
     let mut times = Vec::new();
     for (name, text, variables) in cases {
-        let (began, before) = (worked(), peak());
+        let (began, before) = (cpu_time(), peak());
         let refused = deploy(text.as_bytes(), &[(".env", variables.as_bytes())]);
-        let (took, grown) = (worked() - began, peak() - before);
+        let (took, grown) = (cpu_time() - began, peak() - before);
         println!("{name}: {} MiB: {refused:?}", grown >> 20);
         assert!(refused.is_err(), "{name} is deployed");
         assert!(grown < MEMORY, "{name} took {} MiB", grown >> 20);

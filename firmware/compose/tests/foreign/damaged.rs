@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::Path, time::Duration};
 
-use crate::{deploy, worked};
+use crate::{deploy, cpu_time};
 
 /// Tokens to insert: YAML, interpolation and Compose syntax.
 const PIECES: &[&str] = &[
@@ -72,9 +72,9 @@ const PIECES: &[&str] = &[
 const TIME: Duration = Duration::from_secs(2);
 
 /// A seeded xorshift generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -84,19 +84,19 @@ impl Dice {
 }
 
 /// Randomly deletes, duplicates, moves and inserts bytes.
-fn damage(mut text: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
-    for _ in 0..=dice.below(6) {
-        let from = dice.below(text.len());
-        let to = (from + dice.below(40)).min(text.len());
-        let at = dice.below(text.len());
-        let piece = PIECES[dice.below(PIECES.len())].as_bytes().to_vec();
-        match dice.below(5) {
+fn damage(mut text: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
+    for _ in 0..=rng.below(6) {
+        let from = rng.below(text.len());
+        let to = (from + rng.below(40)).min(text.len());
+        let at = rng.below(text.len());
+        let piece = PIECES[rng.below(PIECES.len())].as_bytes().to_vec();
+        match rng.below(5) {
             0 => drop(text.drain(from..to)),
             1 => {
                 let part = text[from..to].to_vec();
                 drop(text.splice(at..at, part));
             }
-            2 if at < text.len() => text[at] = u8::try_from(dice.below(256)).expect("a byte"),
+            2 if at < text.len() => text[at] = u8::try_from(rng.below(256)).expect("a byte"),
             _ => drop(text.splice(at..at, piece)),
         }
     }
@@ -121,13 +121,13 @@ fn a_mutated_file_is_parsed_or_rejected() {
     let files: Vec<Vec<u8>> = files.iter().map(|path| fs::read(path).expect("a file")).collect();
     let mut understood = 0;
     for seed in first..first + count {
-        let mut dice = Dice(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
-        let whole = files[dice.below(files.len())].clone();
-        let text = damage(whole, &mut dice);
-        let variables = damage(b"A=1\nB='two $A'\nexport C=\"${B:-x}\"\n".to_vec(), &mut dice);
-        let began = worked();
+        let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+        let whole = files[rng.below(files.len())].clone();
+        let text = damage(whole, &mut rng);
+        let variables = damage(b"A=1\nB='two $A'\nexport C=\"${B:-x}\"\n".to_vec(), &mut rng);
+        let began = cpu_time();
         understood += u64::from(deploy(&text, &[(".env", &variables)]).is_ok());
-        let took = worked() - began;
+        let took = cpu_time() - began;
         assert!(took < TIME, "seed {seed} took {took:?}:\n{}", String::from_utf8_lossy(&text));
     }
     assert!(understood > 0, "none of {count} files parsed: the mutations are too destructive");

@@ -42,7 +42,7 @@ fn deploy(text: &[u8], others: &[(&str, &[u8])]) -> Result<usize, String> {
 }
 
 /// This thread's CPU time, which is independent of machine load.
-fn worked() -> Duration {
+fn cpu_time() -> Duration {
     let text = fs::read_to_string("/proc/thread-self/schedstat").expect("procfs is readable");
     let time = text.split(' ').next().and_then(|time| time.parse().ok());
     Duration::from_nanos(time.expect("nanoseconds"))

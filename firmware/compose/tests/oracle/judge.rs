@@ -9,7 +9,7 @@ use std::{
 use bramble_compose::{Environment, Files, Request, load};
 use serde_json::Value;
 
-use crate::made_up;
+use crate::generated;
 
 struct Disk;
 
@@ -90,20 +90,20 @@ fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
 }
 
 /// Services per batch.
-const TOGETHER: usize = 8;
+const BATCH_SIZE: usize = 8;
 
 /// Compares the services generated from `seeds`. They share a file because the oracle's startup
 /// time dominates. A rejected batch is bisected.
 fn judge(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
     let write = |name: String, seeds: &[u64]| {
         let path = directory.join(name);
-        fs::write(&path, made_up::file(seeds)).expect("it is written");
+        fs::write(&path, generated::file(seeds)).expect("it is written");
         path
     };
     let first = seeds[0];
     let mut files = vec![write(format!("seed-{first}.yaml"), seeds)];
     // Every second batch has an override file.
-    if first / TOGETHER as u64 % 2 == 1 {
+    if first / BATCH_SIZE as u64 % 2 == 1 {
         let others: Vec<u64> = seeds.iter().map(|seed| seed + 500_000).collect();
         files.push(write(format!("more-{first}.yaml"), &others));
     }
@@ -133,14 +133,14 @@ fn generated_files_match_docker_compose() {
     let directory = tempfile::tempdir().expect("a directory");
     let seeds: Vec<u64> = (first..first + count).collect();
     let mut found = Vec::new();
-    for seeds in seeds.chunks(TOGETHER) {
+    for seeds in seeds.chunks(BATCH_SIZE) {
         judge(directory.path(), seeds, &mut found);
     }
     assert!(found.is_empty(), "{} of {count}:\n{}", found.len(), found.join("\n"));
 }
 
 /// The Compose files of [docker/awesome-compose](https://github.com/docker/awesome-compose).
-pub(crate) fn people_use() -> Vec<PathBuf> {
+pub(crate) fn real_world_files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
     let files = fs::read_dir(directory).expect("the directory exists");
     let files = files.map(|entry| entry.expect("an entry").path());
@@ -149,7 +149,7 @@ pub(crate) fn people_use() -> Vec<PathBuf> {
 
 #[test]
 fn real_world_files_match_docker_compose() {
-    let files = people_use();
+    let files = real_world_files();
     assert!(files.len() >= 39, "{}", files.len());
     let found = files.into_iter().filter_map(|file| compare(&[file]));
     let found: Vec<String> = found.flatten().collect();

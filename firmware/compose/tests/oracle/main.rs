@@ -5,5 +5,5 @@
 
 mod judge;
 mod keys;
-mod made_up;
+mod generated;
 mod stack_judge;

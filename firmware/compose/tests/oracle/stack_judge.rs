@@ -10,8 +10,8 @@ use bramble_compose::{ComposeError, Environment, Files, Request, load, stack::st
 use serde_json::{Map, Value, json};
 
 use crate::{
-    judge::{differences, people_use},
-    made_up,
+    judge::{differences, real_world_files},
+    generated,
 };
 
 const HOME: &str = "/home/who";
@@ -83,10 +83,10 @@ fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
 fn accepted_files_match_docker_stack() {
     let directory = tempfile::tempdir().expect("a directory");
     let count = env::var("BRAMBLE_COMPOSE_FILES").ok().and_then(|text| text.parse().ok());
-    let mut files: Vec<PathBuf> = people_use();
+    let mut files: Vec<PathBuf> = real_world_files();
     for seed in 0..count.unwrap_or(40) {
         let path = directory.path().join(format!("seed-{seed}.yaml"));
-        fs::write(&path, made_up::file(&[seed])).expect("it is written");
+        fs::write(&path, generated::file(&[seed])).expect("it is written");
         files.push(path);
     }
     let judged: Vec<_> = files.iter().filter_map(|file| compare(file, directory.path())).collect();

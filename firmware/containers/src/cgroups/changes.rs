@@ -23,7 +23,7 @@ impl Hierarchies {
     }
 
     /// Whether freezing is complete. Each process stops only when it is next scheduled.
-    pub(crate) fn stands_still(&self, cgroup: &Path) -> bool {
+    pub(crate) fn is_freeze_complete(&self, cgroup: &Path) -> bool {
         self.any_file(cgroup, "cgroup.events", |text| text.lines().any(|line| line == "frozen 1"))
             || self.any_file(cgroup, "freezer.state", |text| text.trim() == "FROZEN")
     }

@@ -34,8 +34,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for freezing a cgroup. A process blocked on disk I/O freezes only once that
 /// completes.
-const STANDSTILL: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const FREEZE_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a migrated volume's name is rejected here. A task assigned before the cluster recorded
 /// the move would otherwise start on an empty volume.
@@ -43,7 +43,7 @@ const FORWARDING: Duration = Duration::from_secs(60);
 
 /// The volume locks.
 #[derive(Debug, Default)]
-pub(super) struct Holds {
+pub(super) struct VolumeLocks {
     /// Read-locked while a container is created or started. Locking a volume write-locks it
     /// briefly, so that all the volume's users are visible.
     gate: RwLock<()>,
@@ -59,7 +59,7 @@ struct Names {
     gone: BTreeMap<String, Instant>,
 }
 
-impl Holds {
+impl VolumeLocks {
     fn pauses(&self) -> MutexGuard<'_, BTreeMap<ContainerId, usize>> {
         self.pauses.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -108,7 +108,7 @@ impl Holds {
         }
     }
 
-    pub(super) fn give_back(&self, name: &str) {
+    pub(super) fn unlock(&self, name: &str) {
         self.names.send_if_modified(|names| names.held.remove(name));
     }
 
@@ -121,7 +121,7 @@ impl Holds {
     }
 
     /// Records that a volume is on this node again.
-    pub(super) fn has_come(&self, name: &str) {
+    pub(super) fn mark_arrived(&self, name: &str) {
         self.names.send_if_modified(|names| names.gone.remove(name).is_some());
     }
 }
@@ -345,7 +345,7 @@ impl HeldVolume {
             let written =
                 fs::create_dir_all(marks(supervisor.layout())).and_then(|()| fs::write(&mark, ""));
             written.map_err(|source| CallError::File { path: mark, source })?;
-            if let Err(error) = stand_still(&supervisor, id).await
+            if let Err(error) = freeze_and_wait(&supervisor, id).await
                 && self.users().await.contains(&id)
             {
                 return Err(error);
@@ -359,7 +359,7 @@ impl HeldVolume {
     /// # Errors
     /// If the disk fails.
     pub fn switch(&self, replacement: &Replacement) -> io::Result<()> {
-        replacement.switch().inspect(|()| self.shared.holds.has_come(&self.name))
+        replacement.switch().inspect(|()| self.shared.holds.mark_arrived(&self.name))
     }
 
     /// Reverses [`Self::switch`] if it happened, and makes any later one fail. Blocks.
@@ -378,13 +378,13 @@ impl Drop for HeldVolume {
             if let Some(count @ 2..) = pauses.remove(&id) {
                 pauses.insert(id, count - 1);
             } else {
-                go_on(&self.shared.layout, id);
+                resume(&self.shared.layout, id);
             }
         }
         if let Some(path) = self.directory.as_ref().filter(|path| path.as_os_str() != &*self.name) {
-            self.shared.holds.give_back(&path.to_string_lossy());
+            self.shared.holds.unlock(&path.to_string_lossy());
         }
-        self.shared.holds.give_back(&self.name);
+        self.shared.holds.unlock(&self.name);
     }
 }
 
@@ -392,18 +392,18 @@ fn resolve(directory: &Path) -> PathBuf {
     MountTable::read().unwrap_or_default().resolve(directory)
 }
 
-async fn stand_still(supervisor: &Supervisor, id: ContainerId) -> Result<(), CallError> {
+async fn freeze_and_wait(supervisor: &Supervisor, id: ContainerId) -> Result<(), CallError> {
     let cgroup = supervisor.layout().container_cgroup(id);
     let began = Instant::now();
     let all = Hierarchies::find();
     let all = all.map_err(|source| CallError::File { path: cgroup.clone(), source })?;
     // On another thread, the freeze could land after a cancelled caller has resumed the container.
     all.freeze(&cgroup, true).map_err(|source| CallError::File { path: cgroup.clone(), source })?;
-    while !all.stands_still(&cgroup) {
-        if began.elapsed() > STANDSTILL {
+    while !all.is_freeze_complete(&cgroup) {
+        if began.elapsed() > FREEZE_TIMEOUT {
             return Err(CallError::File { path: cgroup, source: io::ErrorKind::TimedOut.into() });
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
@@ -414,7 +414,7 @@ fn marks(layout: &Layout) -> PathBuf {
 }
 
 /// Resumes a container that a lock paused.
-fn go_on(layout: &Layout, id: ContainerId) {
+fn resume(layout: &Layout, id: ContainerId) {
     let cgroup = layout.container_cgroup(id);
     // An exited container has no cgroup.
     let _ = Hierarchies::find().and_then(|all| all.freeze(&cgroup, false));
@@ -422,10 +422,10 @@ fn go_on(layout: &Layout, id: ContainerId) {
 }
 
 /// Resumes all containers that a previous daemon paused.
-pub(super) fn let_go_on(layout: &Layout) {
+pub(super) fn resume_all(layout: &Layout) {
     let entries = fs::read_dir(marks(layout)).into_iter().flatten().flatten();
     for id in entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
-        go_on(layout, id);
+        resume(layout, id);
     }
 }
 

@@ -5,12 +5,12 @@ use std::{fs::File, io, path::PathBuf, sync::Arc};
 use bramble_cluster::{Labels, Timestamp};
 
 use super::{Supervisor, Shared, hold::HeldVolume, hold::HoldError};
-use crate::{VolumeError, VolumeIdentity, volumes, volumes::About, volumes::relocation};
+use crate::{VolumeError, VolumeIdentity, volumes, volumes::VolumeMetadata, volumes::relocation};
 
 impl Supervisor {
     /// Allows containers to mount a migrated volume again, because the cluster expects it here.
     pub fn confirm_volume(&self, name: &str) {
-        self.shared.holds.has_come(name);
+        self.shared.holds.mark_arrived(name);
     }
 
     /// Triggers a new volume check and report by touching the directory that `storage` watches.
@@ -35,7 +35,7 @@ impl Supervisor {
         self.take_volume(name).await?;
         let volumes = self.layout().volumes();
         let home = relocation::begin_arrival(&volumes, name);
-        let home = home.inspect_err(|_| self.shared.holds.give_back(name))?;
+        let home = home.inspect_err(|_| self.shared.holds.unlock(name))?;
         let (shared, replaces) = (Arc::clone(&self.shared), volumes.join(name).exists());
         Ok(Some(ArrivingVolume { shared, name: name.to_owned(), home, replaces }))
     }
@@ -106,10 +106,10 @@ impl ArrivingVolume {
         options: Labels,
         created_at: Timestamp,
     ) -> Result<(), VolumeError> {
-        let about = About { labels, options, created_at };
+        let about = VolumeMetadata { labels, options, created_at };
         let volumes = self.shared.layout.volumes();
         relocation::finish_arrival(&volumes, &self.name, &self.home, &about, self.replaces)?;
-        self.shared.holds.has_come(&self.name);
+        self.shared.holds.mark_arrived(&self.name);
         Ok(())
     }
 }
@@ -118,7 +118,7 @@ impl Drop for ArrivingVolume {
     fn drop(&mut self) {
         // A finished volume has been renamed, so this does nothing.
         let _ = std::fs::remove_dir_all(&self.home);
-        self.shared.holds.give_back(&self.name);
+        self.shared.holds.unlock(&self.name);
     }
 }
 
@@ -133,7 +133,7 @@ mod tests {
     async fn a_migrated_volume_is_not_recreated_empty() {
         let base = tempfile::tempdir().unwrap();
         let layout = Layout::new(base.path().join("run"), base.path(), "/");
-        volumes::create(&layout.volumes(), "db", &About::default()).unwrap();
+        volumes::create(&layout.volumes(), "db", &VolumeMetadata::default()).unwrap();
         let supervisor = Supervisor::absent(layout.clone());
         let held = supervisor.hold_volume("db").await.unwrap();
 

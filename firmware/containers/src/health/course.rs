@@ -17,7 +17,7 @@ const FIRST: Duration = Duration::from_millis(250);
 
 /// A container's health state machine.
 #[derive(Debug, Clone)]
-pub(super) struct Course {
+pub(super) struct HealthTracker {
     interval: Duration,
     timeout: Duration,
     retries: u32,
@@ -27,7 +27,7 @@ pub(super) struct Course {
     failures: u32,
 }
 
-impl Course {
+impl HealthTracker {
     pub(super) fn new(test: &Healthcheck) -> Self {
         let or =
             |given: Option<Duration>, default| given.filter(|it| !it.is_zero()).unwrap_or(default);
@@ -69,7 +69,7 @@ impl Course {
     }
 
     /// Records a check that finished at `age`.
-    pub(super) fn judge(&mut self, age: Duration, has_passed: bool) {
+    pub(super) fn record_result(&mut self, age: Duration, has_passed: bool) {
         if has_passed {
             (self.health, self.failures) = (Health::Healthy, 0);
             return;
@@ -98,8 +98,8 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn course(interval: u64, retries: u32, start_period: u64) -> Course {
-        Course::new(&Healthcheck {
+    fn course(interval: u64, retries: u32, start_period: u64) -> HealthTracker {
+        HealthTracker::new(&Healthcheck {
             interval: Some(seconds(interval)),
             retries,
             start_period: Some(seconds(start_period)),
@@ -108,12 +108,12 @@ mod tests {
     }
 
     /// Fails every check. Returns the ages of the checks and the age of becoming unhealthy.
-    fn fail(course: &mut Course) -> (Vec<Duration>, Duration) {
+    fn fail(course: &mut HealthTracker) -> (Vec<Duration>, Duration) {
         let (mut ages, mut age) = (Vec::new(), Duration::ZERO);
         while course.health() != Health::Unhealthy {
             age = course.next(age);
             ages.push(age);
-            course.judge(age, false);
+            course.record_result(age, false);
             assert!(ages.len() < 1_000, "the container eventually becomes unhealthy");
         }
         (ages, age)
@@ -124,7 +124,7 @@ mod tests {
         let mut course = course(30, 3, 0);
         let first = course.next(Duration::ZERO);
         assert_eq!(first, FIRST);
-        course.judge(first, true);
+        course.record_result(first, true);
         assert_eq!(course.health(), Health::Healthy);
         assert_eq!(course.next(first), first + seconds(30));
     }
@@ -141,24 +141,24 @@ mod tests {
     #[test]
     fn a_healthy_container_tolerates_failures_below_the_retry_limit() {
         let mut course = course(1, 3, 0);
-        course.judge(seconds(1), true);
+        course.record_result(seconds(1), true);
         for _ in 0..2 {
-            course.judge(seconds(2), false);
+            course.record_result(seconds(2), false);
         }
         assert_eq!((course.health(), course.failures()), (Health::Healthy, 2));
-        course.judge(seconds(3), true);
+        course.record_result(seconds(3), true);
         assert_eq!(course.failures(), 0);
         for _ in 0..3 {
-            course.judge(seconds(4), false);
+            course.record_result(seconds(4), false);
         }
         assert_eq!(course.health(), Health::Unhealthy);
-        course.judge(seconds(5), true);
+        course.record_result(seconds(5), true);
         assert_eq!(course.health(), Health::Healthy, "an unhealthy container can recover");
     }
 
     #[test]
     fn a_tiny_interval_still_advances_time() {
-        let mut course = Course::new(&Healthcheck {
+        let mut course = HealthTracker::new(&Healthcheck {
             interval: Some(Duration::from_nanos(1)),
             ..Healthcheck::default()
         });

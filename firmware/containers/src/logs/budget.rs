@@ -18,7 +18,7 @@ const SHARE: u64 = 16;
 const STEP: u64 = 8;
 /// A log's tail of up to this size is never evicted: it is cheap and shows why the container
 /// exited.
-const LAST_WORDS: u64 = 16 * 1_024;
+const PROTECTED_TAIL_BYTES: u64 = 16 * 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Budget {
@@ -29,7 +29,7 @@ pub(crate) struct Budget {
 
 /// An eviction candidate. The greatest is evicted first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Spare {
+struct EvictionCandidate {
     has_ended: bool,
     /// The size of this segment and all newer ones of its log.
     from_here: u64,
@@ -75,17 +75,17 @@ impl Budget {
 }
 
 /// The total size of all logs, and the eviction candidates.
-fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<Spare>) {
+fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<EvictionCandidate>) {
     let (mut used, mut spares) = (0, Vec::new());
-    let owners = [layout.bundles(), layout.lasting_logs()].into_iter().flat_map(fs::read_dir);
+    let owners = [layout.bundles(), layout.persistent_logs()].into_iter().flat_map(fs::read_dir);
     for directory in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
         let (has_ended, mut from_here) = (!open.contains(&directory.as_path()), 0);
         for (age, number) in numbers(&directory).unwrap_or_default().into_iter().rev().enumerate() {
             // An empty segment also uses memory.
             let bytes = fs::metadata(segment(&directory, number)).map_or(0, |it| it.len()).max(1);
             from_here += bytes;
-            if from_here > LAST_WORDS && (has_ended || age > 0) {
-                spares.push(Spare { has_ended, from_here, bytes, directory: directory.clone(), number });
+            if from_here > PROTECTED_TAIL_BYTES && (has_ended || age > 0) {
+                spares.push(EvictionCandidate { has_ended, from_here, bytes, directory: directory.clone(), number });
             }
         }
         used += from_here;
@@ -105,7 +105,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let layout = Layout::new(directory.path(), directory.path(), "/");
         let names = ["ended", "crashed", "quiet", "flood"];
-        let mut rings = names.map(|name| Ring::new(layout.lasting_log(name), 50_000, 1_000));
+        let mut rings = names.map(|name| Ring::new(layout.persistent_log(name), 50_000, 1_000));
         let mut budget = Budget { bytes: 1_000_000, added: 0 };
         for (whose, lines) in [140, 2, 140, 3_000].into_iter().enumerate() {
             for line in 0..lines {
@@ -121,7 +121,7 @@ mod tests {
         }
         let open = |name| {
             LogReader::open(
-                &layout.lasting_log(name),
+                &layout.persistent_log(name),
                 LogQuery { follow: true, ..LogQuery::default() },
             )
             .unwrap()

@@ -198,7 +198,7 @@ mod tests {
         let (store, start) = (LogStore::new(&layout), Instant::now());
         let (mut limit, mut saved) = (FailureLimit::default(), Vec::new());
         for second in 0..40 {
-            let log = layout.lasting_log(&second.to_string());
+            let log = layout.persistent_log(&second.to_string());
             let mut ring = Ring::new(log.clone(), 512, 8);
             ring.add(second, LogStream::Error, b"panic", false);
             ring.end(second);

@@ -41,7 +41,7 @@ impl Ring {
     }
 
     /// Continues the log of the container's previous run, if there is one.
-    pub(crate) fn go_on(&mut self) {
+    pub(crate) fn resume(&mut self) {
         let last = numbers(&self.directory).ok().and_then(|numbers| numbers.last().copied());
         let Some(last) = last.filter(|_| self.segments > 0) else { return };
         self.number = last;

@@ -30,7 +30,7 @@ use rustix::thread::CapabilitySet;
 
 use super::{
     Arguments, chain,
-    program::{self, Guards, capabilities},
+    program::{self, ProgramOptions, capabilities},
     report_created, rights, terminal,
 };
 use crate::{cgroups::JoinMethod, protocol::HelperReport, runtime_spec::ExecSpec};
@@ -38,7 +38,7 @@ use crate::{cgroups::JoinMethod, protocol::HelperReport, runtime_spec::ExecSpec}
 /// The parameters of an exec.
 struct Order<'a> {
     process: Process,
-    guards: Guards,
+    guards: ProgramOptions,
     streams: &'a [OwnedFd; 3],
     has_terminal: bool,
     /// A pidfd of the container's PID 1, because a PID could be reused.
@@ -60,7 +60,7 @@ pub(super) fn run(
     let cgroup = arguments.layout.container_cgroup(arguments.id);
     let order = Order {
         process,
-        guards: Guards { is_unconfined, has_init: false },
+        guards: ProgramOptions { is_unconfined, has_init: false },
         streams: &arguments.streams,
         has_terminal,
         first,
@@ -75,7 +75,7 @@ pub(super) fn run(
     setns(first, CloneFlags::CLONE_NEWPID).map_err(entering)?;
     let (mut reasons, failure) = io::pipe().map_err(chain)?;
     let Some(pid) = clone(&order.join_method).map_err(entering)? else {
-        let Err(reason) = order.carry_out(failure.as_raw_fd());
+        let Err(reason) = order.enter_and_execute(failure.as_raw_fd());
         drop((&failure).write_all(reason.as_bytes()));
         // SAFETY: exits the clone without running the parent's exit handlers.
         unsafe { libc::_exit(1) }
@@ -90,7 +90,7 @@ pub(super) fn run(
 
 impl Order<'_> {
     /// Sets up the new process and executes the program. `failure` stays open until then.
-    fn carry_out(&self, failure: RawFd) -> Result<Infallible, String> {
+    fn enter_and_execute(&self, failure: RawFd) -> Result<Infallible, String> {
         let process = &self.process;
         self.join_method.enter().map_err(|error| format!("cgroup: {error}"))?;
         let shared = CloneFlags::CLONE_NEWNS
@@ -118,14 +118,14 @@ impl Order<'_> {
         // as on a network share.
         let is_there = match chdir(process.cwd()) {
             Err(Errno::EPERM | Errno::EACCES) => false,
-            result => result.map(|()| true).map_err(|error| misplaced(process.cwd(), error))?,
+            result => result.map(|()| true).map_err(|error| chdir_error(process.cwd(), error))?,
         };
         become_user(process.user(), capabilities(process)).map_err(chain)?;
         if !is_there {
-            chdir(process.cwd()).map_err(|error| misplaced(process.cwd(), error))?;
+            chdir(process.cwd()).map_err(|error| chdir_error(process.cwd(), error))?;
         }
         // Fails if the working directory is outside the container.
-        getcwd().map_err(|error| misplaced(process.cwd(), error))?;
+        getcwd().map_err(|error| chdir_error(process.cwd(), error))?;
         program::check(process)?;
         program::execute(process, self.guards).map_err(chain)
     }
@@ -136,7 +136,7 @@ fn entering(error: Errno) -> String {
 }
 
 /// Docker's message for an invalid working directory.
-fn misplaced(directory: &Path, error: Errno) -> String {
+fn chdir_error(directory: &Path, error: Errno) -> String {
     let reason = error.desc().to_lowercase();
     format!("chdir to cwd (\"{}\") set in config.json failed: {reason}", directory.display())
 }

@@ -7,11 +7,11 @@ use libcontainer::{
     workload::{Executor, ExecutorError, ExecutorSetEnvsError, ExecutorValidationError},
 };
 
-use super::program::{self, Guards};
+use super::program::{self, ProgramOptions};
 
 /// Executes the program of a specification.
 #[derive(Debug, Clone)]
-pub(super) struct ProgramExecutor(pub(super) Guards);
+pub(super) struct ProgramExecutor(pub(super) ProgramOptions);
 
 impl Executor for ProgramExecutor {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {

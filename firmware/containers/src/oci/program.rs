@@ -35,7 +35,7 @@ const TERMINALS: u64 = 136;
 
 /// Options for running the program.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Guards {
+pub(super) struct ProgramOptions {
     /// Whether to skip the seccomp filter.
     pub(super) is_unconfined: bool,
     /// Whether to run a minimal init as PID 1.
@@ -61,7 +61,7 @@ pub(super) enum ExecuteError {
 
 /// Drops privileges and executes the program. This process has already switched to the container's
 /// user, but still has root's capabilities.
-pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, ExecuteError> {
+pub(super) fn execute(process: &Process, guards: ProgramOptions) -> Result<Infallible, ExecuteError> {
     let strings = |list: &[String]| {
         list.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()
     };

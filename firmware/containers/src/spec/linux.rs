@@ -14,9 +14,9 @@ use crate::{ContainerRequest, Layout, Namespace, NetworkMode, Share, cgroups};
 /// The CPU quota period, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
 /// The minimum memory limit of a container.
-pub const LEAST_MEMORY: u64 = 6 * 1024 * 1024;
+pub const MIN_MEMORY: u64 = 6 * 1024 * 1024;
 /// The kernel's minimum CPU quota, in microseconds.
-const LEAST_QUOTA: u64 = 1_000;
+const MIN_QUOTA: u64 = 1_000;
 
 /// Docker's default masked paths.
 const MASKED: [&str; 11] = [
@@ -96,7 +96,7 @@ fn resources(
     let (mut memory, mut cpu, mut pids) =
         (LinuxMemory::default(), LinuxCpu::default(), LinuxPids::default());
     if limits.limit_memory_bytes != 0 {
-        if limits.limit_memory_bytes < LEAST_MEMORY {
+        if limits.limit_memory_bytes < MIN_MEMORY {
             let reason = format!("{} is below the minimum of 6 MiB", limits.limit_memory_bytes);
             return Err(SpecError::new("resources.limit_memory_bytes", reason));
         }
@@ -108,7 +108,7 @@ fn resources(
     }
     memory.set_reservation(unless_default(share.kept_memory_bytes));
     if limits.limit_nano_cpus != 0 {
-        let quota = (limits.limit_nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(LEAST_QUOTA);
+        let quota = (limits.limit_nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_QUOTA);
         cpu.set_quota(Some(signed(quota))).set_period(Some(CPU_PERIOD));
     }
     cpu.set_shares(unless_default(share.cpu_weight));

@@ -89,7 +89,7 @@ impl Mounts {
         match host_paths::find(layout, Path::new(source)) {
             HostPath::There(path) => Ok(path),
             HostPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
-            HostPath::ToMake(path) | HostPath::Remote(path) => {
+            HostPath::ToCreate(path) | HostPath::Remote(path) => {
                 self.directories.push(path.clone());
                 Ok(path)
             }

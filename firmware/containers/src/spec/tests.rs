@@ -31,15 +31,15 @@ fn request(change: impl FnOnce(&mut ContainerRequest)) -> ContainerRequest {
 }
 
 /// A bundle, with its specification as the JSON that the helper reads.
-struct Written {
+struct BundleContents {
     config: Value,
     order: OrderV1,
     volumes: Vec<NewVolume>,
 }
 
-fn written(change: impl FnOnce(&mut ContainerRequest)) -> Written {
+fn written(change: impl FnOnce(&mut ContainerRequest)) -> BundleContents {
     let written = write(&Layout::new("/run/b", "/data/b", "/bramble"), &request(change)).unwrap();
-    Written { config: json!(written.config), order: written.order, volumes: written.volumes }
+    BundleContents { config: json!(written.config), order: written.order, volumes: written.volumes }
 }
 
 fn texts(list: &[&str]) -> Vec<String> {
@@ -60,7 +60,7 @@ fn libcontainer_can_parse_the_specification() {
 
 #[test]
 fn the_defaults_match_dockers() {
-    let Written { config, order, .. } = written(|_| {});
+    let BundleContents { config, order, .. } = written(|_| {});
     assert_eq!(config["process"]["args"], json!(["/program"]));
     assert_eq!(config["process"]["cwd"], json!("/"));
     assert_eq!(order.stop_signal, nix::libc::SIGTERM);
@@ -88,7 +88,7 @@ fn an_anonymous_volume_belongs_to_its_container() {
         options: Labels::new(),
     };
     let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
-    let Written { config, volumes, .. } = written(|request| request.spec.mounts = vec![mount]);
+    let BundleContents { config, volumes, .. } = written(|request| request.spec.mounts = vec![mount]);
     let mounts = config["mounts"].as_array().unwrap();
     let mount = mounts.iter().find(|mount| mount["destination"] == json!("/data")).unwrap();
     assert!(mount["source"].as_str().unwrap().starts_with("/data/b/volumes/"));

@@ -94,7 +94,7 @@ impl State {
     }
 
     /// Forwards a container's output to its attachments.
-    pub(super) fn pass_on(&mut self, id: ContainerId, stream: LogStream, bytes: &[u8]) {
+    pub(super) fn forward_output(&mut self, id: ContainerId, stream: LogStream, bytes: &[u8]) {
         let kind = match stream {
             LogStream::Output => attached::OUTPUT,
             LogStream::Error => attached::ERROR,

@@ -16,12 +16,12 @@ const TRIES: u32 = 13;
 
 /// A removal that is waiting for a retry.
 #[derive(Debug)]
-pub(super) struct Cleaning {
+pub(super) struct Cleanup {
     tries: u32,
     next_try: Instant,
 }
 
-impl Cleaning {
+impl Cleanup {
     pub(super) fn next_try(&self) -> Instant {
         self.next_try
     }
@@ -51,11 +51,11 @@ impl State {
             self.hierarchies.kill_all(&cgroup);
         }
         let next_try = Instant::now() + FIRST_PAUSE * 2_u32.saturating_pow(tries);
-        container.cleaning = Some(Cleaning { tries: tries + 1, next_try });
+        container.cleaning = Some(Cleanup { tries: tries + 1, next_try });
     }
 
     pub(super) fn retry_cleaning(&mut self, now: Instant) {
-        let is_due = |cleaning: &Cleaning| cleaning.next_try <= now;
+        let is_due = |cleaning: &Cleanup| cleaning.next_try <= now;
         let due: Vec<ContainerId> = self
             .containers
             .iter()

@@ -11,10 +11,10 @@ use bramble_cluster::{ContainerId, Timestamp};
 use nix::{libc, unistd::Pid};
 
 use super::{
-    cleaning::Cleaning,
+    cleaning::Cleanup,
     clock::{nanoseconds, now},
     helper::Job,
-    sessions::Asker,
+    sessions::PendingRequest,
     turn::State,
 };
 use crate::{
@@ -45,10 +45,10 @@ pub(super) struct Container {
     pub(super) kill_at: Option<Instant>,
     /// The grace period of a stop that was requested before the container was running.
     stop_request: Option<Duration>,
-    pub(super) cleaning: Option<Cleaning>,
+    pub(super) cleaning: Option<Cleanup>,
     /// Pending start and remove requests.
-    pub(super) starters: Vec<Asker>,
-    removers: Vec<Asker>,
+    pub(super) starters: Vec<PendingRequest>,
+    removers: Vec<PendingRequest>,
 }
 
 impl Container {
@@ -73,7 +73,7 @@ impl Container {
 
     /// The next kill or cleanup deadline.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let cleaning = self.cleaning.as_ref().map(Cleaning::next_try);
+        let cleaning = self.cleaning.as_ref().map(Cleanup::next_try);
         [self.kill_at, cleaning].into_iter().flatten().min()
     }
 
@@ -112,7 +112,7 @@ impl State {
     pub(super) fn start(
         &mut self,
         id: ContainerId,
-        asker: Asker,
+        requester: PendingRequest,
     ) -> Result<Option<Answer>, Refusal> {
         if self.ending.is_some() {
             return Err(Refusal::Ending);
@@ -131,13 +131,13 @@ impl State {
         })?;
         let log = order.log.clone().unwrap_or_else(|| self.options.layout.log(id));
         let mut container = Container::new(log, order);
-        container.ring.go_on();
+        container.ring.resume();
         container.has_helper = true;
         container.started_at = now();
-        container.starters.push(asker);
+        container.starters.push(requester);
         container.save(&self.options.layout, id);
         self.containers.insert(id, container);
-        self.tell(id);
+        self.broadcast_status(id);
         self.enqueue(Job::Start { id });
         Ok(None)
     }
@@ -179,7 +179,7 @@ impl State {
     pub(super) fn remove(
         &mut self,
         id: ContainerId,
-        asker: Asker,
+        requester: PendingRequest,
     ) -> Result<Option<Answer>, Refusal> {
         let Some(container) = self.containers.get_mut(&id) else {
             // Created but never started, so only its files exist.
@@ -188,7 +188,7 @@ impl State {
                 Err(_) => Err(Refusal::NotFound { id }),
             };
         };
-        container.removers.push(asker);
+        container.removers.push(requester);
         container.signal(libc::SIGKILL);
         container.stop_request = Some(Duration::ZERO);
         self.forget_queued_start(id, "the container was removed before it started");
@@ -202,12 +202,12 @@ impl State {
         if container.removers.is_empty() || !container.is_at_rest() {
             return;
         }
-        let askers = std::mem::take(&mut container.removers);
+        let requesters = std::mem::take(&mut container.removers);
         self.containers.remove(&id);
         drop(fs::remove_dir_all(self.options.layout.bundle(id)));
         self.broadcast(SupervisorEvent::Removed { id });
-        for asker in askers {
-            self.answer(asker, Ok(Answer::Done));
+        for requester in requesters {
+            self.answer(requester, Ok(Answer::Done));
         }
     }
 
@@ -223,9 +223,9 @@ impl State {
         container.save(&self.options.layout, id);
         let starters = std::mem::take(&mut container.starters);
         let request = container.stop_request.take();
-        self.tell(id);
-        for asker in starters {
-            self.answer(asker, Ok(Answer::Started { pid }));
+        self.broadcast_status(id);
+        for requester in starters {
+            self.answer(requester, Ok(Answer::Started { pid }));
         }
         if let Some((_, code)) = early_end {
             self.container_ended(id, code);
@@ -250,9 +250,9 @@ impl State {
         let starters = std::mem::take(&mut container.starters);
         self.end_log(id);
         // Send the event first, so that the client's state is current when the response arrives.
-        self.tell(id);
-        for asker in starters {
-            self.answer(asker, Err(Refusal::NotStarted { reason: reason.clone() }));
+        self.broadcast_status(id);
+        for requester in starters {
+            self.answer(requester, Err(Refusal::NotStarted { reason: reason.clone() }));
         }
         self.clean(id);
     }
@@ -277,7 +277,7 @@ impl State {
                 container.state = ContainerState::Exited(exit);
                 container.save(&self.options.layout, id);
             }
-            self.tell(id);
+            self.broadcast_status(id);
         }
         self.clean(id);
     }
@@ -311,7 +311,7 @@ impl State {
     }
 
     /// Broadcasts a container's status.
-    pub(super) fn tell(&mut self, id: ContainerId) {
+    pub(super) fn broadcast_status(&mut self, id: ContainerId) {
         if let Some(container) = self.containers.get(&id) {
             let status = container.status(id);
             self.broadcast(SupervisorEvent::Container(status));

@@ -19,7 +19,7 @@ use super::{SupervisorEnd, api_socket::ApiSocket, exit_code, turn::State};
 /// The initial restart delay.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// After this uptime, an exit no longer counts as a startup failure.
-const STEADY: Duration = Duration::from_secs(30);
+const STABLE_UPTIME: Duration = Duration::from_secs(30);
 /// After this many failures in a row, API clients get an error instead of waiting for the next
 /// daemon.
 const FAILURES_BEFORE_REJECTING: u32 = 3;
@@ -59,7 +59,7 @@ impl Daemon {
 
     /// Schedules a restart with backoff.
     fn retry(&mut self, now: Instant, longest: Duration) {
-        let was_steady = self.started_at.is_some_and(|at| now.duration_since(at) >= STEADY);
+        let was_steady = self.started_at.is_some_and(|at| now.duration_since(at) >= STABLE_UPTIME);
         let delay = match self.delay {
             Some(delay) if !was_steady => (delay * 2).min(longest),
             _ => FIRST_DELAY,
@@ -123,17 +123,17 @@ impl State {
         }
         let now = Instant::now();
         match code {
-            exit_code::END => self.begin_end(SupervisorEnd::Daemon),
-            exit_code::REBOOT => self.begin_end(SupervisorEnd::Reboot),
-            exit_code::POWER_OFF => self.begin_end(SupervisorEnd::PowerOff),
-            exit_code::REFUSED => self.begin_end(SupervisorEnd::Refused),
+            exit_code::END => self.begin_shutdown(SupervisorEnd::Daemon),
+            exit_code::REBOOT => self.begin_shutdown(SupervisorEnd::Reboot),
+            exit_code::POWER_OFF => self.begin_shutdown(SupervisorEnd::PowerOff),
+            exit_code::REFUSED => self.begin_shutdown(SupervisorEnd::Refused),
             exit_code::RESTART => self.daemon.start_at = Some(now),
             code => {
                 tracing::warn!(code, "the daemon exited; restarting it");
                 self.daemon.retry(now, self.options.longest_restart_delay);
                 if self.options.failures_max.is_some_and(|most| self.daemon.failures >= most) {
                     tracing::error!("the daemon keeps failing; rebooting the node");
-                    self.begin_end(SupervisorEnd::Reboot);
+                    self.begin_shutdown(SupervisorEnd::Reboot);
                 }
             }
         }

@@ -13,8 +13,8 @@ pub(super) struct Ending {
     end: SupervisorEnd,
     /// The daemon's deadline; `None` once it has exited.
     daemon_until: Option<Instant>,
-    are_containers_told: bool,
-    is_hurried: bool,
+    are_containers_signalled: bool,
+    skips_grace: bool,
 }
 
 impl Ending {
@@ -25,9 +25,9 @@ impl Ending {
 
 impl State {
     /// Begins the shutdown. A second call skips all grace periods.
-    pub(super) fn begin_end(&mut self, end: SupervisorEnd) {
+    pub(super) fn begin_shutdown(&mut self, end: SupervisorEnd) {
         if let Some(ending) = &mut self.ending {
-            ending.is_hurried = true;
+            ending.skips_grace = true;
             ending.daemon_until = Some(Instant::now());
             self.kill_all_containers();
             return;
@@ -36,10 +36,10 @@ impl State {
         self.daemon.signal(Signal::SIGTERM);
         let daemon_until = self.daemon.pid().map(|_| Instant::now() + self.options.daemon_grace);
         self.ending =
-            Some(Ending { end, daemon_until, are_containers_told: false, is_hurried: false });
+            Some(Ending { end, daemon_until, are_containers_signalled: false, skips_grace: false });
     }
 
-    pub(super) fn go_on_ending(&mut self, now: Instant) {
+    pub(super) fn continue_shutdown(&mut self, now: Instant) {
         let has_daemon = self.daemon.pid().is_some();
         let Some(ending) = &mut self.ending else { return };
         if has_daemon {
@@ -50,9 +50,9 @@ impl State {
             return;
         }
         ending.daemon_until = None;
-        if !ending.are_containers_told {
-            ending.are_containers_told = true;
-            let is_hurried = ending.is_hurried;
+        if !ending.are_containers_signalled {
+            ending.are_containers_signalled = true;
+            let is_hurried = ending.skips_grace;
             self.daemon.api_socket.close();
             self.stop_all_containers();
             if is_hurried {
@@ -65,7 +65,7 @@ impl State {
     pub(super) fn ended(&mut self) -> Option<SupervisorEnd> {
         let ending = self.ending.as_ref()?;
         let is_quiet = self.daemon.pid().is_none()
-            && ending.are_containers_told
+            && ending.are_containers_signalled
             && self.helpers.is_empty()
             && self.containers.values().all(|container| container.is_at_rest());
         if !is_quiet {

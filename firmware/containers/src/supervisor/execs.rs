@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use bramble_cluster::ContainerId;
 use nix::{libc, unistd::Pid};
 
-use super::{helper::Job, sessions::Asker, turn::State};
+use super::{helper::Job, sessions::PendingRequest, turn::State};
 use crate::{ContainerState, ExecId, SupervisorEvent, Refusal, protocol::Answer};
 
 /// The maximum number of execs per node.
@@ -18,7 +18,7 @@ pub(super) struct Exec {
     /// The PID and exit code, if it exited before its helper reported.
     early_end: Option<(Pid, i32)>,
     /// The pending start request; `None` once it is running.
-    starter: Option<Asker>,
+    starter: Option<PendingRequest>,
 }
 
 impl Exec {
@@ -34,7 +34,7 @@ impl State {
         exec: ExecId,
         has_terminal: bool,
         files: Vec<OwnedFd>,
-        asker: Asker,
+        requester: PendingRequest,
     ) -> Result<Option<Answer>, Refusal> {
         if self.ending.is_some() {
             return Err(Refusal::Ending);
@@ -53,7 +53,7 @@ impl State {
         if self.execs.contains_key(&exec) {
             return Err(Refusal::Malformed { reason: format!("exec {exec} was already started") });
         }
-        let record = Exec { pid: None, early_end: None, starter: Some(asker) };
+        let record = Exec { pid: None, early_end: None, starter: Some(requester) };
         self.execs.insert(exec, record);
         self.enqueue(Job::Exec { id, exec, files, has_terminal });
         Ok(None)
@@ -89,8 +89,8 @@ impl State {
         let (starter, early_end) = (exec.starter.take(), exec.early_end.take());
         let pid = exec.pid.or_else(|| early_end.map(|(pid, _)| pid));
         let pid = pid.map_or(0, |pid| pid.as_raw().unsigned_abs());
-        if let Some(asker) = starter {
-            self.answer(asker, Ok(Answer::Started { pid }));
+        if let Some(requester) = starter {
+            self.answer(requester, Ok(Answer::Started { pid }));
         }
         if let Some((_, code)) = early_end {
             self.exec_ended(id, code);
@@ -99,13 +99,13 @@ impl State {
 
     pub(super) fn exec_not_started(&mut self, id: ExecId, reason: String) {
         let Some(exec) = self.execs.get_mut(&id) else { return };
-        let Some(asker) = exec.starter.take() else { return };
+        let Some(requester) = exec.starter.take() else { return };
         if let Some(pid) = exec.pid {
             // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(pid.as_raw(), libc::SIGKILL) };
         }
         self.execs.remove(&id);
-        self.answer(asker, Err(Refusal::NotStarted { reason }));
+        self.answer(requester, Err(Refusal::NotStarted { reason }));
     }
 
     pub(super) fn exec_ended(&mut self, id: ExecId, code: i32) {

@@ -26,7 +26,7 @@ use crate::{
     ExecId,
     logs::LogStream,
     packet::receive,
-    protocol::{HelperReport, MESSAGE_BYTES, cut_reason},
+    protocol::{HelperReport, MESSAGE_BYTES, truncate_reason},
 };
 
 /// A helper that has not reported within this time is killed.
@@ -174,7 +174,7 @@ impl State {
     }
 
     /// Reads a helper's pending reports.
-    pub(super) fn hear_helper(&mut self, token: u64) {
+    pub(super) fn read_helper_reports(&mut self, token: u64) {
         let mut packet = vec![0; MESSAGE_BYTES];
         while let Some(helper) = self.helpers.get_mut(&token) {
             let Ok((length @ 1.., files)) = receive(&helper.control, &mut packet) else { return };
@@ -198,10 +198,10 @@ impl State {
         }
     }
 
-    pub(super) fn hear_all_helpers(&mut self) {
+    pub(super) fn read_all_helper_reports(&mut self) {
         let tokens: Vec<u64> = self.helpers.keys().copied().collect();
         for token in tokens {
-            self.hear_helper(token);
+            self.read_helper_reports(token);
         }
     }
 
@@ -230,8 +230,8 @@ impl State {
 
     fn not_started(&mut self, subject: Subject, reason: String) {
         match subject {
-            Subject::Container(id) => self.container_not_started(id, cut_reason(reason)),
-            Subject::Exec(exec) => self.exec_not_started(exec, cut_reason(reason)),
+            Subject::Container(id) => self.container_not_started(id, truncate_reason(reason)),
+            Subject::Exec(exec) => self.exec_not_started(exec, truncate_reason(reason)),
         }
     }
 
@@ -242,7 +242,7 @@ impl State {
         else {
             return false;
         };
-        self.hear_helper(token);
+        self.read_helper_reports(token);
         if let Some(helper) = self.helpers.remove(&token)
             && !helper.has_reported
         {

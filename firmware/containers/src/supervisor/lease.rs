@@ -13,7 +13,7 @@ use super::{containers::Container, turn::State};
 use crate::protocol::Answer;
 
 /// The maximum lease duration. Leases are renewed several times a second.
-const LONGEST: Duration = Duration::from_secs(10);
+const MAX_LEASE: Duration = Duration::from_secs(10);
 
 /// The leased tasks and their expiry time.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Lease {
 impl State {
     /// Replaces the lease. Only these tasks are killed when it expires.
     pub(super) fn renew_lease(&mut self, tasks: Vec<TaskId>, left: Duration) -> Answer {
-        let until = (!tasks.is_empty()).then(|| Instant::now() + left.min(LONGEST));
+        let until = (!tasks.is_empty()).then(|| Instant::now() + left.min(MAX_LEASE));
         self.lease = Lease { tasks: tasks.into_iter().collect(), until };
         Answer::Done
     }

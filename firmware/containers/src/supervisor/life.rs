@@ -12,11 +12,11 @@ use std::{
 use super::{SupervisorOptions, turn::State};
 
 /// How often the watchdog is fed. The Raspberry Pi's expires after 15 s.
-const FEED_EVERY: Duration = Duration::from_secs(4);
+const FEED_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The daemon's liveness state.
 #[derive(Debug)]
-pub(super) struct Life {
+pub(super) struct Liveness {
     /// The heartbeat timeout after the handshake.
     daemon_timeout: Duration,
     /// The timeout for the handshake.
@@ -28,11 +28,11 @@ pub(super) struct Life {
     /// Whether the current daemon has completed the handshake.
     has_greeted: bool,
     /// The last heartbeat of any daemon, or the supervisor's start.
-    last_sign: Instant,
+    last_heartbeat: Instant,
     feed_at: Instant,
 }
 
-impl Life {
+impl Liveness {
     pub(super) fn new(options: &SupervisorOptions, now: Instant) -> Self {
         Self {
             daemon_timeout: options.daemon_timeout,
@@ -40,7 +40,7 @@ impl Life {
             node_timeout: options.node_timeout,
             started: None,
             has_greeted: false,
-            last_sign: now,
+            last_heartbeat: now,
             feed_at: now,
         }
     }
@@ -59,28 +59,28 @@ impl Life {
     /// Records a heartbeat.
     pub(super) fn sign(&mut self, now: Instant) {
         self.has_greeted = true;
-        self.last_sign = now;
+        self.last_heartbeat = now;
     }
 
     /// When the current daemon counts as hung; `None` if there is no daemon.
     pub(super) fn hung_at(&self) -> Option<Instant> {
         let started = self.started?;
         Some(match self.has_greeted {
-            true => self.last_sign.max(started) + self.daemon_timeout,
+            true => self.last_heartbeat.max(started) + self.daemon_timeout,
             false => started + self.start_timeout,
         })
     }
 
     /// Whether the watchdog may still be fed.
     fn is_node_alive(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last_sign) < self.node_timeout
+        now.saturating_duration_since(self.last_heartbeat) < self.node_timeout
     }
 }
 
 impl State {
     /// Kills a hung daemon, and feeds the watchdog while the node is alive. That includes a
     /// graceful shutdown, in which every step has its own deadline.
-    pub(super) fn watch_life(&mut self, now: Instant) {
+    pub(super) fn check_liveness(&mut self, now: Instant) {
         if self.ending.is_none() && self.life.hung_at().is_some_and(|at| at <= now) {
             tracing::error!("the daemon is unresponsive; killing it");
             self.daemon.signal(nix::sys::signal::Signal::SIGKILL);
@@ -91,15 +91,15 @@ impl State {
         if now < self.life.feed_at {
             return;
         }
-        self.life.feed_at = now + FEED_EVERY;
+        self.life.feed_at = now + FEED_INTERVAL;
         if self.ending.is_some() || self.life.is_node_alive(now) {
             // Any byte feeds it. Avoid `V`, which allows it to be disarmed (watchdog-api.rst).
             let _ = (&**watchdog).write(b"\0");
         }
     }
 
-    /// The next deadline for `watch_life`.
-    pub(super) fn life_deadline(&self) -> Option<Instant> {
+    /// The next deadline for `check_liveness`.
+    pub(super) fn liveness_deadline(&self) -> Option<Instant> {
         let hung = self.life.hung_at().filter(|_| self.ending.is_none());
         let feed = self.options.watchdog.as_ref().map(|_| self.life.feed_at);
         hung.into_iter().chain(feed).min()
@@ -111,8 +111,8 @@ mod tests {
     use super::*;
     use crate::Layout;
 
-    fn life(now: Instant) -> Life {
-        Life::new(&SupervisorOptions::new(Layout::new("/r", "/d", "/c"), Vec::new()), now)
+    fn life(now: Instant) -> Liveness {
+        Liveness::new(&SupervisorOptions::new(Layout::new("/r", "/d", "/c"), Vec::new()), now)
     }
 
     #[test]

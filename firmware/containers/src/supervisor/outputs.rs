@@ -30,7 +30,7 @@ pub(super) struct Output {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Read {
     Some,
-    NothingNow,
+    WouldBlock,
     End,
 }
 
@@ -89,10 +89,10 @@ impl State {
                     let open = self.containers.values().filter_map(|it| it.ring.open_directory());
                     self.log_budget.spend(added, &self.options.layout, open);
                 }
-                self.pass_on(id, stream, buffer.get(..length).unwrap_or_default());
+                self.forward_output(id, stream, buffer.get(..length).unwrap_or_default());
                 Read::Some
             }
-            Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EINTR) => Read::NothingNow,
+            Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EINTR) => Read::WouldBlock,
             // A terminal returns EIO once its other side is closed.
             Err(_) => Read::End,
         };

@@ -39,7 +39,7 @@ impl State {
         }
         // A helper reports a container's PID before it can exit, but the report may still be
         // unread.
-        self.hear_all_helpers();
+        self.read_all_helper_reports();
         if self.ended_process(pid, code) {
             return;
         }

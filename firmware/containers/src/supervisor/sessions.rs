@@ -48,7 +48,7 @@ pub(super) struct Session {
 
 /// Identifies a request that awaits a response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Asker {
+pub(super) struct PendingRequest {
     session: u64,
     number: u64,
 }
@@ -119,23 +119,23 @@ impl State {
                 // The request number comes first, so it may still be readable for the response.
                 let number = postcard::take_from_bytes(packet).map_or(0, |(number, _)| number);
                 let reason = error.to_string();
-                let asker = Asker { session, number };
-                return self.answer(asker, Err(Refusal::Malformed { reason }));
+                let requester = PendingRequest { session, number };
+                return self.answer(requester, Err(Refusal::Malformed { reason }));
             }
         };
-        let asker = Asker { session, number: call.number };
+        let requester = PendingRequest { session, number: call.number };
         let result = match call.request {
             Request::Hello { .. } => Ok(self.greet(session)),
-            Request::Start { id } => self.start(id, asker),
+            Request::Start { id } => self.start(id, requester),
             Request::Stop { id, grace_milliseconds } => {
                 self.stop(id, grace_milliseconds.map(Duration::from_millis)).map(Some)
             }
             Request::Signal { id, signal } => self.signal(id, signal).map(Some),
             Request::Exec { id, exec, has_terminal } => {
-                self.exec(id, exec, has_terminal, files, asker)
+                self.exec(id, exec, has_terminal, files, requester)
             }
             Request::SignalExec { exec, signal } => self.signal_exec(exec, signal).map(Some),
-            Request::Remove { id } => self.remove(id, asker),
+            Request::Remove { id } => self.remove(id, requester),
             Request::Attach { id } => self.attach(id, files).map(Some),
             Request::CloseInput { id } => self.close_input(id).map(Some),
             Request::Resize { id, rows, columns } => self.resize(id, rows, columns).map(Some),
@@ -143,20 +143,20 @@ impl State {
                 Ok(Some(self.renew_lease(tasks, Duration::from_millis(milliseconds))))
             }
             Request::Alive => {
-                self.hear_of_life(session);
+                self.record_heartbeat(session);
                 Ok(Some(Answer::Done))
             }
         };
         match result {
-            Ok(Some(answer)) => self.answer(asker, Ok(answer)),
+            Ok(Some(answer)) => self.answer(requester, Ok(answer)),
             // The response is deferred.
             Ok(None) => {}
-            Err(refusal) => self.answer(asker, Err(refusal)),
+            Err(refusal) => self.answer(requester, Err(refusal)),
         }
     }
 
     /// Records a heartbeat, but only from the supervised daemon.
-    fn hear_of_life(&mut self, session: u64) {
+    fn record_heartbeat(&mut self, session: u64) {
         let peer = self.sessions.get(&session).map(|session| session.peer);
         if peer.is_some() && peer == self.daemon.pid().map(Pid::as_raw) {
             self.life.sign(Instant::now());
@@ -166,7 +166,7 @@ impl State {
     /// Sends the status of all containers, then returns the handshake response.
     fn greet(&mut self, token: u64) -> Option<Answer> {
         self.sessions.get_mut(&token)?.is_greeted = true;
-        self.hear_of_life(token);
+        self.record_heartbeat(token);
         let statuses: Vec<ContainerStatus> =
             self.containers.iter().map(|(id, container)| container.status(*id)).collect();
         for status in statuses {
@@ -182,8 +182,8 @@ impl State {
         })
     }
 
-    pub(super) fn answer(&mut self, asker: Asker, result: Result<Answer, Refusal>) {
-        self.send(asker.session, &Message::Answer { number: asker.number, result });
+    pub(super) fn answer(&mut self, requester: PendingRequest, result: Result<Answer, Refusal>) {
+        self.send(requester.session, &Message::Answer { number: requester.number, result });
     }
 
     pub(super) fn broadcast(&mut self, event: SupervisorEvent) {

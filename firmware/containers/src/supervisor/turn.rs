@@ -32,7 +32,7 @@ use super::{
     executable::Executable,
     helper::{Helper, Job},
     lease::Lease,
-    life::Life,
+    life::Liveness,
     outputs::Output,
     poller::{Poller, Ready},
     previous, sessions,
@@ -73,7 +73,7 @@ pub(super) struct State {
     /// The PIDs and exit codes of unknown children that exited while helpers were running.
     pub(super) strays: Vec<(Pid, i32)>,
     pub(super) daemon: Daemon,
-    pub(super) life: Life,
+    pub(super) life: Liveness,
     pub(super) lease: Lease,
     pub(super) ending: Option<Ending>,
     pub(super) buffer: Vec<u8>,
@@ -101,7 +101,7 @@ impl State {
                 .map_err(|error| system("become a subreaper")(error.into()))?;
         }
         raise_file_limit();
-        if let Err(error) = cgroups::make_room(layout.cgroup()) {
+        if let Err(error) = cgroups::prepare_parent(layout.cgroup()) {
             tracing::warn!(%error, "to run Bramble in a container, start the container with --privileged");
         }
         let hierarchies = Hierarchies::find().map_err(system("find the cgroups"))?;
@@ -114,7 +114,7 @@ impl State {
         poller.add(&listener, LISTENER).map_err(system("poll the socket"))?;
         let mut state = Self {
             executable: Executable::new(&options.helper),
-            life: Life::new(&options, Instant::now()),
+            life: Liveness::new(&options, Instant::now()),
             options,
             hierarchies,
             poller,
@@ -152,7 +152,7 @@ impl State {
             for ready in ready {
                 self.take(ready);
             }
-            self.meet_deadlines(Instant::now());
+            self.handle_deadlines(Instant::now());
             self.ended()
         }));
         Ok(turned.unwrap_or_else(|_| {
@@ -168,7 +168,7 @@ impl State {
             token if self.sessions.contains_key(&token) => {
                 self.serve_session(token, ready.is_writable);
             }
-            token if self.helpers.contains_key(&token) => self.hear_helper(token),
+            token if self.helpers.contains_key(&token) => self.read_helper_reports(token),
             token if self.attachments.contains_key(&token) => {
                 self.serve_attachment(token, ready.is_writable);
             }
@@ -180,7 +180,7 @@ impl State {
         while let Ok(Some(signal)) = self.signals.read_signal() {
             match Signal::try_from(i32::try_from(signal.ssi_signo).unwrap_or(0)) {
                 Ok(Signal::SIGCHLD) => self.reap(),
-                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_end(SupervisorEnd::Signal),
+                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_shutdown(SupervisorEnd::Signal),
                 _ => {}
             }
         }
@@ -203,20 +203,20 @@ impl State {
             .chain(self.daemon.deadline())
             .chain(ending)
             .chain(self.lease.deadline())
-            .chain(self.life_deadline())
+            .chain(self.liveness_deadline())
             .min()
     }
 
-    fn meet_deadlines(&mut self, now: Instant) {
+    fn handle_deadlines(&mut self, now: Instant) {
         self.end_lease(now);
         self.kill_slow_containers(Instant::now());
         self.kill_slow_helpers(now);
         self.retry_cleaning(now);
-        self.watch_life(now);
+        self.check_liveness(now);
         if self.ending.is_none() && self.daemon.deadline().is_some_and(|at| at <= now) {
             self.start_daemon(now);
         }
-        self.go_on_ending(now);
+        self.continue_shutdown(now);
     }
 
     pub(super) fn token(&mut self) -> u64 {

@@ -47,7 +47,7 @@ impl BackupRecord {
 /// A volume's stored metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct About {
+pub(crate) struct VolumeMetadata {
     /// The volume's labels.
     pub(crate) labels: Labels,
     /// The driver options, which specify the mount source, if any.
@@ -56,7 +56,7 @@ pub(crate) struct About {
     pub(crate) created_at: Timestamp,
 }
 
-impl About {
+impl VolumeMetadata {
     /// The metadata of a new volume.
     pub(crate) fn new(labels: Labels, options: Labels) -> Self {
         Self { labels, options, created_at: now() }
@@ -100,8 +100,8 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         fs::create_dir(home.path().join("data")).unwrap();
         fs::write(home.path().join(FILE), "{").unwrap();
-        assert!(About::options(home.path()).is_err());
+        assert!(VolumeMetadata::options(home.path()).is_err());
         fs::write(home.path().join("data/photo"), "").unwrap();
-        assert_eq!(About::options(home.path()).unwrap(), Labels::new());
+        assert_eq!(VolumeMetadata::options(home.path()).unwrap(), Labels::new());
     }
 }

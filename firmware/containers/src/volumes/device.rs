@@ -28,7 +28,7 @@ const SMB_PORT: u16 = 445;
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The mount options that map to kernel flags, and whether each sets or clears its flag.
-const WORDS: &[(&str, MsFlags, bool)] = &[
+const FLAG_OPTIONS: &[(&str, MsFlags, bool)] = &[
     ("defaults", MsFlags::empty(), true),
     ("ro", MsFlags::MS_RDONLY, true),
     ("rw", MsFlags::MS_RDONLY, false),
@@ -176,7 +176,7 @@ impl Device {
         let mut others = Vec::new();
         let all = options.get(FLAGS).map(String::as_str).unwrap_or_default();
         for option in all.split(',').filter(|option| !option.is_empty()) {
-            match WORDS.iter().find(|(word, ..)| *word == option) {
+            match FLAG_OPTIONS.iter().find(|(word, ..)| *word == option) {
                 Some((_, flag, is_set)) => flags.set(*flag, *is_set),
                 None => others.push(option),
             }

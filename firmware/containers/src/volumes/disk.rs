@@ -7,7 +7,7 @@ use std::{fs, io, path::Path};
 
 use bramble_durable::if_exists;
 
-use super::About;
+use super::VolumeMetadata;
 use crate::{FileSystem, Layout};
 
 /// The accepted UUIDs, one on each line, in the volume's directory.
@@ -74,7 +74,7 @@ pub fn accepted_uuids(layout: &Layout, name: &str) -> Vec<String> {
 /// Whether a volume is on a disk that is not connected. Blocks.
 pub fn is_disk_missing(layout: &Layout, name: &str) -> bool {
     let home = layout.volumes().join(name);
-    let device = About::read(&home).options.remove("device");
+    let device = VolumeMetadata::read(&home).options.remove("device");
     device.is_some_and(|device| matches!(resolve(&home, &device), Ok(Location::Missing(_))))
 }
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{About, VolumeError, fail, unfinished_name};
+use super::{VolumeMetadata, VolumeError, fail, unfinished_name};
 
 /// Marks a migrated volume that has not been used yet.
 pub(crate) const ARRIVED: &str = "arrived";
@@ -29,7 +29,7 @@ pub(crate) fn finish_arrival(
     volumes: &Path,
     name: &str,
     unfinished: &Path,
-    about: &About,
+    about: &VolumeMetadata,
     replaces: bool,
 ) -> Result<(), VolumeError> {
     let home = volumes.join(name);
@@ -69,7 +69,7 @@ mod tests {
         super::super::clean(volumes);
         assert_eq!(fs::read_dir(volumes).unwrap().count(), 0);
         for text in ["first", "second"] {
-            finish_arrival(volumes, "db", &arrive(text), &About::default(), text == "second")
+            finish_arrival(volumes, "db", &arrive(text), &VolumeMetadata::default(), text == "second")
                 .unwrap();
             assert_eq!(fs::read_to_string(data(volumes, "db").join("row")).unwrap(), text);
         }

@@ -20,7 +20,7 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
 use super::{
-    About, FILLING, NewVolume, REPLACEMENT, device, fill, is_name, lock,
+    VolumeMetadata, FILLING, NewVolume, REPLACEMENT, device, fill, is_name, lock,
     replicated::{self, state_directory},
     unfinished_name,
 };
@@ -115,7 +115,7 @@ impl Replacement {
         DirBuilder::new().mode(0o700).create(&self.staging)?;
         self.clear()?;
         if self.home.as_ref().is_some_and(|home| !home.exists()) {
-            About::new(labels, Labels::new()).write(&self.file(NEW))?;
+            VolumeMetadata::new(labels, Labels::new()).write(&self.file(NEW))?;
             self.mark(CREATES)?;
         }
         Ok(())

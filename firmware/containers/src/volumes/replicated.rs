@@ -17,7 +17,7 @@ use bramble_durable::{if_exists, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 
 use super::{
-    About, FILLING, REPLACEMENT, VolumeError, VolumeIdentity, device::is_mounted, is_name, lock,
+    VolumeMetadata, FILLING, REPLACEMENT, VolumeError, VolumeIdentity, device::is_mounted, is_name, lock,
     unfinished_name,
 };
 use crate::Layout;
@@ -109,7 +109,7 @@ impl ReplicatedDirectory {
     /// The directory with a plain volume's files: its own, or the one that it has adopted.
     pub fn plain_files(&self, name: &str) -> io::Result<PathBuf> {
         let home = self.home(name)?;
-        let options = About::options(&home)?;
+        let options = VolumeMetadata::options(&home)?;
         let is_bind =
             options.get("o").is_some_and(|flags| flags.split(',').any(|flag| flag == "bind"));
         match options.get("device") {
@@ -158,7 +158,7 @@ impl ReplicatedDirectory {
         self.staged(&volume.name, |staging| {
             symlink(self.mount_point.join(DATA), staging.join(DATA))?;
             if found.is_none() {
-                About::new(volume.labels.clone(), Labels::new()).write(staging)?;
+                VolumeMetadata::new(volume.labels.clone(), Labels::new()).write(staging)?;
                 identity(volume).write(staging)?;
                 return bramble_durable::rename(staging, &home);
             }
@@ -167,7 +167,7 @@ impl ReplicatedDirectory {
             let _lock = lock(&home)?;
             // Done first, because an adopted directory could otherwise be mounted over the image's
             // files.
-            let mut about = About { options: Labels::new(), ..About::read(&home) };
+            let mut about = VolumeMetadata { options: Labels::new(), ..VolumeMetadata::read(&home) };
             // An import adds a label.
             about.labels.extend(volume.labels.clone());
             about.write(&home)?;

@@ -34,7 +34,7 @@ fn a_new_volume_is_populated_from_the_image() {
     assert_eq!(fs::read_to_string(files.join("deep/file")).unwrap(), "text");
     assert_eq!(fs::read_link(files.join("link")).unwrap(), Path::new("/etc/passwd"));
     assert_eq!(fs::metadata(&files).unwrap().mode() & 0o7777, 0o751);
-    assert_eq!(About::read(&layout.volumes().join("one")).labels["room"], "kitchen");
+    assert_eq!(VolumeMetadata::read(&layout.volumes().join("one")).labels["room"], "kitchen");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
     fs::write(rootfs.join("data/of-image"), "").unwrap();
     let volumes = layout.volumes();
     for name in ["used", "empty"] {
-        assert!(create(&volumes, name, &About::default()).unwrap());
+        assert!(create(&volumes, name, &VolumeMetadata::default()).unwrap());
     }
     fs::write(data(&volumes, "used").join("own"), "").unwrap();
     let files = |name: &str| fs::read_dir(data(&volumes, name)).unwrap().count();
@@ -74,7 +74,7 @@ fn an_interrupted_population_starts_over() {
     let (_base, layout, rootfs) = node();
     fs::create_dir_all(rootfs.join("data")).unwrap();
     fs::write(rootfs.join("data/whole"), "").unwrap();
-    create(&layout.volumes(), "half", &About::default()).unwrap();
+    create(&layout.volumes(), "half", &VolumeMetadata::default()).unwrap();
     let home = layout.volumes().join("half");
     fs::write(home.join(FILLING), "").unwrap();
     fs::create_dir_all(home.join("data/part")).unwrap();
@@ -117,7 +117,7 @@ fn changed_driver_options_are_applied_to_a_share_and_refused_for_local_data() {
     taken(&volumes, &share("nas", ":/old")).unwrap();
     apply_options(&volumes, &share("nas", ":/new")).unwrap();
     apply_options(&volumes, &volume("nas", None)).unwrap();
-    assert_eq!(About::read(&volumes.join("nas")).options["device"], ":/new");
+    assert_eq!(VolumeMetadata::read(&volumes.join("nas")).options["device"], ":/new");
     taken(&volumes, &volume("local", None)).unwrap();
     let refused = apply_options(&volumes, &share("local", ":/new"));
     assert!(matches!(refused, Err(VolumeError::Options { .. })));

@@ -53,7 +53,7 @@ async fn an_attachment_forwards_every_byte_both_ways() {
 async fn a_log_can_span_several_runs() {
     let node = TestNode::start();
     let supervisor = node.connect().await;
-    let directory = supervisor.layout().lasting_log("one");
+    let directory = supervisor.layout().persistent_log("one");
     std::fs::create_dir_all(directory.parent().unwrap()).unwrap();
     for number in [1, 2] {
         let mut request = node.shell(number, &format!("echo run {number}"));

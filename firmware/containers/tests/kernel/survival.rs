@@ -104,9 +104,9 @@ async fn a_task_is_killed_when_its_lease_expires() {
     };
     assert!(is_running(leased), "the lease was renewed several times");
     // From here on the daemon hangs.
-    let last_word = Instant::now();
+    let last_renewal = Instant::now();
     assert_eq!(ended(&supervisor, ContainerId::from(leased)).await.code, 137);
-    println!("last word -> ended: {:?}", last_word.elapsed());
+    println!("last word -> ended: {:?}", last_renewal.elapsed());
     assert!(is_running(other), "a task without a lease keeps running");
 }
 

@@ -20,7 +20,7 @@ use crate::Control;
 ///
 /// A name that a user set on this node wins. A copy that was fetched automatically is replaced if
 /// the name has moved to another image since.
-pub async fn bring(control: &Control, name: &str) -> Option<Digest> {
+pub async fn ensure_local(control: &Control, name: &str) -> Option<Digest> {
     let own = control.images.resolve(name).ok();
     if let Some(own) = own.as_ref().filter(|own| own.named_at != Timestamp::default()) {
         return Some(own.digest);
@@ -99,14 +99,14 @@ pub fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
     Arc::new(move |name, must_pull, output| {
         let (control, logins) = (Arc::clone(&control), Arc::clone(&logins));
         Box::pin(async move {
-            if !must_pull && let Some(digest) = bring(&control, &name).await {
+            if !must_pull && let Some(digest) = ensure_local(&control, &name).await {
                 return Ok(digest);
             }
             let parsed: ImageName = name.parse().map_err(|error| chain(&error))?;
             // Every node's address names the same cluster registry.
             let name = control.node.network_map().own_image_name(&parsed).unwrap_or(parsed);
             // The build itself handles a client that has disconnected.
-            let _ = output.say(format!("Pulling {}\n", name.familiar())).await;
+            let _ = output.send_text(format!("Pulling {}\n", name.familiar())).await;
             let pulled = pull(&control, &name, None, logins.of(&name), || |_: Progress| {}).await;
             let pulled = pulled.map_err(|error| chain(&error))?;
             control.node.images_listed().await;

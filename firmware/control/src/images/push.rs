@@ -1,7 +1,7 @@
 //! Pushes images to an external registry or to the cluster registry.
 
 use bramble_cluster::{ImageName, NetworkMap, NodeId, REGISTRY_PORT, chain};
-use bramble_images::{Credentials, PublishError, Published, TellPush};
+use bramble_images::{Credentials, PublishError, Published, PushProgress};
 use hyper::StatusCode;
 
 use super::{
@@ -85,7 +85,7 @@ pub async fn image(
     control: &Control,
     target: &Target,
     credentials: Option<Credentials>,
-    progress: TellPush,
+    progress: PushProgress,
 ) -> Result<Published, ControlError> {
     let digest = target.image.digest()?;
     let Some(name) = &target.cluster_name else {

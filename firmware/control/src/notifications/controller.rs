@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     commit,
-    courier::{Courier, backoff},
+    notifier::{Notifier, backoff},
     set_failure,
 };
 use crate::{Control, ControlError, health};
@@ -86,7 +86,7 @@ async fn run_senders(
 async fn serve(control: &Control, name: String, channel: Channel) -> Result<String, ControlError> {
     let mut states = control.cluster.states.clone();
     let is_gone = |it: &Arc<ClusterState>| it.notifications().channels.get(&name) != Some(&channel);
-    let sender = Sender { control, name: &name, courier: Courier::new(control, &channel) };
+    let sender = Sender { control, name: &name, courier: Notifier::new(control, &channel) };
     let sending = match channel.kind {
         ChannelKind::Ping => sender.ping().boxed(),
         _ => sender.drain().boxed(),
@@ -102,7 +102,7 @@ async fn serve(control: &Control, name: String, channel: Channel) -> Result<Stri
 struct Sender<'a> {
     control: &'a Control,
     name: &'a str,
-    courier: Courier<'a>,
+    courier: Notifier<'a>,
 }
 
 impl Sender<'_> {

@@ -12,7 +12,7 @@ use bramble_planner::{notifications, problems};
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{sleep, timeout};
 
-use super::courier::{Courier, backoff};
+use super::notifier::{Notifier, backoff};
 use crate::{Control, ControlError};
 
 /// The time for a node whose own network was down to find its cluster again. The leader has already
@@ -65,7 +65,7 @@ async fn report(control: &Control, name: &str, channel: &Channel) -> Result<(), 
     for failures in 1..=RECOVERY_ATTEMPTS {
         let channel = cluster.state().notifications().channels.get(name).cloned();
         let Some(channel) = channel else { break };
-        if Courier::new(control, &channel).send(&message).await.is_ok() {
+        if Notifier::new(control, &channel).send(&message).await.is_ok() {
             break;
         }
         sleep(backoff(failures)).await;
@@ -79,12 +79,12 @@ async fn announce(control: &Control, channel: &Channel) -> Result<Option<Message
     let (mut pause, mut failures) = (notifications::quorum_delay(&state), 0);
     let message = sign(control, notifications::announcement(&problems::no_quorum(&state, since)));
     // `bramble.local` needs a leader, so the link leads to this node.
-    let mut courier = Courier::new(control, channel);
+    let mut notifier = Notifier::new(control, channel);
     let own = state.node(control.cluster.node).and_then(|it| it.description.addresses.first());
-    courier.address = own.map(SocketAddr::ip);
+    notifier.address = own.map(SocketAddr::ip);
     while stays(control, true, pause).await? {
-        if courier.is_reachable().await && stays(control, true, REJOIN_TIME).await? {
-            match courier.send(&message).await {
+        if notifier.is_reachable().await && stays(control, true, REJOIN_TIME).await? {
+            match notifier.send(&message).await {
                 Ok(()) => return Ok(Some(message)),
                 Err(error) => tracing::warn!(%error, "failed to report the lost quorum"),
             }

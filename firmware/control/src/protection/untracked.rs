@@ -74,7 +74,7 @@ pub(super) async fn losses(control: &Control) -> BTreeMap<String, (Finding, Stri
     let losses = services().filter_map(|service| {
         let found =
             loss(&state, service, &reports).map(|text| (Finding::Unsaved, text)).or_else(|| {
-                let host = state.hostname(silent_node(&state, service, &reports)?);
+                let host = state.hostname(unresponsive_node(&state, service, &reports)?);
                 Some((
                     Finding::Unknown,
                     format!(
@@ -124,7 +124,7 @@ fn loss(state: &ClusterState, service: &Service, reports: &[(NodeId, Report)]) -
 }
 
 /// A node without a report that runs a task of the service, or may have a path that no other has.
-fn silent_node(
+fn unresponsive_node(
     state: &ClusterState,
     service: &Service,
     reports: &[(NodeId, Report)],

@@ -44,7 +44,7 @@ impl Context {
             _ => request.network,
         };
         let hosts = build.extra_hosts.iter().filter_map(|host| host.split_once(':'));
-        request.surroundings.hosts =
+        request.run_options.hosts =
             hosts.map(|(name, address)| format!("{address} {name}")).collect();
         if !build.context.starts_with('/') {
             request.remote.clone_from(&build.context);

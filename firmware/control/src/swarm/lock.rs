@@ -83,7 +83,7 @@ pub async fn set(
 pub fn status(control: &Control) -> LockStatus {
     // Read the version first: the lock may be newer than it, but never older.
     let version = control.cluster.state().version();
-    LockStatus { version, is_kept: control.membership.has_its_lock() }
+    LockStatus { version, is_kept: control.membership.is_unlock_key_stored() }
 }
 
 /// Waits until a quorum of managers has stored the key.

@@ -12,7 +12,7 @@ use bramble_cluster::Command;
 use futures_util::{StreamExt, stream};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::{HOST, Visit};
+use super::{HOST, TestClient};
 
 const DOWNLOAD: &str = "Bramble-Download: caf%C3%A9%22%0D%0A.tar\r\n";
 
@@ -42,7 +42,7 @@ async fn read_first_chunk(stream: &mut (impl AsyncRead + Unpin)) {
 #[tokio::test]
 async fn a_download_link_works_once_and_only_while_its_session_lasts() {
     let world = World::new(1);
-    let visit = Visit::with_api(&world, 1, api()).await;
+    let visit = TestClient::with_api(&world, 1, api()).await;
     let token = visit.set_up().await;
     assert_eq!(visit.call("invalid", "POST /api/backup", DOWNLOAD, "").await.status, 401);
     assert_eq!(visit.call(&token, "POST /api/missing", DOWNLOAD, "").await.status, 404);
@@ -65,7 +65,7 @@ async fn a_download_link_works_once_and_only_while_its_session_lasts() {
 #[tokio::test]
 async fn a_download_streams_and_is_incomplete_after_a_revocation() {
     let world = World::new(1);
-    let visit = Visit::with_api(&world, 1, api()).await;
+    let visit = TestClient::with_api(&world, 1, api()).await;
     let token = visit.set_up().await;
     let link = visit.call(&token, "GET /api/endless", DOWNLOAD, "").await.field("url");
     let request = format!("GET {link} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
@@ -81,7 +81,7 @@ async fn a_download_streams_and_is_incomplete_after_a_revocation() {
 #[tokio::test]
 async fn a_large_upload_reaches_the_api_before_it_is_complete() {
     let world = World::new(1);
-    let visit = Visit::with_api(&world, 1, api()).await;
+    let visit = TestClient::with_api(&world, 1, api()).await;
     let token = visit.set_up().await;
     let request = format!(
         "POST /api/echo HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: Bearer {token}\r\n\
@@ -93,7 +93,7 @@ async fn a_large_upload_reaches_the_api_before_it_is_complete() {
 #[tokio::test]
 async fn a_browser_can_finish_a_refused_upload_and_read_the_reason() {
     let world = World::new(1);
-    let visit = Visit::with_api(&world, 1, api()).await;
+    let visit = TestClient::with_api(&world, 1, api()).await;
     let token = visit.set_up().await;
     // More than the sockets can buffer.
     let body = "x".repeat(32 << 20);

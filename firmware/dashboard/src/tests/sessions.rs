@@ -3,26 +3,26 @@
 use bramble_api::fixture::World;
 use serde_json::json;
 
-use super::Visit;
+use super::TestClient;
 
 const CHANGE: &str = "POST /api/dashboard/password";
 const NEW: &str = "new=open+barley&again=open+barley";
 const ISSUE: &str = "POST /api/bramble/accesses";
 const JSON: &str = "Content-Type: application/json\r\n";
 
-async fn issue(visit: &Visit, token: &str, is_read_only: bool) -> String {
+async fn issue(visit: &TestClient, token: &str, is_read_only: bool) -> String {
     let request = json!({"name": "laptop", "is_read_only": is_read_only, "days": 1});
     visit.call(token, ISSUE, JSON, &request.to_string()).await.field("token")
 }
 
-async fn status(visit: &Visit, token: &str) -> u16 {
+async fn status(visit: &TestClient, token: &str) -> u16 {
     visit.call(token, "GET /api/services", "", "").await.status
 }
 
 #[tokio::test]
 async fn one_request_sets_the_password_and_opens_a_recognizable_session() {
     let world = World::new(2);
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     assert_eq!(visit.post("/sign-in", "password=open+sesame&again=typo").await.status, 400);
     assert!(world.state().admin_password().is_none());
     let agent = "User-Agent: Mozilla/5.0 (Android 14; Mobile) Gecko/128.0 Firefox/128.0\r\n";
@@ -40,7 +40,7 @@ async fn one_request_sets_the_password_and_opens_a_recognizable_session() {
 #[tokio::test]
 async fn a_password_change_signs_out_other_browsers_only_on_request() {
     let world = World::new(2);
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     let own = visit.set_up().await;
     let other = visit.post("/sign-in", "password=open+sesame").await.field("token");
     let laptop = issue(&visit, &own, false).await;
@@ -59,7 +59,7 @@ async fn a_password_change_signs_out_other_browsers_only_on_request() {
 #[tokio::test]
 async fn a_password_change_needs_full_access_and_the_current_password() {
     let world = World::new(1);
-    let visit = Visit::begin(&world, 1).await;
+    let visit = TestClient::begin(&world, 1).await;
     let own = visit.set_up().await;
     let reader = issue(&visit, &own, true).await;
     let before = world.state().admin_password().cloned();
@@ -81,7 +81,7 @@ async fn a_password_change_needs_full_access_and_the_current_password() {
 #[tokio::test]
 async fn the_hash_in_the_configuration_does_not_undo_a_change() {
     let world = World::new(1);
-    let (visit, control) = (Visit::begin(&world, 1).await, world.control(1));
+    let (visit, control) = (TestClient::begin(&world, 1).await, world.control(1));
     let hash = bramble_control::admin::set_password(&control, "open sesame").await.unwrap();
     let own = visit.post("/sign-in", "password=open+sesame").await.field("token");
     let form = format!("password=open+sesame&{NEW}");
@@ -93,7 +93,7 @@ async fn the_hash_in_the_configuration_does_not_undo_a_change() {
 #[tokio::test]
 async fn credentials_can_be_issued_as_an_archive() {
     let world = World::new(2);
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     let own = visit.set_up().await;
     let headers = format!("{JSON}Accept: application/x-tar\r\n");
     let (target, body) = ("POST /api/bramble/metrics/credentials", r#"{"name":"m","days":1}"#);
@@ -111,7 +111,7 @@ async fn credentials_can_be_issued_as_an_archive() {
 #[tokio::test]
 async fn attempts_during_an_outage_do_not_count_as_failures() {
     let world = World::new(3);
-    let visit = Visit::begin(&world, 2).await;
+    let visit = TestClient::begin(&world, 2).await;
     visit.set_up().await;
     world.lead(None);
     for _ in 0..6 {

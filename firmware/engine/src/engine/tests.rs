@@ -7,14 +7,14 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{LookAround, Networks, Surroundings, waiting::Condition};
+use crate::{EnvironmentSource, Networks, NetworkEnvironment, waiting::Condition};
 
 /// An engine without a supervisor, so its containers cannot run.
 fn engine(directory: &TempDir) -> Engine {
     let images = ImageStore::open(ImageStoreOptions::new(directory.path().join("images"))).unwrap();
     let layout = Layout::new(directory.path().join("run"), directory.path(), "/");
     let links = ContainerLinks::new(directory.path().join("links"));
-    let around: LookAround = Arc::new(Surroundings::default);
+    let around: EnvironmentSource = Arc::new(NetworkEnvironment::default);
     let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, around).unwrap();
     Engine::open(Options { supervisor: Supervisor::absent(layout), images, networks }).unwrap()
 }

@@ -72,7 +72,7 @@ pub(super) fn choose_subnets(
     if !subnets.iter().any(|subnet| subnet.is_ipv4()) {
         let taken = [taken, &[Subnet::new(LEFT_OUT.0.into(), LEFT_OUT.1)]].concat();
         let free = POOLS.iter().find_map(|(first, bits, prefix)| {
-            Subnet::new((*first).into(), *bits).free_part(*prefix, &taken)
+            Subnet::new((*first).into(), *bits).free_subnet(*prefix, &taken)
         });
         subnets.insert(0, free.ok_or(SubnetError::Full)?);
     }

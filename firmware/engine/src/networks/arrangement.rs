@@ -13,7 +13,7 @@ use super::{
     listeners::listens,
     ports::TakenPorts,
     taken_addresses,
-    request::{WantedPlace, NetworkRequest},
+    request::{EndpointRequest, NetworkRequest},
 };
 
 /// A container's request to join its networks.
@@ -33,7 +33,7 @@ pub(crate) struct Joining {
 
 impl Joining {
     /// The container's DNS names on one network.
-    pub(super) fn names_on(&self, place: &WantedPlace) -> Vec<String> {
+    pub(super) fn names_on(&self, place: &EndpointRequest) -> Vec<String> {
         let aliases = place.aliases.iter().filter(|alias| !self.names.contains(alias));
         self.names.iter().chain(aliases).cloned().collect()
     }
@@ -80,7 +80,7 @@ impl NodeNetworks<'_> {
         container: &Joining,
         before: Option<&LinkedContainer>,
     ) -> Result<LinkedContainer, JoinError> {
-        let mut found: Vec<(Found<'_>, &WantedPlace)> = Vec::new();
+        let mut found: Vec<(Found<'_>, &EndpointRequest)> = Vec::new();
         for place in &container.request.places {
             let network = self.network(&place.network)?;
             // The same network may be listed by both name and ID.
@@ -178,7 +178,7 @@ impl NodeNetworks<'_> {
 }
 
 /// Describes a network as seen by an attached container.
-fn described(network: &Network, container: &Joining, place: &WantedPlace) -> NodeNetwork {
+fn described(network: &Network, container: &Joining, place: &EndpointRequest) -> NodeNetwork {
     NodeNetwork {
         name: network.spec.name.clone(),
         gateways: network.subnets.iter().filter_map(|subnet| network.gateway(*subnet)).collect(),

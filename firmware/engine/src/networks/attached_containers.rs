@@ -20,9 +20,9 @@ use super::JoinError;
 /// The timeout for address assignment, long enough for an election.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a new network may take to propagate to all nodes.
-const LATE: Duration = Duration::from_secs(2);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before a proposal is repeated.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Proposes commands to the cluster, from any node.
 pub type Propose = Arc<dyn Fn(Vec<Command>) -> Proposed + Send + Sync>;
@@ -37,16 +37,16 @@ type Wanted = BTreeMap<ContainerId, AttachedContainer>;
 pub(super) struct AttachedContainers {
     /// `None` until an earlier daemon's containers have been adopted.
     wanted: watch::Sender<Option<Wanted>>,
-    heard: watch::Sender<Heard>,
+    heard: watch::Sender<ClusterView>,
 }
 
 /// The latest state received from the cluster.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Heard {
+pub(super) struct ClusterView {
     map: Arc<NetworkMap>,
     refused: BTreeMap<ContainerId, Rejection>,
     /// The last proposal's error; empty after a success.
-    silence: String,
+    proposal_error: String,
 }
 
 impl AttachedContainers {
@@ -63,7 +63,7 @@ impl AttachedContainers {
     pub(super) async fn network(&self, name: &str) -> Option<(NetworkId, MappedNetwork)> {
         let mut heard = self.heard.subscribe();
         let is_member = heard.borrow().map.generation != Generation::default();
-        let time_limit = if is_member { LATE } else { Duration::ZERO };
+        let time_limit = if is_member { PROPAGATION_TIMEOUT } else { Duration::ZERO };
         let known = heard.wait_for(|heard| heard.network(name).is_some());
         drop(timeout(time_limit, known).await);
         self.known(name)
@@ -102,7 +102,7 @@ impl AttachedContainers {
         match timeout(TIMEOUT, answer).await {
             Ok(answer) => answer,
             Err(_) => {
-                let reason = match self.heard.borrow().silence.as_str() {
+                let reason = match self.heard.borrow().proposal_error.as_str() {
                     "" => "timed out waiting for the cluster".to_owned(),
                     reason => reason.to_owned(),
                 };
@@ -129,7 +129,7 @@ impl AttachedContainers {
     }
 
     /// Subscribes to the state received from the cluster.
-    pub(super) fn heard(&self) -> watch::Receiver<Heard> {
+    pub(super) fn heard(&self) -> watch::Receiver<ClusterView> {
         self.heard.subscribe()
     }
 
@@ -146,7 +146,7 @@ impl AttachedContainers {
             let news = {
                 let (wanted, heard) = (wanted.borrow_and_update(), self.heard.borrow());
                 let wanted = wanted.as_ref();
-                wanted.map(|wanted| news(node, wanted, &map, &heard.refused)).unwrap_or_default()
+                wanted.map(|wanted| pending_commands(node, wanted, &map, &heard.refused)).unwrap_or_default()
             };
             self.heard.send_modify(|heard| heard.map = map);
             let is_idle = news.is_empty();
@@ -160,13 +160,13 @@ impl AttachedContainers {
                     std::future::pending::<()>().await;
                 },
                 _ = wanted.changed() => {}
-                () = sleep(AGAIN), if !is_idle => {}
+                () = sleep(RETRY_DELAY), if !is_idle => {}
             }
         }
     }
 }
 
-impl Heard {
+impl ClusterView {
     fn network(&self, name: &str) -> Option<(NetworkId, &MappedNetwork)> {
         let networks = || self.map.networks.iter().map(|(id, network)| (*id, network));
         let named = networks().find(|(_, network)| network.name == name);
@@ -176,14 +176,14 @@ impl Heard {
     fn note(&mut self, commands: &[Command], outcomes: Result<Vec<Outcome>, String>) {
         match outcomes {
             Ok(outcomes) => {
-                self.silence.clear();
+                self.proposal_error.clear();
                 for (command, outcome) in commands.iter().zip(outcomes) {
                     if let (Command::PutAttachedContainer(attached), Err(rejection)) = (command, outcome) {
                         self.refused.insert(attached.id, rejection);
                     }
                 }
             }
-            Err(reason) => self.silence = reason,
+            Err(reason) => self.proposal_error = reason,
         }
     }
 
@@ -232,7 +232,7 @@ fn names(attached: &AttachedContainer) -> BTreeMap<NetworkId, Vec<String>> {
 }
 
 /// The commands that bring the cluster's list of this node's overlay containers up to date.
-fn news(
+fn pending_commands(
     node: NodeId,
     wanted: &Wanted,
     map: &NetworkMap,

@@ -23,7 +23,7 @@ impl Networks {
         let attached = self.attached_container(container).await?;
         let had = before.and_then(|before| before.attached_container.as_ref());
         let both = attached.as_ref().map(|attached| with_places_of(attached, had));
-        let shared = self.ask_cluster(both).await?;
+        let shared = self.request_addresses(both).await?;
         let _turn = self.0.turn.lock().await;
         let wanted = self.arrange(container, before, attached.clone(), &shared)?;
         self.0.store.remember(container.run, &wanted);
@@ -32,7 +32,7 @@ impl Networks {
     }
 
     /// Requests overlay addresses from the cluster, if the container needs any.
-    pub(super) async fn ask_cluster(
+    pub(super) async fn request_addresses(
         &self,
         attached: Option<AttachedContainer>,
     ) -> Result<Vec<Attachment>, JoinError> {
@@ -56,7 +56,7 @@ impl Networks {
             let names = container.names_on(place);
             places.push(OverlayAttachment { network, names, ips: place.ips.clone() });
         }
-        let node = (self.0.look_around)().node;
+        let node = (self.0.environment)().node;
         let (id, container) = (container.run, container.container.clone());
         let attached = AttachedContainer { id, node, container, places, ..AttachedContainer::default() };
         Ok((!attached.places.is_empty()).then_some(attached))
@@ -74,12 +74,12 @@ impl Networks {
 
     /// Registers this node's overlay attachments with the cluster, and applies the assigned
     /// addresses. Drop the future when the node leaves the cluster.
-    pub async fn attend_cluster(
+    pub async fn sync_with_cluster(
         &self,
         maps: watch::Receiver<Arc<NetworkMap>>,
         propose: Propose,
     ) -> Infallible {
-        let node = (self.0.look_around)().node;
+        let node = (self.0.environment)().node;
         tokio::select! {
             never = self.0.attached_containers.keep(node, maps, propose) => never,
             never = self.follow_cluster() => never,

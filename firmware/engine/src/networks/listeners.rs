@@ -10,7 +10,7 @@ use bramble_network::mesh::is_own_listener;
 
 /// The ports that the dashboard and the cluster registry yield to containers. Both also listen on
 /// another port.
-const LENT: [u16; 3] = [80, 443, REGISTRY_PORT];
+const YIELDED_PORTS: [u16; 3] = [80, 443, REGISTRY_PORT];
 
 /// Whether a host process has bound the port, or the address is not local. A port that Bramble
 /// yields counts as free, because the firewall forwards its connections to the container.
@@ -18,7 +18,7 @@ pub(super) fn listens(protocol: PortProtocol, ip: IpAddr, port: u16) -> bool {
     let address = SocketAddr::new(ip, port);
     match protocol {
         PortProtocol::Tcp => TcpListener::bind(address).is_err_and(|error| {
-            let is_lent = LENT.contains(&port) && error.kind() == ErrorKind::AddrInUse;
+            let is_lent = YIELDED_PORTS.contains(&port) && error.kind() == ErrorKind::AddrInUse;
             !(is_lent && is_own_listener(port))
         }),
         PortProtocol::Udp => UdpSocket::bind(address).is_err(),

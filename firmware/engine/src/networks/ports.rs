@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{DASHBOARD_PORT, NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_network::NodePort;
 
-use super::request::WantedPort;
+use super::request::PortRequest;
 
 /// The range for automatically assigned ports: Linux's ephemeral range.
 const ANY: (u16, u16) = (32_768, 60_999);
@@ -88,7 +88,7 @@ impl TakenPorts {
     /// `listens` checks whether a host process has bound a port.
     pub(super) fn take(
         &mut self,
-        wanted: &[WantedPort],
+        wanted: &[PortRequest],
         ips: &[IpAddr],
         listens: impl Fn(PortProtocol, IpAddr, u16) -> bool,
     ) -> Result<Vec<NodePort>, PortError> {
@@ -138,12 +138,12 @@ mod tests {
 
     const CONTAINER: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 17, 0, 2));
 
-    fn want(ip: Option<&str>, ports: (u16, u16)) -> WantedPort {
+    fn want(ip: Option<&str>, ports: (u16, u16)) -> PortRequest {
         let ip = ip.map(|ip| ip.parse().expect("an address"));
-        WantedPort { target: 80, protocol: PortProtocol::Tcp, ip, ports }
+        PortRequest { target: 80, protocol: PortProtocol::Tcp, ip, ports }
     }
 
-    fn take(taken: &mut TakenPorts, want: WantedPort) -> Result<u16, String> {
+    fn take(taken: &mut TakenPorts, want: PortRequest) -> Result<u16, String> {
         let ports = taken.take(&[want], &[CONTAINER], |_, _, port| port == 22);
         ports.map(|ports| ports[0].port).map_err(|error| error.to_string())
     }

@@ -21,16 +21,16 @@ pub struct InvalidNetworkRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NetworkRequest {
     /// The networks to join.
-    pub(super) places: Vec<WantedPlace>,
+    pub(super) places: Vec<EndpointRequest>,
     /// The ports to publish.
-    pub(super) ports: Vec<WantedPort>,
+    pub(super) ports: Vec<PortRequest>,
     /// The requested MAC address. A container has one interface for all its networks.
     pub(super) hardware: Option<[u8; 6]>,
 }
 
 /// A requested endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct WantedPlace {
+pub(super) struct EndpointRequest {
     /// The network's name or ID.
     pub(super) network: String,
     /// Additional DNS names on this network.
@@ -47,7 +47,7 @@ pub(super) struct WantedPlace {
 
 /// A port to publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct WantedPort {
+pub(super) struct PortRequest {
     /// The container's port.
     pub(super) target: u16,
     /// The protocol.
@@ -93,15 +93,15 @@ impl NetworkRequest {
             // An empty list means any host port.
             let any = [PortBinding::default()];
             for binding in if bindings.is_empty() { &any[..] } else { bindings } {
-                ports.push(WantedPort { target, protocol, ..bound(binding)? });
+                ports.push(PortRequest { target, protocol, ..bound(binding)? });
             }
         }
         if host.publish_all_ports {
             for port in &config.exposed_ports {
                 let (target, protocol) = target(port)?;
-                let is_same = |it: &WantedPort| (it.target, it.protocol) == (target, protocol);
+                let is_same = |it: &PortRequest| (it.target, it.protocol) == (target, protocol);
                 if !ports.iter().any(is_same) {
-                    ports.push(WantedPort { target, protocol, ip: None, ports: (0, 0) });
+                    ports.push(PortRequest { target, protocol, ip: None, ports: (0, 0) });
                 }
             }
         }
@@ -118,7 +118,7 @@ fn invalid(what: &'static str, text: &str) -> InvalidNetworkRequest {
     InvalidNetworkRequest { what, text: text.to_owned() }
 }
 
-fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidNetworkRequest> {
+fn place(network: &str, endpoint: &Endpoint) -> Result<EndpointRequest, InvalidNetworkRequest> {
     let asked = [&endpoint.ipam_config.ipv4_address, &endpoint.ipam_config.ipv6_address];
     let ips = asked
         .into_iter()
@@ -136,7 +136,7 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidNetwo
         let ip = text.parse::<IpAddr>().ok().filter(|ip| is_assignable_link_local(*ip));
         ip.ok_or_else(|| invalid("link-local IP address", text))
     });
-    Ok(WantedPlace {
+    Ok(EndpointRequest {
         network: network.to_owned(),
         aliases: endpoint.aliases.clone(),
         ips: ips.collect::<Result<_, _>>()?,
@@ -168,7 +168,7 @@ fn target(text: &str) -> Result<(u16, PortProtocol), InvalidNetworkRequest> {
     port.zip(protocol).ok_or_else(|| invalid(PORT, text))
 }
 
-fn bound(binding: &PortBinding) -> Result<WantedPort, InvalidNetworkRequest> {
+fn bound(binding: &PortBinding) -> Result<PortRequest, InvalidNetworkRequest> {
     let PortBinding { host_ip, host_port } = binding;
     let ip = match host_ip.as_str() {
         "" => None,
@@ -184,7 +184,7 @@ fn bound(binding: &PortBinding) -> Result<WantedPort, InvalidNetworkRequest> {
     };
     let ports = (number(first)?, number(last)?);
     match ports.0 <= ports.1 {
-        true => Ok(WantedPort { target: 0, protocol: PortProtocol::Tcp, ip, ports }),
+        true => Ok(PortRequest { target: 0, protocol: PortProtocol::Tcp, ip, ports }),
         false => Err(invalid(PORT, host_port)),
     }
 }

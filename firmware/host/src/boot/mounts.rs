@@ -39,7 +39,7 @@ const OTHER_ROOT: &str = "/mnt";
 /// Mounts the virtual file systems, keeping existing mounts.
 pub(super) fn mount_all(findings: &mut Findings) {
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
-    if let Err(error) = leave_the_first_root() {
+    if let Err(error) = leave_initial_rootfs() {
         findings.problem(format!(
             "containers may fail to start: cannot switch from the initial root file system: \
              {error}"
@@ -70,7 +70,7 @@ pub(crate) fn mount_one(
 /// Bind-mounts the initramfs over itself, without copying.
 ///
 /// Containers need `pivot_root`, which fails on the initial rootfs because it has no parent mount.
-fn leave_the_first_root() -> Result<(), Errno> {
+fn leave_initial_rootfs() -> Result<(), Errno> {
     let kind = statfs("/")?.filesystem_type();
     // Any other file system is already mounted over the initial rootfs.
     if kind != statfs::TMPFS_MAGIC && kind != RAMFS_MAGIC {

@@ -4,7 +4,7 @@ use std::{error::Error, fs, thread, time::Duration};
 
 use bramble_cluster::chain;
 
-use super::{Report, say};
+use super::{Report, print_console};
 use crate::{
     Places, power, profile,
     slot::Slot,
@@ -78,13 +78,13 @@ fn reconcile(
         }
         // Once committed, settings that hide the file could never be changed again.
         SettingsState::OnTrial if requested.is_none() => {
-            say(&format!("problem: {SUBJECT}: the file is unreadable with them"));
+            print_console(&format!("problem: {SUBJECT}: the file is unreadable with them"));
             reboot(places)
         }
         SettingsState::OnTrial => {
-            say(&format!("testing the new boot settings for {TRIAL_SECONDS} s"));
+            print_console(&format!("testing the new boot settings for {TRIAL_SECONDS} s"));
             if let Err(error) = finish_trial(places, report, &mut card, slot, feed) {
-                say(&format!("problem: {SUBJECT}: {}", chain(error.as_ref())));
+                print_console(&format!("problem: {SUBJECT}: {}", chain(error.as_ref())));
                 reboot(places);
             }
             Ok(())
@@ -168,7 +168,7 @@ fn start_trial(
     wanted: &BootSettings,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
-    say("applying the boot settings; the board will reboot");
+    print_console("applying the boot settings; the board will reboot");
     // The copy overwrites a staged update, and must not be mistaken for it.
     let before = Ledger::read(&places.bramble());
     let mut ledger = before.clone();

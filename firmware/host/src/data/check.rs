@@ -29,9 +29,9 @@ pub enum Repair {
 /// Far longer than a repair of the largest card.
 const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The polling interval.
-const PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// This and higher exit codes mean uncorrected errors or a failure to run (e2fsck(8)).
-const LEFT_WRONG: i32 = 4;
+const UNCORRECTED: i32 = 4;
 /// `EIO` in glibc and musl. The exit code does not distinguish it from corruption.
 const IO_ERRORS: [&str; 2] = ["Input/output error", "I/O error"];
 
@@ -49,7 +49,7 @@ pub enum CheckError {
     },
     /// Errors remain.
     #[error("e2fsck failed ({0})")]
-    LeftWrong(ExitStatus),
+    Uncorrected(ExitStatus),
     /// The fault is in the disk or its connection.
     #[error("the disk reports I/O errors")]
     Disk,
@@ -82,7 +82,7 @@ pub(super) fn repair(
 ) -> Result<Repair, CheckError> {
     let forced = if has_superblock { Repair::Whole } else { Repair::FromCopy };
     match run(program, partition, Repair::Preen, TIMEOUT, pulse) {
-        Err(CheckError::LeftWrong(status)) if status.code().is_some() => {
+        Err(CheckError::Uncorrected(status)) if status.code().is_some() => {
             run(program, partition, forced, TIMEOUT, pulse).map(|()| forced)
         }
         outcome => outcome.map(|()| Repair::Preen),
@@ -125,14 +125,14 @@ fn run(
     command.stdin(Stdio::null()).stdout(sink()?).stderr(sink()?);
     let mut child = command.spawn().map_err(failed)?;
     let status = wait(&mut child, timeout, pulse).map_err(failed)?.ok_or(CheckError::TooLong)?;
-    if status.code().is_some_and(|code| code < LEFT_WRONG) {
+    if status.code().is_some_and(|code| code < UNCORRECTED) {
         return Ok(());
     }
     let mut bytes = Vec::new();
     output.rewind().and_then(|()| output.read_to_end(&mut bytes)).map_err(failed)?;
     let text = String::from_utf8_lossy(&bytes);
     let is_disk = IO_ERRORS.iter().any(|message| text.contains(message));
-    Err(if is_disk { CheckError::Disk } else { CheckError::LeftWrong(status) })
+    Err(if is_disk { CheckError::Disk } else { CheckError::Uncorrected(status) })
 }
 
 fn wait(
@@ -151,7 +151,7 @@ fn wait(
             return Ok(None);
         }
         pulse();
-        thread::sleep(PAUSE);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
         let script = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&script, "exec sleep 600").unwrap();
         // Bash accepts the options `-f -p`, and runs the "partition".
-        let outcome = run(Path::new("/bin/bash"), script.path(), Repair::Preen, PAUSE, &mut || {});
+        let outcome = run(Path::new("/bin/bash"), script.path(), Repair::Preen, POLL_INTERVAL, &mut || {});
         assert!(matches!(outcome, Err(CheckError::TooLong)), "{outcome:?}");
     }
 }

@@ -12,7 +12,7 @@ const DATA: usize = 3;
 /// The Linux partition type.
 pub(super) const LINUX: u8 = 0x83;
 /// The CHS placeholder for addresses that only LBA can express.
-const BEYOND: [u8; 3] = [0xfe, 0xff, 0xff];
+const CHS_PLACEHOLDER: [u8; 3] = [0xfe, 0xff, 0xff];
 /// Partitions begin and end at whole mebibytes.
 const ALIGNMENT: u64 = 2048;
 /// The size of the template file system.
@@ -122,9 +122,9 @@ impl Table {
             (u32::try_from(extent.start).ok()?, u32::try_from(extent.length).ok()?);
         let entry = &mut table.sector[ENTRIES + DATA * ENTRY_BYTES..][..ENTRY_BYTES];
         entry[0] = 0;
-        entry[1..4].copy_from_slice(&BEYOND);
+        entry[1..4].copy_from_slice(&CHS_PLACEHOLDER);
         entry[4] = LINUX;
-        entry[5..8].copy_from_slice(&BEYOND);
+        entry[5..8].copy_from_slice(&CHS_PLACEHOLDER);
         entry[8..12].copy_from_slice(&start.to_le_bytes());
         entry[12..].copy_from_slice(&length.to_le_bytes());
         Some(table)

@@ -8,7 +8,7 @@ use std::{convert::Infallible, io};
 use super::{Coldplug, LoadError, Modules};
 use crate::{
     Places,
-    announcements::{Announcements, Heard},
+    uevents::{Uevents, Received},
 };
 
 /// Hotplug handling failed.
@@ -25,19 +25,19 @@ pub enum HotplugError {
 /// Loads drivers as devices appear. Blocks forever, so run it on its own thread in the daemon.
 pub fn watch(places: &Places) -> Result<Infallible, HotplugError> {
     let modules = Modules::of_this_kernel(places).map_err(HotplugError::Modules)?;
-    let mut announcements = Announcements::listen().map_err(HotplugError::Listen)?;
+    let mut announcements = Uevents::listen().map_err(HotplugError::Listen)?;
     // Catch up on devices that appeared between boot and the subscription.
     Coldplug::default().load_new(&modules);
     loop {
         match announcements.next().map_err(HotplugError::Listen)? {
-            Heard::Device(message) => {
+            Received::Device(message) => {
                 if let Some(modalias) = new_device(message) {
                     // As in coldplug, a failure affects only this device.
                     let _ = modules.load_for(modalias);
                 }
             }
-            Heard::Nothing => {}
-            Heard::TooMuch => drop(Coldplug::default().load_new(&modules)),
+            Received::Nothing => {}
+            Received::Overflow => drop(Coldplug::default().load_new(&modules)),
         }
     }
 }

@@ -14,7 +14,7 @@ use super::medium::Medium;
 /// The buffer alignment for `O_DIRECT`.
 const ALIGNMENT: usize = 4096;
 /// The size of one transfer.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// A block device, or a file that holds a card's image.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl Disk {
     /// If its size cannot be determined.
     pub fn cached(mut file: File) -> io::Result<Self> {
         let bytes = file.seek(SeekFrom::End(0))?;
-        let buffer = vec![0; PIECE + ALIGNMENT];
+        let buffer = vec![0; CHUNK_BYTES + ALIGNMENT];
         let start = buffer.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
         Ok(Self { direct: None, cached: file, bytes, buffer, start })
     }
@@ -58,7 +58,7 @@ impl Medium for Disk {
 
     fn read(&mut self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         let mut at = offset;
-        for piece in into.chunks_mut(PIECE) {
+        for piece in into.chunks_mut(CHUNK_BYTES) {
             let buffer = &mut self.buffer[self.start..self.start + piece.len()];
             let is_read = match &self.direct {
                 Some(direct) => is_done(direct.read_exact_at(buffer, at))?,
@@ -78,7 +78,7 @@ impl Medium for Disk {
 
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut at = offset;
-        for piece in bytes.chunks(PIECE) {
+        for piece in bytes.chunks(CHUNK_BYTES) {
             let buffer = &mut self.buffer[self.start..self.start + piece.len()];
             buffer.copy_from_slice(piece);
             let is_written = match &self.direct {

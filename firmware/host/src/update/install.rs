@@ -16,7 +16,7 @@ use super::{
 use crate::{board::Sources, slot::Slot};
 
 /// The chunk size for writing and verification.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The running OS.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +126,7 @@ pub fn family(sources: &Sources) -> String {
     }
 }
 
-/// Installs an update into the inactive slot. `tell` receives the completed and total bytes, first
+/// Installs an update into the inactive slot. `on_progress` receives the completed and total bytes, first
 /// for writing and then for verification.
 ///
 /// # Errors
@@ -136,13 +136,13 @@ pub fn install(
     card: &mut Card,
     running: &RunningSystem,
     trust: &Trust,
-    tell: &mut dyn FnMut(u64, u64),
+    on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Installed, InstallError> {
     let header = read_head(file, trust)?;
     let slot = admit(&header, card, running)?;
-    let written = write(file, card, slot, &header, tell)?;
+    let written = write(file, card, slot, &header, on_progress)?;
     card.medium().sync().map_err(CardError::Write)?;
-    let read = digest(card, slot, header.slot.bytes, tell)?;
+    let read = digest(card, slot, header.slot.bytes, on_progress)?;
     if read != header.slot.sha256 {
         return Err(InstallError::ReadBack(slot));
     }
@@ -182,17 +182,17 @@ fn write(
     card: &mut Card,
     slot: Slot,
     header: &Header,
-    tell: &mut dyn FnMut(u64, u64),
+    on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<u64, InstallError> {
     let Compression::Gzip = header.compression;
     let body = Hashed { reader: file.take(header.body.bytes), content: Measure::default() };
     let mut unpacked = GzDecoder::new(BufReader::with_capacity(64 << 10, body));
     let start = card.extent(slot).start;
-    let (mut piece, mut there) = (vec![0; PIECE], vec![0; PIECE]);
+    let (mut piece, mut there) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
     let (mut slot_content, mut written) = (Measure::default(), 0);
     while slot_content.bytes < header.slot.bytes {
-        let left = usize::try_from(header.slot.bytes - slot_content.bytes).unwrap_or(PIECE);
-        let length = left.min(PIECE);
+        let left = usize::try_from(header.slot.bytes - slot_content.bytes).unwrap_or(CHUNK_BYTES);
+        let length = left.min(CHUNK_BYTES);
         let (piece, there) = (&mut piece[..length], &mut there[..length]);
         unpacked.read_exact(piece).map_err(InstallError::Body)?;
         let at = start + slot_content.bytes;
@@ -202,7 +202,7 @@ fn write(
             written += piece.len() as u64;
         }
         slot_content.add(piece);
-        tell(slot_content.bytes, header.slot.bytes);
+        on_progress(slot_content.bytes, header.slot.bytes);
     }
     // Read to the end, to verify gzip's checksum and detect trailing data.
     let more = unpacked.read(&mut [0]).map_err(InstallError::Body)?;
@@ -220,17 +220,17 @@ fn digest(
     card: &mut Card,
     slot: Slot,
     bytes: u64,
-    tell: &mut dyn FnMut(u64, u64),
+    on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Digest, InstallError> {
     let start = card.extent(slot).start;
-    let mut piece = vec![0; PIECE];
+    let mut piece = vec![0; CHUNK_BYTES];
     let mut content = Measure::default();
     while content.bytes < bytes {
-        let left = usize::try_from(bytes - content.bytes).unwrap_or(PIECE);
-        let piece = &mut piece[..left.min(PIECE)];
+        let left = usize::try_from(bytes - content.bytes).unwrap_or(CHUNK_BYTES);
+        let piece = &mut piece[..left.min(CHUNK_BYTES)];
         card.medium().read(start + content.bytes, piece).map_err(CardError::Read)?;
         content.add(piece);
-        tell(content.bytes, bytes);
+        on_progress(content.bytes, bytes);
     }
     Ok(content.end().sha256)
 }

@@ -14,11 +14,11 @@ use tokio::{
     time::timeout,
 };
 
-use super::{FRAME_TIME, Reply, Request, receive, send};
+use super::{FRAME_TIMEOUT, Reply, Request, receive, send};
 use crate::{BlobSource, OpenBlob, SourceError, Wanted, source::refused};
 
 /// Timeout for connecting to a node.
-const CONNECT_TIME: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of a peer's error message.
 const REASON_CHARACTERS: usize = 200;
 
@@ -63,7 +63,7 @@ where
             None => {
                 let connect = (self.connect)();
                 let late = |_| refused("connection timed out");
-                timeout(CONNECT_TIME, connect).await.map_err(late)??
+                timeout(CONNECT_TIMEOUT, connect).await.map_err(late)??
             }
         };
         let mut frame = Vec::new();
@@ -80,7 +80,7 @@ where
             Reply::Failed(reason) => {
                 return Err(refused(reason.chars().take(REASON_CHARACTERS).collect::<String>()));
             }
-            Reply::Chunk(_) | Reply::End | Reply::Later => return Err(out_of_turn()),
+            Reply::Chunk(_) | Reply::End | Reply::Later => return Err(unexpected_reply()),
         };
         let state = (stream, frame, &mut self.idle);
         let chunks = try_unfold(state, |(mut stream, mut frame, idle)| async move {
@@ -90,7 +90,7 @@ where
                     *idle = Some(stream);
                     return Ok(None);
                 }
-                _ => return Err(out_of_turn()),
+                _ => return Err(unexpected_reply()),
             };
             Ok(Some((chunk, (stream, frame, idle))))
         });
@@ -103,7 +103,7 @@ async fn next<'a>(
     stream: &mut (impl AsyncRead + Unpin),
     frame: &'a mut Vec<u8>,
 ) -> Result<Reply<'a>, SourceError> {
-    if !receive(stream, frame, FRAME_TIME).await? {
+    if !receive(stream, frame, FRAME_TIMEOUT).await? {
         return Err(refused("the connection was interrupted"));
     }
     parse_reply(frame)
@@ -114,6 +114,6 @@ fn parse_reply(frame: &[u8]) -> Result<Reply<'_>, SourceError> {
         .map_err(|error| refused(format!("sent an invalid message: {error}")))
 }
 
-fn out_of_turn() -> SourceError {
+fn unexpected_reply() -> SourceError {
     refused("violated the protocol")
 }

@@ -13,10 +13,10 @@ use super::{CHUNK_BYTES, Reply, Request, parse, receive, send, send_chunk};
 use crate::{BlobError, ImageStore};
 
 /// How long a stream may be idle between two requests.
-const IDLE_TIME: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Poll interval for a blob that is being downloaded.
-const LATER_PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Serving a stream failed.
 #[derive(Debug, thiserror::Error)]
@@ -34,12 +34,12 @@ impl ImageStore {
     ) -> Result<(), ServeError> {
         let mut frame = Vec::new();
         let mut chunk = vec![0; CHUNK_BYTES];
-        while receive(&mut stream, &mut frame, IDLE_TIME).await? {
+        while receive(&mut stream, &mut frame, IDLE_TIMEOUT).await? {
             let Request::Blob { digest, offset } = parse(&frame)?;
             // Peers wait for this node's registry download and then copy the blob from here.
-            while self.inner.is_coming(digest) {
+            while self.inner.is_downloading(digest) {
                 send(&mut stream, &mut frame, &Reply::Later).await?;
-                tokio::time::sleep(LATER_PAUSE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             // The semaphore is never closed.
             let _permit = self.inner.served.acquire().await.ok();

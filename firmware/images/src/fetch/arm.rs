@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use bramble_cluster::{Digest, Platform};
 
-use super::{FetchError, tally::Tally, transfer::Transfer};
+use super::{FetchError, tally::FetchProgress, transfer::Transfer};
 use crate::{
     BlobSource, ImageConfig, ImageStore, Wanted,
     manifest::{self, Document, PlatformOf},
@@ -22,7 +22,7 @@ impl ImageStore {
         version: u8,
         sources: Sources,
     ) -> Result<(Digest, Sources), FetchError> {
-        let tally = Arc::new(Mutex::new(Tally::new(Box::new(|_| {}))));
+        let tally = Arc::new(Mutex::new(FetchProgress::new(Box::new(|_| {}))));
         let mut transfer = Transfer::new(Arc::clone(&self.inner), image, sources, tally);
         let bytes = self.fetch_metadata(&mut transfer, Wanted::Manifest(image), None).await?;
         let invalid = |source| FetchError::Document { blob: image, source };

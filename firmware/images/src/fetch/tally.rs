@@ -10,7 +10,7 @@ use bramble_cluster::Digest;
 use crate::{LayerStep, Progress};
 
 /// Counts fetched bytes and notifies a listener.
-pub(super) struct Tally {
+pub(super) struct FetchProgress {
     listener: Box<dyn FnMut(Progress) + Send>,
     bytes: u64,
     total: u64,
@@ -18,11 +18,11 @@ pub(super) struct Tally {
     layers: BTreeSet<Digest>,
 }
 
-pub(super) fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
+pub(super) fn lock(tally: &Mutex<FetchProgress>) -> MutexGuard<'_, FetchProgress> {
     tally.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Tally {
+impl FetchProgress {
     pub(super) fn new(listener: Box<dyn FnMut(Progress) + Send>) -> Self {
         Self { listener, bytes: 0, total: 0, layers: BTreeSet::new() }
     }
@@ -57,7 +57,7 @@ impl Tally {
     }
 
     /// Subtracts bytes that failed verification.
-    pub(super) fn take_back(&mut self, wrong: u64) {
+    pub(super) fn subtract(&mut self, wrong: u64) {
         self.bytes = self.bytes.saturating_sub(wrong);
     }
 }

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream::BoxStream};
 
 use super::{
     FetchError,
-    tally::{self, Tally},
+    tally::{self, FetchProgress},
 };
 use crate::{
     BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, registry::Backoff,
@@ -23,15 +23,15 @@ const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum rounds over all sources for one blob.
 const ROUNDS: usize = 1_000;
 /// Maximum consecutive rounds without progress.
-const FRUITLESS_ROUNDS: u32 = 3;
+const MAX_STALLED_ROUNDS: u32 = 3;
 /// The higher limit while a remote source is unreachable, which amounts to several seconds.
-const FRUITLESS_ROUNDS_FAR: u32 = 7;
+const MAX_STALLED_ROUNDS_REMOTE: u32 = 7;
 
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = 256 << 10;
 
 /// The result of trying one source.
-enum Came {
+enum TransferOutcome {
     /// The blob is complete.
     Whole,
     /// The data so far, and the error that ended the transfer.
@@ -45,7 +45,7 @@ pub(super) struct Transfer {
     sources: Vec<Box<dyn BlobSource>>,
     /// The index of the last successful source, which is tried first.
     last: usize,
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<FetchProgress>>,
     /// Bytes received.
     bytes: u64,
 }
@@ -55,7 +55,7 @@ impl Transfer {
         store: Arc<Inner>,
         image: Digest,
         sources: Vec<Box<dyn BlobSource>>,
-        tally: Arc<Mutex<Tally>>,
+        tally: Arc<Mutex<FetchProgress>>,
     ) -> Self {
         Self { store, image, sources, last: 0, tally, bytes: 0 }
     }
@@ -96,7 +96,7 @@ impl Transfer {
         tally::lock(&self.tally).add(partial.offset());
         let first = self.last;
         let mut reasons = Vec::new();
-        let mut fruitless = 0;
+        let mut stalled_rounds = 0;
         let mut backoff = Backoff::new(Backoff::PULL);
         for _ in 0..ROUNDS {
             reasons.clear();
@@ -105,19 +105,19 @@ impl Transfer {
             for step in 0..self.sources.len() {
                 self.last = (first + step) % self.sources.len();
                 let reason = loop {
-                    let came_before = partial.offset();
+                    let previous_offset = partial.offset();
                     match self.ask(wanted, size, limit, partial).await? {
-                        Came::Whole => return Ok(()),
+                        TransferOutcome::Whole => return Ok(()),
                         // The bad bytes may be from an earlier source, so retry from the start.
-                        Came::Partial(left, _) if left.offset() < came_before => partial = *left,
-                        Came::Partial(left, reason) => {
+                        TransferOutcome::Partial(left, _) if left.offset() < previous_offset => partial = *left,
+                        TransferOutcome::Partial(left, reason) => {
                             partial = *left;
                             break reason;
                         }
                     }
                 };
                 let source = &self.sources[self.last];
-                is_cut_off |= source.is_far() && matches!(reason, SourceError::Connection(_));
+                is_cut_off |= source.is_remote() && matches!(reason, SourceError::Connection(_));
                 if let SourceError::Busy { delay, .. } = &reason {
                     busy_for = busy_for.max(Some(*delay));
                 }
@@ -131,13 +131,13 @@ impl Transfer {
                 Some(_) => break,
                 None => {}
             }
-            fruitless = if self.bytes > before { 0 } else { fruitless + 1 };
-            let allowed = if is_cut_off { FRUITLESS_ROUNDS_FAR } else { FRUITLESS_ROUNDS };
-            if fruitless >= allowed {
+            stalled_rounds = if self.bytes > before { 0 } else { stalled_rounds + 1 };
+            let allowed = if is_cut_off { MAX_STALLED_ROUNDS_REMOTE } else { MAX_STALLED_ROUNDS };
+            if stalled_rounds >= allowed {
                 break;
             }
-            if fruitless > 0 {
-                tokio::time::sleep(ROUND_PAUSE * 2_u32.pow(fruitless - 1)).await;
+            if stalled_rounds > 0 {
+                tokio::time::sleep(ROUND_PAUSE * 2_u32.pow(stalled_rounds - 1)).await;
             }
         }
         Err(FetchError::Refused { image: self.image, blob, reasons })
@@ -150,18 +150,18 @@ impl Transfer {
         size: Option<u64>,
         limit: u64,
         mut partial: PartialBlob,
-    ) -> Result<Came, BlobError> {
+    ) -> Result<TransferOutcome, BlobError> {
         let opened = self.sources[self.last].open(wanted, partial.offset()).await;
         let mut open = match opened {
             Ok(open) => open,
-            Err(error) => return Ok(Came::Partial(Box::new(partial), error)),
+            Err(error) => return Ok(TransferOutcome::Partial(Box::new(partial), error)),
         };
         let Some(total) = open.size.or(size) else {
-            return Ok(Came::Partial(Box::new(partial), refused("did not report the blob's size")));
+            return Ok(TransferOutcome::Partial(Box::new(partial), refused("did not report the blob's size")));
         };
         if size.is_some_and(|size| size != total) || total > limit {
             let reason = refused(format!("reported an unexpected blob size of {total} bytes"));
-            return Ok(Came::Partial(Box::new(partial), reason));
+            return Ok(TransferOutcome::Partial(Box::new(partial), reason));
         }
         while partial.offset() < total {
             let (chunks, reason) = gather(&mut open.chunks, total - partial.offset()).await;
@@ -182,13 +182,13 @@ impl Transfer {
                 let reason = reason.unwrap_or_else(|| {
                     refused(format!("did not send the announced {total} bytes"))
                 });
-                return Ok(Came::Partial(Box::new(partial), reason));
+                return Ok(TransferOutcome::Partial(Box::new(partial), reason));
             }
         }
         if let Some(more) = open.chunks.next().await {
             let announced = |_| refused(format!("did not send the announced {total} bytes"));
             let reason = more.map_or_else(|error| error, announced);
-            return Ok(Came::Partial(Box::new(partial), reason));
+            return Ok(TransferOutcome::Partial(Box::new(partial), reason));
         }
         drop(open);
         match crate::blocking(move || partial.finish()).await {
@@ -196,14 +196,14 @@ impl Transfer {
                 if let Wanted::Blob(blob) = wanted {
                     tally::lock(&self.tally).layer(blob, LayerStep::Fetched);
                 }
-                Ok(Came::Whole)
+                Ok(TransferOutcome::Whole)
             }
             Err(BlobError::WrongDigest { .. }) => {
-                tally::lock(&self.tally).take_back(total);
+                tally::lock(&self.tally).subtract(total);
                 self.bytes = self.bytes.saturating_sub(total);
                 let nothing = resume(&self.store, wanted.digest(), size).await?;
                 let reason = refused("sent data that does not match the digest");
-                Ok(Came::Partial(Box::new(nothing), reason))
+                Ok(TransferOutcome::Partial(Box::new(nothing), reason))
             }
             Err(error) => Err(error),
         }

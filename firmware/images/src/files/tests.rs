@@ -12,11 +12,11 @@ use super::{Files, FilesError, Unpacking};
 use crate::{Compression, Compressor, tar_writer::TarWriter};
 
 /// A container root, beside a file that must stay unreachable.
-struct Scene {
+struct Fixture {
     directory: tempfile::TempDir,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir_all(directory.path().join("root/data/deep")).unwrap();
@@ -73,7 +73,7 @@ fn names(archive: &[u8]) -> Vec<String> {
 
 #[test]
 fn archives_round_trip() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let root = scene.root();
     symlink("deep/file", root.join("data/link")).unwrap();
     fs::hard_link(root.join("data/deep/file"), root.join("data/twin")).unwrap();
@@ -93,7 +93,7 @@ fn archives_round_trip() {
 
 #[test]
 fn entry_names_start_with_the_last_path_component() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let pack = |path| {
         let mut packed = Vec::new();
         scene.files().pack(path, &mut packed).unwrap();
@@ -110,7 +110,7 @@ fn entry_names_start_with_the_last_path_component() {
 
 #[test]
 fn stat_resolves_link_targets_inside_the_root() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     symlink("/data/deep", scene.root().join("link")).unwrap();
     symlink("../../secret", scene.root().join("out")).unwrap();
     let files = scene.files();
@@ -127,7 +127,7 @@ fn stat_resolves_link_targets_inside_the_root() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_archive_escapes_its_root() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let outside = scene.directory.path().join("secret");
     let absolute = outside.to_str().unwrap().to_owned();
     let up = "../".repeat(40) + &absolute;
@@ -153,7 +153,7 @@ fn no_archive_escapes_its_root() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn links_resolve_as_inside_the_container() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     symlink("/data/deep", scene.root().join("link")).unwrap();
     scene.unpack("/link", &archive(&[(EntryType::Regular, "new", "text")])).unwrap();
     let new = scene.root().join("data/deep/new");
@@ -169,7 +169,7 @@ fn links_resolve_as_inside_the_container() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn file_type_changes_can_be_forbidden() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let options = Unpacking { keeps_kinds: true, ..Unpacking::default() };
     let unpack = |entries: &[_], options| {
         let unpacked = scene.files().unpack("/data", &archive(entries)[..], options);
@@ -190,7 +190,7 @@ fn file_type_changes_can_be_forbidden() {
 
 #[test]
 fn unpacking_corrupt_or_endless_archives_terminates() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let whole = archive(&[(EntryType::Regular, "file", "text")]);
     for end in [100, 512, 700] {
         assert!(end == 0 || scene.unpack("/data", &whole[..end]).is_err(), "{end}");
@@ -208,7 +208,7 @@ fn unpacking_corrupt_or_endless_archives_terminates() {
 
 #[test]
 fn the_archive_root_can_be_renamed() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let mut archive = Vec::new();
     scene.files().pack_as("/data/deep", "new", &mut archive).unwrap();
     assert_eq!(names(&archive), ["new/", "new/file"]);
@@ -217,7 +217,7 @@ fn the_archive_root_can_be_renamed() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_whole_directory_is_restored_with_its_owner_and_permissions() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let data = scene.root().join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
     std::os::unix::fs::chown(&data, Some(7), Some(8)).unwrap();
@@ -297,7 +297,7 @@ fn unpack_whole(archive: &[u8]) -> Result<tempfile::TempDir, FilesError> {
 
 #[test]
 fn a_volume_archive_that_is_truncated_at_any_offset_is_refused() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
         let mut archive = Compressor::new(Vec::new(), compression);
         scene.files().pack("/data/.", &mut archive).unwrap();

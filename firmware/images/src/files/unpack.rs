@@ -17,7 +17,7 @@ use crate::{
     compression::{CHUNK_BYTES, Decoded},
     space::SpaceWatch,
     tar_stream::{Entry, EntryKind, TarReader},
-    unpack::{DIRECTORY_PATHS_BYTES, Location, Present, Tree, fill, readable},
+    unpack::{DIRECTORY_PATHS_BYTES, Location, WriteEntryError, Tree, fill, readable},
 };
 
 /// Further warnings are only counted.
@@ -112,7 +112,7 @@ impl Unpacker<'_> {
         entry: &Entry,
         archive: &mut TarReader<R>,
     ) -> Result<(), FilesError> {
-        let refused = |reason: String| Present::Refused(reason);
+        let refused = |reason: String| WriteEntryError::Refused(reason);
         let place = |path: &[u8], limits: &Limits| {
             Location::parse(path, limits.depth).map_err(|error| refused(error.to_string()))
         };
@@ -131,8 +131,8 @@ impl Unpacker<'_> {
         result.map_err(|error| {
             let path = readable(&entry.path);
             match error {
-                Present::Refused(reason) => FilesError::Entry { path, reason },
-                Present::Io(source) => failed(&path, source),
+                WriteEntryError::Refused(reason) => FilesError::Entry { path, reason },
+                WriteEntryError::Io(source) => failed(&path, source),
             }
         })
     }
@@ -142,7 +142,7 @@ impl Unpacker<'_> {
         entry: &Entry,
         location: Location,
         archive: &mut TarReader<R>,
-    ) -> Result<(), Present> {
+    ) -> Result<(), WriteEntryError> {
         let is_directory = entry.kind == EntryKind::Directory;
         if self.options.keeps_kinds
             && let Some(was_directory) = self.tree.has_directory(&location)?
@@ -152,7 +152,7 @@ impl Unpacker<'_> {
                 true => "cannot overwrite non-directory with directory",
                 false => "cannot overwrite directory with non-directory",
             };
-            return Err(Present::Refused(reason.to_owned()));
+            return Err(WriteEntryError::Refused(reason.to_owned()));
         }
         let mut opened = None;
         let written = match entry.kind {
@@ -164,7 +164,7 @@ impl Unpacker<'_> {
             EntryKind::Directory => self.tree.directory(&location, entry),
             EntryKind::HardLink => {
                 let target = Location::parse(&entry.link, self.files.limits.depth)
-                    .map_err(|error| Present::Refused(format!("has a link target that {error}")))?;
+                    .map_err(|error| WriteEntryError::Refused(format!("has a link target that {error}")))?;
                 return self.tree.hard_link(&location, &target.below(self.directory));
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
@@ -172,7 +172,7 @@ impl Unpacker<'_> {
             EntryKind::CharDevice | EntryKind::BlockDevice => {
                 if !self.files.is_volume {
                     let reason = "is a device: a container gets its devices when it is created";
-                    return Err(Present::Refused(reason.to_owned()));
+                    return Err(WriteEntryError::Refused(reason.to_owned()));
                 }
                 // A new owner would gain access to the device.
                 if self.options.owner.is_some() {
@@ -184,7 +184,7 @@ impl Unpacker<'_> {
         };
         match written {
             // The copy that the changes belong to was extracted with the same tolerance.
-            Err(Present::Io(error))
+            Err(WriteEntryError::Io(error))
                 if self.files.is_incremental
                     && matches!(
                         Errno::from_io_error(&error),
@@ -232,7 +232,7 @@ impl Unpacker<'_> {
         &mut self,
         file: &mut File,
         archive: &mut TarReader<R>,
-    ) -> Result<(), Present> {
+    ) -> Result<(), WriteEntryError> {
         let mut space = SpaceWatch::new(Path::new(""), 0);
         loop {
             let count = fill(archive, &mut self.chunk)?;
@@ -257,7 +257,7 @@ impl Unpacker<'_> {
         Ok(())
     }
 
-    fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), Present> {
+    fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), WriteEntryError> {
         if self.options.is_whole && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES {
             self.finish_other_directories(&location)?;
         }
@@ -265,7 +265,7 @@ impl Unpacker<'_> {
         if self.directory_bytes > DIRECTORY_PATHS_BYTES {
             let what = "total length of directory paths in bytes";
             let over = OverLimit { what, limit: DIRECTORY_PATHS_BYTES as u64 };
-            return Err(Present::Refused(format!("cannot be extracted: {over}")));
+            return Err(WriteEntryError::Refused(format!("cannot be extracted: {over}")));
         }
         self.directory_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())

@@ -48,7 +48,7 @@ pub enum RegistryError {
     },
     /// The registry violated the specification.
     #[error("registry {registry} {reason}")]
-    Senseless {
+    ProtocolViolation {
         /// The registry.
         registry: String,
         /// The cause.

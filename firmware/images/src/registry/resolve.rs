@@ -118,11 +118,11 @@ impl Session {
         let bytes = answer.bytes(MANIFEST_BYTES).await?;
         let digest = digest_of(&bytes);
         if name.digest().is_some_and(|wanted| wanted != digest) {
-            return Err(self.senseless("returned a manifest that does not match the digest"));
+            return Err(self.protocol_error("returned a manifest that does not match the digest"));
         }
         let document = manifest::parse(&bytes, &Limits::default());
         let document = document
-            .map_err(|error| self.senseless(format!("returned an invalid manifest: {error}")))?;
+            .map_err(|error| self.protocol_error(format!("returned an invalid manifest: {error}")))?;
         let platforms = match document {
             Document::Index(manifests) => {
                 let platforms = manifest::images(&manifests).filter_map(|it| it.platform.clone());
@@ -148,12 +148,12 @@ impl Session {
             let next = answer.header(header::LINK).and_then(next_page);
             let bytes = answer.bytes(TAGS_BYTES).await?;
             let listed: RawTags = serde_json::from_slice(&bytes).map_err(|error| {
-                self.senseless(format!("returned an invalid tag list: {error}"))
+                self.protocol_error(format!("returned an invalid tag list: {error}"))
             })?;
             let before = tags.len();
             tags.extend(listed.tags.unwrap_or_default());
             if tags.len() > TAGS {
-                return Err(self.senseless(format!("lists more than {TAGS} tags")));
+                return Err(self.protocol_error(format!("lists more than {TAGS} tags")));
             }
             // Stop at an empty page, which could otherwise link onwards forever.
             page = next.filter(|_| tags.len() > before);

@@ -29,7 +29,7 @@ const REDIRECTIONS: usize = 5;
 /// Maximum size of an error response.
 const REFUSAL_BYTES: usize = 64 << 10;
 /// Idle timeout while reading a response.
-const SILENCE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A registry session. It authenticates on demand and reuses its connection and token.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl Answer {
             bytes.extend_from_slice(&chunk.map_err(unreachable)?);
             if bytes.len() > limit {
                 let reason = format!("returned more than {limit} bytes");
-                return Err(RegistryError::Senseless { registry, reason });
+                return Err(RegistryError::ProtocolViolation { registry, reason });
             }
         }
         Ok(bytes.freeze())
@@ -163,7 +163,7 @@ impl Answer {
     pub fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
         try_unfold(self.response.into_body(), |mut body| async move {
             loop {
-                let frame = timeout(SILENCE, body.frame()).await;
+                let frame = timeout(IDLE_TIMEOUT, body.frame()).await;
                 let frame =
                     frame.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out"))?;
                 let Some(frame) = frame else { return Ok(None) };
@@ -252,7 +252,7 @@ impl Session {
         let mut redirect_token: Option<HeaderValue> = None;
         loop {
             let server =
-                Origin::of(&uri).ok_or_else(|| self.senseless("returned a URL without a host"))?;
+                Origin::of(&uri).ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
             let is_registry = server == origin;
             let can_repeat = !matches!(content, Content::Stream { .. });
             let mut request = Request::new(());
@@ -318,18 +318,18 @@ impl Session {
         } else {
             format!("{origin}/v2/{}/{target}", self.repository)
         };
-        address.parse().map_err(|_| self.senseless(format!("returned the invalid URL `{address}`")))
+        address.parse().map_err(|_| self.protocol_error(format!("returned the invalid URL `{address}`")))
     }
 
     /// Returns a redirect's target, rejecting a downgrade from TLS.
     fn follow(&self, from: &Uri, headers: &HeaderMap) -> Result<Uri, RegistryError> {
         let next = headers.get(header::LOCATION).and_then(|next| next.to_str().ok());
-        let next = next.ok_or_else(|| self.senseless("returned a redirect without a location"))?;
+        let next = next.ok_or_else(|| self.protocol_error("returned a redirect without a location"))?;
         let origin =
-            Origin::of(from).ok_or_else(|| self.senseless("returned a URL without a host"))?;
+            Origin::of(from).ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
         let next = self.locate(&origin, next)?;
         if self.requires_tls(&origin) && next.scheme_str() != Some("https") {
-            return Err(self.senseless(format!("redirects to {next}, which is not encrypted")));
+            return Err(self.protocol_error(format!("redirects to {next}, which is not encrypted")));
         }
         Ok(next)
     }
@@ -351,23 +351,23 @@ impl Session {
             Challenge::Bearer { realm, service } => {
                 let ask = token::request(&realm, service.as_deref(), scopes, credentials.as_ref());
                 let (request, form) = ask.ok_or_else(|| {
-                    self.senseless(format!("returned the invalid token realm `{realm}`"))
+                    self.protocol_error(format!("returned the invalid token realm `{realm}`"))
                 })?;
                 let server = Origin::of(request.uri());
                 let server = server.filter(|server| server.is_secure || !self.requires_tls(origin));
                 let server = server.ok_or_else(|| {
-                    self.senseless(format!(
+                    self.protocol_error(format!(
                         "returned the token realm {realm}, which is not encrypted"
                     ))
                 })?;
                 let response = self.exchange(&server, &request, &mut Content::Bytes(form)).await?;
                 let (status, headers) = (response.status(), response.headers().clone());
                 let answer = Answer { registry: self.registry.clone(), response };
-                let body = answer.bytes(token::ANSWER_BYTES).await?;
+                let body = answer.bytes(token::RESPONSE_BYTES).await?;
                 if !status.is_success() {
                     return Err(RegistryError::read(&self.registry, status, &headers, &body));
                 }
-                token::read(&body).ok_or_else(|| self.senseless("returned an invalid token"))?
+                token::read(&body).ok_or_else(|| self.protocol_error("returned an invalid token"))?
             }
         };
         Ok(Some(value))
@@ -400,8 +400,8 @@ impl Session {
         }
     }
 
-    pub(super) fn senseless(&self, reason: impl Into<String>) -> RegistryError {
-        RegistryError::Senseless { registry: self.registry.clone(), reason: reason.into() }
+    pub(super) fn protocol_error(&self, reason: impl Into<String>) -> RegistryError {
+        RegistryError::ProtocolViolation { registry: self.registry.clone(), reason: reason.into() }
     }
 }
 

@@ -97,7 +97,7 @@ impl BlobSource for RegistrySource {
         Some(Box::new(Self(self.0.another())))
     }
 
-    fn is_far(&self) -> bool {
+    fn is_remote(&self) -> bool {
         true
     }
 }

@@ -27,7 +27,7 @@ impl Registries {
     ) -> Result<Vec<String>, RegistryError> {
         let mut session = self.session(name, credentials, Access::Pull);
         let registry = session.registry().to_owned();
-        let refuse = |reason: &str| RegistryError::Senseless {
+        let refuse = |reason: &str| RegistryError::ProtocolViolation {
             registry: registry.clone(),
             reason: reason.to_owned(),
         };

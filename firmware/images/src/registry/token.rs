@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::Credentials;
 
 /// Maximum size of a token response.
-pub(super) const ANSWER_BYTES: usize = 256 << 10;
+pub(super) const RESPONSE_BYTES: usize = 256 << 10;
 /// The OAuth client ID.
 const CLIENT: &str = "bramble";
 

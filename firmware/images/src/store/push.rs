@@ -168,7 +168,7 @@ impl Inner {
         expected: Option<ContentDigest>,
         bytes: &[u8],
     ) -> Result<ContentDigest, PushManifestError> {
-        let Some(expected) = expected else { return Ok(self.spoken(root)) };
+        let Some(expected) = expected else { return Ok(self.client_digest(root)) };
         let found = match &expected {
             ContentDigest::Short(_) => root.into(),
             ContentDigest::Long(_) => {

@@ -134,7 +134,7 @@ impl ImageStore {
                 let bytes = inner.blobs.read_document(root.digest).ok()?;
                 let outline = Outline::parse(&bytes, &inner.limits).ok()?;
                 let is_about = outline.subject() == Some(subject.as_str());
-                let digest = inner.spoken(root.digest);
+                let digest = inner.client_digest(root.digest);
                 is_about.then(|| outline.referrer(&digest, bytes.len() as u64))
             };
             roots.filter_map(referrer).collect()
@@ -263,7 +263,7 @@ impl Inner {
                 let name = format!("{repository}:{reference}");
                 let named = roots.iter().filter(|root| root.names.contains(&name));
                 let last = named.max_by_key(|root| (root.named_at, root.digest))?;
-                Some((last.digest, self.spoken(last.digest), last.named_at))
+                Some((last.digest, self.client_digest(last.digest), last.named_at))
             }),
         };
         let Some((known, digest, named_at)) = found else { return Ok(None) };
@@ -365,7 +365,7 @@ impl Inner {
     }
 
     /// The digest by which a manifest was pushed.
-    pub(super) fn spoken(&self, digest: Digest) -> ContentDigest {
+    pub(super) fn client_digest(&self, digest: Digest) -> ContentDigest {
         let state = self.state();
         let mut long = state.pushed.long_digests.iter();
         let long = long.find(|(_, known)| **known == digest);

@@ -145,7 +145,7 @@ impl Inner {
     }
 
     /// Whether a blob is still being downloaded.
-    pub(crate) fn is_coming(&self, digest: Digest) -> bool {
+    pub(crate) fn is_downloading(&self, digest: Digest) -> bool {
         let is_coming = self.state().coming.contains_key(&digest);
         is_coming && self.blobs.size(digest).is_none()
     }
@@ -259,7 +259,7 @@ impl Pins {
     }
 
     /// Pins for a download from outside the LAN, which other nodes can wait for.
-    pub(crate) const fn from_afar(store: Arc<Inner>) -> Self {
+    pub(crate) const fn for_remote(store: Arc<Inner>) -> Self {
         Self { store, digests: Vec::new(), is_far: true }
     }
 

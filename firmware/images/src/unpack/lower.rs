@@ -61,7 +61,7 @@ impl LowerLayers {
 /// Never follows a symbolic link.
 fn look_up(layer: &Path, location: &Location) -> io::Result<Lookup> {
     let mut if_missing = Lookup::Absent;
-    for step in location.ladder() {
+    for step in location.prefixes() {
         let path = layer.join(OsStr::from_bytes(step.as_bytes()));
         let found = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(if_missing),

@@ -85,7 +85,7 @@ impl Location {
     }
 
     /// All ancestors from the top, followed by the path itself.
-    pub(crate) fn ladder(&self) -> impl Iterator<Item = Self> + '_ {
+    pub(crate) fn prefixes(&self) -> impl Iterator<Item = Self> + '_ {
         let ends = self.0.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         let whole = (!self.0.is_empty()).then_some(self.0.len());
         ends.chain(whole).map(|end| Self(self.0[..end].to_vec()))
@@ -136,10 +136,10 @@ mod tests {
         assert_eq!(location.sibling(b"d").unwrap().as_bytes(), b"a/b/d");
         assert_eq!(location.below(&location.parent()).as_bytes(), b"a/b/a/b/c");
         assert_eq!(location.sibling(b".."), Err(PathError::NoName));
-        let ladder: Vec<_> = location.ladder().map(|it| it.as_bytes().to_vec()).collect();
+        let ladder: Vec<_> = location.prefixes().map(|it| it.as_bytes().to_vec()).collect();
         assert_eq!(ladder, [&b"a"[..], b"a/b", b"a/b/c"]);
         let root = Location::parse(b"/", 4).unwrap();
-        assert_eq!((root.name(), root.ladder().count()), (None, 0));
+        assert_eq!((root.name(), root.prefixes().count()), (None, 0));
         assert_eq!((root.below(&location), location.below(&root)), (location.clone(), location));
         let top = Location::parse(b"a", 4).unwrap();
         assert_eq!((top.parent(), top.sibling(b"b").unwrap().as_bytes()), (root, &b"b"[..]));

@@ -6,7 +6,7 @@ use proptest::{
 use super::{Limits, UnpackError, Unpacker, readable};
 use crate::blobs::digest_of;
 
-fn look_through(layer: &[u8], limits: &Limits) -> Result<u64, UnpackError> {
+fn validate(layer: &[u8], limits: &Limits) -> Result<u64, UnpackError> {
     Unpacker::new(digest_of(layer), None, limits, u64::MAX)?.unpack(layer)
 }
 
@@ -26,9 +26,9 @@ fn unpacked_bytes_count_against_the_budget() {
     let limits = Limits { unpacked_bytes: 20_000, ..Limits::default() };
     let archive = layer(&[("a", &[1; 3_000]), ("b", &[2; 4_000])]);
     // Trailing zero blocks are not image content, but they count too.
-    assert_eq!(look_through(&archive, &limits).unwrap(), 20_000 - 7_000 - 2 * 4_096 - 512);
+    assert_eq!(validate(&archive, &limits).unwrap(), 20_000 - 7_000 - 2 * 4_096 - 512);
     let archive = layer(&[("a", &[1; 7_000]), ("b", &[2; 7_000])]);
-    let error = look_through(&archive, &limits).unwrap_err();
+    let error = validate(&archive, &limits).unwrap_err();
     assert!(matches!(error, UnpackError::OverLimit { .. }), "{error}");
 }
 
@@ -38,7 +38,7 @@ fn the_digest_covers_trailing_bytes() {
     let digest = digest_of(&archive);
     archive.extend([0; 512]);
     let limits = Limits::default();
-    assert!(look_through(&archive, &limits).is_ok());
+    assert!(validate(&archive, &limits).is_ok());
     let result = Unpacker::new(digest, None, &limits, u64::MAX).unwrap().unpack(&archive[..]);
     assert!(matches!(result, Err(UnpackError::WrongDigest { .. })));
 }
@@ -55,7 +55,7 @@ proptest! {
         let magic: [&[u8]; 3] = [&[], &[0x1f, 0x8b, 8, 0], &[0x28, 0xb5, 0x2f, 0xfd]];
         for start in magic {
             let bytes = [start, &bytes].concat();
-            let _ = look_through(&bytes, &Limits::default());
+            let _ = validate(&bytes, &Limits::default());
         }
     }
 

@@ -34,20 +34,20 @@ const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 
 /// Why an entry could not be written.
 #[derive(Debug)]
-pub(crate) enum Present {
+pub(crate) enum WriteEntryError {
     /// The entry is not allowed.
     Refused(String),
     /// A file system operation failed.
     Io(io::Error),
 }
 
-impl From<Errno> for Present {
+impl From<Errno> for WriteEntryError {
     fn from(errno: Errno) -> Self {
         Self::Io(errno.into())
     }
 }
 
-impl From<io::Error> for Present {
+impl From<io::Error> for WriteEntryError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
@@ -116,7 +116,7 @@ impl Tree {
     }
 
     /// Creates a directory if necessary and sets its attributes.
-    pub(crate) fn directory(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
+    pub(crate) fn directory(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
         let Some(name) = location.name() else {
             return set_attributes(&self.root, entry);
         };
@@ -133,7 +133,7 @@ impl Tree {
     }
 
     /// Creates an empty file for writing.
-    pub(crate) fn file(&mut self, location: &Location) -> Result<File, Present> {
+    pub(crate) fn file(&mut self, location: &Location) -> Result<File, WriteEntryError> {
         let (parent, name) = self.place(location)?;
         let flags =
             OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -142,16 +142,16 @@ impl Tree {
 
     /// Gives a written file its size and attributes.
     #[expect(clippy::unused_self, reason = "all operations on the tree are its methods")]
-    pub(crate) fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), Present> {
+    pub(crate) fn finish_file(&self, file: &File, entry: &Entry) -> Result<(), WriteEntryError> {
         file.set_len(entry.size)?;
         set_attributes(file, entry)?;
         futimens(file, &times(entry.seconds, entry.nanoseconds))?;
         Ok(())
     }
 
-    pub(crate) fn symlink(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
+    pub(crate) fn symlink(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
         if entry.link.is_empty() || entry.link.contains(&0) {
-            return Err(Present::Refused("has an empty link target".to_owned()));
+            return Err(WriteEntryError::Refused("has an empty link target".to_owned()));
         }
         let (parent, name) = self.place(location)?;
         symlinkat(entry.link.as_slice(), &*parent, name)?;
@@ -164,15 +164,15 @@ impl Tree {
         &mut self,
         location: &Location,
         target: &Location,
-    ) -> Result<(), Present> {
+    ) -> Result<(), WriteEntryError> {
         let missing =
-            || Present::Refused("is a hard link to a file that is not in the layer".into());
+            || WriteEntryError::Refused("is a hard link to a file that is not in the layer".into());
         let target_name = target.name().ok_or_else(missing)?;
         let target_parent = self.existing(&target.parent()).map_err(|_| missing())?;
         let found = statat(&*target_parent, target_name, AtFlags::SYMLINK_NOFOLLOW)
             .map_err(|_| missing())?;
         if is_directory(&found) {
-            return Err(Present::Refused("is a hard link to a directory".to_owned()));
+            return Err(WriteEntryError::Refused("is a hard link to a directory".to_owned()));
         }
         if location == target {
             return Ok(());
@@ -186,7 +186,7 @@ impl Tree {
     }
 
     /// Creates a device node or FIFO.
-    pub(crate) fn node(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
+    pub(crate) fn node(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
         let (kind, device) = match entry.kind {
             EntryKind::CharDevice => (FileType::CharacterDevice, entry.device),
             EntryKind::BlockDevice => (FileType::BlockDevice, entry.device),
@@ -202,7 +202,7 @@ impl Tree {
     }
 
     /// Whites out a name in the lower layers. An entry of this layer with that name is kept.
-    pub(super) fn hide(&mut self, location: &Location) -> Result<(), Present> {
+    pub(super) fn hide(&mut self, location: &Location) -> Result<(), WriteEntryError> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
         match look(&parent, name)? {
@@ -216,7 +216,7 @@ impl Tree {
     }
 
     /// Makes a directory opaque.
-    pub(super) fn hide_directory(&mut self, location: &Location) -> Result<(), Present> {
+    pub(super) fn hide_directory(&mut self, location: &Location) -> Result<(), WriteEntryError> {
         let directory = self.directory_at(location)?;
         Ok(hide_all(&open_directory(&directory, b".")?)?)
     }
@@ -243,7 +243,7 @@ impl Tree {
     }
 
     /// Removes the entries of a directory that its listing in an incremental archive lacks.
-    pub(crate) fn purge(&mut self, location: &Location, listing: &[u8]) -> Result<(), Present> {
+    pub(crate) fn purge(&mut self, location: &Location, listing: &[u8]) -> Result<(), WriteEntryError> {
         let names = listing.split(|byte| *byte == 0).filter_map(|record| record.get(1..));
         let kept: BTreeSet<&[u8]> = names.chain([&b"."[..], b".."]).collect();
         let directory = self.existing(location)?;
@@ -262,7 +262,7 @@ impl Tree {
     }
 
     /// Clears `location` and returns its parent directory and name.
-    fn place<'a>(&mut self, location: &'a Location) -> Result<(Rc<OwnedFd>, &'a [u8]), Present> {
+    fn place<'a>(&mut self, location: &'a Location) -> Result<(Rc<OwnedFd>, &'a [u8]), WriteEntryError> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
         self.clear(&parent, name, false)?;
@@ -275,7 +275,7 @@ impl Tree {
         parent: &OwnedFd,
         name: &[u8],
         is_for_directory: bool,
-    ) -> Result<Former, Present> {
+    ) -> Result<Former, WriteEntryError> {
         let Some(stat) = look(parent, name)? else { return Ok(Former::Nothing) };
         if is_directory(&stat) {
             if is_for_directory {
@@ -294,7 +294,7 @@ impl Tree {
         Ok(if self.is_hidden(&stat) { Former::Whiteout } else { Former::Nothing })
     }
 
-    fn parent_of(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+    fn parent_of(&mut self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
         self.directory_at(&location.parent())
     }
 
@@ -304,19 +304,19 @@ impl Tree {
     }
 
     /// Whether `location` is a directory, or `None` if it does not exist.
-    pub(crate) fn has_directory(&mut self, location: &Location) -> Result<Option<bool>, Present> {
+    pub(crate) fn has_directory(&mut self, location: &Location) -> Result<Option<bool>, WriteEntryError> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
         Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
     }
 
     /// Opens the directory at `location`, creating it and its parents if necessary.
-    fn directory_at(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+    fn directory_at(&mut self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
         if let Some((_, directory)) = self.last.as_ref().filter(|(last, _)| last == location) {
             return Ok(Rc::clone(directory));
         }
         let directory = match self.existing(location) {
-            Err(Present::Io(error)) if is_missing(&error) => self.make_directories(location)?,
+            Err(WriteEntryError::Io(error)) if is_missing(&error) => self.make_directories(location)?,
             result => result?,
         };
         self.last = Some((location.clone(), Rc::clone(&directory)));
@@ -324,7 +324,7 @@ impl Tree {
     }
 
     /// The directory at `location`. Symlinks in the path are followed inside the layer.
-    fn existing(&self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+    fn existing(&self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let path = location.as_bytes();
         match self.open_in(path, flags, ResolveFlags::NO_SYMLINKS) {
@@ -334,7 +334,7 @@ impl Tree {
         let directory = self.open_in(path, flags, ResolveFlags::empty())?;
         // Symlinks can nest directories beyond any path length, which makes removal unbounded.
         if depth_of(&directory)?.saturating_sub(self.root_depth) > self.depth {
-            return Err(Present::Refused(
+            return Err(WriteEntryError::Refused(
                 "is nested too deeply after resolving symbolic links".to_owned(),
             ));
         }
@@ -352,11 +352,11 @@ impl Tree {
         open_in(&self.root, path, flags, more)
     }
 
-    fn make_directories(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
+    fn make_directories(&mut self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
         let mut parent = self.existing(&Location::parse(b"", 0)?)?;
-        for step in location.ladder() {
+        for step in location.prefixes() {
             parent = match self.existing(&step) {
-                Err(Present::Io(error)) if is_missing(&error) => {
+                Err(WriteEntryError::Io(error)) if is_missing(&error) => {
                     let name = step.name().unwrap_or_default();
                     let inherited = self.lower.find(&step)?;
                     self.make_directory(&parent, name)?;
@@ -374,7 +374,7 @@ impl Tree {
     }
 
     /// Creates an implicit parent directory. If it replaces a whiteout, it is made opaque.
-    fn make_directory(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), Present> {
+    fn make_directory(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), WriteEntryError> {
         match look(parent, name)? {
             None => mkdirat(parent, name, DIRECTORY_MODE)?,
             Some(stat) if self.is_hidden(&stat) => {
@@ -383,7 +383,7 @@ impl Tree {
                 hide_all(&open_directory(parent, name)?)?;
             }
             Some(_) => {
-                return Err(Present::Refused("has a parent that is not a directory".to_owned()));
+                return Err(WriteEntryError::Refused("has a parent that is not a directory".to_owned()));
             }
         }
         Ok(())
@@ -394,7 +394,7 @@ fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-fn look(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, Present> {
+fn look(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, WriteEntryError> {
     match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => Ok(None),
         result => Ok(Some(result?)),
@@ -416,7 +416,7 @@ fn times(seconds: i64, nanoseconds: u32) -> Timestamps {
     Timestamps { last_access: time, last_modification: time }
 }
 
-fn set_time(parent: &OwnedFd, name: &[u8], seconds: i64, nanoseconds: u32) -> Result<(), Present> {
+fn set_time(parent: &OwnedFd, name: &[u8], seconds: i64, nanoseconds: u32) -> Result<(), WriteEntryError> {
     Ok(utimensat(parent, name, &times(seconds, nanoseconds), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
@@ -424,24 +424,24 @@ fn mode_of(entry: &Entry) -> Mode {
     Mode::from_raw_mode(entry.mode & 0o7777)
 }
 
-fn owner_of(entry: &Entry) -> Result<(Option<Uid>, Option<Gid>), Present> {
+fn owner_of(entry: &Entry) -> Result<(Option<Uid>, Option<Gid>), WriteEntryError> {
     // chown treats `u32::MAX` as "unchanged".
     let id = |number: u64| {
         u32::try_from(number)
             .ok()
             .filter(|number| *number < u32::MAX)
-            .ok_or_else(|| Present::Refused("has an owner out of range".to_owned()))
+            .ok_or_else(|| WriteEntryError::Refused("has an owner out of range".to_owned()))
     };
     Ok((Some(Uid::from_raw(id(entry.owner)?)), Some(Gid::from_raw(id(entry.group)?))))
 }
 
-fn set_owner(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), Present> {
+fn set_owner(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), WriteEntryError> {
     let (owner, group) = owner_of(entry)?;
     Ok(chownat(parent, name, owner, group, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 /// Sets owner, mode and extended attributes, in that order because each can reset the later ones.
-fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), Present> {
+fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), WriteEntryError> {
     let (owner, group) = owner_of(entry)?;
     fchown(&file, owner, group)?;
     fchmod(&file, mode_of(entry))?;
@@ -450,13 +450,13 @@ fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), Present> {
             continue;
         }
         if name.len() > ATTRIBUTE_NAME_BYTES || name.contains(&0) {
-            return Err(Present::Refused("has an extended attribute without a name".to_owned()));
+            return Err(WriteEntryError::Refused("has an extended attribute without a name".to_owned()));
         }
         match fsetxattr(&file, name.as_slice(), value, XattrFlags::empty()) {
             // Some file systems, such as tmpfs, do not support every attribute namespace.
             Ok(()) | Err(Errno::OPNOTSUPP) => {}
             Err(Errno::INVAL | Errno::RANGE | Errno::TOOBIG | Errno::PERM) => {
-                return Err(Present::Refused("has a bad extended attribute".to_owned()));
+                return Err(WriteEntryError::Refused("has a bad extended attribute".to_owned()));
             }
             Err(errno) => return Err(errno.into()),
         }

@@ -18,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain},
     nodes::{node, named, serve},
-    scene::Scene,
+    scene::Fixture,
 };
 
 fn names() -> BTreeSet<ImageName> {
@@ -35,8 +35,8 @@ fn noise(length: usize) -> Vec<u8> {
 }
 
 /// A store that holds an image of some hundred kilobytes.
-pub(crate) fn holder() -> (Scene, StoredImage) {
-    let scene = Scene::new();
+pub(crate) fn holder() -> (Fixture, StoredImage) {
+    let scene = Fixture::new();
     let layers =
         [Tar::new().file("large", &noise(600_000)).end(), Tar::new().file("small", b"x").end()];
     let image = scene.load(&oci(&image(&layers, plain), Some("app:1"))).unwrap().remove(0);
@@ -59,7 +59,7 @@ async fn fetch_with_cuts(
 #[tokio::test]
 async fn a_fetch_reports_progress_and_names_the_image() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let told = Arc::new(Mutex::new(Vec::new()));
     let tell = Arc::clone(&told);
     let progress = move |progress| tell.lock().unwrap().push(progress);
@@ -86,7 +86,7 @@ async fn a_fetch_reports_progress_and_names_the_image() {
 async fn a_transfer_resumes_after_an_interruption_at_any_point() {
     let (from, image) = holder();
     let whole = {
-        let to = Scene::new();
+        let to = Fixture::new();
         let (result, whole, streams) =
             fetch_with_cuts(&from.store, &to.store, image.digest, &[]).await;
         result.unwrap();
@@ -112,7 +112,7 @@ async fn a_transfer_resumes_after_an_interruption_at_any_point() {
     boundaries.retain(|boundary| *boundary < whole);
     assert!(boundaries.len() > 20, "{boundaries:?}");
     for cut in boundaries {
-        let to = Scene::new();
+        let to = Fixture::new();
         let (result, passed, streams) =
             fetch_with_cuts(&from.store, &to.store, image.digest, &[cut]).await;
         let text = |error| format!("cut at {cut}: {}", chain(&error));
@@ -127,7 +127,7 @@ async fn a_transfer_resumes_after_an_interruption_at_any_point() {
 #[tokio::test]
 async fn a_failed_fetch_resumes_after_a_restart() {
     let (from, image) = holder();
-    let mut to = Scene::new();
+    let mut to = Fixture::new();
     let cuts = [400_000, 0, 0, 0, 0];
     let (result, first, _) = fetch_with_cuts(&from.store, &to.store, image.digest, &cuts).await;
     let error = chain(&result.unwrap_err());
@@ -141,7 +141,7 @@ async fn a_failed_fetch_resumes_after_a_restart() {
 }
 
 /// A peer that answers every request with the same frames.
-fn liar(frames: Vec<Vec<u8>>) -> DuplexStream {
+fn faulty_peer(frames: Vec<Vec<u8>>) -> DuplexStream {
     let (here, mut there) = duplex(1 << 20);
     tokio::spawn(async move {
         let mut request = [0; 200];
@@ -178,12 +178,12 @@ async fn misbehaving_peers_are_skipped() {
         (vec![vec![0; 300_000]], "a frame of 300000 bytes"),
     ];
     for (frames, reason) in lies {
-        let to = Scene::new();
+        let to = Fixture::new();
         let before = to.fingerprint();
         let bad = || {
             let frames = frames.clone();
             let gone = || Err::<DuplexStream, _>(io::Error::other("no route"));
-            vec![named("gone", gone), named("liar", move || Ok(liar(frames.clone())))]
+            vec![named("gone", gone), named("liar", move || Ok(faulty_peer(frames.clone())))]
         };
         let alone = to.store.fetch(image.digest, names(), bad(), |_| {}).await;
         let error = chain(&alone.unwrap_err());
@@ -243,7 +243,7 @@ async fn only_the_native_platform_is_fetched() {
     let mut blobs = mine.blobs.clone();
     blobs.extend(other.blobs.clone());
     blobs.insert(hex_of(&index), index);
-    let (from, to) = (Scene::new(), Scene::new());
+    let (from, to) = (Fixture::new(), Fixture::new());
     let image = from.load(&oci_of(&blobs, &[root]).end()).unwrap().remove(0);
     assert_eq!(image.blobs.len(), blobs.len());
     let (fetched, _, _) = fetch_with_cuts(&from.store, &to.store, image.digest, &[]).await;
@@ -255,7 +255,7 @@ async fn only_the_native_platform_is_fetched() {
 #[tokio::test]
 async fn concurrent_fetches_share_one_transfer() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let mut tasks = tokio::task::JoinSet::new();
     let count = Arc::new(AtomicUsize::new(0));
     for _ in 0..10 {
@@ -277,7 +277,7 @@ async fn concurrent_fetches_share_one_transfer() {
 #[tokio::test]
 async fn a_fetch_does_not_take_a_tag_that_a_user_assigned() {
     let (from, old) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let new = image(&[Tar::new().file("new", b"x").end()], plain);
     let new = to.load(&oci(&new, Some("app:1"))).unwrap().remove(0);
     let (fetched, _, _) = fetch_with_cuts(&from.store, &to.store, old.digest, &[]).await;

@@ -14,7 +14,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
     nodes::node,
-    scene::{Scene, open},
+    scene::{Fixture, open},
 };
 
 /// A file system of 8 MiB.
@@ -101,7 +101,7 @@ fn a_store_opens_without_space_for_a_new_directory() {
 
 #[tokio::test]
 async fn a_services_rollback_image_is_not_evicted() {
-    let from = Scene::new();
+    let from = Fixture::new();
     let load = |name: &str, byte: usize| {
         let layer = Tar::new().file(name, &noise(900_000 + byte)).end();
         from.load(&oci(&image(&[layer], gzip), Some(name))).unwrap().remove(0).digest

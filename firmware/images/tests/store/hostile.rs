@@ -19,19 +19,19 @@ use serde_json::json;
 
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, oci, oci_of, plain, saved, zstd},
-    scene::{Scene, fingerprint},
+    scene::{Fixture, fingerprint},
 };
 
 /// Asserts that a layer is rejected and nothing changes.
 fn refused(layer: impl Fn(&str) -> Vec<u8>, reason: &str) {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let outside = scene.outside().display().to_string();
     let parts = image(&[layer(&outside)], gzip);
     refused_archive(&scene, &oci(&parts, Some("evil")), reason);
     refused_archive(&scene, &saved(&image(&[layer(&outside)], plain), "evil"), reason);
 }
 
-fn refused_archive(scene: &Scene, archive: &[u8], reason: &str) {
+fn refused_archive(scene: &Fixture, archive: &[u8], reason: &str) {
     let before = scene.fingerprint();
     let error = scene.load(archive).expect_err(reason);
     assert!(chain(&error).contains(reason), "{} is not {reason}", chain(&error));
@@ -40,8 +40,8 @@ fn refused_archive(scene: &Scene, archive: &[u8], reason: &str) {
 }
 
 /// Loads an unusual layer, asserts that nothing outside changed, and returns its directory.
-fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Scene, PathBuf) {
-    let scene = Scene::new();
+fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Fixture, PathBuf) {
+    let scene = Fixture::new();
     let outside = scene.outside();
     let before = fingerprint(&outside);
     let parts = image(&[layer(&outside.display().to_string())], gzip);
@@ -166,7 +166,7 @@ fn wrong_sizes_are_detected() {
     refused(|_| Tar::new().lying_file("a", 0, &[1; 600]).end(), "checksum");
     refused(|_| Tar::new().pax(&[("size", b"18446744073709551615")]).file("a", b"").end(), "limit");
     refused(|_| Tar::new().pax(&[("size", b"-1")]).file("a", b"").end(), "pax");
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     for wrong in [0, 1, u64::MAX] {
         let mut root = descriptor(&parts, None);
@@ -185,7 +185,7 @@ fn wrong_sizes_are_detected() {
 
 #[test]
 fn digest_mismatches_are_rejected() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     // Corrupt the layer, the configuration and the manifest in turn.
     for hex in [&parts.layers[0], &parts.config, &parts.manifest] {
@@ -218,7 +218,7 @@ fn digest_mismatches_are_rejected() {
 #[test]
 fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
     const SIZE: u64 = 10 << 30;
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let before = scene.fingerprint();
     // The bomb is ten megabytes when compressed once, and a few kilobytes when compressed twice.
     let tar = Tar::new().lying_file("zeros", SIZE, b"");
@@ -255,7 +255,7 @@ fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
 
 #[test]
 fn every_exceeded_limit_is_reported() {
-    let scene = Scene::with(Limits {
+    let scene = Fixture::with(Limits {
         layer_entries: 50,
         archive_entries: 60,
         archive_bytes: 1 << 20,
@@ -331,7 +331,7 @@ fn a_later_entry_replaces_an_earlier_one() {
 
 #[test]
 fn invalid_outer_archive_entries_are_rejected() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     for (tar, reason) in [
         (Tar::new(), "contains no image"),
         (Tar::new().file("repositories", b"{}"), "contains no image"),
@@ -418,7 +418,7 @@ fn owners_attributes_and_devices_are_bounded() {
 
 #[test]
 fn corrupt_archives_neither_panic_nor_escape() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let before = fingerprint(&scene.outside());
     let layer = Tar::new()
         .directory("folder")
@@ -453,7 +453,7 @@ proptest! {
     fn no_sequence_of_entries_reaches_outside(
         entries in vec((0..8_u8, 0..NAMES.len(), 0..NAMES.len()), 1..40),
     ) {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         let outside = scene.outside();
         let before = fingerprint(&outside);
         let name = |index: usize| NAMES[index].replace("OUTSIDE", &outside.display().to_string());

@@ -15,7 +15,7 @@ use crate::{
         Packing, Parts, Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain, saved,
         saved_oci, zstd,
     },
-    scene::Scene,
+    scene::Fixture,
 };
 
 const NAME: &str = "docker.io/library/whoami:1";
@@ -42,7 +42,7 @@ fn every_format_and_compression_gives_the_same_image() {
             [saved(&parts, "whoami:1"), saved_oci(&parts, "whoami:1"), oci(&parts, Some(NAME))];
         for (kind, archive) in kinds.iter().enumerate() {
             for outer in packings {
-                let scene = Scene::new();
+                let scene = Fixture::new();
                 let images = scene.load(&outer(archive)).unwrap_or_else(|error| {
                     panic!("archive {kind}: {}", chain(&error));
                 });
@@ -64,13 +64,13 @@ fn every_format_and_compression_gives_the_same_image() {
 #[test]
 fn a_generated_manifest_is_deterministic() {
     let archive = saved(&image(&layers(), plain), "whoami:1");
-    let digests = [Scene::new(), Scene::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
+    let digests = [Fixture::new(), Fixture::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
     assert_eq!(digests[0], digests[1]);
 }
 
 #[tokio::test]
 async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let archive = oci(&image(&layers(), gzip), Some(NAME));
     let length = archive.len() as u64;
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -94,7 +94,7 @@ async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
 
 #[test]
 fn a_directory_can_be_sent_as_an_archive() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let parts = image(&layers(), gzip);
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir_all(directory.path().join("blobs/sha256")).unwrap();
@@ -143,7 +143,7 @@ fn the_native_platform_is_selected_and_others_may_be_missing() {
     let mut blobs = mine.blobs.clone();
     blobs.extend(other.blobs.clone());
     blobs.insert(hex_of(&index), index.clone());
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let images = scene.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
     assert_eq!((images.len(), images[0].digest), (1, digest(&hex_of(&index))));
     assert_eq!(images[0].manifest, digest(&mine.manifest));
@@ -152,7 +152,7 @@ fn the_native_platform_is_selected_and_others_may_be_missing() {
     let mut blobs = mine.blobs.clone();
     blobs.insert(hex_of(&index), index.clone());
     for _ in 0..2 {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         let images = scene.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
         assert_eq!(images[0].manifest, digest(&mine.manifest));
         assert_eq!(images[0].blobs.len(), mine.blobs.len() + 1);
@@ -162,7 +162,7 @@ fn the_native_platform_is_selected_and_others_may_be_missing() {
     }
     // No platform is present.
     blobs.retain(|hex, _| *hex == hex_of(&index));
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let before = scene.fingerprint();
     let error = scene.load(&oci_of(&blobs, &[root]).end()).unwrap_err();
     assert!(chain(&error).contains("multi-platform"), "{}", chain(&error));
@@ -171,7 +171,7 @@ fn the_native_platform_is_selected_and_others_may_be_missing() {
 
 #[tokio::test]
 async fn images_share_common_layers() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let base = layers().remove(0);
     let one = image(std::slice::from_ref(&base), gzip);
     let two = image(&[base, Tar::new().file("two", b"2").end()], gzip);
@@ -195,7 +195,7 @@ async fn images_share_common_layers() {
 
 #[tokio::test]
 async fn a_tag_moves_to_the_latest_image() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     let first = scene.load(&oci(&image(&layers(), plain), Some(NAME))).unwrap().remove(0);
     let other = image(&[Tar::new().file("x", b"y").end()], plain);
     let second = scene.load(&oci(&other, Some(NAME))).unwrap().remove(0);
@@ -228,7 +228,7 @@ async fn a_tag_moves_to_the_latest_image() {
 
 #[tokio::test]
 async fn a_built_image_is_reproducible_and_loadable() {
-    let there = Scene::new();
+    let there = Fixture::new();
     let builder = ImageBuilder::new()
         .file("/whoami", FileContent::Copy("/proc/self/exe".into()), 0o755)
         .entrypoint(["/whoami"])
@@ -247,7 +247,7 @@ async fn a_built_image_is_reproducible_and_loadable() {
 
 #[test]
 fn a_crash_half_way_leaves_nothing_behind() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     let images = scene.images();
     let image = scene.load(&oci(&image(&layers(), gzip), Some(NAME))).unwrap().remove(0);
     for path in ["incoming/3", "blobs/sha256/not-a-blob", "index.new"] {

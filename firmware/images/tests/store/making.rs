@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use crate::{
     archives::{Tar, gzip, image, oci},
     nodes::node,
-    scene::{Scene, fingerprint},
+    scene::{Fixture, fingerprint},
 };
 
-fn base(scene: &Scene) -> StoredImage {
+fn base(scene: &Fixture) -> StoredImage {
     let layer = Tar::new()
         .file("kept", b"1")
         .file("gone", b"1")
@@ -66,7 +66,7 @@ fn step(text: &str) -> Change {
 
 /// Fetches an image into another store and returns its files there.
 async fn elsewhere(store: &ImageStore, image: &StoredImage) -> crate::scene::Fingerprint {
-    let other = Scene::new();
+    let other = Fixture::new();
     let holders = vec![node(store, &[]).0];
     other.store.fetch(image.digest, BTreeSet::new(), holders, |_| {}).await.unwrap();
     let rootfs = other.store.mount("there", image.digest).await.unwrap();
@@ -80,7 +80,7 @@ fn below(rootfs: &Path) -> crate::scene::Fingerprint {
 
 #[tokio::test]
 async fn a_committed_container_is_identical_on_other_nodes() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let base = base(&scene);
     let rootfs = scene.store.mount("one", base.digest).await.unwrap();
     change(&rootfs);
@@ -112,7 +112,7 @@ async fn a_committed_container_is_identical_on_other_nodes() {
 
 #[tokio::test]
 async fn a_steps_changes_become_a_cached_layer() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     let base = base(&scene);
     let key = base.digest;
     let bench = scene.store.workbench();
@@ -152,7 +152,7 @@ async fn a_steps_changes_become_a_cached_layer() {
 
 #[tokio::test]
 async fn unused_steps_are_pruned() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let base = base(&scene);
     let bench = scene.store.workbench();
     let draft = bench.open(base.digest).await.unwrap();

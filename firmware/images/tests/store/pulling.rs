@@ -14,7 +14,7 @@ use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image_for, oci_of},
     fetching::holder,
     registry::{Fault, Registry, pull},
-    scene::Scene,
+    scene::Fixture,
 };
 
 fn user(password: &str) -> Option<Credentials> {
@@ -25,7 +25,7 @@ fn user(password: &str) -> Option<Credentials> {
 #[tokio::test]
 async fn an_image_is_pulled_once_and_named() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let pulled = pull(&to.store, &registry, None).await.unwrap();
     assert!(pulled.is_news);
@@ -42,7 +42,7 @@ async fn an_image_is_pulled_once_and_named() {
 #[tokio::test]
 async fn a_private_registry_needs_valid_credentials() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let registry = Registry::start(&from.images(), &image, &[Fault::Locked], &[]).await;
     let error = chain(&pull(&to.store, &registry, user("wrong")).await.unwrap_err());
     assert!(error.ends_with("unauthorized: incorrect username or password"), "{error}");
@@ -55,7 +55,7 @@ async fn a_private_registry_needs_valid_credentials() {
 #[tokio::test]
 async fn a_redirect_target_receives_no_token() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let store = Registry::start(&from.images(), &image, &[], &[]).await;
     let faults = [Fault::Locked, Fault::Elsewhere(store.address().port())];
     let registry = Registry::start(&from.images(), &image, &faults, &[]).await;
@@ -68,7 +68,7 @@ async fn a_redirect_target_receives_no_token() {
 #[tokio::test]
 async fn a_registry_is_reached_through_a_proxy() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     // The stub can act as the proxy, because a plain HTTP proxy request differs only in its URL.
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let proxy = format!("http://me:secret@{}", registry.address());
@@ -87,7 +87,7 @@ async fn a_registry_is_reached_through_a_proxy() {
 async fn an_interrupted_pull_resumes() {
     let (from, image) = holder();
     for faults in [&[][..], &[Fault::Rangeless]] {
-        let to = Scene::new();
+        let to = Fixture::new();
         let cuts = [100_000, 0, 1, 300_000];
         let registry = Registry::start(&from.images(), &image, faults, &cuts).await;
         let pulled = pull(&to.store, &registry, None).await.unwrap();
@@ -105,7 +105,7 @@ async fn a_misbehaving_registry_adds_no_image() {
         (Fault::Limited, "the rate limit of registry"),
         (Fault::Elsewhere(1), "Connection refused"),
     ] {
-        let to = Scene::new();
+        let to = Fixture::new();
         let registry = Registry::start(&from.images(), &image, &[fault], &[]).await;
         let error = chain(&pull(&to.store, &registry, None).await.unwrap_err());
         assert!(error.contains(reason), "{fault:?}: {error}");
@@ -116,7 +116,7 @@ async fn a_misbehaving_registry_adds_no_image() {
 #[tokio::test]
 async fn a_tag_counts_as_pulled_until_a_user_assigns_it() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let digest = pull(&to.store, &registry, None).await.unwrap().image.digest;
     to.store.tag(digest, "alias:1".parse().unwrap()).await.unwrap();
@@ -137,7 +137,7 @@ async fn a_pull_waits_out_server_errors_and_retry_after() {
     let pulls = cases.map(|(path, count, status, retry_after)| async move {
         let fault = Fault::Busy { path, count, status, retry_after };
         let registry = Registry::start(&from.images(), image, &[fault], &[]).await;
-        let (to, start) = (Scene::new(), Instant::now());
+        let (to, start) = (Fixture::new(), Instant::now());
         assert_eq!(pull(&to.store, &registry, None).await.unwrap().image.blobs, image.blobs);
         assert!(start.elapsed().as_secs() >= retry_after.parse::<u64>().unwrap_or(0), "{fault:?}");
     });
@@ -147,7 +147,7 @@ async fn a_pull_waits_out_server_errors_and_retry_after() {
 #[tokio::test]
 async fn chunked_blobs_come_from_a_second_registry_with_an_anonymous_token() {
     let (from, image) = holder();
-    let to = Scene::new();
+    let to = Fixture::new();
     let second =
         Registry::start(&from.images(), &image, &[Fault::Public, Fault::Chunked], &[9]).await;
     let faults = [Fault::Locked, Fault::Elsewhere(second.address().port())];
@@ -178,7 +178,7 @@ async fn the_requested_arm_variant_is_pulled() {
     let index = json!({"schemaVersion": 2, "manifests": manifests}).to_string().into_bytes();
     let root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
     blobs.insert(hex_of(&index), index);
-    let (from, to) = (Scene::new(), Scene::new());
+    let (from, to) = (Fixture::new(), Fixture::new());
     let image = from.load(&oci_of(&blobs, &[root]).end()).unwrap().remove(0);
     let name = Registry::start(&from.images(), &image, &[], &[]).await.name();
     let pull = |version| to.store.pull_variant(&name, Some(version), None, |_| Vec::new(), |_| {});

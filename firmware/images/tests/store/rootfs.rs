@@ -11,7 +11,7 @@ use bramble_images::RootfsError;
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
     overlay,
-    scene::Scene,
+    scene::Fixture,
 };
 
 fn names(directory: &Path) -> Vec<String> {
@@ -30,7 +30,7 @@ fn mounts_under(directory: &Path) -> usize {
 
 #[tokio::test]
 async fn whiteouts_hide_only_their_targets() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let layers = [
         Tar::new()
             .file("kept", b"1")
@@ -82,7 +82,7 @@ async fn whiteouts_hide_only_their_targets() {
 
 #[tokio::test]
 async fn a_layer_can_appear_twice() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let made = Tar::new().file("a/b", b"1").end();
     let gone = Tar::new().file(".wh.a", b"").file("c", b"2").end();
     let layers = [made.clone(), gone, made];
@@ -97,7 +97,7 @@ async fn a_layer_can_appear_twice() {
 
 #[tokio::test]
 async fn all_file_metadata_is_preserved() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     // The capability to bind low ports, as setcap writes it.
     let capability = [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let layer = Tar::new()
@@ -149,7 +149,7 @@ async fn all_file_metadata_is_preserved() {
 
 #[tokio::test]
 async fn containers_share_layers_and_nothing_else() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     let layer = Tar::new().file("file", b"image").end();
     let image = scene.load(&oci(&image(&[layer], plain), Some("app"))).unwrap().remove(0);
     let one = scene.store.mount("one", image.digest).await.unwrap();
@@ -183,7 +183,7 @@ async fn containers_share_layers_and_nothing_else() {
 
 #[tokio::test]
 async fn the_layer_count_is_not_limited_by_mount_option_length() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let layers: Vec<_> = (0..200)
         .map(|number| Tar::new().file("top", number.to_string().as_bytes()).end())
         .collect();
@@ -232,7 +232,7 @@ fn both_mount_apis_give_the_same_result() {
 
 #[tokio::test]
 async fn a_missing_layer_is_unpacked_again() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let layers = [Tar::new().file("a", b"1").end(), Tar::new().file("b", b"2").end()];
     let image = scene.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
     fs::remove_dir_all(scene.layer(image.layers[0])).unwrap();
@@ -243,7 +243,7 @@ async fn a_missing_layer_is_unpacked_again() {
 
 #[tokio::test]
 async fn a_failed_mount_leaves_nothing_behind() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let unknown = scene.store.mount("one", bramble_cluster::Digest::default()).await;
     assert!(matches!(unknown, Err(RootfsError::UnknownImage { .. })));
     let bad = scene.store.mount("../one", bramble_cluster::Digest::default()).await;
@@ -254,7 +254,7 @@ async fn a_failed_mount_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn concurrent_mounts_and_unmounts_succeed() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let layer = Tar::new().file("file", b"image").end();
     let image = scene.load(&oci(&image(&[layer], plain), None)).unwrap().remove(0);
     let mut tasks = tokio::task::JoinSet::new();
@@ -277,7 +277,7 @@ async fn concurrent_mounts_and_unmounts_succeed() {
 
 #[tokio::test]
 async fn a_shared_layer_inherits_from_each_image_separately() {
-    let mut scene = Scene::new();
+    let mut scene = Fixture::new();
     let top = Tar::new().file("tmp/x", b"").hard_link("link", "bin/file").end();
     let bases = [("one", 0o1777), ("two", 0o710)];
     for (name, mode) in bases {
@@ -307,7 +307,7 @@ async fn a_shared_layer_inherits_from_each_image_separately() {
 
 #[test]
 fn hard_links_do_not_reach_hidden_or_outside_files_through_lower_layers() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let outside = scene.outside().display().to_string();
     for middle in [
         Tar::new().file("d/.wh.secret", b""),
@@ -325,7 +325,7 @@ fn hard_links_do_not_reach_hidden_or_outside_files_through_lower_layers() {
 
 #[test]
 fn a_layer_may_lack_its_last_padding_but_no_data() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let tar = Tar::new().file("file", b"data").end();
     let load = |length: usize| scene.load(&oci(&image(&[tar[..length].to_vec()], gzip), None));
     assert!(load(515).is_err());

@@ -11,7 +11,7 @@ use bramble_cluster::Digest;
 use bramble_images::{ImageStore, ImageStoreOptions, Limits, LoadError, StoredImage};
 
 /// A store, and beside it a directory that nothing may touch.
-pub(crate) struct Scene {
+pub(crate) struct Fixture {
     directory: tempfile::TempDir,
     pub(crate) store: ImageStore,
 }
@@ -19,7 +19,7 @@ pub(crate) struct Scene {
 /// A tree's file types, modes, owners, times, sizes and contents, without following symlinks.
 pub(crate) type Fingerprint = BTreeMap<PathBuf, (u32, u32, u32, u64, i64, i64, Vec<u8>)>;
 
-impl Scene {
+impl Fixture {
     pub(crate) fn new() -> Self {
         Self::with(Limits::default())
     }
@@ -74,7 +74,7 @@ impl Scene {
     }
 }
 
-impl Drop for Scene {
+impl Drop for Fixture {
     fn drop(&mut self) {
         // Unmount everything, even if the test failed.
         for entry in fs::read_dir(self.images().join("containers")).into_iter().flatten().flatten()

@@ -6,11 +6,11 @@ use bramble_cluster::Digest;
 use bramble_images::{BlobSource, SourceError, StoredImage, Wanted};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 
-use crate::{nodes::node, fetching::holder, registry::Registry, scene::Scene};
+use crate::{nodes::node, fetching::holder, registry::Registry, scene::Fixture};
 
 /// Creates a source for a stored image. Its nth transfer is interrupted after `cuts[n]` bytes.
 type MakeSource =
-    dyn for<'a> Fn(&'a Scene, &'a StoredImage, &'a [u64]) -> BoxFuture<'a, Box<dyn BlobSource>>;
+    dyn for<'a> Fn(&'a Fixture, &'a StoredImage, &'a [u64]) -> BoxFuture<'a, Box<dyn BlobSource>>;
 
 #[tokio::test]
 async fn a_node_is_a_source() {
@@ -23,7 +23,7 @@ async fn a_registry_is_a_source() {
 }
 
 fn start_registry<'a>(
-    scene: &'a Scene,
+    scene: &'a Fixture,
     image: &'a StoredImage,
     cuts: &'a [u64],
 ) -> BoxFuture<'a, Box<dyn BlobSource>> {
@@ -47,7 +47,7 @@ async fn check(make: &MakeSource) {
 
 async fn serves_every_blob_from_any_offset(
     source: &mut dyn BlobSource,
-    scene: &Scene,
+    scene: &Fixture,
     image: &StoredImage,
 ) {
     for &blob in image.blobs.keys() {
@@ -64,7 +64,7 @@ async fn serves_every_blob_from_any_offset(
 
 async fn reports_a_missing_blob_and_stays_usable(
     source: &mut dyn BlobSource,
-    scene: &Scene,
+    scene: &Fixture,
     image: &StoredImage,
 ) {
     for wanted in [Wanted::Manifest(Digest::default()), Wanted::Blob(Digest::default())] {
@@ -80,7 +80,7 @@ async fn reports_a_missing_blob_and_stays_usable(
 
 async fn stays_usable_after_a_partial_read(
     source: &mut dyn BlobSource,
-    scene: &Scene,
+    scene: &Fixture,
     image: &StoredImage,
 ) {
     let mut open = source.open(Wanted::Blob(largest(image)), 0).await.unwrap();
@@ -93,7 +93,7 @@ async fn stays_usable_after_a_partial_read(
 
 async fn reports_an_interruption_and_resumes(
     mut source: Box<dyn BlobSource>,
-    scene: &Scene,
+    scene: &Fixture,
     image: &StoredImage,
 ) {
     let blob = largest(image);
@@ -127,7 +127,7 @@ async fn read(
     (came, Ok(()))
 }
 
-fn bytes_of(scene: &Scene, blob: Digest) -> Vec<u8> {
+fn bytes_of(scene: &Fixture, blob: Digest) -> Vec<u8> {
     fs::read(scene.images().join("blobs/sha256").join(blob.hex())).unwrap()
 }
 

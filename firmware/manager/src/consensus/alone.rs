@@ -28,7 +28,7 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// Why a new cluster cannot be forced.
 #[derive(Debug, thiserror::Error)]
-pub enum AloneError {
+pub enum ForceNewClusterError {
     /// This node has no log.
     #[error("this node has no copy of the cluster state: run the command on a manager")]
     NoLog,
@@ -45,18 +45,18 @@ impl Consensus {
     ///
     /// # Errors
     /// Fails if this node has no log or the cluster still has a leader.
-    pub async fn go_on_alone(&self) -> Result<(), AloneError> {
-        let is_filling = self.running().ok_or(AloneError::NoLog)?.is_filling();
+    pub async fn force_new_cluster(&self) -> Result<(), ForceNewClusterError> {
+        let is_filling = self.running().ok_or(ForceNewClusterError::NoLog)?.is_filling();
         if !is_filling && self.is_sole_voter().await {
             return Ok(());
         }
         if !self.is_leaderless().await {
-            return Err(AloneError::Led);
+            return Err(ForceNewClusterError::Led);
         }
         tracing::warn!(node = %self.inner.node, "forcing a new cluster with this node as its only manager");
         let rewritten = self.rewrite().await;
-        self.begin(false).await.map_err(AloneError::Log)?;
-        rewritten.map_err(AloneError::Log)?.then_some(()).ok_or(AloneError::NoLog)
+        self.begin(false).await.map_err(ForceNewClusterError::Log)?;
+        rewritten.map_err(ForceNewClusterError::Log)?.then_some(()).ok_or(ForceNewClusterError::NoLog)
     }
 
     async fn is_leaderless(&self) -> bool {

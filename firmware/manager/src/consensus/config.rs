@@ -7,11 +7,11 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use super::timing::{ELECTION, HEARTBEAT};
 
 /// Entries between snapshots.
-const SNAPSHOT_ITEMS: u64 = 2_000;
+const SNAPSHOT_ENTRIES: u64 = 2_000;
 /// Entries kept behind a snapshot, for followers that lag slightly.
-const KEPT_ITEMS: u64 = 500;
+const KEPT_ENTRIES: u64 = 500;
 /// A follower that lags more entries than this gets a snapshot.
-const LAGGING_ITEMS: u64 = 5_000;
+const LAGGING_ENTRIES: u64 = 5_000;
 
 pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -32,10 +32,10 @@ pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigErr
         // The probe would depose a leader after a stall of half a second; see `transport`.
         quorum_loss_probe_interval: None,
         broadcast_submitted_on_append: Some(true),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ITEMS),
-        max_in_snapshot_log_to_keep: KEPT_ITEMS,
-        purge_batch_size: KEPT_ITEMS / 2,
-        replication_lag_threshold: LAGGING_ITEMS,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
+        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
+        purge_batch_size: KEPT_ENTRIES / 2,
+        replication_lag_threshold: LAGGING_ENTRIES,
         ..Config::default()
     };
     config.validate().map(Arc::new)

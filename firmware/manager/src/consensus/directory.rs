@@ -69,7 +69,7 @@ pub(super) fn fit(
 /// Whether the directory holds any entries, as opposed to only a vote.
 pub(super) fn holds_log(directory: &Path, node: NodeId, key: &DiskKey) -> Result<bool, StartError> {
     let directory = directory.join(LOG_DIRECTORY);
-    Ok(is_there(&directory)? && Log::holds_items(&directory, node, key)?)
+    Ok(is_there(&directory)? && Log::has_entries(&directory, node, key)?)
 }
 
 /// Whether the path exists. An I/O error is not treated as absence.
@@ -131,7 +131,7 @@ pub(super) fn remove(directory: &Path) -> Result<(), LogError> {
 /// Deletes the log and snapshot but keeps the vote.
 pub(super) fn forget_log(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
     // The log goes first, because a purged log cannot be opened without its snapshot.
-    Log::forget_items(&directory.join(LOG_DIRECTORY), node, key)?;
+    Log::clear_entries(&directory.join(LOG_DIRECTORY), node, key)?;
     remove(&directory.join(SNAPSHOT_DIRECTORY))
 }
 
@@ -179,7 +179,7 @@ mod tests {
         let key = DiskKey::derive(b"a board's");
         let error = holds_log(directory.path(), NodeId::default(), &key);
         let error = error.expect_err("the log is inaccessible");
-        assert!(!error.is_damage(), "{error}");
+        assert!(!error.is_corruption(), "{error}");
     }
 
     #[test]

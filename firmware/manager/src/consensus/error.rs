@@ -36,7 +36,7 @@ pub enum StartError {
 
 impl StartError {
     /// Whether persisted state is corrupt, so that retrying cannot help.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             Self::Log(error) => !matches!(error, LogError::File { .. } | LogError::Newer { .. }),
             Self::Snapshot(error) => matches!(error, SnapshotError::Damaged { .. }),

@@ -18,15 +18,15 @@ use tokio::time::timeout;
 use crate::consensus::{
     Consensus, Running,
     link::Lane,
-    space::{FOLLOWERS_ROOM, LEADERS_ROOM},
+    space::{FOLLOWER_MIN_FREE_BYTES, LEADER_MIN_FREE_BYTES},
     types::Item,
     wire::{Refusal, Reply, Request},
 };
 
 /// Free space required of a successor, so that it does not transfer leadership back soon.
-const SUCCESSORS_ROOM: u64 = 2 * LEADERS_ROOM;
+const SUCCESSOR_MIN_FREE_BYTES: u64 = 2 * LEADER_MIN_FREE_BYTES;
 /// The part of the reserve kept for votes and membership changes.
-const VOTES_ROOM: u64 = 512 * 1024;
+const VOTE_RESERVE_BYTES: u64 = 512 * 1024;
 /// Timeout for querying a manager's free space.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum and maximum backoff between this node's leadership transfers. Constant leader changes
@@ -54,7 +54,7 @@ impl LastHandOver {
 
 impl Running {
     /// Whether at least `bytes` are free.
-    fn has_room(&self, bytes: u64) -> bool {
+    fn has_space(&self, bytes: u64) -> bool {
         if !self.log.has_reserve() {
             // The disk was full at the last write, so the cached value is stale.
             self.space.forget();
@@ -63,37 +63,37 @@ impl Running {
     }
 
     /// Whether a follower has space for these entries.
-    pub(super) fn has_room_to_follow(&self, items: &[Item]) -> bool {
-        self.has_room(FOLLOWERS_ROOM) || self.log.room() > size(items) + VOTES_ROOM / 2
+    pub(super) fn has_space_to_follow(&self, items: &[Item]) -> bool {
+        self.has_space(FOLLOWER_MIN_FREE_BYTES) || self.log.room() > size(items) + VOTE_RESERVE_BYTES / 2
     }
 }
 
 impl Consensus {
     /// Checks that this leader and a quorum have space for the commands. If the leader has none,
     /// transfers leadership where possible.
-    pub(super) async fn find_room(
+    pub(super) async fn check_space(
         &self,
         running: &Running,
         commands: &[Command],
     ) -> Result<(), Refusal> {
         if is_growth(commands, &self.inner.state.borrow()) {
-            if running.has_room(LEADERS_ROOM) {
-                return self.find_room_on_a_quorum();
+            if running.has_space(LEADER_MIN_FREE_BYTES) {
+                return self.check_quorum_space();
             }
-        } else if running.has_room(LEADERS_ROOM) || running.log.room() > size(commands) + VOTES_ROOM
+        } else if running.has_space(LEADER_MIN_FREE_BYTES) || running.log.room() > size(commands) + VOTE_RESERVE_BYTES
         {
             return Ok(());
         }
-        Err(self.make_way().await)
+        Err(self.hand_over_for_space().await)
     }
 
     /// Checks that a quorum has free space. An unresponsive manager does not count towards it, but
     /// rejection needs a manager that reported a full disk. Detecting a lost quorum is left to
     /// Raft.
-    fn find_room_on_a_quorum(&self) -> Result<(), Refusal> {
+    fn check_quorum_space(&self) -> Result<(), Refusal> {
         let needed = self.inner.leadership.borrow().voters.len() / 2;
-        let room = self.inner.others_room.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_full = |free: u64| free < FOLLOWERS_ROOM;
+        let room = self.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_full = |free: u64| free < FOLLOWER_MIN_FREE_BYTES;
         let full = room.iter().find(|(_, free)| is_full(**free)).map(|(voter, _)| *voter);
         let with_room = room.values().filter(|free| !is_full(**free)).count();
         match full {
@@ -103,7 +103,7 @@ impl Consensus {
     }
 
     /// Queries the other managers' free space.
-    fn ask_for_room(&self) -> impl Stream<Item = (NodeId, u64)> + Send + Unpin {
+    fn query_free_space(&self) -> impl Stream<Item = (NodeId, u64)> + Send + Unpin {
         let mut voters = self.inner.leadership.borrow().voters.clone();
         voters.remove(&self.inner.node);
         let ask = |voter: NodeId| {
@@ -122,33 +122,33 @@ impl Consensus {
 
     /// The leader's periodic check: refreshes the others' free space, and transfers leadership if
     /// the local disk is full.
-    pub(super) fn look_for_room(&self, running: &Running) {
+    pub(super) fn poll_free_space(&self, running: &Running) {
         if self.inner.leadership.borrow().leader != Some(self.inner.node) {
             return;
         }
-        let (consensus, is_full) = (self.clone(), !running.has_room(LEADERS_ROOM));
+        let (consensus, is_full) = (self.clone(), !running.has_space(LEADER_MIN_FREE_BYTES));
         bramble_threads::spawn(async move {
-            let room = consensus.ask_for_room().collect().await;
-            *consensus.inner.others_room.lock().unwrap_or_else(PoisonError::into_inner) = room;
+            let room = consensus.query_free_space().collect().await;
+            *consensus.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner) = room;
             if is_full {
-                consensus.make_way().await;
+                consensus.hand_over_for_space().await;
             }
         });
     }
 
     /// Transfers leadership to a manager with free space, if any. Returns the error for the
     /// proposal that did not fit.
-    async fn make_way(&self) -> Refusal {
+    async fn hand_over_for_space(&self) -> Refusal {
         let mut last = self.inner.last_hand_over.lock().await;
         let leader = self.inner.leadership.borrow().leader;
         if leader != Some(self.inner.node) {
             return Refusal::NotLeader(leader);
         }
         let has_room = |(voter, free): &(NodeId, u64)| {
-            std::future::ready(*free >= SUCCESSORS_ROOM && !self.inner.is_witness(*voter))
+            std::future::ready(*free >= SUCCESSOR_MIN_FREE_BYTES && !self.inner.is_witness(*voter))
         };
         let successor = match last.is_over() {
-            true => self.ask_for_room().filter(has_room).next().await,
+            true => self.query_free_space().filter(has_room).next().await,
             false => None,
         };
         let Some((successor, _)) = successor else {

@@ -23,7 +23,7 @@ use tokio::{
 use crate::consensus::{
     reachability::Reachability,
     runtime::spawn_on,
-    wire::{Answer, Ask, Receiver, Reply, Request, Sender},
+    wire::{ServerFrame, ClientFrame, Receiver, Reply, Request, Sender},
 };
 
 /// Timeout for the first dial.
@@ -33,7 +33,7 @@ const REDIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Idle time before a ping while a response is due.
 const PING_AFTER: Duration = Duration::from_millis(200);
 /// Idle time before the link closes while a response is due.
-const SILENCE: Duration = Duration::from_millis(600);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Maximum queued requests per link.
 const REQUESTS: usize = 256;
 /// The initial backoff after a failed dial. It doubles up to `LAST_PAUSE`.
@@ -126,7 +126,7 @@ impl Links {
     }
 
     /// Ends the backoff for a peer that has made contact.
-    pub(crate) fn heard_of(&self, node: NodeId) {
+    pub(crate) fn reset_backoff(&self, node: NodeId) {
         for lane in [Lane::Control, Lane::Items] {
             if let Some(link) = self.lock().get(&(node, lane)) {
                 link.heard.notify_one();
@@ -245,7 +245,7 @@ impl LinkTask {
     async fn pass(
         &mut self,
         session: &mut Session,
-        mut incoming: mpsc::Receiver<Answer>,
+        mut incoming: mpsc::Receiver<ServerFrame>,
         writer: &mut tokio::task::JoinHandle<io::Result<()>>,
         reader: &mut tokio::task::JoinHandle<io::Result<()>>,
     ) -> String {
@@ -257,7 +257,7 @@ impl LinkTask {
                 biased;
                 answer = incoming.recv() => match answer {
                     Some(answer) => {
-                        self.reachability.heard_from(self.node);
+                        self.reachability.record_contact(self.node);
                         session.receive(answer);
                     }
                     None => return ending(reader.await),
@@ -283,7 +283,7 @@ struct Session {
     number: u64,
     pending: BTreeMap<u64, oneshot::Sender<Result<Reply, LinkError>>>,
     heard: Instant,
-    to_write: mpsc::Sender<Ask>,
+    to_write: mpsc::Sender<ClientFrame>,
 }
 
 impl Session {
@@ -294,15 +294,15 @@ impl Session {
         }
         self.number += 1;
         self.pending.insert(self.number, call.reply);
-        if self.to_write.try_send(Ask::Request(self.number, call.request)).is_err() {
+        if self.to_write.try_send(ClientFrame::Request(self.number, call.request)).is_err() {
             // The writer is stuck or gone. The request fails when the connection closes.
             tracing::debug!("failed to send a request");
         }
     }
 
-    fn receive(&mut self, answer: Answer) {
+    fn receive(&mut self, answer: ServerFrame) {
         self.heard = Instant::now();
-        if let Answer::Reply(number, reply) = answer
+        if let ServerFrame::Reply(number, reply) = answer
             && let Some(asker) = self.pending.remove(&number)
         {
             let _ = asker.send(Ok(reply));
@@ -314,12 +314,12 @@ impl Session {
             return Ok(());
         }
         let silence = self.heard.elapsed();
-        if silence >= SILENCE {
+        if silence >= IDLE_TIMEOUT {
             return Err(format!("no data received for {silence:?}"));
         }
         if silence >= PING_AFTER {
             // A full queue means a stuck writer, which the idle timeout detects.
-            let _ = self.to_write.try_send(Ask::Ping);
+            let _ = self.to_write.try_send(ClientFrame::Ping);
         }
         Ok(())
     }
@@ -327,7 +327,7 @@ impl Session {
 
 async fn write_all(
     mut sender: Sender<tokio::io::WriteHalf<BoxedStream>>,
-    mut outgoing: mpsc::Receiver<Ask>,
+    mut outgoing: mpsc::Receiver<ClientFrame>,
 ) -> io::Result<()> {
     while let Some(ask) = outgoing.recv().await {
         sender.send(&ask).await?;
@@ -337,7 +337,7 @@ async fn write_all(
 
 async fn read_all(
     mut receiver: Receiver<tokio::io::ReadHalf<BoxedStream>>,
-    incoming: mpsc::Sender<Answer>,
+    incoming: mpsc::Sender<ServerFrame>,
 ) -> io::Result<()> {
     while let Some(answer) = receiver.receive().await? {
         if incoming.send(answer).await.is_err() {

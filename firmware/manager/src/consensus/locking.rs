@@ -119,7 +119,7 @@ impl Consensus {
         if self.running().is_some_and(|running| running.is_filling()) {
             return Err(restore("this manager is still catching up with the leader"));
         }
-        self.hand_over_to_anybody().await;
+        self.hand_over_to_best_voter().await;
         let (was_running, sealed) = {
             let may_begin = self.inner.lifecycle.lock().await;
             if !*may_begin {

@@ -157,7 +157,7 @@ impl Log {
 
     /// Empties a closed log but keeps the vote, because voting twice in a term violates Raft's
     /// safety.
-    pub(crate) fn forget_items(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
+    pub(crate) fn clear_entries(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
         let (contents, segment) = load(directory, node, key)?;
         let summary = Summary {
             owner: node,
@@ -173,7 +173,7 @@ impl Log {
     }
 
     /// Whether the directory holds any entries, as opposed to only a vote.
-    pub(crate) fn holds_items(
+    pub(crate) fn has_entries(
         directory: &Path,
         node: NodeId,
         key: &DiskKey,

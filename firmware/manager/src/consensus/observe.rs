@@ -19,23 +19,23 @@ use crate::{
         standby,
         timing::QUORUM_TIMEOUT,
         types::Types,
-        witness::Deference,
+        witness::WitnessPolicy,
     },
 };
 
 /// Poll interval while the metrics do not change.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A log with more bytes than this is replaced by a snapshot, however few entries it has.
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
 /// Runs until openraft ends.
 pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
     let mut metrics = raft.metrics();
-    let (mut observer, mut deference) = (Observer::new(), Deference::default());
+    let (mut observer, mut deference) = (Observer::new(), WitnessPolicy::default());
     loop {
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
-            () = sleep(LOOK_AGAIN) => {}
+            () = sleep(POLL_INTERVAL) => {}
         }
         let Some(inner) = inner.upgrade() else { return };
         let failed = {

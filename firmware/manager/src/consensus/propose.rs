@@ -91,7 +91,7 @@ impl From<Refusal> for ProposeError {
 }
 
 /// Why one attempt failed.
-enum Setback {
+enum AttemptError {
     /// Nothing was proposed; another attempt may succeed.
     Retry(ProposeError),
     /// The proposal must not be retried.
@@ -109,8 +109,8 @@ impl Consensus {
             leadership.borrow_and_update();
             let setback = match self.attempt(&commands).await {
                 Ok(outcomes) => return Ok(outcomes),
-                Err(Setback::Final(error)) => return Err(error),
-                Err(Setback::Retry(error)) => error,
+                Err(AttemptError::Final(error)) => return Err(error),
+                Err(AttemptError::Retry(error)) => error,
             };
             let is_over = match self.reaches_majority() {
                 true => started.elapsed() >= LEADER_TIMEOUT,
@@ -127,7 +127,7 @@ impl Consensus {
     }
 
     /// Makes one attempt with the presumed leader.
-    async fn attempt(&self, commands: &[Command]) -> Result<Vec<Outcome>, Setback> {
+    async fn attempt(&self, commands: &[Command]) -> Result<Vec<Outcome>, AttemptError> {
         if self.running().is_none() {
             return self.attempt_as_worker(commands).await;
         }
@@ -137,20 +137,20 @@ impl Consensus {
                 self.forward(leader, commands).await.map_err(|(_, setback)| setback)
             }
             _ => self.propose_here(commands.to_vec()).await.map_err(|refusal| match refusal {
-                Refusal::NotLeader(_) => Setback::Retry(self.no_quorum(false).into()),
-                Refusal::NoQuorum { may_apply: false, .. } => Setback::Retry(refusal.into()),
-                refusal => Setback::Final(refusal.into()),
+                Refusal::NotLeader(_) => AttemptError::Retry(self.no_quorum(false).into()),
+                Refusal::NoQuorum { may_apply: false, .. } => AttemptError::Retry(refusal.into()),
+                refusal => AttemptError::Final(refusal.into()),
             }),
         }
     }
 
     /// On a node without a log, tries each manager and follows leader hints.
-    async fn attempt_as_worker(&self, commands: &[Command]) -> Result<Vec<Outcome>, Setback> {
+    async fn attempt_as_worker(&self, commands: &[Command]) -> Result<Vec<Outcome>, AttemptError> {
         let mut targets = (self.inner.managers)();
         targets.retain(|target| *target != self.inner.node);
         let managers = u32::try_from(targets.len()).unwrap_or(u32::MAX);
         if targets.is_empty() {
-            return Err(Setback::Retry(ProposeError::NoManager));
+            return Err(AttemptError::Retry(ProposeError::NoManager));
         }
         targets.reverse();
         let mut asked = Vec::new();
@@ -162,7 +162,7 @@ impl Consensus {
             asked.push(target);
             match self.forward(target, commands).await {
                 Ok(outcomes) => return Ok(outcomes),
-                Err((hint, Setback::Retry(error))) => {
+                Err((hint, AttemptError::Retry(error))) => {
                     targets.extend(hint);
                     if !matches!(error, ProposeError::NoQuorum { reachable: 0, .. }) {
                         worst = error;
@@ -171,7 +171,7 @@ impl Consensus {
                 Err((_, setback)) => return Err(setback),
             }
         }
-        Err(Setback::Retry(worst))
+        Err(AttemptError::Retry(worst))
     }
 
     /// Forwards commands to `target`. An error includes that node's leader hint.
@@ -179,21 +179,21 @@ impl Consensus {
         &self,
         target: NodeId,
         commands: &[Command],
-    ) -> Result<Vec<Outcome>, (Option<NodeId>, Setback)> {
+    ) -> Result<Vec<Outcome>, (Option<NodeId>, AttemptError)> {
         let request = Request::Propose(format::encode(commands));
         let asked = self.inner.links.ask(target, Lane::Items, request);
-        let nobody = || Setback::Retry(self.no_quorum(false).into());
+        let nobody = || AttemptError::Retry(self.no_quorum(false).into());
         match timeout(FORWARD_TIMEOUT, asked).await {
             Ok(Ok(Reply::Proposed(Ok(outcomes)))) => Ok(outcomes),
             Ok(Ok(Reply::Proposed(Err(Refusal::NotLeader(hint))))) => Err((hint, nobody())),
             Ok(Ok(Reply::Proposed(Err(refusal)))) => {
                 let is_final = !matches!(refusal, Refusal::NoQuorum { may_apply: false, .. });
                 let error = refusal.into();
-                Err((None, if is_final { Setback::Final(error) } else { Setback::Retry(error) }))
+                Err((None, if is_final { AttemptError::Final(error) } else { AttemptError::Retry(error) }))
             }
             Ok(Err(LinkError::Unreachable { .. }) | Ok(_)) => Err((None, nobody())),
             Ok(Err(LinkError::Broken { .. })) | Err(_) => {
-                Err((None, Setback::Final(ProposeError::Uncertain)))
+                Err((None, AttemptError::Final(ProposeError::Uncertain)))
             }
         }
     }
@@ -205,14 +205,14 @@ impl Consensus {
     ) -> Result<Vec<Outcome>, Refusal> {
         let refusals = outdated::refusals(&self.inner.state.borrow(), &commands);
         if refusals.is_empty() {
-            return self.propose_understood(commands).await;
+            return self.propose_supported(commands).await;
         }
         let understood = commands.into_iter().enumerate();
         let understood = understood.filter(|(place, _)| !refusals.contains_key(place));
         let understood: Vec<Command> = understood.map(|(_, command)| command).collect();
         let mut outcomes = match understood.is_empty() {
             true => Vec::new(),
-            false => self.propose_understood(understood).await?,
+            false => self.propose_supported(understood).await?,
         };
         for (place, refusal) in refusals {
             outcomes.insert(place, Err(refusal));
@@ -220,7 +220,7 @@ impl Consensus {
         Ok(outcomes)
     }
 
-    async fn propose_understood(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, Refusal> {
+    async fn propose_supported(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, Refusal> {
         let Some(running) = self.running() else { return Err(Refusal::NotLeader(None)) };
         let deadline = Instant::now() + NO_QUORUM_TIMEOUT;
         loop {
@@ -232,7 +232,7 @@ impl Consensus {
             if !is_leader {
                 return Err(Refusal::NotLeader(self.inner.leadership.borrow().leader));
             }
-            self.find_room(&running, &commands).await?;
+            self.check_space(&running, &commands).await?;
             let at = self.inner.clock.stamp(term, self.inner.last_instant.get(), &commands);
             let proposal = Proposal(Arc::new(Entry { at, commands: commands.clone() }));
             let proposal = Payload::Entry(proposal);

@@ -21,7 +21,7 @@ pub(crate) struct Reachability {
 
 impl Reachability {
     /// Records a message from `node`.
-    pub(crate) fn heard_from(&self, node: NodeId) {
+    pub(crate) fn record_contact(&self, node: NodeId) {
         self.lock().insert(node, Instant::now());
     }
 

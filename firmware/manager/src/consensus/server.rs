@@ -30,10 +30,10 @@ use crate::consensus::{
     local_view::Event,
     outdated,
     snapshot::{SNAPSHOT_BYTES, SnapshotFile},
-    space::FOLLOWERS_ROOM,
+    space::FOLLOWER_MIN_FREE_BYTES,
     types::{RaftVote, LogId, RaftEntry, Vote, Voter},
     wire::{
-        Answer, Append, Appended, Ask, Candidacy, RemovalNotice, Handover, HandoverRefusal, Offer,
+        ServerFrame, Append, Appended, ClientFrame, Candidacy, RemovalNotice, Handover, HandoverRefusal, Offer,
         Receiver, Reply, Request, Sender, Voted,
     },
 };
@@ -44,7 +44,7 @@ const REQUESTS: usize = 64;
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each handler sends its own reply. A writer task would wake a second thread on every heartbeat.
-type Answers = Mutex<Sender<WriteHalf<BoxedStream>>>;
+type ReplySender = Mutex<Sender<WriteHalf<BoxedStream>>>;
 
 impl Consensus {
     /// Serves a connection until it closes. The caller must have authenticated `peer`.
@@ -52,21 +52,21 @@ impl Consensus {
         let (read, write) = tokio::io::split(stream);
         let mut receiver = Receiver::new(read);
         let (answers, ended) =
-            (Arc::new(Answers::new(Sender::new(write))), CancellationToken::new());
+            (Arc::new(ReplySender::new(Sender::new(write))), CancellationToken::new());
         let _at_the_end = ended.drop_guard_ref();
         let room = Arc::new(Semaphore::new(REQUESTS));
-        self.inner.links.heard_of(peer);
+        self.inner.links.reset_backoff(peer);
         while !ended.is_cancelled()
-            && let Some(ask) = receiver.receive::<Ask>().await?
+            && let Some(ask) = receiver.receive::<ClientFrame>().await?
         {
-            self.inner.reachability.heard_from(peer);
+            self.inner.reachability.record_contact(peer);
             match ask {
-                Ask::Ping => send(&answers, Answer::Pong).await?,
-                Ask::Request(number, Request::Snapshot(offer)) => {
+                ClientFrame::Ping => send(&answers, ServerFrame::Pong).await?,
+                ClientFrame::Request(number, Request::Snapshot(offer)) => {
                     let reply = self.receive_snapshot(peer, offer, &mut receiver, &answers).await?;
-                    send(&answers, Answer::Reply(number, reply)).await?;
+                    send(&answers, ServerFrame::Reply(number, reply)).await?;
                 }
-                Ask::Request(number, request) => {
+                ClientFrame::Request(number, request) => {
                     let permit =
                         Arc::clone(&room).acquire_owned().await.map_err(io::Error::other)?;
                     let (consensus, answers) = (self.clone(), Arc::downgrade(&answers));
@@ -74,7 +74,7 @@ impl Consensus {
                     bramble_threads::spawn(async move {
                         let reply = consensus.reply(peer, request).await;
                         if let Some(answers) = answers.upgrade() {
-                            let sent = send(&answers, Answer::Reply(number, reply));
+                            let sent = send(&answers, ServerFrame::Reply(number, reply));
                             if let Some(Err(error)) = ended.run_until_cancelled(sent).await {
                                 tracing::debug!(%peer, %error, "failed to send a reply");
                                 ended.cancel();
@@ -83,7 +83,7 @@ impl Consensus {
                         drop(permit);
                     });
                 }
-                Ask::Chunk(_) => {
+                ClientFrame::Chunk(_) => {
                     return Err(io::Error::new(
                         io::ErrorKind::InvalidData,
                         "unexpected snapshot chunk",
@@ -166,7 +166,7 @@ impl Consensus {
             Ok(running) => running,
             Err(refusal) => return refusal,
         };
-        if !append.items.is_empty() && !running.has_room_to_follow(&append.items) {
+        if !append.items.is_empty() && !running.has_space_to_follow(&append.items) {
             return Reply::Refused("the peer's disk is full".to_owned());
         }
         let entries: io::Result<Vec<RaftEntry>> =
@@ -285,13 +285,13 @@ impl Consensus {
         peer: NodeId,
         offer: Offer,
         receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-        answers: &Answers,
+        answers: &ReplySender,
     ) -> io::Result<Reply> {
         let running = match self.wake(offer.vote, peer, offer.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return Ok(refusal),
         };
-        if !running.space.has(FOLLOWERS_ROOM.saturating_add(offer.bytes.saturating_mul(2))) {
+        if !running.space.has(FOLLOWER_MIN_FREE_BYTES.saturating_add(offer.bytes.saturating_mul(2))) {
             return Ok(Reply::Refused("the peer's disk is full".to_owned()));
         }
         if offer.bytes > SNAPSHOT_BYTES {
@@ -300,14 +300,14 @@ impl Consensus {
         // Buffered in memory, because it contains the cluster's secrets.
         let mut received = Vec::new();
         while (received.len() as u64) < offer.bytes {
-            let ask = timeout(SNAPSHOT_TIMEOUT, receiver.receive::<Ask>()).await??;
+            let ask = timeout(SNAPSHOT_TIMEOUT, receiver.receive::<ClientFrame>()).await??;
             match ask {
-                Some(Ask::Chunk(chunk)) => {
-                    self.inner.reachability.heard_from(peer);
+                Some(ClientFrame::Chunk(chunk)) => {
+                    self.inner.reachability.record_contact(peer);
                     received.extend_from_slice(&chunk);
                 }
-                Some(Ask::Ping) => send(answers, Answer::Pong).await?,
-                Some(Ask::Request(..)) | None => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Some(ClientFrame::Ping) => send(answers, ServerFrame::Pong).await?,
+                Some(ClientFrame::Request(..)) | None => return Err(io::ErrorKind::UnexpectedEof.into()),
             }
         }
         let snapshot = SnapshotFile::received(received);
@@ -331,23 +331,23 @@ impl Consensus {
 async fn answer_pings_during<T>(
     work: impl Future<Output = T>,
     receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-    answers: &Answers,
+    answers: &ReplySender,
 ) -> io::Result<T> {
     let mut work = pin!(work);
     loop {
         let ask = tokio::select! {
             biased;
             done = &mut work => return Ok(done),
-            ask = receiver.receive::<Ask>() => ask?,
+            ask = receiver.receive::<ClientFrame>() => ask?,
         };
         match ask {
-            Some(Ask::Ping) => send(answers, Answer::Pong).await?,
+            Some(ClientFrame::Ping) => send(answers, ServerFrame::Pong).await?,
             Some(_) => return Err(io::ErrorKind::InvalidData.into()),
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 }
 
-async fn send(answers: &Answers, answer: Answer) -> io::Result<()> {
+async fn send(answers: &ReplySender, answer: ServerFrame) -> io::Result<()> {
     answers.lock().await.send(&answer).await
 }

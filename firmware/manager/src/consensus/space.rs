@@ -10,11 +10,11 @@ use std::{
 };
 
 /// A leader with less than this counts its disk as full.
-pub(crate) const LEADERS_ROOM: u64 = 16 * 1024 * 1024;
+pub(crate) const LEADER_MIN_FREE_BYTES: u64 = 16 * 1024 * 1024;
 /// A follower with less than this relies on its log's reserve.
-pub(crate) const FOLLOWERS_ROOM: u64 = 4 * 1024 * 1024;
+pub(crate) const FOLLOWER_MIN_FREE_BYTES: u64 = 4 * 1024 * 1024;
 /// How long a free space reading is cached.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// The cached free space of a directory's file system.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ impl Space {
     pub(crate) fn free(&self) -> u64 {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match *known {
-            Some((at, free)) if at.elapsed() < ASK_AGAIN => free,
+            Some((at, free)) if at.elapsed() < CACHE_TTL => free,
             _ => known.insert((Instant::now(), free(&self.directory))).1,
         }
     }

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::consensus::{
     snapshot::{Head, Image, SnapshotError, SnapshotFile, SnapshotDirectory},
-    space::{FOLLOWERS_ROOM, Space},
+    space::{FOLLOWER_MIN_FREE_BYTES, Space},
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
 
@@ -167,7 +167,7 @@ impl RaftStateMachine<Types> for StateMachine {
     /// Defers the snapshot while the disk is full, unless a follower needs it.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let last = self.snapshots.current().map_or(0, |(_, file)| file.len());
-        if !force && !self.space.has(FOLLOWERS_ROOM + 2 * last) {
+        if !force && !self.space.has(FOLLOWER_MIN_FREE_BYTES + 2 * last) {
             tracing::warn!(
                 "the disk is full: the Raft log will grow until there is space for a snapshot"
             );

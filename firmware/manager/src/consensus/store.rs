@@ -22,7 +22,7 @@ use crate::consensus::{
 /// connection.
 const MESSAGE_BYTES: usize = 256 * 1024;
 /// Entry bytes read at a time for applying. Decoded, they take ten times as much memory or more.
-const PIECE_BYTES: usize = 32 * 1024;
+const CHUNK_BYTES: usize = 32 * 1024;
 
 /// The log of this node, shared by openraft's core and its replication tasks.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl RaftLogReader<Types> for LogStore {
             if rest.is_empty() {
                 return Ok(None);
             }
-            let piece = store.entries(rest.clone(), PIECE_BYTES).await?;
+            let piece = store.entries(rest.clone(), CHUNK_BYTES).await?;
             let rest = piece.last().map(|last| last.log_id.index + 1..rest.end);
             io::Result::Ok(rest.map(|rest| (stream::iter(piece).map(Ok), rest)))
         });

@@ -30,7 +30,7 @@ use crate::consensus::{
     timing::{FLUSH_TIMEOUT, RESPONSE_TIMEOUT},
     types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
     wire::{
-        Answer, Append, Appended, Ask, CHUNK_BYTES, Candidacy, Handover, HandoverRefusal, Offer,
+        ServerFrame, Append, Appended, ClientFrame, CHUNK_BYTES, Candidacy, Handover, HandoverRefusal, Offer,
         Receiver, Reply, Request, Sender,
     },
 };
@@ -275,27 +275,27 @@ async fn transfer(
     file: &SnapshotFile,
 ) -> io::Result<Reply> {
     let stalled = || io::Error::new(io::ErrorKind::TimedOut, "the snapshot transfer stalled");
-    timeout(SNAPSHOT_TIMEOUT, sender.send(&Ask::Request(0, Request::Snapshot(offer))))
+    timeout(SNAPSHOT_TIMEOUT, sender.send(&ClientFrame::Request(0, Request::Snapshot(offer))))
         .await
         .map_err(|_| stalled())??;
     let reader = file.clone();
     let bytes = bramble_threads::spawn_blocking(move || reader.bytes()).await;
     for chunk in bytes.map_err(io::Error::other)??.chunks(CHUNK_BYTES) {
-        timeout(SNAPSHOT_TIMEOUT, sender.send(&Ask::Chunk(chunk.to_vec())))
+        timeout(SNAPSHOT_TIMEOUT, sender.send(&ClientFrame::Chunk(chunk.to_vec())))
             .await
             .map_err(|_| stalled())??;
     }
     let mut silence = Duration::ZERO;
     loop {
-        match timeout(SNAPSHOT_PING, receiver.receive::<Answer>()).await {
-            Ok(Ok(Some(Answer::Reply(_, reply)))) => return Ok(reply),
-            Ok(Ok(Some(Answer::Pong))) => silence = Duration::ZERO,
+        match timeout(SNAPSHOT_PING, receiver.receive::<ServerFrame>()).await {
+            Ok(Ok(Some(ServerFrame::Reply(_, reply)))) => return Ok(reply),
+            Ok(Ok(Some(ServerFrame::Pong))) => silence = Duration::ZERO,
             Ok(Ok(None)) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(Err(error)) => return Err(error),
             Err(_) if silence >= SNAPSHOT_TIMEOUT => return Err(stalled()),
             Err(_) => {
                 silence += SNAPSHOT_PING;
-                sender.send(&Ask::Ping).await?;
+                sender.send(&ClientFrame::Ping).await?;
             }
         }
     }

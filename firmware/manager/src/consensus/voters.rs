@@ -44,19 +44,19 @@ use crate::{
 /// Timeout for new voters to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new voter may lag this many entries when it begins to vote.
-const CATCH_UP_ITEMS: u64 = 50;
+const CATCH_UP_ENTRIES: u64 = 50;
 /// Timeout for committing a membership change.
 const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A change that is not retried within this time is abandoned.
-const GIVEN_UP: Duration = Duration::from_secs(5);
+const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a leadership transfer.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(700);
 /// Timeout for notifying a removed node.
 const REMOVAL_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node that its own log shows as removed waits for a leader to contradict that.
-const SILENCE: Duration = Duration::from_secs(2);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a node checks its log for its own removal.
-const LOOK: Duration = Duration::from_secs(1);
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of a log that is catching up.
 #[derive(Debug, Default)]
@@ -135,7 +135,7 @@ impl Consensus {
     }
 
     /// Transfers leadership to the most up-to-date voter and waits for the transfer.
-    pub(crate) async fn hand_over_to_anybody(&self) {
+    pub(crate) async fn hand_over_to_best_voter(&self) {
         let Some(running) = self.running() else { return };
         let successor = {
             let leadership = self.inner.leadership.borrow();
@@ -191,7 +191,7 @@ impl Consensus {
         let caught_up = metrics.wait_until(|metrics: &openraft::RaftMetrics<Types>| {
             let Some(replication) = &metrics.replication else { return true };
             let named_at = metrics.membership_config.log_id().map_or(0, |id| id.index);
-            let recent = metrics.last_log_index.unwrap_or(0).saturating_sub(CATCH_UP_ITEMS);
+            let recent = metrics.last_log_index.unwrap_or(0).saturating_sub(CATCH_UP_ENTRIES);
             let goal = named_at.max(recent);
             newcomers.iter().all(|node| {
                 let matched = replication.get(&Voter(*node)).copied().flatten();
@@ -241,7 +241,7 @@ impl Consensus {
 
     /// Ends catch-up if a membership newer than its start makes this node a voter, even if the
     /// leader failed before confirming that.
-    fn look_whether_filled(&self, running: &Running) {
+    fn check_caught_up(&self, running: &Running) {
         let mut filling = running.filling.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Filling { floor: Some(floor) }) = *filling else { return };
         let is_voter = {
@@ -272,10 +272,10 @@ impl Consensus {
     /// Asks the voters, without campaigning, whether this node was removed. A learner or a node
     /// that is catching up requests no votes, so it would not find out otherwise once replication
     /// stops.
-    fn ask_whether_out(&self, running: &Running) {
+    fn query_removal(&self, running: &Running) {
         let is_voter = self.inner.view.is_voter(self.inner.node) && !running.is_filling();
         let followed = self.inner.view.followed();
-        if is_voter || followed.is_some_and(|it| it.heard.elapsed() < SILENCE) {
+        if is_voter || followed.is_some_and(|it| it.heard.elapsed() < IDLE_TIMEOUT) {
             return;
         }
         let vote = RaftVote { term: 0, candidate: self.inner.node, is_won: false };
@@ -324,13 +324,13 @@ impl Consensus {
     }
 
     /// Whether this node's removal is committed, according to its log and `notice`.
-    fn is_out(&self, running: &Running, notice: Option<RemovalNotice>) -> bool {
+    fn is_removed(&self, running: &Running, notice: Option<RemovalNotice>) -> bool {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         let me = Voter(self.inner.node);
         let effective = &metrics.membership_config;
         let followed = self.inner.view.followed();
-        let is_led = followed.is_some_and(|it| it.heard.elapsed() < SILENCE);
+        let is_led = followed.is_some_and(|it| it.heard.elapsed() < IDLE_TIMEOUT);
         let Some(known) = effective.log_id().map(Position::from) else {
             // A leader woke this node but abandoned the change before sending any entries.
             return followed.is_some() && !is_led && running.log.is_empty();
@@ -352,12 +352,12 @@ impl Consensus {
 pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
     let (mut wanted_at, mut has_warned) = (Instant::now(), false);
     loop {
-        let event = timeout(LOOK, events.recv()).await;
+        let event = timeout(REMOVAL_CHECK_INTERVAL, events.recv()).await;
         let Some(inner) = inner.upgrade() else { return };
         let consensus = Consensus { inner };
         let Some(running) = consensus.running() else { continue };
-        consensus.look_whether_filled(&running);
-        consensus.look_for_room(&running);
+        consensus.check_caught_up(&running);
+        consensus.poll_free_space(&running);
         consensus.finish_change(&running);
         consensus.remove_learners(&running, &mut wanted_at);
         consensus.add_standby(&running);
@@ -372,10 +372,10 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
                 judged = Some(u64::MAX);
                 consensus.yield_to(peer, &mut has_warned)
             }
-            Ok(Some(Event::Removed(_, notice))) => consensus.is_out(&running, Some(notice)),
+            Ok(Some(Event::Removed(_, notice))) => consensus.is_removed(&running, Some(notice)),
             Err(_) => {
-                consensus.ask_whether_out(&running);
-                consensus.is_out(&running, None)
+                consensus.query_removal(&running);
+                consensus.is_removed(&running, None)
             }
         };
         drop(running);
@@ -416,7 +416,7 @@ impl Consensus {
         let standby = self.choose_standby(&voters, &learners);
         if learners.iter().all(|node| Some(*node) == standby) || is_changing {
             *wanted_at = Instant::now();
-        } else if wanted_at.elapsed() >= GIVEN_UP {
+        } else if wanted_at.elapsed() >= ABANDON_TIMEOUT {
             tracing::info!(?learners, "abandoning a voter change");
             self.begin_change(voters);
         }

@@ -23,7 +23,7 @@ pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
 /// A frame from the side that dialled.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum ClientFrame {
     /// A liveness probe.
     Ping,
     /// A request.
@@ -34,7 +34,7 @@ pub(crate) enum Ask {
 
 /// A frame from the side that was dialled.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum ServerFrame {
     /// The response to a ping.
     Pong,
     /// The reply to a request.

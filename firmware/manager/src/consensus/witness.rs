@@ -21,11 +21,11 @@ const HANDOVER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Does nothing unless this node is a witness.
 #[derive(Debug, Default)]
-pub(super) struct Deference {
+pub(super) struct WitnessPolicy {
     handed_over_at: Option<Instant>,
 }
 
-impl Deference {
+impl WitnessPolicy {
     /// Acts on the current leadership.
     pub(super) fn update(&mut self, inner: &Arc<Inner>) {
         if !inner.is_witness(inner.node) {
@@ -40,7 +40,7 @@ impl Deference {
             self.handed_over_at = Some(Instant::now());
             tracing::info!("this witness is the leader; handing over to a node");
             let consensus = Consensus { inner: Arc::clone(inner) };
-            bramble_threads::spawn(async move { consensus.hand_over_to_anybody().await });
+            bramble_threads::spawn(async move { consensus.hand_over_to_best_voter().await });
         }
     }
 }

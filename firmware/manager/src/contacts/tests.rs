@@ -27,12 +27,12 @@ fn a_node_is_connected_until_its_session_ends() {
     entry.heard(at(1_200), None);
     assert_eq!(
         contact(&contacts),
-        Contact { last_heard: at(1_300), is_connected: true, is_leaving: false }
+        Contact { last_contact: at(1_300), is_connected: true, is_leaving: false }
     );
     drop(entry);
     assert_eq!(
         contact(&contacts),
-        Contact { last_heard: at(1_300), is_connected: false, is_leaving: false }
+        Contact { last_contact: at(1_300), is_connected: false, is_leaving: false }
     );
     assert_eq!(contacts.sensor_readings()[&NODE].cpu_permille, 5);
 }
@@ -66,7 +66,7 @@ fn the_same_daemon_on_a_new_connection_replaces_its_old_session() {
     old.heard(at(9_000), None);
     drop(old);
     assert!(contact(&contacts).is_connected, "the old session's end does not count");
-    assert_eq!(contact(&contacts).last_heard, at(1_200));
+    assert_eq!(contact(&contacts).last_contact, at(1_200));
     drop(new);
     assert!(!contact(&contacts).is_connected);
 }

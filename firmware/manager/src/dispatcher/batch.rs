@@ -11,10 +11,10 @@ use tokio::{sync::mpsc, time::timeout};
 use crate::{consensus::COMMIT_TIMEOUT, consensus_handle::ConsensusHandle};
 
 /// Maximum batches per proposal.
-const TOGETHER: usize = 256;
+const MAX_BATCHES_PER_PROPOSAL: usize = 256;
 
 /// Proposal timeout. Nodes resend unacknowledged reports.
-const PROPOSAL: Duration = COMMIT_TIMEOUT;
+const PROPOSAL_TIMEOUT: Duration = COMMIT_TIMEOUT;
 
 /// Changes requested by one node.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) async fn run(
 ) -> Infallible {
     let mut together = Vec::new();
     loop {
-        if batches.recv_many(&mut together, TOGETHER).await == 0 {
+        if batches.recv_many(&mut together, MAX_BATCHES_PER_PROPOSAL).await == 0 {
             // The dispatcher holds a sender, so the process must be exiting.
             std::future::pending::<()>().await;
         }
@@ -61,7 +61,7 @@ async fn propose(
     commands: Vec<Command>,
     taken: Vec<(mpsc::Sender<Taken>, Taken)>,
 ) {
-    match timeout(PROPOSAL, (consensus.propose)(commands)).await {
+    match timeout(PROPOSAL_TIMEOUT, (consensus.propose)(commands)).await {
         Ok(Ok(outcomes)) => {
             for rejection in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
                 tracing::debug!(%rejection, "node report rejected");

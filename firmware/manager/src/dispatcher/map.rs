@@ -10,12 +10,12 @@ use crate::consensus_handle::ConsensusHandle;
 
 /// The latest map and its delta from the previous one.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Drawn {
+pub(crate) struct ComputedMap {
     pub(super) map: Arc<NetworkMap>,
     change: Arc<NetworkMapChange>,
 }
 
-impl Drawn {
+impl ComputedMap {
     /// The delta for a node whose last map was `told`.
     pub(super) fn change_for(&self, told: Option<&Arc<NetworkMap>>) -> Arc<NetworkMapChange> {
         if told.is_some_and(|told| Some(told.generation) == self.change.from) {
@@ -26,7 +26,7 @@ impl Drawn {
 }
 
 /// Recomputes the map on relevant state changes while this node is the leader.
-pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<Drawn>) -> Infallible {
+pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<ComputedMap>) -> Infallible {
     // The state and term that the map reflects.
     let mut drawn = None;
     let mut retained = RetainedImages::default();
@@ -42,7 +42,7 @@ pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<Dra
             let last = Arc::clone(&maps.borrow().map);
             let change = map.change_from(Some(&last));
             if !change.is_empty() || last.generation.term != map.generation.term {
-                maps.send_replace(Drawn { map: Arc::new(map), change: Arc::new(change) });
+                maps.send_replace(ComputedMap { map: Arc::new(map), change: Arc::new(change) });
             }
         }
         tokio::select! {

@@ -11,16 +11,16 @@ use super::secrets_and_configs;
 
 /// The assignments of one session.
 #[derive(Debug, Default)]
-pub(super) struct Orders {
+pub(super) struct AssignmentTracker {
     /// The last assignment sent.
-    told: Option<Assignment>,
+    sent: Option<Assignment>,
     /// The last state examined.
     state: Option<Arc<ClusterState>>,
     /// Whether secrets or configs remain to be sent.
     pub(super) is_behind: bool,
 }
 
-impl Orders {
+impl AssignmentTracker {
     /// Returns the change to the node's assignment, if any.
     pub(super) fn news(
         &mut self,
@@ -32,13 +32,13 @@ impl Orders {
         if before.is_some_and(|before| !may_alter_assignment(&before, state, node)) {
             return None;
         }
-        let (mut new, told) = (assignment(state, node, term), self.told.as_ref());
+        let (mut new, told) = (assignment(state, node, term), self.sent.as_ref());
         self.is_behind = secrets_and_configs::hold_back(&mut new, told);
         if told.is_some_and(|told| is_same_order(&new, told)) {
             return None;
         }
         let change = new.change_from(told);
-        self.told = Some(new);
+        self.sent = Some(new);
         Some(change)
     }
 }

@@ -18,24 +18,24 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{Batch, Caller, Context, Taken, managers, orders::Orders, peer};
+use super::{Batch, Caller, Context, Taken, managers, orders::AssignmentTracker, peer};
 use crate::{admission::check_witness_host, consensus::outdated::refusals, contacts::OpenContact};
 
 /// Timeout for a node's hello message.
-const HELLO: Duration = Duration::from_secs(2);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to hold a hello while there is no leader. An election usually ends sooner, so the node
 /// gets the right response on its first attempt.
 const ELECTION: Duration = Duration::from_secs(1);
 
 /// A message that cannot be sent for this long ends the session.
-const SEND: Duration = Duration::from_secs(2);
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Session idle timeout. The node is marked as down long before this.
-const SILENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Acknowledgements that wait to be sent.
-const TAKEN: usize = 64;
+const MAX_PENDING_ACKS: usize = 64;
 
 /// The reason that a session ended, for logging.
 struct Over(String);
@@ -51,23 +51,23 @@ struct Session {
     replaced: oneshot::Receiver<()>,
     taken: mpsc::Receiver<Taken>,
     taken_sender: mpsc::Sender<Taken>,
-    orders: Orders,
+    orders: AssignmentTracker,
     prefetches: OrderFeed,
     /// The last map sent.
     map: Option<Arc<NetworkMap>>,
     managers: Vec<Peer>,
     is_leaving: bool,
     /// The node's full description, deferred until older nodes support it.
-    unsaid: Option<NodeDescription>,
+    deferred_description: Option<NodeDescription>,
     /// Its description with the gateways, which earlier releases cannot read.
     awaiting_ingress: Option<NodeDescription>,
-    silent_at: Instant,
+    idle_deadline: Instant,
 }
 
 enum Event {
     Received(Box<Result<Option<NodeMessage>, SessionError>>),
     StateChanged,
-    MapDrawn,
+    MapChanged,
     LeadershipChanged,
     Taken(Taken),
     Replaced,
@@ -81,7 +81,7 @@ where
 {
     let Caller { node, stream } = caller;
     let (mut sender, mut receiver) = leader_side(stream);
-    let hello = match timeout(HELLO, receiver.receive()).await {
+    let hello = match timeout(HELLO_TIMEOUT, receiver.receive()).await {
         Ok(Ok(Some(NodeMessage::Hello(hello)))) => hello,
         other => {
             tracing::debug!(%node, ?other, "connection did not start with a hello message");
@@ -90,7 +90,7 @@ where
     };
     match admit(&context, node, &hello).await {
         Ok((contact, replaced, term)) => {
-            let (taken_sender, taken) = mpsc::channel(TAKEN);
+            let (taken_sender, taken) = mpsc::channel(MAX_PENDING_ACKS);
             let session = Session {
                 context,
                 node,
@@ -101,14 +101,14 @@ where
                 replaced,
                 taken,
                 taken_sender,
-                orders: Orders::default(),
+                orders: AssignmentTracker::default(),
                 prefetches: OrderFeed::default(),
                 map: None,
                 managers: Vec::new(),
                 is_leaving: false,
-                unsaid: None,
+                deferred_description: None,
                 awaiting_ingress: None,
-                silent_at: Instant::now() + SILENCE,
+                idle_deadline: Instant::now() + IDLE_TIMEOUT,
             };
             let Over(reason) = session.run(hello.description).await;
             tracing::info!(%node, reason, "session ended");
@@ -195,13 +195,13 @@ async fn leads(context: &Context) -> bool {
 
 impl Session {
     async fn run(mut self, description: NodeDescription) -> Over {
-        match self.converse(description).await {
+        match self.serve_messages(description).await {
             Ok(never) => match never {},
             Err(over) => over,
         }
     }
 
-    async fn converse(
+    async fn serve_messages(
         &mut self,
         description: NodeDescription,
     ) -> Result<std::convert::Infallible, Over> {
@@ -217,7 +217,7 @@ impl Session {
         };
         self.send(LeaderMessage::Welcome(welcome)).await?;
         self.assign(&state).await?;
-        self.tell_map().await?;
+        self.send_map().await?;
         self.describe(&state, description).await?;
         loop {
             match self.next().await {
@@ -227,7 +227,7 @@ impl Session {
                     Err(error) => return Err(over(error)),
                 },
                 Event::StateChanged => self.state_changed().await?,
-                Event::MapDrawn => self.tell_map().await?,
+                Event::MapChanged => self.send_map().await?,
                 Event::LeadershipChanged => self.leadership_changed().await?,
                 Event::Taken(Taken::Reports(sequence)) => {
                     self.send(LeaderMessage::ReportsTaken { sequence }).await?;
@@ -253,15 +253,15 @@ impl Session {
             Ok(()) = consensus.state.changed() => Event::StateChanged,
             () = std::future::ready(()), if self.orders.is_behind => Event::StateChanged,
             Ok(()) = consensus.leadership.changed() => Event::LeadershipChanged,
-            Ok(()) = self.context.maps.changed() => Event::MapDrawn,
+            Ok(()) = self.context.maps.changed() => Event::MapChanged,
             Some(taken) = self.taken.recv() => Event::Taken(taken),
             _ = &mut self.replaced => Event::Replaced,
-            () = sleep_until(self.silent_at) => Event::Silent,
+            () = sleep_until(self.idle_deadline) => Event::Silent,
         }
     }
 
     async fn received(&mut self, message: NodeMessage) -> Result<(), Over> {
-        self.silent_at = Instant::now() + SILENCE;
+        self.idle_deadline = Instant::now() + IDLE_TIMEOUT;
         let now = self.context.consensus.now();
         match message {
             NodeMessage::Heartbeat { number, sensor_readings } => {
@@ -313,19 +313,19 @@ impl Session {
         }
         self.assign(&state).await?;
         self.let_leave(&state).await?;
-        let is_due = state.is_ingress_enabled() || self.unsaid.is_some();
+        let is_due = state.is_ingress_enabled() || self.deferred_description.is_some();
         let whole = self.awaiting_ingress.take_if(|_| is_due);
-        if let Some(description) = whole.or_else(|| self.unsaid.take()) {
+        if let Some(description) = whole.or_else(|| self.deferred_description.take()) {
             self.describe(&state, description).await?;
         }
-        self.tell_managers(&state).await
+        self.send_managers(&state).await
     }
 
     async fn leadership_changed(&mut self) -> Result<(), Over> {
         let leadership = self.context.consensus.leadership.borrow_and_update().clone();
         if leadership.is_leader_here && leadership.term == self.term {
             let state = self.context.consensus.state();
-            return self.tell_managers(&state).await;
+            return self.send_managers(&state).await;
         }
         let (_, managers) = self.context.directions();
         let state = self.context.consensus.state();
@@ -345,7 +345,7 @@ impl Session {
     }
 
     /// Sends network map changes. The term's first map may not exist yet.
-    async fn tell_map(&mut self) -> Result<(), Over> {
+    async fn send_map(&mut self) -> Result<(), Over> {
         let drawn = self.context.maps.borrow_and_update().clone();
         if drawn.map.generation.term != self.term {
             return Ok(());
@@ -364,7 +364,7 @@ impl Session {
         Ok(())
     }
 
-    async fn tell_managers(&mut self, state: &ClusterState) -> Result<(), Over> {
+    async fn send_managers(&mut self, state: &ClusterState) -> Result<(), Over> {
         let leadership = self.context.consensus.leadership();
         let managers = managers(state, &leadership.voters);
         if managers == self.managers {
@@ -396,13 +396,13 @@ impl Session {
         }
         let id = self.node;
         let mut command = Command::DescribeNode { id, description };
-        self.unsaid = None;
+        self.deferred_description = None;
         if !refusals(state, std::slice::from_ref(&command)).is_empty()
             && let Command::DescribeNode { description, .. } = &mut command
             && description.tunnel_key.is_some()
         {
             // Older nodes lack this field. Commit the rest without waiting for their update.
-            self.unsaid = Some(description.clone());
+            self.deferred_description = Some(description.clone());
             description.tunnel_key = None;
         }
         let Command::DescribeNode { description, .. } = &command else { return Ok(()) };
@@ -431,7 +431,7 @@ impl Session {
     }
 
     async fn send(&mut self, message: LeaderMessage) -> Result<(), Over> {
-        match timeout(SEND, self.sender.send(message)).await {
+        match timeout(SEND_TIMEOUT, self.sender.send(message)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(over(error)),
             Err(_) => Err(over("timed out sending a message")),

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A generous timeout for any step.
-const SOON: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The leader's dispatcher and planning loop.
 struct Fixture {
@@ -41,13 +41,13 @@ struct Node {
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
     /// The assignment accumulated from the leader's deltas.
-    told: Assignment,
+    sent: Assignment,
 }
 
 fn start_leader(nodes: u128) -> Fixture {
     let cluster = InMemoryConsensus::new(nodes);
     let contacts = Contacts::new();
-    let directions: Directions = Arc::new(|| {
+    let directions: RedirectTargets = Arc::new(|| {
         let leader = Peer { id: id(8), addresses: Vec::new() };
         (Some(leader.clone()), vec![leader])
     });
@@ -68,7 +68,7 @@ impl Fixture {
         let caller = Caller { node: id(number), stream: far };
         assert!(self.callers.send(caller).await.is_ok(), "the dispatcher runs");
         let (sender, receiver) = node_side(near);
-        let mut node = Node { sender, receiver, told: Assignment::default() };
+        let mut node = Node { sender, receiver, sent: Assignment::default() };
         node.send(NodeMessage::Hello(Hello { instance, description })).await;
         node
     }
@@ -102,7 +102,7 @@ impl Node {
     /// Returns the next message, skipping network maps, which can arrive at any time.
     async fn receive_or_end(&mut self) -> Option<LeaderMessage> {
         loop {
-            let next = timeout(SOON, self.receiver.receive()).await.expect("in time");
+            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
             match next.expect("sound") {
                 Some(LeaderMessage::NetworkMap(_)) => {}
                 other => return other,
@@ -114,7 +114,7 @@ impl Node {
     async fn map_with(&mut self, tasks: usize) -> NetworkMap {
         let mut map = NetworkMap::default();
         while map.tasks.len() != tasks {
-            let next = timeout(SOON, self.receiver.receive()).await.expect("in time");
+            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
             if let Some(LeaderMessage::NetworkMap(change)) = next.expect("sound") {
                 map = map.changed(&change).expect("the delta applies to the previous state");
             }
@@ -136,8 +136,8 @@ impl Node {
 
     /// Applies a delta and returns the assigned tasks.
     fn assigned(&mut self, change: AssignmentChange) -> Vec<TaskId> {
-        self.told = self.told.changed(change).expect("the delta applies to the previous state");
-        self.told.tasks.iter().map(|task| task.id).collect()
+        self.sent = self.sent.changed(change).expect("the delta applies to the previous state");
+        self.sent.tasks.iter().map(|task| task.id).collect()
     }
 
     async fn taken(&mut self) -> u64 {
@@ -338,7 +338,7 @@ async fn a_deposed_leader_redirects_to_its_successor() {
     assert_eq!(node.receive_or_end().await, None);
     let mut edges = fixture.contacts.edges();
     while fixture.contacts.term().is_some() {
-        timeout(SOON, edges.changed()).await.expect("in time").expect("open");
+        timeout(TIMEOUT, edges.changed()).await.expect("in time").expect("open");
     }
 }
 
@@ -437,7 +437,7 @@ async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
     let is_spread = |state: &Arc<ClusterState>| run_on(state, 1) == 2 && run_on(state, 2) == 2;
     fixture.cluster.until("spread", is_spread).await;
     leave.send(()).expect("the node listens");
-    timeout(SOON, second).await.expect("in time").expect("the node may leave");
+    timeout(TIMEOUT, second).await.expect("in time").expect("the node may leave");
     assert_eq!(run_on(&fixture.cluster.state(), 1), 4);
     first.abort();
 }
@@ -451,7 +451,7 @@ async fn the_only_node_may_leave_immediately() {
     let is_running = |_: &Arc<ClusterState>| task_states(&fixture.cluster) == [TaskState::Running; 2];
     fixture.cluster.until("running", is_running).await;
     leave.send(()).expect("the node listens");
-    timeout(SOON, only).await.expect("in time").expect("the node may leave");
+    timeout(TIMEOUT, only).await.expect("in time").expect("the node may leave");
 }
 
 #[tokio::test]
@@ -474,6 +474,6 @@ async fn a_connection_without_a_hello_is_dropped() {
     assert!(fixture.callers.send(Caller { node: id(1), stream: far }).await.is_ok());
     let (mut sender, mut receiver) = node_side(near);
     sender.send(NodeMessage::Leaving).await.expect("sends");
-    let ended = timeout(SOON, receiver.receive()).await.expect("in time");
+    let ended = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
     assert!(matches!(ended, Ok(None)), "{ended:?}");
 }

@@ -41,7 +41,7 @@ pub(crate) struct Client {
 
 /// An action for the caller to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum Action {
     /// Send a datagram to a server, or broadcast it.
     Send { to: Option<Ipv4Addr>, bytes: Vec<u8> },
     /// Replace the current lease with this one.
@@ -122,38 +122,38 @@ impl Client {
     }
 
     /// Handles expired timers.
-    pub(crate) fn tick(&mut self, now: Instant) -> Vec<Order> {
+    pub(crate) fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut orders = Vec::new();
         if self.held.as_ref().is_some_and(|held| held.ends() <= now) {
             self.held = None;
-            orders.push(Order::GiveUp);
+            orders.push(Action::GiveUp);
             self.select(now);
         }
         if self.wake_at() <= now {
-            orders.extend(self.speak(now));
+            orders.extend(self.send_due(now));
         }
         orders
     }
 
     /// Handles a received datagram.
-    pub(crate) fn hear(&mut self, bytes: &[u8], now: Instant) -> Vec<Order> {
+    pub(crate) fn handle_packet(&mut self, bytes: &[u8], now: Instant) -> Vec<Action> {
         let Some(reply) = decode(bytes) else { return Vec::new() };
         if reply.exchange != self.exchange || reply.hardware != self.hardware {
             return Vec::new();
         }
         match (reply.kind, &self.state) {
-            (ReplyKind::Offer, State::Selecting { .. }) => self.hear_offer(&reply, now),
+            (ReplyKind::Offer, State::Selecting { .. }) => self.handle_offer(&reply, now),
             (ReplyKind::Ack, State::Requesting { server, .. }) if reply.server == Some(*server) => {
-                self.hear_ack(&reply, now)
+                self.handle_ack(&reply, now)
             }
             (ReplyKind::Nak, State::Reclaiming { .. }) if reply.server.is_some() => {
                 self.select(now);
-                vec![Order::GiveUp]
+                vec![Action::GiveUp]
             }
             (
                 ReplyKind::Ack,
                 State::Confirming { .. } | State::Reclaiming { .. } | State::Bound { .. },
-            ) => self.hear_ack(&reply, now),
+            ) => self.handle_ack(&reply, now),
             (ReplyKind::Nak, State::Requesting { server, .. }) if reply.server == Some(*server) => {
                 self.select(now + REFUSED_PAUSE);
                 Vec::new()
@@ -163,22 +163,22 @@ impl Client {
             {
                 self.held = None;
                 self.select(now);
-                vec![Order::GiveUp]
+                vec![Action::GiveUp]
             }
             _ => Vec::new(),
         }
     }
 
     /// Declines the leased address because another device uses it.
-    pub(crate) fn conflict(&mut self, now: Instant) -> Vec<Order> {
+    pub(crate) fn conflict(&mut self, now: Instant) -> Vec<Action> {
         let Some(Held { lease, .. }) = self.held.take() else { return Vec::new() };
         let query = Query::Decline { address: lease.address, server: lease.server };
-        let decline = Order::Send { to: None, bytes: self.encode(query, now) };
+        let decline = Action::Send { to: None, bytes: self.encode(query, now) };
         self.select(now + CONFLICT_PAUSE);
-        vec![decline, Order::GiveUp]
+        vec![decline, Action::GiveUp]
     }
 
-    fn hear_offer(&mut self, reply: &Reply, now: Instant) -> Vec<Order> {
+    fn handle_offer(&mut self, reply: &Reply, now: Instant) -> Vec<Action> {
         let Some(Lease { address, prefix, server, .. }) = Lease::new(reply) else {
             return Vec::new();
         };
@@ -190,10 +190,10 @@ impl Client {
             return vec![self.call(Query::Request { address: previous, server: None }, now)];
         }
         self.state = State::Requesting { address, server, attempt: 0, next: now };
-        self.speak(now)
+        self.send_due(now)
     }
 
-    fn hear_ack(&mut self, reply: &Reply, now: Instant) -> Vec<Order> {
+    fn handle_ack(&mut self, reply: &Reply, now: Instant) -> Vec<Action> {
         let Some(lease) = Lease::new(reply) else { return Vec::new() };
         // A new transaction ID prevents a duplicate ACK from taking effect.
         self.exchange = self.random.number();
@@ -201,11 +201,11 @@ impl Client {
         let held = Held { lease: lease.clone(), since: now };
         let until = held.ends();
         self.held = Some(held);
-        vec![Order::Take { lease, until }]
+        vec![Action::Take { lease, until }]
     }
 
     /// Sends the message that is due and schedules the next.
-    fn speak(&mut self, now: Instant) -> Vec<Order> {
+    fn send_due(&mut self, now: Instant) -> Vec<Action> {
         match self.state.clone() {
             State::Selecting { attempt, .. } => {
                 let next = now + self.pause(DISCOVER_PAUSES, attempt);
@@ -217,7 +217,7 @@ impl Client {
             {
                 // No server responded. Keep any current lease until it expires.
                 self.select(now);
-                self.speak(now)
+                self.send_due(now)
             }
             State::Requesting { address, server, attempt, .. } => {
                 let next = now + self.pause(REQUEST_PAUSES, attempt);
@@ -227,7 +227,7 @@ impl Client {
             State::Confirming { attempt, .. } => {
                 let Some(address) = self.held.as_ref().map(|held| held.lease.address) else {
                     self.select(now);
-                    return self.speak(now);
+                    return self.send_due(now);
                 };
                 let next = now + self.pause(REQUEST_PAUSES, attempt);
                 self.state = State::Confirming { attempt: attempt + 1, next };
@@ -235,17 +235,17 @@ impl Client {
             }
             State::Reclaiming { .. } => {
                 self.select(now);
-                self.speak(now)
+                self.send_due(now)
             }
             State::Bound { .. } => self.renew(now),
         }
     }
 
     /// Renews with the lease's server, or by broadcast after the rebinding time.
-    fn renew(&mut self, now: Instant) -> Vec<Order> {
+    fn renew(&mut self, now: Instant) -> Vec<Action> {
         let Some(held) = self.held.clone() else {
             self.select(now);
-            return self.speak(now);
+            return self.send_due(now);
         };
         let rebind_at = held.since + held.lease.rebind_after;
         let is_early = now < rebind_at;
@@ -254,7 +254,7 @@ impl Client {
         let pause = (stage_ends.saturating_duration_since(now) / 2).max(shortest);
         self.state = State::Bound { next: (now + pause).min(stage_ends.max(now + shortest)) };
         let bytes = self.encode(Query::Renew { address: held.lease.address }, now);
-        vec![Order::Send { to: is_early.then_some(held.lease.server), bytes }]
+        vec![Action::Send { to: is_early.then_some(held.lease.server), bytes }]
     }
 
     fn select(&mut self, next: Instant) {
@@ -267,8 +267,8 @@ impl Client {
         self.began = now;
     }
 
-    fn call(&self, query: Query, now: Instant) -> Order {
-        Order::Send { to: None, bytes: self.encode(query, now) }
+    fn call(&self, query: Query, now: Instant) -> Action {
+        Action::Send { to: None, bytes: self.encode(query, now) }
     }
 
     fn encode(&self, query: Query, now: Instant) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use std::{net::Ipv4Addr, time::Duration};
 
-use super::message::{Reply, is_of_a_host, mask};
+use super::message::{Reply, is_unicast_host, mask};
 
 /// Shorter leases are rejected, because they would cause constant renewals.
 const SHORTEST: Duration = Duration::from_secs(4);
@@ -38,8 +38,8 @@ impl Lease {
         let prefix = prefix(reply.mask, reply.address)?;
         let host_bits = reply.address.to_bits() & !mask(prefix);
         // The network and broadcast addresses are usable only in a /31 or /32.
-        let is_nobodys = prefix < 31 && (host_bits == 0 || host_bits == !mask(prefix));
-        if !is_of_a_host(&reply.address) || is_nobodys {
+        let is_reserved = prefix < 31 && (host_bits == 0 || host_bits == !mask(prefix));
+        if !is_unicast_host(&reply.address) || is_reserved {
             return None;
         }
         let ends_after = Duration::from_secs(reply.lease_s?.into()).min(LONGEST);

@@ -224,7 +224,7 @@ impl Options {
 
     fn addresses(&self, code: u8) -> Vec<Ipv4Addr> {
         let addresses = self.bytes(code).chunks_exact(4).filter_map(address);
-        addresses.filter(is_of_a_host).take(ADDRESSES_MAX).collect()
+        addresses.filter(is_unicast_host).take(ADDRESSES_MAX).collect()
     }
 }
 
@@ -233,7 +233,7 @@ fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
 }
 
 /// Whether this is a valid unicast host address.
-pub(crate) fn is_of_a_host(address: &Ipv4Addr) -> bool {
+pub(crate) fn is_unicast_host(address: &Ipv4Addr) -> bool {
     let [first, ..] = address.octets();
     first != 0 && first < 224 && !address.is_loopback()
 }
@@ -252,7 +252,7 @@ fn routes(mut bytes: &[u8]) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
         octets[..significant].copy_from_slice(destination);
         let destination = Ipv4Addr::from_bits(u32::from_be_bytes(octets) & mask(*prefix));
         // A router of 0.0.0.0 marks an on-link destination, which needs no gateway route.
-        if is_of_a_host(&router) && routes.len() < ROUTES_MAX {
+        if is_unicast_host(&router) && routes.len() < ROUTES_MAX {
             routes.push((destination, *prefix, router));
         }
         bytes = &rest[significant + 4..];
@@ -268,8 +268,8 @@ pub(crate) fn mask(prefix: u8) -> u32 {
 /// Returns the domain if it is safe to write to `resolv.conf`.
 fn domain(bytes: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(bytes).ok()?.trim_end_matches(['\0', '.']);
-    let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    let is_name = !text.is_empty() && text.len() <= 253 && text.bytes().all(is_sound);
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    let is_name = !text.is_empty() && text.len() <= 253 && text.bytes().all(is_valid);
     is_name.then(|| text.to_owned())
 }
 

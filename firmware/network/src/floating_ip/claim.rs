@@ -18,9 +18,9 @@ use std::{
 use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
 /// The probe interval.
-const ASK_EVERY: Duration = Duration::from_millis(150);
+const PROBE_INTERVAL: Duration = Duration::from_millis(150);
 /// The probe interval while a foreign device has the address.
-const ASK_STRANGER_EVERY: Duration = Duration::from_secs(2);
+const FOREIGN_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The address is free after this long without a reply, which means two lost probes.
 const FREE_AFTER: Duration = Duration::from_millis(350);
 /// Extra delay per preceding node, for at most `TURNS` nodes.
@@ -31,11 +31,11 @@ const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
 /// The announcement interval during a conflict.
 const DEFEND_EVERY: Duration = Duration::from_millis(50);
 /// A holder that neither yields nor answers for a node's address within this time is foreign.
-const STRANGER_AFTER: Duration = Duration::from_secs(1);
+const FOREIGN_AFTER: Duration = Duration::from_secs(1);
 
 /// The nodes that may hold the address, as this node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Company {
+pub(super) struct Candidates {
     /// How many of them precede this node.
     pub(super) before: u32,
     /// Their own addresses on the segment.
@@ -47,13 +47,13 @@ pub(super) struct Company {
 pub(super) struct Claim {
     address: Ipv4Addr,
     hardware: HardwareAddress,
-    company: Company,
+    company: Candidates,
     state: State,
 }
 
 /// An action for the caller to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Order {
+pub(super) enum Action {
     /// Send a packet to one device, or broadcast it.
     Send { to: Option<HardwareAddress>, arp: Arp },
     /// Assign the address.
@@ -103,11 +103,11 @@ impl Claim {
             true => State::Holding { announced: None, rival: None },
             false => State::Watching { next: now, unanswered: None, holder: None },
         };
-        Self { address, hardware, company: Company::default(), state }
+        Self { address, hardware, company: Candidates::default(), state }
     }
 
     /// Sets the other candidates.
-    pub(super) fn set_company(&mut self, company: Company) {
+    pub(super) fn set_candidates(&mut self, company: Candidates) {
         self.company = company;
     }
 
@@ -130,7 +130,7 @@ impl Claim {
     }
 
     /// Handles expired timers.
-    pub(super) fn tick(&mut self, now: Instant) -> Vec<Order> {
+    pub(super) fn tick(&mut self, now: Instant) -> Vec<Action> {
         if self.wake_at().is_some_and(|at| now < at) {
             return Vec::new();
         }
@@ -145,32 +145,32 @@ impl Claim {
         unanswered: Option<Instant>,
         mut holder: Option<Other>,
         now: Instant,
-    ) -> Vec<Order> {
+    ) -> Vec<Action> {
         let timeout = FREE_AFTER + TURN * self.company.before.min(TURNS);
         if unanswered.is_some_and(|since| now >= since + timeout) {
             self.state = State::Holding { announced: None, rival: None };
-            return vec![Order::Take, self.announce(now)];
+            return vec![Action::Take, self.announce(now)];
         }
         // Probe the last holder by unicast, and broadcast if it does not reply.
         let known = holder.filter(|_| unanswered.is_none()).map(|holder| holder.hardware);
-        let question = |to, address| Order::Send { to, arp: Arp::probe(self.hardware, address) };
+        let question = |to, address| Action::Send { to, arp: Arp::probe(self.hardware, address) };
         let mut orders = vec![question(known, self.address)];
         if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != Kind::Node) {
             // A node answers for its own address as well.
             let addresses = self.company.addresses.iter();
             orders.extend(addresses.map(|address| question(Some(holder.hardware), *address)));
-            if now >= holder.since + STRANGER_AFTER {
+            if now >= holder.since + FOREIGN_AFTER {
                 holder.kind = Kind::Stranger;
             }
         }
         let since = unanswered.unwrap_or(now);
-        let next = (now + ASK_EVERY).min(since + timeout);
+        let next = (now + PROBE_INTERVAL).min(since + timeout);
         self.state = State::Watching { next, unanswered: Some(since), holder };
         orders
     }
 
     /// Handles an ARP packet from another device.
-    pub(super) fn hear(&mut self, arp: &Arp, now: Instant) -> Vec<Order> {
+    pub(super) fn handle_packet(&mut self, arp: &Arp, now: Instant) -> Vec<Action> {
         let is_it = arp.sender_address == self.address;
         match &mut self.state {
             State::Watching { next, unanswered, holder } => {
@@ -178,7 +178,7 @@ impl Claim {
                     let same = holder.filter(|holder| holder.hardware == arp.sender);
                     let known = same.unwrap_or_else(|| Other::new(arp.sender, now));
                     if known.kind == Kind::Stranger && unanswered.is_some() {
-                        *next = now + ASK_STRANGER_EVERY;
+                        *next = now + FOREIGN_PROBE_INTERVAL;
                     }
                     *holder = Some(Other { heard: now, ..known });
                     *unanswered = None;
@@ -191,15 +191,15 @@ impl Claim {
                 Vec::new()
             }
             State::Holding { announced, rival } if is_it => {
-                let recent = rival.filter(|rival| now < rival.heard + STRANGER_AFTER);
+                let recent = rival.filter(|rival| now < rival.heard + FOREIGN_AFTER);
                 let other = recent.unwrap_or_else(|| Other::new(arp.sender, now));
                 *rival = Some(Other { heard: now, ..other });
                 let is_announced = arp.target_address == self.address;
-                let is_stubborn = now >= other.since + STRANGER_AFTER;
+                let is_stubborn = now >= other.since + FOREIGN_AFTER;
                 if is_stubborn || (is_announced && arp.sender < self.hardware) {
                     let holder = Some(Other::new(arp.sender, now));
                     self.state = State::Watching { next: now, unanswered: None, holder };
-                    return vec![Order::GiveUp];
+                    return vec![Action::GiveUp];
                 }
                 if announced.is_some_and(|at| now < at + DEFEND_EVERY) {
                     return Vec::new();
@@ -210,11 +210,11 @@ impl Claim {
         }
     }
 
-    fn announce(&mut self, now: Instant) -> Order {
+    fn announce(&mut self, now: Instant) -> Action {
         if let State::Holding { announced, .. } = &mut self.state {
             *announced = Some(now);
         }
-        Order::Send { to: None, arp: Arp::announcement(self.hardware, self.address) }
+        Action::Send { to: None, arp: Arp::announcement(self.hardware, self.address) }
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
 
 /// Like [`share`], but restores round-robin order when a backend is added. A replacement gets
 /// exactly its predecessor's slots.
-pub(super) fn in_turn<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
+pub(super) fn round_robin<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
     let mut free = choose(targets, turn);
     let (held, total) = (counts(before), slot_count(targets.len()));
     if before.len() == total && free.iter().all(|target| held.contains_key(target)) {
@@ -83,7 +83,7 @@ fn choose<T: Copy>(targets: &[T], turn: usize) -> Vec<T> {
 mod tests {
     use proptest::prelude::{prop, prop_assert, prop_assert_eq, proptest};
 
-    use super::{SLOTS, counts, in_turn, share, slot_count};
+    use super::{SLOTS, counts, round_robin, share, slot_count};
 
     proptest! {
         #[test]
@@ -109,12 +109,12 @@ mod tests {
 
     #[test]
     fn backends_rotate_and_a_replacement_inherits_its_position() {
-        let five = in_turn(&in_turn(&[], &[1_u8], 0), &[1, 2, 3, 4, 5], 0);
+        let five = round_robin(&round_robin(&[], &[1_u8], 0), &[1, 2, 3, 4, 5], 0);
         assert!(five.windows(5).all(|round| counts(round).len() == 5), "{five:?}");
-        let four = in_turn(&five, &[1, 2, 4, 5], 0);
+        let four = round_robin(&five, &[1, 2, 4, 5], 0);
         assert!(five.iter().zip(&four).all(|(old, new)| old == new || *old == 3));
         let succeeded: Vec<u8> = five.iter().map(|it| if *it == 3 { 6 } else { *it }).collect();
-        assert_eq!(in_turn(&four, &[1, 2, 4, 5, 6], 0), succeeded);
+        assert_eq!(round_robin(&four, &[1, 2, 4, 5, 6], 0), succeeded);
     }
 
     #[test]
@@ -132,7 +132,7 @@ mod tests {
         let (mut sticky, mut rotating) = (Vec::new(), Vec::new());
         for replicas in [60_usize, 61, 1_000, 100, 3, 0] {
             let targets: Vec<usize> = (0..replicas).collect();
-            (sticky, rotating) = (share(&sticky, &targets, 2), in_turn(&rotating, &targets, 2));
+            (sticky, rotating) = (share(&sticky, &targets, 2), round_robin(&rotating, &targets, 2));
             assert_eq!([counts(&sticky).len(), counts(&rotating).len()], [replicas; 2]);
         }
     }

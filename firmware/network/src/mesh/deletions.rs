@@ -12,7 +12,7 @@ use nlink::{
     },
 };
 
-use super::{KernelError, explain, routes::MADE_BY};
+use super::{KernelError, explain, routes::ROUTE_PROTOCOL};
 
 pub(super) struct Deletions(OwnedEventStream<Route>);
 
@@ -31,9 +31,9 @@ impl Deletions {
     ) -> Result<(), KernelError> {
         while let Some(event) = self.0.next().await {
             let is_missing = match event {
-                Ok(NetworkEvent::DelRule(rule)) => rule.protocol() == Some(MADE_BY),
+                Ok(NetworkEvent::DelRule(rule)) => rule.protocol() == Some(ROUTE_PROTOCOL),
                 Ok(NetworkEvent::DelRoute(route)) => {
-                    route.protocol() == RouteProtocol::from(MADE_BY)
+                    route.protocol() == RouteProtocol::from(ROUTE_PROTOCOL)
                         && route.route_type() == RouteType::Unreachable
                         && route
                             .destination()

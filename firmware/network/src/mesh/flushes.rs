@@ -11,7 +11,7 @@ use nlink::netlink::{
 
 use super::{
     KernelError, explain,
-    rules::{LASTING_CHAIN, TABLE},
+    rules::{STATIC_CHAIN, TABLE},
 };
 
 /// A subscription to nftables events.
@@ -46,7 +46,7 @@ fn is_flush(event: &NftablesEvent) -> bool {
     match event {
         NftablesEvent::DelTable(table) => table.name == TABLE && table.family == Family::Inet,
         NftablesEvent::DelRule(rule) => {
-            rule.table == TABLE && rule.family == Family::Inet && rule.chain == LASTING_CHAIN
+            rule.table == TABLE && rule.family == Family::Inet && rule.chain == STATIC_CHAIN
         }
         _ => false,
     }

@@ -16,9 +16,9 @@ use tokio::{sync::watch, time::sleep};
 use super::{KernelError, explain};
 
 /// A temporary interface on which the kernel derives a public key.
-const DRAWING: &str = "bramble-key";
+const KEYGEN_INTERFACE: &str = "bramble-key";
 /// How long a key is used.
-const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
+const KEY_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// The active key and the one being distributed.
 const KEPT: usize = 2;
 
@@ -49,7 +49,7 @@ impl TunnelKeys {
                     self.0.send_modify(|pairs| *pairs = Some(pairs.take().unwrap_or_default()));
                 }
             }
-            sleep(LIFE).await;
+            sleep(KEY_LIFETIME).await;
         }
     }
 
@@ -87,7 +87,7 @@ async fn draw() -> Result<KeyPair, KernelError> {
     })?;
     let kernel = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     remove(&kernel).await?;
-    kernel.add_link(WireguardLink::new(DRAWING)).await.map_err(explain("use WireGuard"))?;
+    kernel.add_link(WireguardLink::new(KEYGEN_INTERFACE)).await.map_err(explain("use WireGuard"))?;
     let public = public_of(private).await;
     remove(&kernel).await?;
     Ok(KeyPair { public: public?, private })
@@ -96,15 +96,15 @@ async fn draw() -> Result<KeyPair, KernelError> {
 async fn public_of(private: [u8; 32]) -> Result<TunnelKey, KernelError> {
     let action = "generate a key for encrypted networks";
     let wireguard = Connection::<Wireguard>::new_async().await.map_err(explain(action))?;
-    let set = wireguard.set_device_by_name(DRAWING, |device| device.private_key(private)).await;
+    let set = wireguard.set_device_by_name(KEYGEN_INTERFACE, |device| device.private_key(private)).await;
     set.map_err(explain(action))?;
-    let device = wireguard.get_device_by_name(DRAWING).await.map_err(explain(action))?;
+    let device = wireguard.get_device_by_name(KEYGEN_INTERFACE).await.map_err(explain(action))?;
     let nothing = || explain(action)(std::io::Error::from(std::io::ErrorKind::InvalidData).into());
     device.public_key.ok_or_else(nothing)
 }
 
 async fn remove(kernel: &Connection<Route>) -> Result<(), KernelError> {
-    let removed = kernel.del_link_if_exists(DRAWING).await;
+    let removed = kernel.del_link_if_exists(KEYGEN_INTERFACE).await;
     removed.map(drop).map_err(explain("remove the temporary WireGuard interface"))
 }
 

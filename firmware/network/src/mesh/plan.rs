@@ -14,7 +14,7 @@ use bramble_cluster::{
 
 use super::{
     SECURE_PORT,
-    balance::{in_turn, share, slot_count},
+    balance::{round_robin, share, slot_count},
 };
 use crate::linked::{NodePort, LinkMap, LinkedContainer, RESOLVER, ipv4};
 
@@ -36,7 +36,7 @@ pub(super) struct Plan {
     /// The addresses of this node's containers.
     pub(super) containers: BTreeSet<IpAddr>,
     /// The addresses of containers without egress.
-    pub(super) kept_in: BTreeSet<IpAddr>,
+    pub(super) without_egress: BTreeSet<IpAddr>,
     /// The addresses of containers that are closed to clients.
     pub(super) gated: BTreeSet<IpAddr>,
     /// The primary address of each local Compose task, by its address on the ingress network.
@@ -183,7 +183,7 @@ impl Plan {
                 .map(|node| (node.number, node))
                 .collect(),
             routes: map
-                .residents()
+                .container_addresses()
                 .filter(|(_, address)| !is_encrypted(map, address.network))
                 .filter_map(|(node, address)| Some((address.ip, *numbers.get(&node)?)))
                 .collect(),
@@ -198,7 +198,7 @@ impl Plan {
             gated: gated(containers),
             proxy_backends: ingress::backends(map, me),
             containers: ips(false),
-            kept_in: ips(true),
+            without_egress: ips(true),
             lan_addresses: lan_addresses(map, me),
             encrypted: encrypted.flat_map(|network| &network.subnets).copied().collect(),
             secure: secure(map, me, containers),
@@ -337,7 +337,7 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
         return None;
     }
     let mut peers: BTreeMap<TunnelKey, Peer> = BTreeMap::new();
-    let others = map.residents().filter(|(node, _)| *node != me);
+    let others = map.container_addresses().filter(|(node, _)| *node != me);
     for (node, address) in others.filter(|(_, address)| networks.contains(&address.network)) {
         let reached = map.nodes.get(&node).and_then(|node| {
             Some((node.tunnel_key?, SocketAddr::new(node.addresses.first()?.ip(), SECURE_PORT)))
@@ -373,8 +373,8 @@ fn frontends(
         let endpoint = map.endpoints.get(service).unwrap_or(&no_endpoint);
         let tasks = tasks.get(service).map(Vec::as_slice).unwrap_or_default();
         // Local tasks always stay: this node may be healthy even if others cannot reach it.
-        let is_heard = |task: &&&MappedTask| task.node == me || !silent.contains(&task.node);
-        let mut heard: Vec<&MappedTask> = tasks.iter().filter(is_heard).copied().collect();
+        let is_reachable = |task: &&&MappedTask| task.node == me || !silent.contains(&task.node);
+        let mut heard: Vec<&MappedTask> = tasks.iter().filter(is_reachable).copied().collect();
         if heard.is_empty() {
             // Trying unreachable backends is better than refusing the connection.
             tasks.clone_into(&mut heard);

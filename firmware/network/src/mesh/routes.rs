@@ -12,13 +12,13 @@ use nlink::{
 };
 
 /// The routing protocol ID that marks Bramble's routes and rules.
-pub(super) const MADE_BY: u8 = 74;
+pub(super) const ROUTE_PROTOCOL: u8 = 74;
 /// The main routing table.
 pub(super) const MAIN: u32 = 254;
 
 /// A route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Way {
+pub(super) struct MeshRoute {
     pub(super) to: Subnet,
     /// The output interface, or `None` for an unreachable route.
     pub(super) device: Option<&'static str>,
@@ -29,7 +29,7 @@ pub(super) struct Way {
 
 macro_rules! route {
     ($route:ident, $family:ident, $way:expr, $first:expr) => {{
-        let route = $route::new($first, $way.to.prefix()).protocol(MADE_BY.into());
+        let route = $route::new($first, $way.to.prefix()).protocol(ROUTE_PROTOCOL.into());
         let route = route.table($way.table);
         match ($way.device, $way.gateway) {
             (Some(device), Some(IpAddr::$family(gateway))) => {
@@ -41,7 +41,7 @@ macro_rules! route {
     }};
 }
 
-impl Way {
+impl MeshRoute {
     /// An unreachable route, which keeps traffic from leaking to the LAN router.
     pub(super) const fn nowhere(to: Subnet) -> Self {
         Self { to, device: None, gateway: None, table: MAIN }
@@ -83,7 +83,7 @@ pub(super) async fn through(
     let Some(link) = kernel.get_link_by_name(device).await? else { return Ok(BTreeSet::new()) };
     let routes = kernel.get_routes_for_table(MAIN).await?;
     let ours = routes.iter().filter(|route| {
-        route.protocol() == RouteProtocol::from(MADE_BY) && route.oif() == Some(link.ifindex())
+        route.protocol() == RouteProtocol::from(ROUTE_PROTOCOL) && route.oif() == Some(link.ifindex())
     });
     Ok(ours.filter_map(|it| Some(Subnet::new(*it.destination()?, it.dst_len()))).collect())
 }

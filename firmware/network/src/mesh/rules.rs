@@ -34,7 +34,7 @@ use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
 pub(super) const TABLE: &str = "bramble";
 /// A chain whose rules never change.
-pub(super) const LASTING_CHAIN: &str = "guard";
+pub(super) const STATIC_CHAIN: &str = "guard";
 /// The node's peer and remote API ports, which containers must not reach.
 const OWN_PORTS: [u16; 3] = [PORT, 2376, 7443];
 const DNS: u16 = 53;
@@ -63,7 +63,7 @@ impl Rules {
     }
 
     /// Forces the table to be read again after an external change.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.known = None;
     }
 
@@ -76,7 +76,7 @@ impl Rules {
                 self.change(nothing.diff(&self.kernel).await).await?;
             }
             (Some(_), Some(known)) if without_tasks(&known) == without_tasks(plan) => {
-                if (&known.containers, &known.kept_in) != (&plan.containers, &plan.kept_in)
+                if (&known.containers, &known.without_egress) != (&plan.containers, &plan.without_egress)
                     || known.primaries != plan.primaries
                 {
                     let of = |plan| {
@@ -140,7 +140,7 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan.routes.clear();
     plan.proxy_backends.clear();
     plan.containers.clear();
-    plan.kept_in.clear();
+    plan.without_egress.clear();
     plan.primaries.clear();
     plan.frontends.values_mut().for_each(|slots| slots.targets.clear());
     plan
@@ -149,7 +149,7 @@ fn without_tasks(plan: &Plan) -> Plan {
 fn table(plan: &Plan, own: MeshNode, known: Option<&Plan>) -> NftablesConfig {
     NftablesConfig::new().table(TABLE, Family::Inet, |table| {
         let table = sets(table, plan);
-        let table = super::volume_tunnel::guard(guard(table, plan), LASTING_CHAIN);
+        let table = super::volume_tunnel::guard(guard(table, plan), STATIC_CHAIN);
         let table = remember_nodes(table);
         let mut table = balance(table, plan, known);
         // A routed task on the host network may listen on the LAN address alone.
@@ -178,7 +178,7 @@ fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
         .set("themselves", |set| {
             set.key_type(both).elements(plan.containers.iter().filter_map(pair))
         })
-        .set("kept-in", |set| set.elements(plan.kept_in.iter().filter_map(ipv4)))
+        .set("kept-in", |set| set.elements(plan.without_egress.iter().filter_map(ipv4)))
 }
 
 fn address(ip: IpAddr) -> SetElement {
@@ -204,16 +204,16 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let before = BaseChain::filter(FilterHook::Prerouting, Priority::Custom(BEFORE_TRACKING));
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let table = table
-        .chain(LASTING_CHAIN, |chain| chain.base(before))
-        .rule(LASTING_CHAIN, |it| {
+        .chain(STATIC_CHAIN, |chain| chain.base(before))
+        .rule(STATIC_CHAIN, |it| {
             it.match_iif_prefix(PREFIX).match_fib_missing(FibFlags::SADDR | FibFlags::IIF).drop()
         })
-        .rule(LASTING_CHAIN, |it| {
+        .rule(STATIC_CHAIN, |it| {
             it.match_udp_dport(PORT).match_not_in_set(PacketField::Ip4Saddr, "boards").drop()
         })
         // Every packet passes this chain, so keep the common case to one comparison.
         .chain("loopback", |chain| chain)
-        .try_rule(LASTING_CHAIN, |it| it.match_daddr_v4(loopback, 8).try_jump("loopback"))
+        .try_rule(STATIC_CHAIN, |it| it.match_daddr_v4(loopback, 8).try_jump("loopback"))
         .rule("loopback", |it| look_up(it, PortProtocol::Udp).accept())
         .rule("loopback", |it| look_up(it, PortProtocol::Tcp).accept())
         .rule("loopback", |it| it.match_iif_prefix(PREFIX).drop())
@@ -221,7 +221,7 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     // Plaintext tunnel traffic for an encrypted network is forged.
     plan.encrypted.iter().fold(table, |table, subnet| {
         let (first, prefix) = (subnet.first(), subnet.prefix());
-        table.rule(LASTING_CHAIN, |it| it.match_iif(TUNNEL).match_daddr(first, prefix).drop())
+        table.rule(STATIC_CHAIN, |it| it.match_iif(TUNNEL).match_daddr(first, prefix).drop())
     })
 }
 
@@ -284,7 +284,7 @@ fn balance(
         });
     }
     if plan.has_ipv6() {
-        table = ipv6::lead_to_ports(table);
+        table = ipv6::jump_to_ports(table);
     }
     table = node_ports::lead(table, plan);
     for (frontend, slots) in &plan.frontends {

@@ -23,7 +23,7 @@ use super::{
     KernelError, SECURE_PORT, explain,
     keys::TunnelKeys,
     plan::{Peer, Plan, Secure},
-    routes::{self, Way},
+    routes::{self, MeshRoute},
 };
 
 /// The interface name.
@@ -32,7 +32,7 @@ const SECURE: &str = "bramble1";
 const MTU: u32 = 1420;
 /// The longest possible keepalive interval, in seconds. Keepalives are not needed, but enabling
 /// them starts a handshake immediately.
-const GREETING: u16 = u16::MAX;
+const KEEPALIVE_SECONDS: u16 = u16::MAX;
 
 /// The tunnel, while a container of this node needs it.
 pub(super) struct SecureTunnel {
@@ -79,7 +79,7 @@ impl SecureTunnel {
             }
         }
         for subnet in wanted.subnets.difference(&device.known.subnets.clone()) {
-            let replaced = Way::through(*subnet, SECURE).replace(&self.kernel).await;
+            let replaced = MeshRoute::through(*subnet, SECURE).replace(&self.kernel).await;
             replaced.map_err(explain(format!("route to {subnet}")))?;
             device.known.subnets.insert(*subnet);
         }
@@ -116,7 +116,7 @@ impl SecureTunnel {
         }
         for subnet in device.known.subnets.difference(&wanted.subnets).copied().collect::<Vec<_>>()
         {
-            let removed = Way::through(subnet, SECURE).remove(&self.kernel).await;
+            let removed = MeshRoute::through(subnet, SECURE).remove(&self.kernel).await;
             removed.map_err(explain(format!("remove the route to {subnet}")))?;
             device.known.subnets.remove(&subnet);
         }
@@ -158,7 +158,7 @@ impl Device {
         }
         let set = |it: WgPeerBuilder| {
             let it = it.endpoint(peer.endpoint).allowed_ips(allowed(peer));
-            it.persistent_keepalive(GREETING)
+            it.persistent_keepalive(KEEPALIVE_SECONDS)
         };
         self.settings.set_peer_by_name(SECURE, key, set).await.map_err(action())
     }

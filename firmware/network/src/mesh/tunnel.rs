@@ -19,7 +19,7 @@ use nlink::{
 use super::{
     KernelError, PORT, TUNNEL, explain,
     plan::{MeshNode, Plan},
-    routes::{MADE_BY, MAIN, Way},
+    routes::{ROUTE_PROTOCOL, MAIN, MeshRoute},
 };
 use crate::{
     linked::{MTU, OVERHEAD, RESOLVER},
@@ -87,7 +87,7 @@ impl Tunnel {
         let routes = self.kernel.get_routes_for_table(MAIN).await;
         for route in routes.map_err(explain("list the routes"))? {
             let Some(ip) = route.destination().copied() else { continue };
-            if route.protocol() != RouteProtocol::from(MADE_BY) {
+            if route.protocol() != RouteProtocol::from(ROUTE_PROTOCOL) {
                 continue;
             }
             match route.gateway() {
@@ -168,7 +168,7 @@ impl Tunnel {
         }
         self.known.has_ipv6 |= is_ipv6_new;
         for subnet in plan.unrouted().difference(&self.known.subnets.clone()) {
-            let replaced = Way::nowhere(*subnet).replace(&self.kernel).await;
+            let replaced = MeshRoute::nowhere(*subnet).replace(&self.kernel).await;
             replaced.map_err(explain(format!("add an unreachable route for {subnet}")))?;
             self.known.subnets.insert(*subnet);
         }
@@ -194,7 +194,7 @@ impl Tunnel {
                 IpAddr::V4(_) => node.ip.into(),
                 IpAddr::V6(_) => node.link_local().into(),
             };
-            let way = Way { gateway: Some(gateway), ..Way::through(alone(*ip), TUNNEL) };
+            let way = MeshRoute { gateway: Some(gateway), ..MeshRoute::through(alone(*ip), TUNNEL) };
             let replaced = way.replace(&self.kernel).await;
             replaced.map_err(explain(format!("route to {ip} via node {}", node.ip)))?;
             self.known.routes.insert(*ip, *number);
@@ -207,14 +207,14 @@ impl Tunnel {
         let gone = self.known.routes.keys().filter(|ip| !plan.routes.contains_key(ip));
         for ip in gone.copied().collect::<Vec<_>>() {
             // Matches any next hop.
-            let removed = Way::through(alone(ip), TUNNEL).remove(&self.kernel).await;
+            let removed = MeshRoute::through(alone(ip), TUNNEL).remove(&self.kernel).await;
             removed.map_err(explain(format!("remove the route to {ip}")))?;
             self.known.routes.remove(&ip);
         }
         for subnet in self.known.subnets.difference(&plan.unrouted()).copied().collect::<Vec<_>>() {
             // If the subnet is still planned, a route through a device has replaced this one.
             if !plan.subnets.contains(&subnet) {
-                let removed = Way::nowhere(subnet).remove(&self.kernel).await;
+                let removed = MeshRoute::nowhere(subnet).remove(&self.kernel).await;
                 removed.map_err(explain(format!("remove the route to {subnet}")))?;
             }
             self.known.subnets.remove(&subnet);
@@ -240,7 +240,7 @@ impl Tunnel {
             self.known.has_ipv6 = false;
         }
         if plan.own.is_none() {
-            self.unmake().await?;
+            self.tear_down().await?;
             self.known = Known::default();
         }
         Ok(())
@@ -310,14 +310,14 @@ impl Tunnel {
         let routes = super::routes::through(&self.kernel, TUNNEL).await;
         for to in routes.map_err(explain("list the routes"))? {
             if !plan.subnets.iter().any(|subnet| subnet.holds(to)) {
-                let removed = Way::through(to, TUNNEL).remove(&self.kernel).await;
+                let removed = MeshRoute::through(to, TUNNEL).remove(&self.kernel).await;
                 removed.map_err(explain(format!("remove the route to {to}")))?;
             }
         }
         Ok(())
     }
 
-    async fn unmake(&self) -> Result<(), KernelError> {
+    async fn tear_down(&self) -> Result<(), KernelError> {
         let removed = self.kernel.del_link_if_exists(TUNNEL).await;
         removed.map(drop).map_err(explain("remove the tunnel"))
     }
@@ -330,10 +330,10 @@ impl Tunnel {
         self.kernel.replace_fdb(way).await.map_err(explain(action()))?;
         let neighbour = Neighbor::new_v4(TUNNEL, node.ip).lladdr(hardware).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
-        let to_node = Ipv4Route::new(node.ip, 32).dev(TUNNEL).protocol(MADE_BY.into());
+        let to_node = Ipv4Route::new(node.ip, 32).dev(TUNNEL).protocol(ROUTE_PROTOCOL.into());
         self.kernel.replace_route(to_node).await.map_err(explain(action()))?;
         let back = Ipv4Route::default_route().gateway(node.ip).dev(TUNNEL).onlink();
-        let back = back.table(TABLES + u32::from(node.number)).protocol(MADE_BY.into());
+        let back = back.table(TABLES + u32::from(node.number)).protocol(ROUTE_PROTOCOL.into());
         self.kernel.replace_route(back).await.map_err(explain(action()))?;
         self.add_rules(answers(RuleBuilder::v4(), node.number)).await
     }
@@ -343,10 +343,10 @@ impl Tunnel {
         let neighbour = Neighbor::new_v6(TUNNEL, node.link_local());
         let neighbour = neighbour.lladdr(hardware(node.number)).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
-        let back = Way {
+        let back = MeshRoute {
             gateway: Some(node.link_local().into()),
             table: TABLES + u32::from(node.number),
-            ..Way::through(Subnet::new(Ipv6Addr::UNSPECIFIED.into(), 0), TUNNEL)
+            ..MeshRoute::through(Subnet::new(Ipv6Addr::UNSPECIFIED.into(), 0), TUNNEL)
         };
         back.replace(&self.kernel).await.map_err(explain(action()))?;
         self.add_rules(answers(RuleBuilder::v6(), node.number)).await
@@ -380,7 +380,7 @@ fn alone(ip: IpAddr) -> Subnet {
 /// encapsulated packets by the main table. The latter are matched by input interface, because a
 /// port match would make the kernel dissect every packet.
 fn answers(family: RuleBuilder, number: u16) -> [RuleBuilder; 2] {
-    let marked = family.fwmark(mark(number)).protocol(MADE_BY);
+    let marked = family.fwmark(mark(number)).protocol(ROUTE_PROTOCOL);
     [
         marked.clone().priority(RULE_TUNNEL).iif("lo").table(MAIN),
         marked.priority(RULE_MARKED).table(TABLES + u32::from(number)),

@@ -48,10 +48,10 @@ impl Query {
             return None;
         }
         let message = Message::from_octets(bytes.to_vec()).ok()?;
-        let is_sound = !message.header().qr()
+        let is_valid = !message.header().qr()
             && message.sole_question().is_ok_and(|question| !question.qname().is_compressed());
         let end = question_end(&message);
-        is_sound.then_some(Self { message, end })
+        is_valid.then_some(Self { message, end })
     }
 
     /// The question, if this is a standard query of class IN or ANY.

@@ -9,7 +9,7 @@ use bramble_cluster::{ContainerId, NetworkId, NetworkMap, Subnet};
 use domain::base::iana::Rtype;
 
 use super::{
-    Asker,
+    DnsClient,
     answer::{Answer, Question, Record, is_shared, is_wanted, reversed},
 };
 use crate::linked::{Identity, LinkMap};
@@ -69,7 +69,7 @@ impl OwnNames {
     pub(super) fn itself(
         &self,
         question: &Question,
-        asker: &Asker,
+        asker: &DnsClient,
         map: &NetworkMap,
     ) -> Option<Answer> {
         let (identity, ips) = self.identities.get(&asker.container)?;
@@ -85,7 +85,7 @@ impl OwnNames {
     }
 
     /// Answers a container's question. Returns `None` if the lookup should continue elsewhere.
-    pub(super) fn answer(&self, question: &Question, asker: &Asker) -> Option<Answer> {
+    pub(super) fn answer(&self, question: &Question, asker: &DnsClient) -> Option<Answer> {
         let mut name = question.name.to_ascii_lowercase();
         let own = || asker.networks.iter().filter_map(|id| self.networks.get(id));
         if let Some(ip) = reversed(&name) {
@@ -147,7 +147,7 @@ mod tests {
         let names = OwnNames::of(&containers);
         let ask = |name: &str, network: u8| {
             let question = Question { name: name.to_owned(), kind: Rtype::ANY };
-            let asker = Asker {
+            let asker = DnsClient {
                 container: ContainerId::default(),
                 networks: vec![NetworkId::from_random(network.into())],
                 resolvers: Vec::new(),

@@ -9,28 +9,28 @@ use std::{
 use bramble_cluster::ContainerId;
 
 /// The limit per container.
-const PLACES_EACH: usize = 256;
+const MAX_PERMITS_PER_CONTAINER: usize = 256;
 /// The total limit.
-const PLACES: usize = 1_024;
+const MAX_PERMITS: usize = 1_024;
 
 /// Permits in use per container. Unknown clients share one quota.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Places(Arc<Mutex<BTreeMap<Option<ContainerId>, usize>>>);
+pub(super) struct Permits(Arc<Mutex<BTreeMap<Option<ContainerId>, usize>>>);
 
 /// A permit, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
-    places: Places,
+    places: Permits,
     container: Option<ContainerId>,
 }
 
-impl Places {
+impl Permits {
     /// Takes a permit unless a limit is reached.
     pub(super) fn take(&self, container: Option<ContainerId>) -> Option<Place> {
         let mut taken = self.taken();
         let all: usize = taken.values().sum();
         let its = taken.entry(container).or_default();
-        if *its >= PLACES_EACH || all >= PLACES {
+        if *its >= MAX_PERMITS_PER_CONTAINER || all >= MAX_PERMITS {
             return None;
         }
         *its += 1;
@@ -63,9 +63,9 @@ mod tests {
 
     #[test]
     fn one_container_cannot_take_all_permits() {
-        let places = Places::default();
-        let greedy: Vec<_> = (0..PLACES).filter_map(|_| places.take(container(1))).collect();
-        assert_eq!(greedy.len(), PLACES_EACH);
+        let places = Permits::default();
+        let greedy: Vec<_> = (0..MAX_PERMITS).filter_map(|_| places.take(container(1))).collect();
+        assert_eq!(greedy.len(), MAX_PERMITS_PER_CONTAINER);
         assert!(places.take(container(2)).is_some() && places.take(None).is_some());
         drop(greedy);
         assert!(places.take(container(1)).is_some());
@@ -74,9 +74,9 @@ mod tests {
 
     #[test]
     fn the_total_limit_applies_across_containers() {
-        let places = Places::default();
-        let everybody = (0..PLACES as u128).flat_map(|number| [container(number); 2]);
+        let places = Permits::default();
+        let everybody = (0..MAX_PERMITS as u128).flat_map(|number| [container(number); 2]);
         let taken: Vec<_> = everybody.filter_map(|container| places.take(container)).collect();
-        assert_eq!(taken.len(), PLACES);
+        assert_eq!(taken.len(), MAX_PERMITS);
     }
 }

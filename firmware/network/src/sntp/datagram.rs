@@ -21,13 +21,13 @@ const LATEST_S: u64 = 4_102_444_800;
 
 /// Why a response was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum AnswerError {
+pub(super) enum ResponseError {
     /// The response does not match the request.
     #[error("the response does not match the request")]
     Foreign,
     /// The server sent a kiss-of-death packet.
     #[error("the server sent a kiss-of-death packet ({code})")]
-    Unwelcome {
+    KissOfDeath {
         /// The kiss code.
         code: String,
     },
@@ -36,7 +36,7 @@ pub(super) enum AnswerError {
     Unsynchronized,
     /// The response is implausible.
     #[error("invalid response: {what}")]
-    Insane {
+    Implausible {
         /// The failed check.
         what: &'static str,
     },
@@ -57,34 +57,34 @@ pub(super) fn read(
     nonce: [u8; 8],
     sent_at: SystemTime,
     took: Duration,
-) -> Result<Sample, AnswerError> {
-    let insane = |what| Err(AnswerError::Insane { what });
-    let Some(bytes) = bytes.first_chunk::<SIZE>() else { return Err(AnswerError::Foreign) };
+) -> Result<Sample, ResponseError> {
+    let implausible = |what| Err(ResponseError::Implausible { what });
+    let Some(bytes) = bytes.first_chunk::<SIZE>() else { return Err(ResponseError::Foreign) };
     if bytes[0] & 7 != MODE_SERVER || bytes[24..32] != nonce {
-        return Err(AnswerError::Foreign);
+        return Err(ResponseError::Foreign);
     }
     let stratum = bytes[1];
     // A server that has no time yet also reports stratum 0, with another code or none.
     if stratum == 0 && matches!(&bytes[12..16], b"RATE" | b"DENY" | b"RSTR") {
         let code = bytes[12..16].iter().filter(|byte| byte.is_ascii_alphanumeric());
-        return Err(AnswerError::Unwelcome { code: code.map(|byte| char::from(*byte)).collect() });
+        return Err(ResponseError::KissOfDeath { code: code.map(|byte| char::from(*byte)).collect() });
     }
     if bytes[0] >> 6 == UNSYNCHRONIZED || !(1..=STRATUM_MAX).contains(&stratum) {
-        return Err(AnswerError::Unsynchronized);
+        return Err(ResponseError::Unsynchronized);
     }
     let (root_delay, root_dispersion) = (short(bytes, 4), short(bytes, 8));
     let root_error = root_delay / 2 + root_dispersion;
     if root_error > ERROR_MAX {
-        return insane("the root distance is too large");
+        return implausible("the root distance is too large");
     }
     let (Some(received), Some(answered)) = (timestamp(bytes, 32), timestamp(bytes, 40)) else {
-        return insane("the timestamp is out of range");
+        return implausible("the timestamp is out of range");
     };
     let Some(worked) = answered.checked_sub(received) else {
-        return insane("the transmit time precedes the receive time");
+        return implausible("the transmit time precedes the receive time");
     };
     if worked > took {
-        return insane("the processing time exceeds the round-trip time");
+        return implausible("the processing time exceeds the round-trip time");
     }
     let sent = nanoseconds(sent_at);
     let travelled = took - worked;
@@ -131,7 +131,7 @@ mod tests {
 
     use proptest::prelude::{any, prop_assert, proptest};
 
-    use super::{AnswerError, read, request};
+    use super::{ResponseError, read, request};
 
     const NONCE: [u8; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
     /// 2026-11-26 00:00:00, in seconds since 1900.
@@ -151,7 +151,7 @@ mod tests {
         bytes
     }
 
-    fn judge(bytes: &[u8]) -> Result<super::Sample, AnswerError> {
+    fn judge(bytes: &[u8]) -> Result<super::Sample, ResponseError> {
         read(bytes, NONCE, sent_at(), Duration::from_millis(20))
     }
 
@@ -170,27 +170,27 @@ mod tests {
             change(&mut bytes);
             judge(&bytes).expect_err("an invalid response")
         };
-        assert_eq!(with(&|bytes| bytes[0] = 4 << 3 | 3), AnswerError::Foreign);
-        assert_eq!(with(&|bytes| bytes[31] ^= 1), AnswerError::Foreign, "wrong nonce");
-        assert_eq!(judge(&answer()[..47]), Err(AnswerError::Foreign));
+        assert_eq!(with(&|bytes| bytes[0] = 4 << 3 | 3), ResponseError::Foreign);
+        assert_eq!(with(&|bytes| bytes[31] ^= 1), ResponseError::Foreign, "wrong nonce");
+        assert_eq!(judge(&answer()[..47]), Err(ResponseError::Foreign));
         let unwelcome = with(&|bytes| {
             bytes[1] = 0;
             bytes[12..16].copy_from_slice(b"RATE");
         });
-        assert_eq!(unwelcome, AnswerError::Unwelcome { code: "RATE".to_owned() });
-        assert_eq!(with(&|bytes| bytes[0] |= 0xc0), AnswerError::Unsynchronized);
-        assert_eq!(with(&|bytes| bytes[1] = 0), AnswerError::Unsynchronized);
-        assert_eq!(with(&|bytes| bytes[1] = 16), AnswerError::Unsynchronized);
+        assert_eq!(unwelcome, ResponseError::KissOfDeath { code: "RATE".to_owned() });
+        assert_eq!(with(&|bytes| bytes[0] |= 0xc0), ResponseError::Unsynchronized);
+        assert_eq!(with(&|bytes| bytes[1] = 0), ResponseError::Unsynchronized);
+        assert_eq!(with(&|bytes| bytes[1] = 16), ResponseError::Unsynchronized);
         type Change<'a> = &'a dyn Fn(&mut [u8; 48]);
-        let insane: [Change<'_>; 5] = [
+        let implausible: [Change<'_>; 5] = [
             &|bytes| bytes[8..12].copy_from_slice(&[0, 3, 0, 0]),
             &|bytes| bytes[40..48].fill(0),
             &|bytes| bytes[32..36].copy_from_slice(&(NOW_S + 4).to_be_bytes()),
             &|bytes| bytes[40..44].copy_from_slice(&(NOW_S + 9).to_be_bytes()),
             &|bytes| bytes[32..36].copy_from_slice(&3_000_000_000_u32.to_be_bytes()),
         ];
-        for change in insane {
-            assert!(matches!(with(change), AnswerError::Insane { .. }));
+        for change in implausible {
+            assert!(matches!(with(change), ResponseError::Implausible { .. }));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use super::{AskError, Sample, ask, policy::UNWELCOME_PAUSE};
+use super::{QueryError, Sample, ask, policy::KISS_OF_DEATH_BACKOFF};
 
 /// Remembers which servers have refused requests, so that they are skipped while others are used.
 #[derive(Debug, Default)]
@@ -14,9 +14,9 @@ impl Fallback {
     /// The time of the first group that has one. Later groups are not contacted.
     ///
     /// # Errors
-    /// If no group has the time; [`AskError::Unwelcome`] only if all of them refuse requests.
-    pub async fn ask(&mut self, groups: &[Vec<String>]) -> Result<Sample, AskError> {
-        self.refused_at.retain(|_, at| at.elapsed() < UNWELCOME_PAUSE);
+    /// If no group has the time; [`QueryError::KissOfDeath`] only if all of them refuse requests.
+    pub async fn ask(&mut self, groups: &[Vec<String>]) -> Result<Sample, QueryError> {
+        self.refused_at.retain(|_, at| at.elapsed() < KISS_OF_DEATH_BACKOFF);
         let mut failures: Option<Vec<String>> = None;
         for group in groups {
             let mut servers = group.clone();
@@ -26,15 +26,15 @@ impl Fallback {
             }
             match ask(&servers).await {
                 Ok(sample) => return Ok(sample),
-                Err(AskError::Unwelcome) => {
+                Err(QueryError::KissOfDeath) => {
                     self.refused_at.extend(servers.into_iter().map(|it| (it, Instant::now())));
                 }
-                Err(AskError::Nobody { reasons }) => {
+                Err(QueryError::Nobody { reasons }) => {
                     failures.get_or_insert_default().extend(reasons)
                 }
                 Err(error) => failures.get_or_insert_default().push(error.to_string()),
             }
         }
-        Err(failures.map_or(AskError::Unwelcome, |reasons| AskError::Nobody { reasons }))
+        Err(failures.map_or(QueryError::KissOfDeath, |reasons| QueryError::Nobody { reasons }))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AskError, Sample};
+use super::{QueryError, Sample};
 
 /// The largest offset that causes no step. Leaders and certificates tolerate it.
 const TOLERATED_NS: u128 = 500_000_000;
@@ -12,9 +12,9 @@ const FAILED_PAUSE: Duration = Duration::from_secs(5);
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(900);
 /// Poll intervals in seconds after each success. The last repeats, because a crystal drifts by a
 /// few seconds a day.
-const SOUND_PAUSES: &[u64] = &[60, 300, 1800];
+const POLL_INTERVALS: &[u64] = &[60, 300, 1800];
 /// Backoff after a kiss-of-death packet.
-pub(super) const UNWELCOME_PAUSE: Duration = Duration::from_secs(3600);
+pub(super) const KISS_OF_DEATH_BACKOFF: Duration = Duration::from_secs(3600);
 
 /// The action to take after a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,11 +34,11 @@ pub struct Policy {
 
 impl Policy {
     /// Records a poll's outcome and decides what to do.
-    pub fn judge(&mut self, outcome: &Result<Sample, AskError>) -> Verdict {
+    pub fn judge(&mut self, outcome: &Result<Sample, QueryError>) -> Verdict {
         match outcome {
             Ok(sample) => {
                 self.failures = 0;
-                let seconds = SOUND_PAUSES[self.successes.min(SOUND_PAUSES.len() - 1)];
+                let seconds = POLL_INTERVALS[self.successes.min(POLL_INTERVALS.len() - 1)];
                 self.successes = self.successes.saturating_add(1);
                 let is_step = sample.ahead_ns.unsigned_abs() > TOLERATED_NS;
                 Verdict { is_step, pause: Duration::from_secs(seconds) }
@@ -47,7 +47,7 @@ impl Policy {
                 let doubled = FAILED_PAUSE * 2_u32.saturating_pow(self.failures.min(16));
                 self.failures = self.failures.saturating_add(1);
                 let pause = match error {
-                    AskError::Unwelcome => UNWELCOME_PAUSE,
+                    QueryError::KissOfDeath => KISS_OF_DEATH_BACKOFF,
                     _ => doubled.min(FAILED_PAUSE_MAX),
                 };
                 Verdict { is_step: false, pause }
@@ -61,9 +61,9 @@ mod tests {
     use std::time::Duration;
 
     use super::{Policy, Verdict};
-    use crate::sntp::{AskError, Sample};
+    use crate::sntp::{QueryError, Sample};
 
-    fn off_by(milliseconds: i128) -> Result<Sample, AskError> {
+    fn off_by(milliseconds: i128) -> Result<Sample, QueryError> {
         Ok(Sample { ahead_ns: milliseconds * 1_000_000, error: Duration::from_millis(5) })
     }
 
@@ -83,7 +83,7 @@ mod tests {
     #[test]
     fn failed_polls_back_off() {
         let mut policy = Policy::default();
-        let silent = || Err(AskError::Nobody { reasons: vec![] });
+        let silent = || Err(QueryError::Nobody { reasons: vec![] });
         let pauses: Vec<u64> = (0..10).map(|_| policy.judge(&silent()).pause.as_secs()).collect();
         assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 320, 640, 900, 900]);
         policy.judge(&off_by(0));
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_refusal_pauses_polling_for_an_hour() {
-        let verdict = Policy::default().judge(&Err(AskError::Unwelcome));
+        let verdict = Policy::default().judge(&Err(QueryError::KissOfDeath));
         assert_eq!(verdict.pause, Duration::from_secs(3600));
     }
 }

@@ -148,7 +148,7 @@ impl Kernel {
             if kept != Some((index, address)) {
                 let removed = self.0.del_address_by_index(index, address.into(), 32).await;
                 let action = format!("release the floating IP {address}");
-                absent_is_fine(removed).map_err(explain(action))?;
+                ignore_not_found(removed).map_err(explain(action))?;
             }
         }
         Ok(())
@@ -171,7 +171,7 @@ impl Kernel {
         for (address, prefix) in plan.remove {
             let action = format!("remove {address} from {name}");
             let removed = self.0.del_address_by_index(link.index, address.into(), prefix).await;
-            absent_is_fine(removed).map_err(explain(action))?;
+            ignore_not_found(removed).map_err(explain(action))?;
         }
         if let Some((address, prefix)) = wanted.address {
             let broadcast = address | Ipv4Addr::from_bits(!crate::dhcp::message::mask(prefix));
@@ -190,7 +190,7 @@ impl Kernel {
             let config = route_config(link.index, &route, false);
             let removed = self.0.del_route(config).await;
             let action = format!("remove the route to {} on {name}", route.destination);
-            absent_is_fine(removed).map_err(explain(action))?;
+            ignore_not_found(removed).map_err(explain(action))?;
         }
         for (route, is_on_link) in plan.add {
             let added = self.0.replace_route(route_config(link.index, &route, is_on_link)).await;
@@ -245,7 +245,7 @@ fn route_config(index: u32, route: &KernelRoute, is_on_link: bool) -> Ipv4Route 
     if is_on_link { config.onlink() } else { config }
 }
 
-fn absent_is_fine(result: Result<(), nlink::netlink::Error>) -> Result<(), nlink::netlink::Error> {
+fn ignore_not_found(result: Result<(), nlink::netlink::Error>) -> Result<(), nlink::netlink::Error> {
     match result {
         Err(error) if error.is_not_found() => Ok(()),
         result => result,

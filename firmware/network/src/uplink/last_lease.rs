@@ -18,7 +18,7 @@ use crate::{
     arp::Arp,
     dhcp::{
         lease::Lease,
-        message::{HardwareAddress, is_of_a_host},
+        message::{HardwareAddress, is_unicast_host},
     },
 };
 
@@ -52,7 +52,7 @@ impl Binding {
     }
 
     fn is_valid(&self) -> bool {
-        is_of_a_host(&self.address)
+        is_unicast_host(&self.address)
             && (1..=32).contains(&self.prefix)
             && self.routes.iter().all(|(_, prefix, _)| *prefix <= 32)
             && self.domain.iter().all(|name| name.bytes().all(|byte| byte.is_ascii_graphic()))

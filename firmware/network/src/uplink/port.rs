@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// How long to wait for DHCP before probing a fallback address, which itself takes some seconds.
-const SERVERS_HAVE: Duration = Duration::from_millis(1500);
+const DHCP_WAIT: Duration = Duration::from_millis(1500);
 /// A second conflict within this time declines a leased address.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the kernel keeps an address after its lease, so that the port can take it over.
@@ -144,7 +144,7 @@ impl Port {
         if let Method::Static { .. } = self.settings.method {
             self.apply().await?;
         }
-        self.look_at_link();
+        self.handle_link_change();
         loop {
             if self.has_carrier {
                 self.tick().await?;
@@ -153,17 +153,17 @@ impl Port {
             tokio::select! {
                 changed = self.link.changed() => {
                     changed.map_err(|_| PortError::Unwatched)?;
-                    self.look_at_link();
+                    self.handle_link_change();
                 }
                 bytes = self.dhcp.receive() => {
                     if let Ok(bytes) = bytes {
-                        self.hear_server(&bytes).await?;
+                        self.handle_dhcp(&bytes).await?;
                     }
                 }
                 bytes = self.arp.receive() => {
                     // The socket returns one error when its interface goes down.
                     if let Some(arp) = bytes.ok().and_then(|bytes| Arp::decode(&bytes)) {
-                        self.hear_neighbour(&arp).await?;
+                        self.handle_arp(&arp).await?;
                     }
                 }
                 () = tokio::time::sleep_until(due.into()) => {}
@@ -172,7 +172,7 @@ impl Port {
     }
 
     /// Handles a change of carrier or MAC address.
-    fn look_at_link(&mut self) {
+    fn handle_link_change(&mut self) {
         let link = self.link.borrow_and_update().clone();
         let now = Instant::now();
         if let Some(hardware) = link.hardware.filter(|hardware| *hardware != self.hardware) {
@@ -186,10 +186,10 @@ impl Port {
             self.claim.plugged_in(now);
             let has_expired = self.lease.as_ref().is_some_and(|(_, until)| *until <= now);
             if has_expired || self.last.usable().is_none() {
-                self.last.probe_from(now + SERVERS_HAVE);
+                self.last.probe_from(now + DHCP_WAIT);
             }
             self.client.prefer(self.last.address().filter(|_| self.lease.is_none()));
-            self.claim_at = Some(now + SERVERS_HAVE);
+            self.claim_at = Some(now + DHCP_WAIT);
         }
         self.has_carrier = link.has_carrier;
     }
@@ -221,21 +221,21 @@ impl Port {
         let now = Instant::now();
         if self.client.wake_at() <= now {
             let mut orders = self.client.tick(now);
-            if orders.contains(&client::Order::GiveUp) {
+            if orders.contains(&client::Action::GiveUp) {
                 // The lease has expired, but no server has revoked it: its address stays in use.
-                orders.retain(|order| *order != client::Order::GiveUp);
+                orders.retain(|order| *order != client::Action::GiveUp);
                 self.lease = None;
                 self.client.prefer(self.last.address());
                 self.apply().await?;
             }
-            self.obey_client(orders, now).await?;
+            self.perform_dhcp_actions(orders, now).await?;
         }
         if self.last.wake_at().is_some_and(|at| at <= now) {
             if let Some(probe) = self.last.step(now) {
-                self.tell_segment(&probe);
+                self.broadcast_arp(&probe);
             } else if let Some(address) = self.last.address() {
                 self.apply().await?;
-                self.tell_segment(&Arp::announcement(self.hardware, address));
+                self.broadcast_arp(&Arp::announcement(self.hardware, address));
             }
         }
         if self.last.address().is_none() {
@@ -243,28 +243,28 @@ impl Port {
                 self.claim.make(now);
             }
             let orders = self.claim.tick(now);
-            self.obey_claim(orders).await?;
+            self.perform_claim_actions(orders).await?;
         }
         Ok(())
     }
 
-    async fn hear_server(&mut self, bytes: &[u8]) -> Result<(), PortError> {
+    async fn handle_dhcp(&mut self, bytes: &[u8]) -> Result<(), PortError> {
         if !self.is_dynamic() {
             return Ok(());
         }
         let now = Instant::now();
-        let orders = self.client.hear(bytes, now);
-        self.obey_client(orders, now).await
+        let orders = self.client.handle_packet(bytes, now);
+        self.perform_dhcp_actions(orders, now).await
     }
 
-    async fn hear_neighbour(&mut self, arp: &Arp) -> Result<(), PortError> {
+    async fn handle_arp(&mut self, arp: &Arp) -> Result<(), PortError> {
         let now = Instant::now();
         if self.last.usable().is_none() && self.is_dynamic() {
             if self.last.is_contested(arp) {
                 return self.give_up(now).await;
             }
-            let orders = self.claim.hear(arp, now);
-            return self.obey_claim(orders).await;
+            let orders = self.claim.handle_packet(arp, now);
+            return self.perform_claim_actions(orders).await;
         }
         let Some((address, _)) = self.wanted(now).address else { return Ok(()) };
         if arp.sender == self.hardware || arp.sender_address != address {
@@ -278,30 +278,30 @@ impl Port {
                 return self.give_up(now).await;
             }
             let orders = self.client.conflict(now);
-            return self.obey_client(orders, now).await;
+            return self.perform_dhcp_actions(orders, now).await;
         }
         if !is_second {
             self.defended = Some(now);
-            self.tell_segment(&Arp::announcement(self.hardware, address));
+            self.broadcast_arp(&Arp::announcement(self.hardware, address));
         }
         let [a, b, c, d, e, f] = arp.sender;
         self.conflict = Some(format!(
             "address conflict: another device ({a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}) \
              also uses {address}"
         ));
-        self.tell();
+        self.publish_status();
         Ok(())
     }
 
-    async fn obey_client(
+    async fn perform_dhcp_actions(
         &mut self,
-        orders: Vec<client::Order>,
+        orders: Vec<client::Action>,
         now: Instant,
     ) -> Result<(), PortError> {
         for order in orders {
             match order {
-                client::Order::Send { to, bytes } => self.send(to, &bytes).await,
-                client::Order::Take { lease, until } => {
+                client::Action::Send { to, bytes } => self.send(to, &bytes).await,
+                client::Action::Take { lease, until } => {
                     let is_new = self.lease.as_ref().is_none_or(|(held, _)| *held != lease);
                     self.last.set(Some(Binding::new(self.hardware, lease.clone())));
                     self.lease = Some((lease, until));
@@ -313,11 +313,11 @@ impl Port {
                     self.apply().await?;
                     let address = self.lease.as_ref().map(|(lease, _)| lease.address);
                     if let Some(address) = address.filter(|_| is_new) {
-                        self.tell_segment(&Arp::announcement(self.hardware, address));
+                        self.broadcast_arp(&Arp::announcement(self.hardware, address));
                     }
                     self.last.save().await;
                 }
-                client::Order::GiveUp => self.give_up(now).await?,
+                client::Action::GiveUp => self.give_up(now).await?,
             }
         }
         Ok(())
@@ -328,21 +328,21 @@ impl Port {
         self.lease = None;
         self.last.set(None);
         self.client.prefer(None);
-        self.claim_at = Some(now + SERVERS_HAVE);
+        self.claim_at = Some(now + DHCP_WAIT);
         self.apply().await?;
         self.last.save().await;
         Ok(())
     }
 
-    async fn obey_claim(&mut self, orders: Vec<link_local::Order>) -> Result<(), PortError> {
+    async fn perform_claim_actions(&mut self, orders: Vec<link_local::Action>) -> Result<(), PortError> {
         for order in orders {
             match order {
-                link_local::Order::Send(arp) => self.tell_segment(&arp),
-                link_local::Order::Take(address) => {
+                link_local::Action::Send(arp) => self.broadcast_arp(&arp),
+                link_local::Action::Take(address) => {
                     self.chosen = Some(address);
                     self.apply().await?;
                 }
-                link_local::Order::GiveUp => {
+                link_local::Action::GiveUp => {
                     self.chosen = None;
                     self.apply().await?;
                 }
@@ -355,11 +355,11 @@ impl Port {
     async fn send(&mut self, to: Option<Ipv4Addr>, bytes: &[u8]) {
         let sent = self.dhcp.send(to, bytes).await;
         self.silence = sent.err().map(|error| format!("cannot request a DHCP lease: {error}"));
-        self.tell();
+        self.publish_status();
     }
 
     /// Broadcasts an ARP packet. A failed send is treated as packet loss.
-    fn tell_segment(&self, arp: &Arp) {
+    fn broadcast_arp(&self, arp: &Arp) {
         let _ = self.arp.send_to(None, &arp.encode());
     }
 
@@ -368,7 +368,7 @@ impl Port {
         let link = self.link.borrow().clone();
         let wanted = self.wanted(Instant::now());
         self.kernel.apply(&link, &wanted).await?;
-        self.tell();
+        self.publish_status();
         Ok(())
     }
 
@@ -393,7 +393,7 @@ impl Port {
         Wanted { address, lifetime_s: None, routes: Vec::new(), metric }
     }
 
-    fn tell(&self) {
+    fn publish_status(&self) {
         let addresses = |list: &[Ipv4Addr]| list.iter().copied().map(IpAddr::V4).collect();
         let mut report = Report {
             problem: self.conflict.clone().or_else(|| self.silence.clone()),
@@ -436,12 +436,12 @@ mod tests {
         let mut port = Port::open(settings, link.subscribe(), report, 0).expect("this needs root");
         let plug = |is_in| link.send_modify(|link| link.has_carrier = is_in);
         plug(true);
-        port.look_at_link();
+        port.handle_link_change();
         assert_eq!(port.client.tick(Instant::now()).len(), 1);
 
         plug(false);
         plug(true);
-        port.look_at_link();
+        port.handle_link_change();
         assert_eq!(port.client.tick(Instant::now()).len(), 1);
     }
 }

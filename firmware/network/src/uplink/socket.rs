@@ -15,7 +15,7 @@ use crate::dhcp::message::{CLIENT_PORT, HardwareAddress, SERVER_PORT, SIZE_MAX};
 /// Maximum size of an ARP packet on Ethernet, including padding.
 const ARP_SIZE_MAX: usize = 128;
 const ETHERTYPE_ARP: u16 = 0x0806;
-const EVERYBODY: HardwareAddress = [255; 6];
+const BROADCAST_MAC: HardwareAddress = [255; 6];
 
 /// A DHCP client socket on one interface, which need not have an address.
 #[derive(Debug)]
@@ -62,13 +62,13 @@ impl ArpSocket {
         // Without a protocol, the socket receives nothing until it is bound to the interface.
         let socket = Socket::new(Domain::PACKET, Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
-        socket.bind(&address(index, EVERYBODY)?)?;
+        socket.bind(&address(index, BROADCAST_MAC)?)?;
         Ok(Self { socket: register(socket)?, index })
     }
 
     /// Sends to one device, or broadcasts.
     pub(crate) fn send_to(&self, to: Option<HardwareAddress>, bytes: &[u8]) -> io::Result<()> {
-        let to = address(self.index, to.unwrap_or(EVERYBODY))?;
+        let to = address(self.index, to.unwrap_or(BROADCAST_MAC))?;
         self.socket.get_ref().send_to(bytes, &to).map(|_| ())
     }
 

@@ -26,7 +26,7 @@ pub(crate) struct Policy {
 
 /// A received client message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct ClientMessage {
     /// The kind of message: 1 discover, 3 request, 4 decline.
     pub(crate) kind: u8,
     /// The client's current address.
@@ -38,7 +38,7 @@ pub(crate) struct Heard {
 /// A server that runs until it is dropped.
 pub(crate) struct DhcpServer {
     policy: Arc<Mutex<Policy>>,
-    heard: Arc<Mutex<Vec<Heard>>>,
+    heard: Arc<Mutex<Vec<ClientMessage>>>,
     _helper: Helper,
 }
 
@@ -56,7 +56,7 @@ impl DhcpServer {
                 let Ok((length, from)) = socket.recv_from(&mut bytes) else { continue };
                 let policy = policy_there.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let query = &bytes[..length];
-                let told = Heard {
+                let told = ClientMessage {
                     kind: option(query, 53).map_or(0, |value| value[0]),
                     has: address(&query[12..16]),
                     hostname: option(query, 12)
@@ -79,7 +79,7 @@ impl DhcpServer {
     }
 
     /// The messages received so far.
-    pub(crate) fn heard(&self) -> Vec<Heard> {
+    pub(crate) fn heard(&self) -> Vec<ClientMessage> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

@@ -70,9 +70,9 @@ impl Discovery {
         token: &JoinToken,
         managers: &[SocketAddr],
     ) -> Result<(), JoinError> {
-        let place = self.peering.ask_by_token(token, managers).await?;
+        let place = self.peering.request_membership_by_token(token, managers).await?;
         let (into, was_member) = (place.cluster(), self.is_member());
-        self.peering.take_place(place)?;
+        self.peering.install_membership(place)?;
         if was_member && let Err(error) = leave::discard_log_at_next_start(&self.data_dir) {
             error!(%error, "failed to mark the unused cluster's Raft log for removal");
         }

@@ -10,7 +10,7 @@ use std::{
 
 use bramble_host::{Places, clock};
 use bramble_network::{
-    sntp::{AskError, Fallback, Policy},
+    sntp::{QueryError, Fallback, Policy},
     uplink::Status,
 };
 use tokio::{
@@ -54,7 +54,7 @@ pub(super) async fn synchronize(
         let outcome = fallback.ask(&servers).await;
         let mut verdict = policy.judge(&outcome);
         unset_since = unset_since.filter(|_| outcome.is_err());
-        if unset_since.is_some() && !matches!(outcome, Err(AskError::Unwelcome)) {
+        if unset_since.is_some() && !matches!(outcome, Err(QueryError::KissOfDeath)) {
             verdict.pause = verdict.pause.min(UNSET_PAUSE_MAX);
         }
         let is_unknown = unset_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)

@@ -23,7 +23,7 @@ const PENDING_OF_SOURCE: usize = 16;
 /// Failures allowed before a source is throttled.
 const FAILURES: u32 = 20;
 /// Time for one failure to expire.
-const FORGIVEN_AFTER: Duration = Duration::from_millis(500);
+const FAILURE_EXPIRY: Duration = Duration::from_millis(500);
 /// Maximum tracked sources. Beyond this, the one with the fewest failures is evicted.
 const SOURCES: usize = 1_024;
 
@@ -43,7 +43,7 @@ struct Source {
     /// Pending handshakes with their cancellation tokens, oldest first.
     pending: VecDeque<(u64, CancellationToken)>,
     /// When all of the source's failures will have expired.
-    forgiven_at: Instant,
+    failures_expire_at: Instant,
 }
 
 /// The kind of address that a handshake comes from.
@@ -74,7 +74,7 @@ impl HandshakeLimit {
     ) -> Option<HandshakePermit> {
         let mut book = self.lock();
         let entry = book.source(source, now);
-        let must_wait = entry.forgiven_at > now + FORGIVEN_AFTER * (FAILURES - 1);
+        let must_wait = entry.failures_expire_at > now + FAILURE_EXPIRY * (FAILURES - 1);
         if must_wait && origin == Origin::Anywhere {
             return None;
         }
@@ -105,8 +105,8 @@ impl HandshakePermit {
     pub(crate) fn failed(&self, now: Instant) {
         let mut book = self.limit.lock();
         let entry = book.source(self.source, now);
-        let most = now + FORGIVEN_AFTER * FAILURES;
-        entry.forgiven_at = (entry.forgiven_at.max(now) + FORGIVEN_AFTER).min(most);
+        let most = now + FAILURE_EXPIRY * FAILURES;
+        entry.failures_expire_at = (entry.failures_expire_at.max(now) + FAILURE_EXPIRY).min(most);
     }
 }
 
@@ -134,14 +134,14 @@ impl Book {
 
     fn source(&mut self, source: IpAddr, now: Instant) -> &mut Source {
         if self.sources.len() >= SOURCES && !self.sources.contains_key(&source) {
-            self.sources.retain(|_, entry| !entry.pending.is_empty() || entry.forgiven_at > now);
+            self.sources.retain(|_, entry| !entry.pending.is_empty() || entry.failures_expire_at > now);
             let idle = self.sources.iter().filter(|(_, entry)| entry.pending.is_empty());
-            let mildest = idle.min_by_key(|(_, entry)| entry.forgiven_at).map(|(ip, _)| *ip);
+            let mildest = idle.min_by_key(|(_, entry)| entry.failures_expire_at).map(|(ip, _)| *ip);
             if let Some(mildest) = mildest.filter(|_| self.sources.len() >= SOURCES) {
                 self.sources.remove(&mildest);
             }
         }
-        self.sources.entry(source).or_insert(Source { pending: VecDeque::new(), forgiven_at: now })
+        self.sources.entry(source).or_insert(Source { pending: VecDeque::new(), failures_expire_at: now })
     }
 }
 
@@ -172,11 +172,11 @@ mod tests {
         }
         assert_eq!(attempts, FAILURES);
         assert!(anybody(&limit, 2, now).is_some());
-        assert!(anybody(&limit, 1, now + FORGIVEN_AFTER).is_some());
-        let permit = anybody(&limit, 1, now + FORGIVEN_AFTER).expect("one failure has expired");
-        permit.failed(now + FORGIVEN_AFTER);
-        assert!(anybody(&limit, 1, now + FORGIVEN_AFTER).is_none());
-        assert!(anybody(&limit, 1, now + FORGIVEN_AFTER * 2 * FAILURES).is_some());
+        assert!(anybody(&limit, 1, now + FAILURE_EXPIRY).is_some());
+        let permit = anybody(&limit, 1, now + FAILURE_EXPIRY).expect("one failure has expired");
+        permit.failed(now + FAILURE_EXPIRY);
+        assert!(anybody(&limit, 1, now + FAILURE_EXPIRY).is_none());
+        assert!(anybody(&limit, 1, now + FAILURE_EXPIRY * 2 * FAILURES).is_some());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(crate) enum MembershipState {
     /// The key does not match the member with this ID.
     Impostor,
     /// There is no list yet, so only the certificate can be checked.
-    Unheard,
+    NoList,
     /// Not in the list, possibly because it has just joined.
     Unknown,
 }
@@ -45,7 +45,7 @@ impl MemberList {
     pub(crate) fn membership_state(&self, node: NodeId, key: Digest) -> MembershipState {
         match self.keys.get(&node) {
             _ if self.removed.contains(&node) => MembershipState::Removed,
-            _ if self.keys.is_empty() => MembershipState::Unheard,
+            _ if self.keys.is_empty() => MembershipState::NoList,
             Some(known) if *known == key => MembershipState::Member,
             Some(_) => MembershipState::Impostor,
             None => MembershipState::Unknown,
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn a_node_that_is_missing_in_the_next_list_was_removed() {
         let mut members = MemberList::default();
-        assert_eq!(members.membership_state(node(1), key(1)), MembershipState::Unheard);
+        assert_eq!(members.membership_state(node(1), key(1)), MembershipState::NoList);
         members.replace(list(&[1, 2]));
         members.replace(list(&[1]));
         assert_eq!(members.membership_state(node(1), key(1)), MembershipState::Member);

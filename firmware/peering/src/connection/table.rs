@@ -25,7 +25,7 @@ use crate::{
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long to wait for a newly joined node to appear in the member list.
-const NEWS_WITHIN: Duration = Duration::from_secs(1);
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Identifies one run of a node's daemon.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -158,7 +158,7 @@ impl ConnectionTable {
                 }
             }
         };
-        timeout(NEWS_WITHIN, heard).await.unwrap_or(MembershipState::Unknown)
+        timeout(MEMBER_LIST_TIMEOUT, heard).await.unwrap_or(MembershipState::Unknown)
     }
 
     /// Returns the membership state of a node that presents `key`.

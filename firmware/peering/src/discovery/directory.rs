@@ -30,14 +30,14 @@ struct Inner {
 
 #[derive(Debug, Default)]
 struct Book {
-    places: BTreeMap<NodeId, Places>,
+    places: BTreeMap<NodeId, NodeAddresses>,
     managers: BTreeSet<NodeId>,
     leader: Option<NodeId>,
 }
 
 /// One node's addresses. Hints are unauthenticated, so they never evict confirmed addresses.
 #[derive(Debug, Default)]
-struct Places {
+struct NodeAddresses {
     /// Addresses at which the node authenticated, most recent first.
     confirmed: Vec<SocketAddr>,
     /// Unconfirmed addresses, most promising first.
@@ -81,7 +81,7 @@ impl Directory {
 
     /// Records that the node authenticated at `address`, which moves to the front.
     pub fn confirm(&self, node: NodeId, address: SocketAddr) {
-        if !is_somewhere(&address) {
+        if !is_connectable(&address) {
             return;
         }
         self.change(|book| book.places(node).is_some_and(|places| places.confirm(address)));
@@ -92,7 +92,7 @@ impl Directory {
         self.change(|book| {
             let Some(places) = book.places(node) else { return false };
             let mut is_changed = false;
-            for address in addresses.iter().filter(|address| is_somewhere(address)).take(HINTS) {
+            for address in addresses.iter().filter(|address| is_connectable(address)).take(HINTS) {
                 is_changed |= places.hint(*address);
             }
             is_changed
@@ -152,13 +152,13 @@ impl Book {
         places.confirmed.iter().chain(&places.hinted).copied().collect()
     }
 
-    fn places(&mut self, node: NodeId) -> Option<&mut Places> {
+    fn places(&mut self, node: NodeId) -> Option<&mut NodeAddresses> {
         let is_full = self.places.len() >= 2 * limits::NODES && !self.places.contains_key(&node);
         if is_full { None } else { Some(self.places.entry(node).or_default()) }
     }
 }
 
-impl Places {
+impl NodeAddresses {
     fn confirm(&mut self, address: SocketAddr) -> bool {
         if self.confirmed.first() == Some(&address) {
             return false;
@@ -182,7 +182,7 @@ impl Places {
     fn announce(&mut self, addresses: &[SocketAddr]) -> bool {
         let before = self.hinted.clone();
         let is_news =
-            |address: &&SocketAddr| is_somewhere(address) && !self.confirmed.contains(address);
+            |address: &&SocketAddr| is_connectable(address) && !self.confirmed.contains(address);
         let news = addresses.iter().filter(is_news).take(HINTS);
         let mut hinted: Vec<_> = news.copied().collect();
         hinted.extend(before.iter().filter(|address| !addresses.contains(address)));
@@ -193,7 +193,7 @@ impl Places {
 }
 
 /// Whether the address can identify one node. 0.0.0.0 would connect to the local host.
-fn is_somewhere(address: &SocketAddr) -> bool {
+fn is_connectable(address: &SocketAddr) -> bool {
     let ip = address.ip();
     address.port() != 0 && !ip.is_unspecified() && !ip.is_multicast()
 }

@@ -19,7 +19,7 @@ pub(crate) const MAC_LABEL: &str = "pending.mac";
 /// Maximum pending nodes.
 const PENDING_NODES_MAX: usize = 32;
 /// A pending node and its approval expire after this long without a request.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+const EXPIRY: Duration = Duration::from_secs(60);
 /// Maximum length of a self-reported text.
 const NAME: usize = 63;
 
@@ -121,7 +121,7 @@ impl PendingNodes {
     }
 
     fn forget(&mut self, now: Instant) {
-        self.0.retain(|(_, asked)| now.saturating_duration_since(*asked) < FORGOTTEN_AFTER);
+        self.0.retain(|(_, asked)| now.saturating_duration_since(*asked) < EXPIRY);
     }
 }
 
@@ -155,7 +155,7 @@ mod tests {
         assert!(all.consent(pi.key, "", now));
         assert!(all.ask(&node(1, 2), at(2), now).is_err(), "the same name and id are not enough");
         assert!(all.ask(&pi, at(1), now).is_ok());
-        assert!(all.ask(&pi, at(1), now + FORGOTTEN_AFTER).is_err());
+        assert!(all.ask(&pi, at(1), now + EXPIRY).is_err());
     }
 
     #[test]

@@ -185,7 +185,7 @@ impl JoinServer {
         let question =
             Question { credential, node, public_key, shown, description: &description, from };
         let judged = match public_key.has_signed(&possession_message(&binding), &possession) {
-            true => self.judge(&question, &binding),
+            true => self.authenticate(&question, &binding),
             false => Err(JoinRefusal::NotProven),
         };
         let answer = match judged {
@@ -236,7 +236,7 @@ impl JoinServer {
     }
 
     /// Authenticates the request. Returns the method and this side's proof of the same secret.
-    fn judge(
+    fn authenticate(
         &self,
         question: &Question<'_>,
         binding: &ChannelBinding,

@@ -128,7 +128,7 @@ pub fn signer(certificate: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
 }
 
 /// Generates join secrets for a new cluster or a token rotation.
-pub fn draw_join_secrets() -> Result<JoinSecrets, AuthorityError> {
+pub fn generate_join_secrets() -> Result<JoinSecrets, AuthorityError> {
     let draw = || identity::draw().map(u128::to_le_bytes).ok_or(AuthorityError::Randomness);
     Ok(JoinSecrets { worker: draw()?, manager: draw()? })
 }

@@ -67,7 +67,7 @@ impl NodeCertificate {
     /// Verifies a certificate against a CA. Cross-signed certificates may follow `certificate`, and
     /// further trust roots may follow `authority`.
     ///
-    /// Does not check the validity period; see [`Self::has_run_out`]. A certificate that is not
+    /// Does not check the validity period; see [`Self::has_expired`]. A certificate that is not
     /// *yet* valid is trusted: the CA signed it, so the local clock must be behind.
     pub fn verify(certificate: &[u8], authority: &[u8]) -> Result<Self, CertificateError> {
         let read = Self::read(chain::first(certificate))?;
@@ -90,7 +90,7 @@ impl NodeCertificate {
     }
 
     /// Whether the certificate has expired. Its holder may have been offline, or `now` be wrong.
-    pub fn has_run_out(&self, now: Timestamp) -> bool {
+    pub fn has_expired(&self, now: Timestamp) -> bool {
         now > self.not_after
     }
 
@@ -410,9 +410,9 @@ mod tests {
     fn a_certificate_is_valid_at_any_time_before_expiry() -> anyhow::Result<()> {
         let (cluster, certificate) = signed()?;
         let read = NodeCertificate::verify(&certificate, &cluster.certificate)?;
-        assert!(!read.has_run_out(Timestamp::from_millis(0)));
-        assert!(!read.has_run_out(NOW + CERTIFICATE_LIFETIME));
-        assert!(read.has_run_out(NOW + CERTIFICATE_LIFETIME + Duration::from_secs(1)));
+        assert!(!read.has_expired(Timestamp::from_millis(0)));
+        assert!(!read.has_expired(NOW + CERTIFICATE_LIFETIME));
+        assert!(read.has_expired(NOW + CERTIFICATE_LIFETIME + Duration::from_secs(1)));
         Ok(())
     }
 

@@ -36,27 +36,27 @@ pub struct Clock(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     path: PathBuf,
-    latest_believable: Timestamp,
-    heard: Mutex<Heard>,
+    latest_plausible: Timestamp,
+    heard: Mutex<ClockReports>,
 }
 
 #[derive(Debug)]
-struct Heard {
+struct ClockReports {
     /// The time saved by a previous run, used until a member reports one.
-    kept: Word,
-    members: BTreeMap<NodeId, Word>,
+    kept: ClockReading,
+    members: BTreeMap<NodeId, ClockReading>,
     /// The first and the latest cluster time that a leader reported to this process.
-    cluster: Option<(Timestamp, Word)>,
+    cluster: Option<(Timestamp, ClockReading)>,
 }
 
 /// A clock reading: `time` at the monotonic instant `seen`.
 #[derive(Debug, Clone, Copy)]
-struct Word {
+struct ClockReading {
     time: Timestamp,
     seen: Instant,
 }
 
-impl Word {
+impl ClockReading {
     fn new(time: Timestamp) -> Self {
         Self { time, seen: Instant::now() }
     }
@@ -75,13 +75,13 @@ impl Clock {
     /// Loads the time saved in `directory`, with the build time `built_at` as a lower bound.
     pub fn load(directory: &Path, built_at: Timestamp) -> Result<Self, StoreError> {
         let path = directory.join(FILE);
-        let latest_believable = built_at + FIRMWARE_LIFE;
+        let latest_plausible = built_at + FIRMWARE_LIFE;
         let saved = private_file::read_cached(&path)?;
         let saved = saved.map_or(built_at, |Stored::V1 { at }| at);
-        let time = if saved > latest_believable { built_at } else { saved.max(built_at) };
+        let time = if saved > latest_plausible { built_at } else { saved.max(built_at) };
         let heard =
-            Mutex::new(Heard { kept: Word::new(time), members: BTreeMap::new(), cluster: None });
-        Ok(Self(Arc::new(Inner { path, latest_believable, heard })))
+            Mutex::new(ClockReports { kept: ClockReading::new(time), members: BTreeMap::new(), cluster: None });
+        Ok(Self(Arc::new(Inner { path, latest_plausible, heard })))
     }
 
     /// The best estimate of the current time.
@@ -103,13 +103,13 @@ impl Clock {
 
     /// Whether this firmware could be running at that time.
     pub fn is_plausible(&self, time: Timestamp) -> bool {
-        time <= self.0.latest_believable
+        time <= self.0.latest_plausible
     }
 
     /// Records the cluster time that the leader reports.
     pub fn follow(&self, time: Timestamp) {
         let cluster = &mut self.heard().cluster;
-        *cluster = Some((cluster.map_or(time, |(first, _)| first), Word::new(time)));
+        *cluster = Some((cluster.map_or(time, |(first, _)| first), ClockReading::new(time)));
     }
 
     /// The cluster time, once a leader has reported it.
@@ -130,7 +130,7 @@ impl Clock {
     /// Completes once this clock or the cluster's has stepped forward since the call.
     pub(crate) fn stepped(&self) -> impl Future<Output = ()> {
         let read = move || [self.now(), self.cluster_time().unwrap_or_default()];
-        let before = read().map(Word::new);
+        let before = read().map(ClockReading::new);
         async move {
             while read().iter().zip(&before).all(|(now, word)| now.since(word.now()) < TOLERANCE) {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -139,8 +139,8 @@ impl Clock {
     }
 
     /// Records a member's clock reading.
-    pub(crate) fn learn(&self, member: NodeId, told: Timestamp) {
-        if !self.is_plausible(told) {
+    pub(crate) fn learn(&self, member: NodeId, reported: Timestamp) {
+        if !self.is_plausible(reported) {
             return;
         }
         let before = self.now();
@@ -148,7 +148,7 @@ impl Clock {
         if heard.members.len() >= limits::NODES && !heard.members.contains_key(&member) {
             heard.members.pop_first();
         }
-        heard.members.insert(member, Word::new(told));
+        heard.members.insert(member, ClockReading::new(reported));
         drop(heard);
         let now = self.now();
         if now > before + TOLERANCE {
@@ -158,23 +158,23 @@ impl Clock {
 
     /// Saves the time for the next start, if members have confirmed it.
     pub fn save(&self) -> Result<(), StoreError> {
-        let Some(at) = self.heard().vouched() else { return Ok(()) };
+        let Some(at) = self.heard().confirmed_time() else { return Ok(()) };
         private_file::save(&self.0.path, &Stored::V1 { at: at.min(self.now()) })
     }
 
-    fn heard(&self) -> MutexGuard<'_, Heard> {
+    fn heard(&self) -> MutexGuard<'_, ClockReports> {
         self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Heard {
+impl ClockReports {
     fn now(&self) -> Timestamp {
-        self.vouched().unwrap_or_else(|| self.kept.now())
+        self.confirmed_time().unwrap_or_else(|| self.kept.now())
     }
 
     /// The latest time that half of the members have reached.
-    fn vouched(&self) -> Option<Timestamp> {
-        let mut times: Vec<_> = self.members.values().map(Word::now).collect();
+    fn confirmed_time(&self) -> Option<Timestamp> {
+        let mut times: Vec<_> = self.members.values().map(ClockReading::now).collect();
         times.sort_unstable();
         times.get(times.len().saturating_sub(1) / 2).copied()
     }
@@ -220,13 +220,13 @@ mod tests {
     #[test]
     fn time_learnt_from_a_peer_survives_a_restart() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let told = system_time() + HOUR;
+        let reported = system_time() + HOUR;
         let learning = clock(directory.path())?;
-        learning.learn(PEER, told);
-        assert!(learning.now() >= told);
-        assert!(learning.own() < told, "peers receive the local time, not their own reports");
+        learning.learn(PEER, reported);
+        assert!(learning.now() >= reported);
+        assert!(learning.own() < reported, "peers receive the local time, not their own reports");
         learning.save()?;
-        assert!(clock(directory.path())?.now() >= told);
+        assert!(clock(directory.path())?.now() >= reported);
         Ok(())
     }
 
@@ -252,8 +252,8 @@ mod tests {
         let directory = tempfile::tempdir()?;
         let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
         let learning = clock(directory.path())?;
-        for (member, told) in (1..).zip([true_time, wrong, true_time]) {
-            learning.learn(NodeId::from_random(member), told);
+        for (member, reported) in (1..).zip([true_time, wrong, true_time]) {
+            learning.learn(NodeId::from_random(member), reported);
         }
         assert!(learning.now().since(true_time) < HOUR);
         Ok(())

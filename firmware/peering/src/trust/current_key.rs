@@ -17,7 +17,7 @@ pub(crate) struct CurrentKey(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    of_card: Option<ClusterKey>,
+    configured: Option<ClusterKey>,
     file: PathBuf,
     present: watch::Sender<Option<ClusterKey>>,
 }
@@ -28,10 +28,10 @@ enum Stored {
 }
 
 impl CurrentKey {
-    /// Loads the rotated key saved for `cluster`, falling back to the configured `of_card`.
+    /// Loads the rotated key saved for `cluster`, falling back to the configured `configured`.
     pub(crate) fn load(
         directory: &Path,
-        of_card: Option<ClusterKey>,
+        configured: Option<ClusterKey>,
         cluster: Option<ClusterId>,
     ) -> Result<Self, StoreError> {
         let file = directory.join("cluster-key");
@@ -39,9 +39,9 @@ impl CurrentKey {
             Some(Stored::V1 { cluster: its, key }) if Some(its) == cluster => {
                 Some(ClusterKey::from_bytes(key))
             }
-            _ => of_card.clone(),
+            _ => configured.clone(),
         };
-        Ok(Self(Arc::new(Inner { of_card, file, present: watch::Sender::new(present) })))
+        Ok(Self(Arc::new(Inner { configured, file, present: watch::Sender::new(present) })))
     }
 
     pub(crate) fn get(&self) -> Option<ClusterKey> {
@@ -74,8 +74,8 @@ impl CurrentKey {
             tracing::warn!(%error, "failed to remove the previous cluster's key from disk");
         }
         self.0.present.send_if_modified(|present| {
-            let is_other = *present != self.0.of_card;
-            present.clone_from(&self.0.of_card);
+            let is_other = *present != self.0.configured;
+            present.clone_from(&self.0.configured);
             is_other
         });
     }

@@ -123,7 +123,7 @@ async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
 async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(None).await?;
     let old = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
-    let new = bramble_peering::authority::draw_join_secrets()?;
+    let new = bramble_peering::authority::generate_join_secrets()?;
     let new = look(&manager.ledger, |book| {
         book.cluster.join_secrets.worker = new.worker;
         manager.peering().set_join_secrets(Some(book.cluster.join_secrets.clone()));
@@ -212,10 +212,10 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     let own = younger.peering().membership().borrow().clone();
     let refused = younger.peering().join(&older.peer()).await;
     assert!(matches!(refused, Err(JoinError::AlreadyMember)), "{refused:?}");
-    let place = younger.peering().ask_for_place(&older.peer()).await?;
+    let place = younger.peering().request_membership(&older.peer()).await?;
     assert_eq!(*younger.peering().membership().borrow(), own, "nothing is taken yet");
     assert_eq!(place.cluster(), look(&older.ledger, |book| book.cluster.id));
-    younger.peering().take_place(place)?;
+    younger.peering().install_membership(place)?;
     let member = younger.peering().membership().borrow().member().cloned().expect("a member");
     assert_eq!(member.cluster, look(&older.ledger, |book| book.cluster.id));
     assert_eq!(member.bootstrapped_at, look(&older.ledger, |book| book.cluster.created_at));
@@ -228,8 +228,8 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow::Result<()> {
     let (older, younger) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
-    let place = younger.peering().ask_for_place(&older.peer()).await?;
-    younger.peering().take_place(place)?;
+    let place = younger.peering().request_membership(&older.peer()).await?;
+    younger.peering().install_membership(place)?;
     // The old log reports this until the daemon exits. Wait longer than the save delay.
     younger.peering().directory().set_managers(&[younger.peer()]);
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;

@@ -78,7 +78,7 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
 }
 
 /// Sets a node's member list to all admitted nodes except `removed`.
-fn tell_members(node: &Peering, manager: &Manager, removed: &[NodeId]) {
+fn set_member_list(node: &Peering, manager: &Manager, removed: &[NodeId]) {
     let mut keys = look(&manager.ledger, |book| book.members.clone());
     keys.retain(|node, _| !removed.contains(node));
     node.set_members(MemberList { keys, ..MemberList::default() });
@@ -89,13 +89,13 @@ async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let (worker, removed) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let mut incoming = worker.peering.incoming(Protocol::Api).expect("not taken");
-    tell_members(&worker.peering, &manager, &[]);
+    set_member_list(&worker.peering, &manager, &[]);
     let mut there = removed.peering.connect(&worker.peer(), Protocol::Api).await?;
     let mut here = soon("the call", incoming.recv()).await.expect("open");
     let waiting = tokio::spawn(async move { here.read_u8().await });
 
     // A worker has no log and sees only that the node is missing from the list.
-    tell_members(&worker.peering, &manager, &[removed.id()]);
+    set_member_list(&worker.peering, &manager, &[removed.id()]);
     assert!(soon("the local end to close", waiting).await?.is_err());
     assert!(soon("the remote end to close", there.read_u8()).await.is_err());
     for protocol in [Protocol::Api, Protocol::Session, Protocol::Blob, Protocol::Raft] {
@@ -112,7 +112,7 @@ async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
-    tell_members(&worker.peering, &manager, &[]);
+    set_member_list(&worker.peering, &manager, &[]);
     // A former manager can sign arbitrary certificates.
     let thief = TestNode::new(None).await?;
     thief.peering.adopt(&look(&manager.ledger, |book| book.cluster.clone()))?;
@@ -127,13 +127,13 @@ async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
-    tell_members(&worker.peering, &manager, &[]);
+    set_member_list(&worker.peering, &manager, &[]);
     let newcomer = manager.joined_by(KEY).await?;
     let worker_peer = worker.peer();
     let calling = newcomer.peering.connect(&worker_peer, Protocol::Api);
     let telling = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        tell_members(&worker.peering, &manager, &[]);
+        set_member_list(&worker.peering, &manager, &[]);
     };
     tokio::join!(calling, telling).0?;
     Ok(())
@@ -338,8 +338,8 @@ async fn a_node_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Res
     let _incoming = manager.peering().incoming(Protocol::Session);
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // The time survives a restart.
-    let told = node.peering.clock().now();
+    let reported = node.peering.clock().now();
     let node = TestNode::on(node.off().await, Some(KEY)).await?;
-    assert!(node.peering.clock().now() >= told);
+    assert!(node.peering.clock().now() >= reported);
     Ok(())
 }

@@ -117,7 +117,7 @@ async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<(
     let (one, other) = (one.await?, other.await?);
     let now = one.peering.clock().now();
     let shown = NodeCertificate::verify(&member(&one).certificate, &member(&one).authority)?;
-    assert!(shown.has_run_out(now), "the certificate is not renewed");
+    assert!(shown.has_expired(now), "the certificate is not renewed");
     let _incoming = other.peering.incoming(Protocol::Raft);
     one.peering.connect(&other.peer(), Protocol::Raft).await?;
     Ok(())

@@ -30,8 +30,8 @@ struct Place {
 }
 
 impl Place {
-    /// Starts the thread, which runs the closures received on `told`.
-    fn new(told: mpsc::Receiver<Box<dyn FnOnce() + Send>>) -> anyhow::Result<Self> {
+    /// Starts the thread, which runs the closures received on `reported`.
+    fn new(reported: mpsc::Receiver<Box<dyn FnOnce() + Send>>) -> anyhow::Result<Self> {
         anyhow::ensure!(
             Uid::effective().is_root(),
             "this test makes network namespaces: run it as root"
@@ -41,7 +41,7 @@ impl Place {
             let made = unshare(CloneFlags::CLONE_NEWNET).map(|()| gettid());
             let is_made = made.is_ok();
             if ready.send(made).is_ok() && is_made {
-                told.into_iter().for_each(|task| task());
+                reported.into_iter().for_each(|task| task());
             }
         });
         let id = is_ready.recv()?.context("cannot make a network namespace")?;
@@ -83,8 +83,8 @@ pub(crate) struct Station {
 
 impl Segment {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let (off, told) = mpsc::channel();
-        let switch = Place::new(told)?;
+        let (off, reported) = mpsc::channel();
+        let switch = Place::new(reported)?;
         switch.ip("link add switch type bridge forward_delay 0")?;
         switch.ip("link set switch up")?;
         Ok(Self { switch: Arc::new(switch), _off: off })
@@ -102,8 +102,8 @@ impl Segment {
         key: Option<ClusterKey>,
         directory: Arc<TempDir>,
     ) -> anyhow::Result<Station> {
-        let (tell, told) = mpsc::channel();
-        let place = Place::new(told)?;
+        let (tell, reported) = mpsc::channel();
+        let place = Place::new(reported)?;
         let cable = format!("port{number} type veth peer name {CABLE} netns {}", place.id);
         self.switch.ip(&format!("link add {cable}"))?;
         self.switch.ip(&format!("link set port{number} master switch up"))?;

@@ -15,7 +15,7 @@ use crate::volumes::wait::Wait;
 
 /// The number of addresses probed before a network counts as full. It exceeds the size of any IPv4
 /// network here.
-const LOOKS: u64 = 1 << 20;
+const PROBES_MAX: u64 = 1 << 20;
 /// Docker's option for the parent interface of a macvlan or ipvlan network.
 const PARENT_OPTION: &str = "parent";
 
@@ -160,9 +160,9 @@ impl<'a> Addresses<'a> {
                 && self.taken.insert(*address)
         };
         // For IPv6, the lowest addresses suffice and are short.
-        let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
+        let size = if subnet.is_ipv4() { range.size() } else { range.size().min(PROBES_MAX) };
         let start = seed.start(size, !is_lan && !network.spec.is_ingress);
-        let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
+        let places = (0..size.min(PROBES_MAX)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
         let all = ips.map(|ip| Address { network: network.id, ip });
         let reused = all.clone().filter(|it| gated.contains(it));
@@ -191,7 +191,7 @@ pub(crate) fn full(network: &Network) -> String {
 }
 
 /// Whether one of a task's explicit overlay networks provides egress.
-fn has_named_way_out(state: &ClusterState, task: &Task) -> bool {
+fn has_explicit_egress(state: &ClusterState, task: &Task) -> bool {
     let mut networks = task.addresses.iter().filter_map(|it| state.networks().get(&it.network));
     networks.any(|network| {
         let spec = &network.spec;
@@ -201,7 +201,7 @@ fn has_named_way_out(state: &ClusterState, task: &Task) -> bool {
 
 /// A task's macvlan and ipvlan attachments.
 pub(crate) fn lan_interfaces(state: &ClusterState, task: &Task) -> Vec<LanInterface> {
-    let mut needs_way_out = !has_named_way_out(state, task);
+    let mut needs_way_out = !has_explicit_egress(state, task);
     let mut places = Vec::new();
     for address in &task.addresses {
         let Some(network) = state.networks().get(&address.network) else { continue };
@@ -243,7 +243,7 @@ pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> 
         // Egress uses the ingress network, unless all the task's networks are internal or on the
         // LAN. The ingress network has no IPv6.
         let has_way_out = match network.spec.is_ingress {
-            true => task.addresses.len() == 1 || has_named_way_out(state, task),
+            true => task.addresses.len() == 1 || has_explicit_egress(state, task),
             false => address.ip.is_ipv6() && !network.spec.is_internal,
         };
         Some(Attachment { network: network.id, ip: address.ip, subnet, has_way_out })

@@ -74,12 +74,12 @@ fn a_pool_can_be_fully_allocated() {
     let pool = subnet("10.0.0.0/22");
     let mut taken = vec![subnet("10.0.1.0/25")];
     let mut found = Vec::new();
-    while let Some(part) = pool.free_part(24, &taken) {
+    while let Some(part) = pool.free_subnet(24, &taken) {
         taken.push(part);
         found.push(part);
     }
     assert_eq!(found, ["10.0.0.0/24", "10.0.2.0/24", "10.0.3.0/24"].map(subnet));
-    assert_eq!(pool.free_part(16, &[]), None, "larger than the pool");
+    assert_eq!(pool.free_subnet(16, &[]), None, "larger than the pool");
 }
 
 #[test]
@@ -270,7 +270,7 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
 }
 
 /// Attaches a standalone container to network 101.
-fn invite(world: &mut World, number: u128, member: u128) {
+fn attach_container(world: &mut World, number: u128, member: u128) {
     let names = vec![format!("own-{number}")];
     let places = vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
     let (id, node) = (ContainerId::from_random(number), crate::world::id(member));
@@ -294,11 +294,11 @@ fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
     open_network(&mut world, "10.9.0.0/24");
     world.create(on("web", 3, &["shop"]));
     world.live();
-    invite(&mut world, 1, 2);
-    invite(&mut world, 2, 1);
+    attach_container(&mut world, 1, 2);
+    attach_container(&mut world, 2, 1);
     let map = network_map(&world.state, 1);
-    let ips: BTreeSet<_> = map.residents().map(|(_, address)| address).collect();
-    assert_eq!(ips.len(), map.residents().count(), "no address has two owners");
+    let ips: BTreeSet<_> = map.container_addresses().map(|(_, address)| address).collect();
+    assert_eq!(ips.len(), map.container_addresses().count(), "no address has two owners");
     let attached = &map.attached_containers[&ContainerId::from_random(1)];
     assert!(attached.is_there && attached.places.len() == 1 && attached.places[0].has_way_out);
     world.lose(2);
@@ -314,7 +314,7 @@ fn a_full_network_is_reported_to_the_container() {
     let mut world = World::new(1);
     open_network(&mut world, "10.9.0.0/29");
     for number in 1..=6 {
-        invite(&mut world, number, 1);
+        attach_container(&mut world, number, 1);
     }
     let errors: Vec<_> = world.state.attached_containers().values().map(|attached| attached.error.as_str()).collect();
     let full = "network shop has no free addresses in 10.9.0.0/29";

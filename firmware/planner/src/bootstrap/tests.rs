@@ -4,7 +4,7 @@ use super::*;
 
 mod ether;
 
-use ether::{Ether, Weather};
+use ether::{SimulatedLan, NetworkConditions};
 
 const fn node(number: u128) -> NodeId {
     NodeId::from_random(number)
@@ -18,9 +18,9 @@ const fn facts(number: u128, bootstrapped_at: u64, is_used: bool) -> ClusterFact
     }
 }
 
-const fn discovering_node(first_heard: u64) -> Neighbour {
-    let first_heard = Duration::from_millis(first_heard);
-    Neighbour { cluster: None, is_manager: false, first_heard, refusals: 0 }
+const fn discovering_node(first_seen: u64) -> Neighbour {
+    let first_seen = Duration::from_millis(first_seen);
+    Neighbour { cluster: None, is_manager: false, first_seen, refusals: 0 }
 }
 
 fn member(cluster: ClusterFacts) -> Neighbour {
@@ -145,7 +145,7 @@ fn a_member_leaves_the_decision_to_its_leader_while_it_has_one() {
 #[test]
 fn three_nodes_on_a_good_network_form_a_cluster_within_four_seconds() {
     for seed in 0..200 {
-        let mut ether = Ether::new(seed, 3, Weather::GOOD);
+        let mut ether = SimulatedLan::new(seed, 3, NetworkConditions::GOOD);
         ether.run_until(millis(4_000));
         assert!(ether.is_one_cluster(), "seed {seed}: {ether:#?}");
         assert_eq!(ether.bootstrapped(), 1, "seed {seed}: more than one founder on a good network");
@@ -166,8 +166,8 @@ proptest! {
         refusal_percent in 0..30u64,
         split_until in 0..10_000u64,
     ) {
-        let weather = Weather { loss_percent, delay_max, refusal_percent, split_until };
-        let mut ether = Ether::new(seed, nodes, weather);
+        let weather = NetworkConditions { loss_percent, delay_max, refusal_percent, split_until };
+        let mut ether = SimulatedLan::new(seed, nodes, weather);
         ether.run_until(millis(300_000));
         prop_assert!(ether.is_one_cluster(), "{:#?}", ether);
     }

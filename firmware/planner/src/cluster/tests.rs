@@ -13,7 +13,7 @@ use crate::{
 
 /// A random event in a cluster.
 #[derive(Debug, Clone)]
-enum Happening {
+enum Event {
     Create(u32, u64, bool),
     Scale(usize, u32),
     Update(usize, u64, bool),
@@ -28,22 +28,22 @@ enum Happening {
     Pass(u64),
 }
 
-fn happening() -> impl Strategy<Value = Happening> {
+fn happening() -> impl Strategy<Value = Event> {
     let node = 2u128..=5;
     prop_oneof![
-        (0u32..8, 0u64..600, any::<bool>()).prop_map(|(n, m, g)| Happening::Create(n, m, g)),
-        (any::<usize>(), 0u32..8).prop_map(|(s, n)| Happening::Scale(s, n)),
-        (any::<usize>(), 0u64..5, any::<bool>()).prop_map(|(s, f, o)| Happening::Update(s, f, o)),
-        any::<usize>().prop_map(Happening::Remove),
-        node.clone().prop_map(Happening::Lose),
-        node.clone().prop_map(Happening::Hear),
-        node.clone().prop_map(Happening::Leave),
-        (node.clone(), 0u8..3).prop_map(|(b, a)| Happening::Availability(b, a)),
-        (node, any::<bool>()).prop_map(|(b, l)| Happening::Label(b, l)),
-        (any::<usize>(), 0u8..4).prop_map(|(t, s)| Happening::End(t, s)),
-        proptest::strategy::Just(Happening::Work),
-        proptest::strategy::Just(Happening::Work),
-        (1u64..20_000).prop_map(Happening::Pass),
+        (0u32..8, 0u64..600, any::<bool>()).prop_map(|(n, m, g)| Event::Create(n, m, g)),
+        (any::<usize>(), 0u32..8).prop_map(|(s, n)| Event::Scale(s, n)),
+        (any::<usize>(), 0u64..5, any::<bool>()).prop_map(|(s, f, o)| Event::Update(s, f, o)),
+        any::<usize>().prop_map(Event::Remove),
+        node.clone().prop_map(Event::Lose),
+        node.clone().prop_map(Event::Hear),
+        node.clone().prop_map(Event::Leave),
+        (node.clone(), 0u8..3).prop_map(|(b, a)| Event::Availability(b, a)),
+        (node, any::<bool>()).prop_map(|(b, l)| Event::Label(b, l)),
+        (any::<usize>(), 0u8..4).prop_map(|(t, s)| Event::End(t, s)),
+        proptest::strategy::Just(Event::Work),
+        proptest::strategy::Just(Event::Work),
+        (1u64..20_000).prop_map(Event::Pass),
     ]
 }
 
@@ -52,9 +52,9 @@ fn nth_service(world: &World, index: usize) -> Option<ServiceId> {
     world.state.services().keys().nth(index.checked_rem(count)?).copied()
 }
 
-fn happen(world: &mut World, happening: Happening) {
+fn happen(world: &mut World, happening: Event) {
     match happening {
-        Happening::Create(replicas, memory, is_global) => {
+        Event::Create(replicas, memory, is_global) => {
             let name = format!("s{}", world.state.version());
             let mut spec = spec(&name, replicas);
             Arc::make_mut(&mut spec.task).resources.reserved_memory_bytes = memory * MIB;
@@ -74,13 +74,13 @@ fn happen(world: &mut World, happening: Happening) {
             }
             world.create(spec);
         }
-        Happening::Scale(index, replicas) => {
+        Event::Scale(index, replicas) => {
             let Some(service) = nth_service(world, index) else { return };
             if world.state.service(service).unwrap().spec.mode != ServiceMode::Global {
                 world.scale(service, replicas);
             }
         }
-        Happening::Update(index, force, is_start_first) => {
+        Event::Update(index, force, is_start_first) => {
             let Some(service) = nth_service(world, index) else { return };
             world.change(service, |spec| {
                 Arc::make_mut(&mut spec.task).force_update = force;
@@ -89,24 +89,24 @@ fn happen(world: &mut World, happening: Happening) {
                 spec.update.parallelism = u32::try_from(force).unwrap();
             });
         }
-        Happening::Remove(index) => {
+        Event::Remove(index) => {
             let Some(id) = nth_service(world, index) else { return };
             world.apply(vec![Command::RemoveService { id }]);
         }
-        Happening::Lose(node) => world.lose(node),
-        Happening::Hear(node) => world.hear(node),
-        Happening::Leave(node) => world.leave(node),
-        Happening::Availability(node, which) => world.change_node(node, |spec| {
+        Event::Lose(node) => world.lose(node),
+        Event::Hear(node) => world.record_heartbeat(node),
+        Event::Leave(node) => world.leave(node),
+        Event::Availability(node, which) => world.change_node(node, |spec| {
             spec.availability = match which {
                 0 => Availability::Active,
                 1 => Availability::Pause,
                 _ => Availability::Drain,
             };
         }),
-        Happening::Label(node, has) => {
+        Event::Label(node, has) => {
             world.label(node, "ssd", if has { "true" } else { "false" });
         }
-        Happening::End(index, how) => {
+        Event::End(index, how) => {
             let Some(task) = world.state.tasks().values().nth(index % 50).cloned() else { return };
             let state = match how {
                 0 => TaskState::Complete,
@@ -118,10 +118,10 @@ fn happen(world: &mut World, happening: Happening) {
             let reports = vec![TaskReport { id: task.id, status: status(state, world.now) }];
             world.apply(vec![Command::ReportTasks { node, reports }]);
         }
-        Happening::Work => {
+        Event::Work => {
             world.work();
         }
-        Happening::Pass(millis) => world.pass(Duration::from_millis(millis)),
+        Event::Pass(millis) => world.pass(Duration::from_millis(millis)),
     }
 }
 
@@ -175,7 +175,7 @@ proptest! {
             world.settle();
         }
         for node in 1..=5 {
-            world.hear(node);
+            world.record_heartbeat(node);
             world.change_node(node, |spec| spec.availability = Availability::Active);
             world.label(node, "ssd", "true");
         }

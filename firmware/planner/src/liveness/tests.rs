@@ -13,13 +13,13 @@ fn deposed(nodes: u128) -> World {
     world.heard.leading_since = world.now;
     world.heard.former_leader = Some(id(2));
     world.heard.contacts.clear();
-    world.hear(1);
+    world.record_heartbeat(1);
     world
 }
 
 fn step_to(world: &mut World, instant: Timestamp) {
     world.now = instant;
-    world.hear(1);
+    world.record_heartbeat(1);
     world.settle();
 }
 
@@ -45,7 +45,7 @@ fn a_heartbeat_makes_a_node_ready_again() {
     world.lose(2);
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Down);
-    world.hear(2);
+    world.record_heartbeat(2);
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Ready);
     assert_eq!(world.state.node(id(2)).unwrap().status.message, "");
@@ -78,7 +78,7 @@ fn a_new_leader_suspects_the_former_leaders_node_first() {
 fn the_former_leaders_node_is_not_suspected_once_it_made_contact() {
     let mut world = deposed(3);
     world.now = world.now + HEARTBEAT;
-    world.hear(2);
+    world.record_heartbeat(2);
     let start = world.heard.leading_since;
     step_to(&mut world, start + SUSPECT_AFTER + HEARTBEAT);
     assert_eq!(world.node_state(2), NodeState::Ready);
@@ -87,8 +87,8 @@ fn the_former_leaders_node_is_not_suspected_once_it_made_contact() {
 #[test]
 fn heartbeats_from_an_earlier_term_are_ignored() {
     let mut world = deposed(2);
-    world.hear(2);
-    world.heard.contacts.get_mut(&id(2)).unwrap().last_heard =
+    world.record_heartbeat(2);
+    world.heard.contacts.get_mut(&id(2)).unwrap().last_contact =
         world.heard.leading_since - Duration::from_millis(1);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER);
@@ -130,7 +130,7 @@ fn exclusive_tasks_wait_until_a_suspected_node_has_stopped_them() {
     world.heard.leading_since = world.now;
     world.heard.former_leader = Some(id(2));
     world.heard.contacts.clear();
-    world.hear(1);
+    world.record_heartbeat(1);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER);
     assert_eq!(world.node_state(2), NodeState::Down);

@@ -44,7 +44,7 @@ fn a_voter_that_is_down_is_replaced_once_and_not_put_back() {
     assert_eq!(plan.voters, Some(ids(&[1, 3, 4])));
     assert!(plan.reasons.iter().any(|reason| reason.text == "pi-4 replaces pi-2 as a voter"));
     world.settle();
-    world.hear(2);
+    world.record_heartbeat(2);
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 3, 4]));
 }
@@ -66,7 +66,7 @@ fn dead_nodes_do_not_raise_the_voter_count() {
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 2, 3]), "three voters remain");
     for number in 3..=7 {
-        world.hear(number);
+        world.record_heartbeat(number);
     }
     world.settle();
     assert_eq!(world.heard.voters.len(), 5);
@@ -86,7 +86,7 @@ fn a_cluster_grows_to_three_voters_only_when_three_nodes_are_ready() {
     world.apply(vec![Command::AdmitNode(Box::new(admission(3)))]);
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1]), "the third has not opened a session");
-    world.hear(3);
+    world.record_heartbeat(3);
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 2, 3]));
 }
@@ -104,7 +104,7 @@ fn membership_changes_never_lose_quorum() {
     world.lose(2);
     world.lose(3);
     world.apply(vec![Command::AdmitNode(Box::new(admission(4)))]);
-    world.hear(4);
+    world.record_heartbeat(4);
     let plan = world.step();
     assert_eq!(plan.voters, None, "one of three is not a quorum");
 }
@@ -149,7 +149,7 @@ fn a_pinned_manager_that_is_down_is_replaced_as_any_other_and_comes_back() {
     world.lose(2);
     world.settle();
     assert_eq!(world.heard.voters, ids(&[1, 3, 4]));
-    world.hear(2);
+    world.record_heartbeat(2);
     world.settle();
     assert!(world.heard.voters.contains(&id(2)));
 }

@@ -24,7 +24,7 @@ fn join(world: &mut World, number: u128, is_witness: bool) {
     node.description.capabilities = SchemaCapabilities::own().clone();
     node.spec.role = is_witness.then_some(Role::Manager);
     world.apply(vec![Command::AdmitNode(Box::new(node))]);
-    world.hear(number);
+    world.record_heartbeat(number);
     world.settle();
 }
 
@@ -39,7 +39,7 @@ fn a_sole_voter_has_one_standby() {
     assert_eq!(chosen(&world), Some(id(2)), "it keeps its copy while it is down");
     join(&mut world, 3, false);
     assert_eq!(chosen(&world), Some(id(3)));
-    world.hear(2);
+    world.record_heartbeat(2);
     world.settle();
     assert_eq!(chosen(&world), None, "three nodes vote");
 }

@@ -4,7 +4,7 @@ use bramble_cluster::{
     AssignedTask, DesiredState, StatusReason, TaskReport, TaskState, TaskStatus, Timestamp,
 };
 
-use super::{Health, ObservedTask, Phase, Planning, REPORT_AGAIN_AFTER, StopReason};
+use super::{Health, ObservedTask, Phase, Planning, REPORT_RETRY_DELAY, StopReason};
 use crate::why::words::because;
 
 impl Planning<'_> {
@@ -17,11 +17,11 @@ impl Planning<'_> {
         }
         let reported = task.reported.filter(|sent| (sent.state, sent.is_slow_start) == progress);
         let is_due = reported.is_none_or(|reported| {
-            !reported.is_acknowledged && self.has_come(reported.at + REPORT_AGAIN_AFTER)
+            !reported.is_acknowledged && self.is_reached(reported.at + REPORT_RETRY_DELAY)
         });
         if is_due {
             // Retry unless the report is acknowledged by then.
-            self.wake_at(self.now + REPORT_AGAIN_AFTER);
+            self.wake_at(self.now + REPORT_RETRY_DELAY);
             self.plan.reports.push(TaskReport { id: order.id, status });
         }
     }

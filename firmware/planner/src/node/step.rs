@@ -7,7 +7,7 @@ use bramble_cluster::{
 };
 
 use super::{
-    GRACE_PERIOD_DEFAULT, Health, KILL_AGAIN_AFTER, NodeAction, ObservedTask, Phase, Planning,
+    GRACE_PERIOD_DEFAULT, Health, KILL_RETRY_DELAY, NodeAction, ObservedTask, Phase, Planning,
     StopReason,
 };
 use crate::timing::{CUT_OFF_AFTER, CUT_OFF_KILL_AFTER};
@@ -82,21 +82,21 @@ impl Planning<'_> {
     pub(super) fn stop_if_cut_off(&mut self, id: TaskId, spec: Option<&TaskSpec>, phase: &Phase) {
         let is_bound = spec.is_some_and(|spec| spec.on_partition == OnPartition::Stop);
         match phase {
-            Phase::Running { .. } if is_bound && self.has_come(self.cut_off_at()) => {
+            Phase::Running { .. } if is_bound && self.is_reached(self.cut_off_at()) => {
                 self.act(signal(id, spec, StopReason::CutOff));
             }
-            Phase::Starting { since } if is_bound && self.has_come(self.kill_at(*since)) => {
+            Phase::Starting { since } if is_bound && self.is_reached(self.kill_at(*since)) => {
                 self.act(NodeAction::Kill { id, reason: StopReason::CutOff });
             }
             Phase::Stopping { signalled_at, killed_at, reason, .. } => {
                 let mut deadline = match killed_at {
-                    Some(killed_at) => *killed_at + KILL_AGAIN_AFTER,
+                    Some(killed_at) => *killed_at + KILL_RETRY_DELAY,
                     None => *signalled_at + grace_period(spec),
                 };
                 if is_bound && killed_at.is_none() {
                     deadline = deadline.min(self.kill_at(*signalled_at));
                 }
-                if self.has_come(deadline) {
+                if self.is_reached(deadline) {
                     self.act(NodeAction::Kill { id, reason: *reason });
                 }
             }

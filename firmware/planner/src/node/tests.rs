@@ -179,7 +179,7 @@ fn sigkill_follows_the_grace_period_and_is_retried() {
     assert_eq!(plan(None, grace - millis(1)).actions, []);
     assert_eq!(plan(None, grace).actions, [kill(StopReason::Ordered)]);
 
-    let again = grace + KILL_AGAIN_AFTER;
+    let again = grace + KILL_RETRY_DELAY;
     assert_eq!(plan(Some(grace), grace).actions, []);
     assert_eq!(plan(Some(grace), grace).wake_at, Some(again));
     assert_eq!(plan(Some(grace), again).actions, [kill(StopReason::Ordered)]);
@@ -284,7 +284,7 @@ fn a_report_is_repeated_until_it_is_acknowledged() {
         observed.tasks.get_mut(&id(1)).expect("task 1").reported = Some(reported);
         plan_node(&assignment, &observed, now)
     };
-    let again = NOW + REPORT_AGAIN_AFTER;
+    let again = NOW + REPORT_RETRY_DELAY;
     assert_eq!((plan(false, NOW).reports.len(), plan(false, NOW).wake_at), (0, Some(again)));
     assert_eq!(plan(false, again).reports.len(), 1);
     assert_eq!((plan(true, again).reports.len(), plan(true, again).wake_at), (0, None));
@@ -294,7 +294,7 @@ fn a_report_is_repeated_until_it_is_acknowledged() {
 fn the_agent_is_woken_to_repeat_a_report_that_was_lost() {
     let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Starting)]);
     let plan = plan_node(&assignment, &observed(running()), NOW);
-    assert_eq!((plan.reports.len(), plan.wake_at), (1, Some(NOW + REPORT_AGAIN_AFTER)));
+    assert_eq!((plan.reports.len(), plan.wake_at), (1, Some(NOW + REPORT_RETRY_DELAY)));
 }
 
 #[test]

@@ -165,7 +165,7 @@ impl Simulation {
         self.down.values_mut().for_each(|left| *left = left.saturating_sub(seconds));
         self.down.retain(|_, left| *left > 0);
         for number in (1..=3).filter(|number| !self.down.contains_key(number)) {
-            self.world.hear(number);
+            self.world.record_heartbeat(number);
             let (node, seen) = (id(number), self.world.state.version());
             let copies = self
                 .disks

@@ -46,7 +46,7 @@ pub(super) fn blocks_progress(
     task: &Task,
     replacements: &[&Task],
 ) -> bool {
-    let is_outdated = update::is_going_on(service) && update::is_dirty(view, service, task);
+    let is_outdated = update::is_in_progress(service) && update::is_dirty(view, service, task);
     replacements.iter().any(|other| {
         let is_final = other.status.state.is_terminal() && !restart::is_retried(other);
         (is_outdated && !other.is_alive()) || (service.spec.mode.is_job() && is_final)

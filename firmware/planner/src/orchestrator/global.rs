@@ -74,7 +74,7 @@ fn reconcile_slot<'a>(
             restart::reconcile(service, task, draft);
         }
         Some((_, [])) => {}
-        Some((newest, elders)) => slot::settle(view, service, newest, elders, draft),
+        Some((newest, predecessors)) => slot::settle(view, service, newest, predecessors, draft),
     }
 }
 

@@ -11,7 +11,7 @@ use bramble_cluster::{
     DesiredState, NodeState, Service, ServiceId, ServiceMode, Slot, Task, TaskCause, TaskState,
 };
 
-use super::{slot::is_start_first, update::is_going_on};
+use super::{slot::is_start_first, update::is_in_progress};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
@@ -28,10 +28,10 @@ pub(crate) fn improve<'a>(
     balanced: &mut BTreeSet<ServiceId>,
     draft: &mut Draft<'a>,
 ) {
-    if !draft.is_empty() || !is_calm(view, draft) {
+    if !draft.is_empty() || !is_stable(view, draft) {
         return;
     }
-    let rested: Vec<bool> = view.nodes.iter().map(|node_info| is_rested(node_info, draft)).collect();
+    let rested: Vec<bool> = view.nodes.iter().map(|node_info| is_ready_long_enough(node_info, draft)).collect();
     if !rested.contains(&true) {
         return;
     }
@@ -85,7 +85,7 @@ struct Move<'a> {
 }
 
 /// Whether the last move and its cooldown have finished, and no task is being replaced.
-fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
+fn is_stable(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
     let last = view.tally.moved.keys().next_back().copied();
     if last.is_some_and(|last| !draft.is_due(last + REBALANCE_COOL_DOWN)) {
         return false;
@@ -98,7 +98,7 @@ fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
 }
 
 /// Whether a node has been ready long enough to receive tasks.
-fn is_rested(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
+fn is_ready_long_enough(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
     node_info.is_open()
         && node_info.node.status.state == NodeState::Ready
         && draft.is_due(node_info.node.status.since + REBALANCE_AFTER)
@@ -107,7 +107,7 @@ fn is_rested(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft<'_>) -> bo
 fn is_movable(view: &View<'_>, service: &Service) -> bool {
     matches!(service.spec.mode, ServiceMode::Replicated { .. })
         && is_start_first(service)
-        && !is_going_on(service)
+        && !is_in_progress(service)
         && view.state.volumes().sources(service, &service.spec.task, Slot::Replica(1)).is_empty()
 }
 

@@ -63,7 +63,7 @@ pub(super) fn reconcile<'a>(
             }
         }
         Some((task, [])) => move_if_needed(view, service, task, draft),
-        Some((newest, elders)) => settle(view, service, newest, elders, draft),
+        Some((newest, predecessors)) => settle(view, service, newest, predecessors, draft),
     }
 }
 
@@ -103,7 +103,7 @@ pub(super) fn cause_after(service: &Service, latest: &Task, is_taken: bool) -> T
     let is_unfinished = latest.cause == TaskCause::Updated
         && latest.spec_version == service.spec_version
         && latest.started_at.is_none();
-    if is_unfinished || (!is_taken && update::is_going_on(service)) {
+    if is_unfinished || (!is_taken && update::is_in_progress(service)) {
         TaskCause::Updated
     } else {
         TaskCause::Moved
@@ -144,25 +144,25 @@ pub(super) fn settle<'a>(
     view: &View<'a>,
     service: &'a Service,
     newest: &'a Task,
-    elders: &[&'a Task],
+    predecessors: &[&'a Task],
     draft: &mut Draft<'a>,
 ) {
     let is_fit = |task: &&&Task| {
         !task.status.state.is_terminal() && departure(view, service, task).is_none()
     };
-    let has_fit_elder = elders.iter().any(|task| is_fit(&task));
+    let has_fit_elder = predecessors.iter().any(|task| is_fit(&task));
     let state = newest.status.state;
     if state == TaskState::Running {
-        elders.iter().for_each(|elder| draft.withdraw(elder));
+        predecessors.iter().for_each(|elder| draft.withdraw(elder));
         return;
     }
     if state.is_terminal() {
-        let is_update = elders.iter().any(|elder| update::is_dirty(view, service, elder));
+        let is_update = predecessors.iter().any(|elder| update::is_dirty(view, service, elder));
         if has_fit_elder && !is_update {
             draft.withdraw(newest);
             return;
         }
-        for elder in elders.iter().filter(|elder| !is_fit(elder) || !restart::is_retried(newest)) {
+        for elder in predecessors.iter().filter(|elder| !is_fit(elder) || !restart::is_retried(newest)) {
             draft.withdraw(elder);
         }
         restart::reconcile(service, newest, draft);
@@ -172,7 +172,7 @@ pub(super) fn settle<'a>(
         draft.withdraw(newest);
         return;
     }
-    for elder in elders {
+    for elder in predecessors {
         let is_over = if is_fit(&elder) {
             // The successor is up to date and waits for its predecessor's resources.
             newest.node.is_none()

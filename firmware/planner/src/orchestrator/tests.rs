@@ -117,7 +117,7 @@ fn a_returning_node_stops_its_replaced_tasks() {
     world.live();
     world.lose(2);
     world.live();
-    world.hear(2);
+    world.record_heartbeat(2);
     let orders = crate::assignment(&world.state, id(2), 1);
     assert_eq!(orders.tasks.len(), 1);
     assert_eq!(orders.tasks[0].desired, DesiredState::Shutdown);
@@ -295,7 +295,7 @@ fn a_global_service_runs_once_on_every_node_and_on_those_that_join() {
     world.apply(vec![Command::AdmitNode(Box::new(admission(3)))]);
     world.live();
     assert_eq!(world.spread(service), [1, 1, 0]);
-    world.hear(3);
+    world.record_heartbeat(3);
     world.live();
     assert_eq!(world.spread(service), [1, 1, 1]);
 }
@@ -321,7 +321,7 @@ fn global_tasks_continue_after_a_partition() {
     let before = world.claims(service);
     world.lose(2);
     world.live();
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live();
     let ids =
         |tasks: &[Arc<bramble_cluster::Task>]| tasks.iter().map(|task| task.id).collect::<Vec<_>>();

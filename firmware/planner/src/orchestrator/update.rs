@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// The status message of a resumed rollout.
-const GOES_ON: &str = "update in progress";
+const RESUMED_MESSAGE: &str = "update in progress";
 
 /// The progress of a rollout.
 #[derive(Debug, Default)]
@@ -48,10 +48,10 @@ pub(super) fn advance<'a>(
     draft: &mut Draft<'a>,
 ) -> BTreeSet<NodeId> {
     complete_if_recovered(view, service, draft);
-    let Some((status, config)) = going_on(service) else { return BTreeSet::new() };
+    let Some((status, config)) = active_rollout(service) else { return BTreeSet::new() };
     let mut progress = Progress::default();
     for tasks in group.kept_slots() {
-        look_at(view, service, (status, config), tasks, &mut progress, draft);
+        inspect_slot(view, service, (status, config), tasks, &mut progress, draft);
     }
     let mut gate = Gate::new(view, service);
     let mut pull_failure = None;
@@ -62,7 +62,7 @@ pub(super) fn advance<'a>(
         }
     }
     if gate.is_volatile {
-        draft.restless.insert(service.id);
+        draft.unconverged.insert(service.id);
     }
     let ended = |task: &Task| format!(" due to failure or early termination of task {}", task.id);
     let failure = pull_failure.as_ref().map(|reason| format!(": {reason}"));
@@ -101,7 +101,7 @@ pub(super) fn advance<'a>(
     let held = is_held.then(|| (StatusReason::Held, "updates are on hold".to_owned()));
     let failed = pull_failure.map(|text| (StatusReason::PullFailed, text));
     let wait = held.or(failed).or(pulling);
-    tell_wait(view, service, status, wait, draft);
+    report_wait(view, service, status, wait, draft);
     gate.nodes
 }
 
@@ -169,7 +169,7 @@ fn is_held(view: &View<'_>, status: &UpdateStatus) -> bool {
 }
 
 /// Updates the status message when a rollout starts or stops waiting.
-fn tell_wait(
+fn report_wait(
     view: &View<'_>,
     service: &Service,
     status: &UpdateStatus,
@@ -178,7 +178,7 @@ fn tell_wait(
 ) {
     let (reason, wait) = wait.unzip();
     let was_waiting = status.reason().is_some();
-    let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(GOES_ON)) else { return };
+    let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(RESUMED_MESSAGE)) else { return };
     let message = &message[..message.floor_char_boundary(limits::MESSAGE_BYTES)];
     // The message of a rollback gives its cause.
     if status.state != UpdateState::Updating || message == status.message {
@@ -192,8 +192,8 @@ fn tell_wait(
 }
 
 /// Whether a rollout is in progress.
-pub(crate) fn is_going_on(service: &Service) -> bool {
-    going_on(service).is_some()
+pub(crate) fn is_in_progress(service: &Service) -> bool {
+    active_rollout(service).is_some()
 }
 
 /// Whether failures have stopped a rollout.
@@ -224,7 +224,7 @@ fn complete_if_recovered(view: &View<'_>, service: &Service, draft: &mut Draft<'
     }
 }
 
-fn going_on(service: &Service) -> Option<(&UpdateStatus, &UpdateConfig)> {
+fn active_rollout(service: &Service) -> Option<(&UpdateStatus, &UpdateConfig)> {
     let status = service.update_status.as_ref()?;
     match status.state {
         UpdateState::Updating => Some((status, &service.spec.update)),
@@ -240,14 +240,14 @@ pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool 
         return false;
     }
     let wanted = &service.spec.task;
-    if !runs_the_same(&task.spec, wanted) {
+    if !is_equivalent(&task.spec, wanted) {
         return true;
     }
     task.spec.placement != wanted.placement
         && view.node_of(task).is_none_or(|node_info| !filter::meets(node_info.node, wanted))
 }
 
-pub(crate) fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
+pub(crate) fn is_equivalent(one: &TaskSpec, other: &TaskSpec) -> bool {
     one.container == other.container
         && one.resources == other.resources
         && one.restart == other.restart
@@ -259,7 +259,7 @@ pub(crate) fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
         && one.force_update == other.force_update
 }
 
-fn look_at<'t, 'a>(
+fn inspect_slot<'t, 'a>(
     view: &View<'a>,
     service: &Service,
     (status, config): (&UpdateStatus, &UpdateConfig),

@@ -154,7 +154,7 @@ impl Simulation {
                 machine.unreachable_ticks -= 1;
                 continue;
             }
-            self.world.hear(*number);
+            self.world.record_heartbeat(*number);
             machine.trial_ticks = machine.trial_ticks.saturating_sub(1);
             if machine.system.is_trial && machine.trial_ticks == 0 {
                 machine.system = System::default();

@@ -163,13 +163,13 @@ proptest! {
             match step % 6 {
                 0 => update(&mut world, web, value % 4),
                 1 => world.lose(node),
-                2 => world.hear(node),
+                2 => world.record_heartbeat(node),
                 3 => drop(answer_next(&mut world, Some("unreachable"))),
                 _ => drop(answer_next(&mut world, None)),
             }
             world.live();
         }
-        (1..=NODES).for_each(|node| world.hear(node));
+        (1..=NODES).for_each(|node| world.record_heartbeat(node));
         world.live();
         let old = world.claims(web);
         update(&mut world, web, 9);

@@ -269,7 +269,7 @@ proptest! {
         assert_eq!(problem.title, "Node pi-3 is down");
         let symptoms = crate::health::of_cluster(&world.state, world.now);
         assert_eq!(problem.consequences.len() + 1, symptoms.len());
-        world.hear(3);
+        world.record_heartbeat(3);
         world.settle();
         assert_eq!(problems(&world), []);
     }

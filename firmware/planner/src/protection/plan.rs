@@ -13,7 +13,7 @@ use bramble_cluster::{
 
 use super::{applications, choose_target};
 use crate::{
-    heard::Heard,
+    heard::SessionView,
     scheduler::filter::group_obstacle,
     view::{NodeInfo, View},
 };
@@ -283,7 +283,7 @@ impl Plan {
         if primaries.is_empty() {
             return;
         }
-        let heard = Heard::default();
+        let heard = SessionView::default();
         let view = View::new(state, &heard, &BTreeMap::new(), Timestamp::default());
         let all = state.services_of(stack).map(|service| &**service);
         let services = Vec::from_iter(all.filter(|service| service.spec.task.writes_data()));

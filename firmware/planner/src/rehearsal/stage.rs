@@ -9,7 +9,7 @@ use bramble_cluster::{
 
 use crate::{
     cluster::plan_cluster,
-    heard::{Contact, Heard},
+    heard::{Contact, SessionView},
     timing::{DOWN_AFTER, LEADER_GRACE, extended_timeout},
 };
 
@@ -19,7 +19,7 @@ const ROUNDS: usize = 200;
 /// The copied state and its leader's session data.
 pub(super) struct Stage {
     pub(super) state: ClusterState,
-    pub(super) heard: Heard,
+    pub(super) heard: SessionView,
     now: Timestamp,
 }
 
@@ -35,8 +35,8 @@ impl Stage {
         let now = now + DOWN_AFTER;
         let is_there = |node: &NodeId| !lost.contains(node);
         let ready = state.nodes().values().filter(|node| node.status.state == NodeState::Ready);
-        let contact = Contact { last_heard: now, is_connected: true, is_leaving: false };
-        let heard = Heard {
+        let contact = Contact { last_contact: now, is_connected: true, is_leaving: false };
+        let heard = SessionView {
             leader,
             // Long enough ago that every node without a heartbeat is down.
             leading_since: now - LEADER_GRACE.max(extended_timeout(state).unwrap_or_default()),
@@ -64,7 +64,7 @@ impl Stage {
             let there = self.heard.contacts.keys();
             let steps = self.state.volumes().replicated().filter_map(|(it, _)| self.take_over(it));
             let reports: Vec<Command> =
-                there.filter_map(|node| obey(&self.state, *node, self.now)).chain(steps).collect();
+                there.filter_map(|node| instant_report(&self.state, *node, self.now)).chain(steps).collect();
             if reports.is_empty() {
                 return;
             }
@@ -99,7 +99,7 @@ impl Stage {
 }
 
 /// The report of a node that reaches its desired state instantly; `None` if it already has.
-pub(crate) fn obey(state: &ClusterState, node: NodeId, now: Timestamp) -> Option<Command> {
+pub(crate) fn instant_report(state: &ClusterState, node: NodeId, now: Timestamp) -> Option<Command> {
     let tasks = state.tasks_on(node).filter(|task| !task.status.state.is_terminal());
     let reports: Vec<TaskReport> = tasks
         .filter_map(|task| match task.desired {

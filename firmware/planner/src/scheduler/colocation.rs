@@ -13,10 +13,10 @@ use bramble_cluster::{
 use super::filter::group_obstacle;
 use crate::{
     draft::Draft,
-    heard::Heard,
+    heard::SessionView,
     orchestrator::{
         restart,
-        update::{is_going_on, runs_the_same},
+        update::{is_in_progress, is_equivalent},
     },
     plan::Subject,
     sidecars::{self, Sidecars},
@@ -62,7 +62,7 @@ pub fn separations(
     now: Timestamp,
     is_selected: impl Fn(&Service) -> bool,
 ) -> BTreeMap<String, String> {
-    let (links, heard, mut found) = (Links::of(state), Heard::default(), BTreeMap::new());
+    let (links, heard, mut found) = (Links::of(state), SessionView::default(), BTreeMap::new());
     if links.0.is_empty() {
         return found;
     }
@@ -299,7 +299,7 @@ fn claims<'a>(state: &'a ClusterState, service: &Service) -> impl Iterator<Item 
 
 /// Whether a replacement on another node would be equivalent.
 fn is_movable(service: &Service, task: &Task) -> bool {
-    !(service.spec.mode.is_job() || service.is_suspended() || is_going_on(service))
-        && runs_the_same(&task.spec, &service.spec.task)
+    !(service.spec.mode.is_job() || service.is_suspended() || is_in_progress(service))
+        && is_equivalent(&task.spec, &service.spec.task)
         && task.spec.local_volume().is_none()
 }

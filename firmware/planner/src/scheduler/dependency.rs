@@ -11,7 +11,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::{is_going_on, runs_the_same},
+    orchestrator::update::{is_in_progress, is_equivalent},
     volumes::location::Wait,
 };
 
@@ -57,7 +57,7 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
             !is_changed
                 || task.spec_version == other.spec_version
                 || (task.desired == DesiredState::Running
-                    && runs_the_same(&task.spec, &other.spec.task))
+                    && is_equivalent(&task.spec, &other.spec.task))
         });
         // A task with a health check is running only once healthy.
         let (is_met, what) = match condition {
@@ -92,7 +92,7 @@ pub(crate) fn depends_on(state: &ClusterState, service: &Service, other: &Servic
 fn is_redeployed(state: &ClusterState, service: &Service) -> bool {
     let mut current =
         state.tasks_of(service.id).filter(|it| it.spec_version == service.spec_version);
-    (is_going_on(service) || service.spec.mode.is_job())
+    (is_in_progress(service) || service.spec.mode.is_job())
         && !current.any(|task| has_started(service, task))
 }
 
@@ -149,7 +149,7 @@ mod tests {
         setup.mode = ServiceMode::ReplicatedJob { completions: 1, concurrent: 1 };
         Arc::make_mut(&mut setup.task).restart.condition = RestartCondition::OnFailure;
         let setup = world.create(setup);
-        world.live_for(crate::timing::EXPLAIN_AGAIN_AFTER);
+        world.live_for(crate::timing::EXPLAIN_INTERVAL);
         assert_eq!(error(&world), "waits for setup to complete successfully");
         let task = world.alive(setup)[0].clone();
         world.report(&task, TaskState::Complete);

@@ -128,7 +128,7 @@ impl<'a> Demand<'a> {
             let limit = spec.placement.max_replicas_per_node;
             let in_slot: u32 = self.occupied.iter().map(|it| u32::from(*it == index)).sum();
             let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
-            if is_barred(node_info, spec) {
+            if lacks_encryption(node_info, spec) {
                 Some(Refusal::Encryption)
             } else if is_alone && in_slot > 0 && spec.writes_data() {
                 Some(Refusal::Volume)
@@ -153,7 +153,7 @@ pub(crate) fn fits_in_place_of(node_info: &NodeInfo<'_>, spec: &TaskSpec, old: &
     let (new, old) = (&spec.resources, &old.resources);
     condition(node_info).is_none()
         && can_host(node_info, spec)
-        && !is_barred(node_info, spec)
+        && !lacks_encryption(node_info, spec)
         && new.reserved_memory_bytes <= free.memory_bytes.saturating_add(old.reserved_memory_bytes)
         && new.reserved_nano_cpus <= free.nano_cpus.saturating_add(old.reserved_nano_cpus)
 }
@@ -181,7 +181,7 @@ pub(crate) fn group_obstacle(node: &NodeInfo<'_>, services: &[&Service]) -> Opti
             let taken = host_ports(service).find(|port| node.ports.contains(port));
             taken.map(|(port, protocol)| Refusal::Port(port, protocol))
         };
-        let barred = is_barred(node, spec).then_some(Refusal::Encryption);
+        let barred = lacks_encryption(node, spec).then_some(Refusal::Encryption);
         if let Some(refusal) = hindrance(node, spec).or(barred).or(shortage) {
             return Some(format!("{name} cannot run there: {}", clause(refusal, None, free, spec)));
         }
@@ -198,7 +198,7 @@ pub(crate) fn group_obstacle(node: &NodeInfo<'_>, services: &[&Service]) -> Opti
 }
 
 /// Whether a task names an encrypted network and the node's kernel has no WireGuard.
-pub(crate) fn is_barred(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
+pub(crate) fn lacks_encryption(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
     let mut named = spec.networks.iter().filter_map(|it| node_info.cluster.network(&it.target));
     node_info.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
 }

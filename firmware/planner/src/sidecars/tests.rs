@@ -39,7 +39,7 @@ fn check_faults(faults: &[(u8, u128)]) {
         let service = group[usize::try_from(node).unwrap() - 1];
         match fault {
             0 => world.lose(node),
-            1 => world.hear(node),
+            1 => world.record_heartbeat(node),
             2 => world.alive(service).iter().for_each(|it| world.report(it, TaskState::Failed)),
             3 => world.change_task(service, |task| task.force_update += 1),
             4 => world.pass(Duration::from_secs(2)),
@@ -52,7 +52,7 @@ fn check_faults(faults: &[(u8, u128)]) {
             }
         }
     }
-    (1..=3).for_each(|node| world.hear(node));
+    (1..=3).for_each(|node| world.record_heartbeat(node));
     world.live_for(Duration::from_secs(30));
     let places =
         group.map(|it| Vec::from_iter(world.alive(it).iter().map(|it| (it.node, it.status.state))));

@@ -58,7 +58,7 @@ fn a_node_that_returns_during_the_commit_keeps_exclusive_tasks() {
     world.live();
     world.lose(2);
     world.step();
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live();
     assert_eq!(world.spread(service), [1, 1]);
     assert_eq!(world.state.tasks().len(), 2, "nothing was replaced");
@@ -95,8 +95,8 @@ fn a_new_leader_waits_out_the_timeout_of_an_already_down_node() {
     world.heard.leader = id(2);
     world.heard.former_leader = Some(id(1));
     world.heard.leading_since = world.now;
-    world.hear(1);
-    world.hear(2);
+    world.record_heartbeat(1);
+    world.record_heartbeat(2);
     world.heard.contacts.remove(&id(3));
     world.settle();
     assert_eq!(places(&world, service), [1, 2, 3], "the last leader may have just confirmed it");

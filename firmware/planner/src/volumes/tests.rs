@@ -49,7 +49,7 @@ impl Site {
         node.description.capabilities = SchemaCapabilities::own().clone();
         node.description.hostname = format!("pi-{name}");
         self.world.apply(vec![Command::AdmitNode(Box::new(node))]);
-        self.world.hear(number);
+        self.world.record_heartbeat(number);
     }
 
     fn put(&mut self, node: u128, name: &str) -> &mut VolumeCopy {

@@ -8,15 +8,15 @@ use bramble_cluster::{
 };
 
 use super::{
-    Explanation, called, fact,
+    Explanation, display_name, fact,
     task::status_summary,
     words::{because, span},
 };
-use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
+use crate::{health, heard::SessionView, timing::REBALANCE_AFTER, view::View};
 
 /// Explains whether a node accepts tasks, and the effect on its current ones.
 pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
-    let heard = Heard::default();
+    let heard = SessionView::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
     let name = node.description.hostname.clone();
     let for_long = span(now.since(node.status.since));
@@ -62,7 +62,7 @@ pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanatio
     for task in claims {
         let status_summary = status_summary(&view, task);
         if !status_summary.is_fine {
-            facts.push(fact(called(task), status_summary.text));
+            facts.push(fact(display_name(task), status_summary.text));
         }
     }
     Explanation { name, answer, is_fine: is_fine && !has_problems, facts }

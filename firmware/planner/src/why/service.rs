@@ -8,13 +8,13 @@ use bramble_cluster::{
 };
 
 use super::{
-    Explanation, Fact, before, called, fact,
+    Explanation, Fact, before, display_name, fact,
     task::{objections, status_summary},
     words::{because, span},
 };
 use crate::{
     health::{self, Kind},
-    heard::Heard,
+    heard::SessionView,
     ingress::{self, RouteState},
     view::{NodeInfo, Group, View},
 };
@@ -24,7 +24,7 @@ const NAMED: usize = 4;
 
 /// Explains why a service is or is not running.
 pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> Explanation {
-    let heard = Heard::default();
+    let heard = SessionView::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
     let name = service.spec.name.clone();
     let mut slots = Slots::of(&view, service);
@@ -126,7 +126,7 @@ impl Slots {
         for tasks in Group::whole(view.state, service.id).kept_slots() {
             let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running);
             let Some(task) = claim else { continue };
-            let name = called(task);
+            let name = display_name(task);
             let status_summary = status_summary(view, task);
             if status_summary.is_fine && task.status.state == TaskState::Running {
                 let node_info = view.node_of(task).map_or("", NodeInfo::name);

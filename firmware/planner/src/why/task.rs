@@ -8,12 +8,12 @@ use bramble_cluster::{
 };
 
 use super::{
-    Explanation, Fact, before, called, fact,
+    Explanation, Fact, before, display_name, fact,
     words::{because, span},
 };
 use crate::{
     health::{CrashLoop, crash_loop},
-    heard::Heard,
+    heard::SessionView,
     orchestrator::restart,
     scheduler::{colocation::Links, filter::Demand, task_counts::TaskCounts},
     view::{NodeInfo, View},
@@ -22,9 +22,9 @@ use crate::{
 
 /// Explains a task's placement, wait or failure.
 pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanation {
-    let heard = Heard::default();
+    let heard = SessionView::default();
     let view = View::new(state, &heard, &BTreeMap::new(), now);
-    let name = called(task);
+    let name = display_name(task);
     let status_summary = status_summary(&view, task);
     let mut facts = Vec::new();
     facts.extend(origin(&view, task).map(|text| fact(&name, text)));

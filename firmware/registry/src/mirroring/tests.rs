@@ -1,7 +1,7 @@
 use axum::{Router, body::Body, http::Request};
 use bramble_api::{
     Client as Asking, Connections,
-    fixture::{Answer, FakeNode, World},
+    fixture::{TestResponse, FakeNode, World},
 };
 use bramble_images::{
     FileContent, ImageBuilder, ImageStore, ImageStoreOptions, Proxies, Registries, RegistryOptions,
@@ -30,7 +30,7 @@ fn archive(name: &str) -> Vec<u8> {
     archive
 }
 
-async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
+async fn ask(world: &World, path: &str, is_mirror: bool) -> TestResponse {
     let mut request = Request::get(path).body(Body::empty()).expect("a request");
     if is_mirror {
         request.extensions_mut().insert(AsMirror);

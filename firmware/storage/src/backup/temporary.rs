@@ -42,7 +42,7 @@ impl TemporaryContainer {
         rootfs: PathBuf,
         network: &str,
     ) -> Result<Workload> {
-        let network = self.engine.lend_network(self.id, network).await;
+        let network = self.engine.connect_run(self.id, network).await;
         let network = network.map_err(cannot("connect a temporary container"))?;
         Ok(Workload::new(self.id, Owner::Build, spec, rootfs, network))
     }

@@ -4,7 +4,7 @@ use std::{fs::File, os::unix::fs::FileExt, path::Path, time::Instant};
 
 use super::expect_output;
 use crate::{
-    dice::fresh_seed,
+    rng::fresh_seed,
     faulty_card::Disk,
     replication::{
         cluster::{Cluster, name},

@@ -4,7 +4,7 @@
 use std::fs;
 
 use super::super::{cluster::Cluster, ledger, workload::service};
-use crate::dice::fresh_seed;
+use crate::rng::fresh_seed;
 
 /// The ledger writes its rows to all three mounts in turn.
 fn deploy(cluster: &Cluster) {

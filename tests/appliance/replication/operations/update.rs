@@ -7,7 +7,7 @@ use super::super::{
     ledger,
     workload::{REPLICATED, service},
 };
-use crate::dice::fresh_seed;
+use crate::rng::fresh_seed;
 
 /// Starts an update to a version with this command.
 fn update(cluster: &Cluster, command: &str, monitor: &str) {

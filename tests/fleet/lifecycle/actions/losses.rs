@@ -144,7 +144,7 @@ fn erase(world: &mut World, node: u8) {
 
 /// The next fault needs a cluster that survives the loss of a manager.
 fn wait_for_managers(world: &World) {
-    world.lab().wait_until_whole();
+    world.lab().wait_until_ready();
     world.lab().wait("all nodes are managers", || {
         world.list("/nodes").iter().all(|node| node["ManagerStatus"]["Reachability"] == "reachable")
     });

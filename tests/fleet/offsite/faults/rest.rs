@@ -91,7 +91,7 @@ fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
     let (project, files) = (&rest.site.project, directory(1, "files"));
     let _disk = Disk::give(&project.lab, 1, 400);
     rest.set_resolver();
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     project.run(&format!("{SERVICE} busybox"));
     // tmpfs holds larger attributes than ext4.
     let inner = format!("{}/1/data/volumes/files/data/inner", project.lab.directory().display());
@@ -125,7 +125,7 @@ fn changes_that_do_not_fit_the_disk_are_uploaded_during_the_pause() {
     let project = &rest.site.project;
     let disk = Disk::give(&project.lab, 1, 400);
     rest.set_resolver();
-    project.lab.wait_until_whole();
+    project.lab.wait_until_ready();
     project.run(&format!("{SERVICE} busybox"));
     let write = "head -c 12000000 /dev/urandom > /files/large";
     rest.back_up(&format!("bramble offsite enable {ADDRESS} {OPTIONS}"), |step| match step {

@@ -5,16 +5,16 @@ use bramble_cluster::{Command, Digest, Image, Timestamp};
 use serde_json::{Value, json};
 
 use super::changes;
-use crate::fixture::{Answer, World, image, node, unique, whoami};
+use crate::fixture::{TestResponse, World, image, node, unique, whoami};
 
 const WEB: &str = "services:\n  web:\n    image: whoami\n";
 
 /// All requests go to the second node, which forwards them to the leader.
-async fn post(world: &World, rest: &str, body: &Value) -> Answer {
+async fn post(world: &World, rest: &str, body: &Value) -> TestResponse {
     world.node(2).post(unique(&format!("/bramble/stacks/shop{rest}")), body).await
 }
 
-async fn get(world: &World, rest: &str) -> Answer {
+async fn get(world: &World, rest: &str) -> TestResponse {
     world.node(2).get(unique(&format!("/bramble/stacks/shop{rest}"))).await
 }
 

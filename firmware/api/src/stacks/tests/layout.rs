@@ -2,7 +2,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, World, create, unique};
+use crate::fixture::{TestResponse, World, create, unique};
 
 const MOUNTS: &str = "/Spec/TaskTemplate/ContainerSpec/Mounts";
 
@@ -10,7 +10,7 @@ fn web(volumes: &str) -> String {
     format!("services:\n  web: {{image: whoami, volumes: [{volumes}]}}\n")
 }
 
-async fn send(world: &World, query: &str, compose: &str, files: &[&str]) -> Answer {
+async fn send(world: &World, query: &str, compose: &str, files: &[&str]) -> TestResponse {
     let files: Value = files.iter().map(|path| (*path, "eA==")).collect();
     let body = json!({"Compose": compose, "Files": files});
     world.node(1).post(unique(&format!("/bramble/stacks/shop{query}")), &body).await
@@ -48,7 +48,7 @@ fn from_docker(kind: &str, source: &str) -> Value {
     })
 }
 
-async fn update(world: &World, spec: &Value) -> Answer {
+async fn update(world: &World, spec: &Value) -> TestResponse {
     let service = world.node(1).get(unique("/services/shop_web")).await.json();
     let path =
         format!("/services/{}/update?version={}", unique("shop_web"), service["Version"]["Index"]);

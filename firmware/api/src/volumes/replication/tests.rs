@@ -10,7 +10,7 @@ use bramble_cluster::{
 use bramble_control::volumes::status::MirrorStatus;
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, World, admission, node_id, unique};
+use crate::fixture::{TestResponse, World, admission, node_id, unique};
 
 const FIRST: CopyId = CopyId::from_random(1);
 
@@ -33,7 +33,7 @@ fn world() -> Arc<World> {
 }
 
 #[track_caller]
-fn expect(answer: &Answer, status: u16, text: &str) {
+fn expect(answer: &TestResponse, status: u16, text: &str) {
     let body = String::from_utf8_lossy(&answer.body);
     assert!(
         answer.status == status && body.contains(text),
@@ -51,7 +51,7 @@ async fn until(is_done: impl AsyncFn() -> bool) {
     tokio::time::timeout(Duration::from_secs(60), done).await.unwrap();
 }
 
-async fn create(world: &World, node: u8, name: &str, size: &str) -> Answer {
+async fn create(world: &World, node: u8, name: &str, size: &str) -> TestResponse {
     world
         .node(node)
         .post(
@@ -61,7 +61,7 @@ async fn create(world: &World, node: u8, name: &str, size: &str) -> Answer {
         .await
 }
 
-async fn deploy(world: &World, service: &str, volume: &str) -> Answer {
+async fn deploy(world: &World, service: &str, volume: &str) -> TestResponse {
     let compose = format!(
         "services: {{web: {{image: whoami, {service}}}}}\nvolumes: {{db: {{name: db, {volume}}}}}"
     );
@@ -123,7 +123,7 @@ impl Subject {
         self.world.control(2).mirrors.set(self.id, Some(status));
     }
 
-    async fn post(&self, action: &str) -> Answer {
+    async fn post(&self, action: &str) -> TestResponse {
         self.world
             .node(3)
             .post(&format!("/bramble/volumes/{}/{action}", self.id), &Value::Null)

@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         let line = <CommandLine as clap::CommandFactory>::command();
         return bramble_client::exit_code(manual::write(line, directory.as_ref()));
     }
-    bramble::play_part().unwrap_or_else(|| {
+    bramble::run_internal_role().unwrap_or_else(|| {
         bramble_client::exit_code(
             Server::try_parse().map_or_else(|_| run(bramble_client::parse()), Server::run),
         )

@@ -13,25 +13,25 @@ use bramble_threads::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{End, Parts};
+use super::{ExitReason, Components};
 
 /// How long the cluster has to start replacement tasks during a clean shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Lets the response to a join or leave request reach the client.
-const FAREWELL: Duration = Duration::from_millis(200);
+const RESPONSE_DELAY: Duration = Duration::from_millis(200);
 
 /// Stops all components in order. Does not return if the daemon re-executes.
 pub(super) async fn end(
-    end: End,
-    parts: &Parts,
+    end: ExitReason,
+    parts: &Components,
     socket: &Socket,
     mut tasks: JoinSet<Result<Infallible>>,
 ) {
     info!(?end, "shutting down");
-    if end == End::Restart {
+    if end == ExitReason::Restart {
         // The node has changed or left its cluster.
         socket.rest();
-        sleep(FAREWELL).await;
+        sleep(RESPONSE_DELAY).await;
     } else if let Some(agent) = parts.agent.get() {
         agent.leave(LEAVE_TIMEOUT).await;
         mirror::wait_for_handover(parts.peering.node_id(), agent.storage_map()).await;
@@ -39,7 +39,7 @@ pub(super) async fn end(
     tasks.shutdown().await;
     parts.manager.shutdown().await;
     parts.peering.shut_down().await;
-    if end == End::Restart {
+    if end == ExitReason::Restart {
         let error = reexecute(socket);
         warn!(%error, "failed to re-execute the daemon; the supervisor will restart it");
     }

@@ -24,7 +24,7 @@ use bramble_threads::JoinSet;
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::sync::watch;
 
-use super::Parts;
+use super::Components;
 use crate::{daemon::Daemon, remote};
 
 /// The daemon's tasks. None of them ends unless it fails.
@@ -34,7 +34,7 @@ pub(super) type Tasks = JoinSet<Result<Infallible>>;
 pub(super) fn start_controllers(
     daemon: &Daemon,
     config: &Config,
-    Parts { engine, peering, manager, agent, warnings, .. }: &Parts,
+    Components { engine, peering, manager, agent, warnings, .. }: &Components,
     control: &Arc<Control>,
     tasks: &mut Tasks,
 ) {
@@ -121,7 +121,7 @@ fn start_reporting_controllers(
 pub(super) fn follow_settings(
     daemon: &Daemon,
     config: &Config,
-    Parts { agent, warnings, .. }: &Parts,
+    Components { agent, warnings, .. }: &Components,
     control: &Arc<Control>,
     tasks: &mut Tasks,
 ) {
@@ -142,7 +142,7 @@ pub(super) fn follow_settings(
 
 /// Keeps the disks and shares mounted, also before the node has reached its cluster.
 pub(super) fn start_disks(
-    Parts { peering, agent, warnings, .. }: &Parts,
+    Components { peering, agent, warnings, .. }: &Components,
     control: &Control,
     tasks: &mut Tasks,
 ) {
@@ -165,7 +165,7 @@ pub(super) fn start_disks(
 /// Serves the API on the local socket, to the other nodes and to remote clients.
 pub(super) fn serve_api(
     config: &Config,
-    Parts { peering, agent, warnings, .. }: &Parts,
+    Components { peering, agent, warnings, .. }: &Components,
     control: &Arc<Control>,
     certificate: &DashboardCertificate,
     socket: Arc<Socket>,
@@ -201,7 +201,7 @@ pub(super) fn serve_api(
 /// Loads the dashboard's certificate, and keeps it and the ingress proxy current.
 pub(super) fn start_certificate(
     daemon: &Daemon,
-    Parts { peering, agent, warnings, .. }: &Parts,
+    Components { peering, agent, warnings, .. }: &Components,
     control: &Arc<Control>,
     tasks: &mut Tasks,
 ) -> Result<DashboardCertificate> {
@@ -252,7 +252,7 @@ fn is_lab_node(daemon: &Daemon) -> bool {
 pub(super) fn serve_dashboard(
     daemon: &Daemon,
     config: &Config,
-    parts: &Parts,
+    parts: &Components,
     control: &Arc<Control>,
     api: Router,
     certificate: DashboardCertificate,
@@ -278,7 +278,7 @@ pub(super) fn serve_dashboard(
 /// A Linux host may have its own web server, so the dashboard never binds ports 80 and 443 there.
 fn dashboard_listeners(
     daemon: &Daemon,
-    Parts { supervisor, links, peering, agent, .. }: &Parts,
+    Components { supervisor, links, peering, agent, .. }: &Components,
     control: &Control,
     tasks: &mut Tasks,
 ) -> Listeners {

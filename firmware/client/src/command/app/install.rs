@@ -14,7 +14,7 @@ use crate::{
         app_choices::AppChoices,
         output::{pretty, print},
         printable::{printable, printable_lines},
-        question::is_agreed,
+        question::is_confirmed,
         stack::{PlanFormat, print_changes, wait_until_running},
     },
 };
@@ -90,9 +90,9 @@ impl Install {
         let mut answers = self.choices.answer(questions, digest, prompts)?;
         answers.host.clone_from(&self.hostname);
         let protect = self.protect
-            || (prompts && is_agreed("Protect it with backups and a second copy?", "--protect")?);
+            || (prompts && is_confirmed("Protect it with backups and a second copy?", "--protect")?);
         ensure!(
-            !prompts || is_agreed(&format!("Install it as stack {stack}?"), "--yes")?,
+            !prompts || is_confirmed(&format!("Install it as stack {stack}?"), "--yes")?,
             "cancelled: nothing was changed"
         );
         Ok(InstallRequest { stack: Some(stack.clone()), protect, answers })

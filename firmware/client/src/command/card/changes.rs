@@ -83,7 +83,7 @@ pub(super) struct Outcome {
     /// One line for each change, without secrets.
     pub(super) changed: Vec<String>,
     /// The cluster key, if one was generated.
-    pub(super) drawn_key: Option<String>,
+    pub(super) generated_key: Option<String>,
 }
 
 impl Changes {
@@ -108,7 +108,7 @@ impl Changes {
     fn apply_cluster(&self, editor: &mut Editor<'_>) -> Result<()> {
         if self.key.as_deref() == Some("new") {
             let key = generate_key()?;
-            editor.outcome.drawn_key = Some(key.clone());
+            editor.outcome.generated_key = Some(key.clone());
             editor.secret("cluster", "key", key)?;
         } else if let Some(key) = &self.key {
             let key = secret::read("--key", key)?;

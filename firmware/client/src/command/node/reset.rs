@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::{fetch, own_id};
 use crate::{
     api::{Client, Query, is_not_found},
-    command::{output::print, question::is_agreed},
+    command::{output::print, question::is_confirmed},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -44,7 +44,7 @@ impl Reset {
             "{name} was not reset: use --force to override"
         );
         let question = format!("Reset {name}? It leaves the cluster and starts as a new node.");
-        ensure!(self.yes || is_agreed(&question, "--yes")?, "{name} was not reset");
+        ensure!(self.yes || is_confirmed(&question, "--yes")?, "{name} was not reset");
         let query = Query::new().with("node", &id).with_flag("force", self.force);
         client.trigger("/bramble/node/reset", &query).await?;
         if id == own {

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Poll interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long all tasks must stay running to count as converged.
 const STEADY: Duration = Duration::from_secs(1);
 /// Task failures before a service counts as failing. Tasks may fail until their dependencies start.
@@ -35,7 +35,7 @@ enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
     RolledBack { wanted: u64, reason: String },
     /// Still converging, with any task error and whether it is likely to persist.
-    Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool, is_pulling: bool },
+    Converging { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool, is_pulling: bool },
     /// Every task is running with the current specification.
     There { wanted: u64 },
     /// Needs manual intervention.
@@ -88,7 +88,7 @@ pub(in crate::command) async fn wait_for_all(
     let is_shown = !is_quiet && std::io::stderr().is_terminal();
     let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let bars = MultiProgress::with_draw_target(target);
-    let mut ways: Vec<Way> = ids.iter().map(|id| Way::new(id, &bars)).collect();
+    let mut ways: Vec<Convergence> = ids.iter().map(|id| Convergence::new(id, &bars)).collect();
     let say = |line: String| {
         // Keep waiting even if the terminal has been closed.
         if is_shown {
@@ -98,29 +98,29 @@ pub(in crate::command) async fn wait_for_all(
         }
     };
     loop {
-        let mut pending: Vec<&mut Way> = ways.iter_mut().filter(|way| !way.is_there).collect();
+        let mut pending: Vec<&mut Convergence> = ways.iter_mut().filter(|way| !way.is_there).collect();
         for batch in pending.chunks_mut(BATCH_SIZE) {
             let ids: Vec<String> = batch.iter().map(|way| way.id.clone()).collect();
             let polled = poll(client, &ids).await?;
             for (way, (name, progress)) in batch.iter_mut().zip(polled) {
-                if let Some(line) = way.go_on(name, progress) {
+                if let Some(line) = way.advance(name, progress) {
                     say(line);
                 }
             }
         }
         if ways.iter().any(|way| way.has_given_up()) {
             let _ = bars.clear();
-            return Ok(ways.into_iter().filter_map(Way::into_stuck).collect());
+            return Ok(ways.into_iter().filter_map(Convergence::into_stuck).collect());
         }
         if ways.iter().all(|way| way.is_there) {
             return Ok(Vec::new());
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// The convergence state of one service.
-struct Way {
+struct Convergence {
     id: String,
     name: String,
     bar: ProgressBar,
@@ -137,7 +137,7 @@ struct Way {
     has_pulled: bool,
 }
 
-impl Way {
+impl Convergence {
     fn new(id: &str, bars: &MultiProgress) -> Self {
         let bar = bars.add(ProgressBar::new(0));
         bar.set_style(
@@ -160,23 +160,23 @@ impl Way {
     }
 
     /// Records progress and returns any message to print once.
-    fn go_on(&mut self, name: String, progress: Progress) -> Option<String> {
+    fn advance(&mut self, name: String, progress: Progress) -> Option<String> {
         self.bar.set_prefix(name.clone());
         self.name = name;
-        let mut said = None;
+        let mut printed = None;
         match progress {
             Progress::Stuck { reason } => {
                 self.is_stuck = true;
                 self.trouble = reason;
             }
-            Progress::Going { running, wanted, trouble, is_failing, is_pulling } => {
+            Progress::Converging { running, wanted, trouble, is_failing, is_pulling } => {
                 self.steady_since = None;
                 self.bar.set_length(wanted);
                 self.bar.set_position(running);
                 let trouble = trouble.unwrap_or_default();
                 self.has_pulled |= is_pulling;
                 if trouble != self.trouble && !trouble.is_empty() {
-                    said = Some(format!("service {}: {trouble}", self.name));
+                    printed = Some(format!("service {}: {trouble}", self.name));
                 }
                 self.bar.set_message(trouble.clone());
                 self.trouble = trouble;
@@ -201,7 +201,7 @@ impl Way {
         }
         self.bar.tick();
         // On a terminal, the progress bar already shows the message.
-        said.filter(|_| self.bar.is_hidden())
+        printed.filter(|_| self.bar.is_hidden())
     }
 
     fn has_given_up(&self) -> bool {
@@ -300,7 +300,7 @@ fn judge(
         return Progress::There { wanted: 0 };
     }
     if service.job_status.is_some() {
-        return judge_job(service, counted, trouble(), is_failing);
+        return evaluate_job(service, counted, trouble(), is_failing);
     }
     let is_rolling = matches!(state, "updating" | "rollback_started");
     // A task that has exited keeps the desired state `running` until it is replaced.
@@ -324,7 +324,7 @@ fn judge(
     let is_pulling = reason == Some(StatusReason::Pulling)
         || of_now().any(|task| task.status.reason() == Some(StatusReason::Pulling));
     let trouble = update_wait(reason, message).or_else(trouble);
-    Progress::Going { running, wanted, trouble, is_failing, is_pulling }
+    Progress::Converging { running, wanted, trouble, is_failing, is_pulling }
 }
 
 /// Whether the last change only replaced the tasks.
@@ -401,7 +401,7 @@ fn has_failed_permanently<'a>(
 }
 
 /// A job has converged when its tasks have completed successfully.
-fn judge_job(
+fn evaluate_job(
     service: &types::service::Service,
     counted: types::service::ServiceStatus,
     trouble: Option<String>,
@@ -421,7 +421,7 @@ fn judge_job(
             ),
         },
         trouble => {
-            Progress::Going { running: done, wanted: all, trouble, is_failing, is_pulling: false }
+            Progress::Converging { running: done, wanted: all, trouble, is_failing, is_pulling: false }
         }
     }
 }

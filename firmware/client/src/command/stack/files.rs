@@ -18,7 +18,7 @@ use tokio_util::io::SyncIoBridge;
 use super::sources::Disk;
 use crate::{
     api::{Client, Query, no_body},
-    command::transfer::{PIECE_BYTES, body, progress},
+    command::transfer::{CHUNK_BYTES, body, progress},
 };
 
 /// Streams a content image to the node, unless the cluster has it.
@@ -27,9 +27,9 @@ pub(super) async fn upload(client: &Client, image: ContentImage, is_quiet: bool)
     if client.call(Method::POST, path, &Query::new(), no_body()).await? {
         return Ok(());
     }
-    let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
+    let (reader, writer) = tokio::io::duplex(CHUNK_BYTES);
     let packing = bramble_threads::spawn_blocking(move || {
-        image.write(io::BufWriter::with_capacity(PIECE_BYTES, SyncIoBridge::new(writer)))
+        image.write(io::BufWriter::with_capacity(CHUNK_BYTES, SyncIoBridge::new(writer)))
     });
     let bar = progress(None, is_quiet);
     let sent = client.send(Method::PUT, path, &Query::new(), body(Box::new(reader), &bar)).await;

@@ -38,7 +38,7 @@ use self::{
 use super::{sources::Sources, waiting};
 use crate::{
     api::{Client, Query, is_not_found, is_unknown_route},
-    command::{question::is_agreed, registry::RegistryAuth, values},
+    command::{question::is_confirmed, registry::RegistryAuth, values},
 };
 
 /// How long an unreachable cluster may delay the restart of the source.
@@ -145,7 +145,7 @@ impl Import {
             return Ok(());
         }
         let question = format!("Stop {} on this computer and import it?", self.project);
-        ensure!(self.yes || is_agreed(&question, "--yes")?, "cancelled");
+        ensure!(self.yes || is_confirmed(&question, "--yes")?, "cancelled");
         let mut interruptions = Interruptions::catch()?;
         if self.overwrite {
             interruptions.or(transfer::discard(client, &plan, existing.is_some())).await?;

@@ -19,7 +19,7 @@ use crate::{
         human::{binary_size, short_duration},
         output::print,
         protection::{BackupOptions, status},
-        question::is_agreed,
+        question::is_confirmed,
     },
 };
 
@@ -90,7 +90,7 @@ impl Protect {
         }
         let question = format!("Stop {stack} once, and protect it?");
         ensure!(
-            self.yes || plan.downtime_seconds == 0 || is_agreed(&question, "--yes")?,
+            self.yes || plan.downtime_seconds == 0 || is_confirmed(&question, "--yes")?,
             "cancelled"
         );
         let plan: ProtectionPlan =

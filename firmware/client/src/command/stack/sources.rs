@@ -148,7 +148,7 @@ impl Disk {
     }
 
     /// Records the current state of the watched files as the new baseline.
-    pub(super) fn look_again(&self) {
+    pub(super) fn reset_baseline(&self) {
         self.seen.borrow_mut().iter_mut().for_each(|(path, before)| *before = mark(path));
     }
 }
@@ -211,7 +211,7 @@ mod tests {
         ] {
             file(name, text)?;
             assert!(disk.has_changed(), "{name}");
-            disk.look_again();
+            disk.reset_baseline();
             assert!(!disk.has_changed(), "{name}");
         }
         assert!(sources.stack(Some("shop"), None, &disk).is_err());

@@ -32,7 +32,7 @@ use crate::{
         operation::Follower,
         output::{print, warn},
         printable::{printable, printable_lines},
-        question::is_agreed,
+        question::is_confirmed,
     },
 };
 
@@ -130,7 +130,7 @@ impl Update {
             );
         } else if self.dry_run {
             return Ok(());
-        } else if prompts && !is_agreed(&format!("Update stack {name}?"), "--yes")? {
+        } else if prompts && !is_confirmed(&format!("Update stack {name}?"), "--yes")? {
             bail!("cancelled: nothing was changed");
         }
         for image in contents {
@@ -281,7 +281,7 @@ fn choose_volumes(plan: &UpdatePlan, options: &mut TrialOptions) -> Result<bool>
             "{name} holds {}. Media can be left out of checkpoints, but a database must not be. Leave it out from now on?",
             binary_size(*bytes)
         );
-        let list = if is_agreed(&question, "--yes")? {
+        let list = if is_confirmed(&question, "--yes")? {
             &mut options.exclude
         } else {
             &mut options.include

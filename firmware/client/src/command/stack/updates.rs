@@ -19,7 +19,7 @@ use crate::{
         operation::follow_unless_quiet,
         output::{ListFormat, Table, print, warn},
         printable::printable,
-        question::is_agreed,
+        question::is_confirmed,
         service::WaitOptions,
     },
 };
@@ -126,7 +126,7 @@ pub(super) async fn roll_back(
     let question = format!(
         "Stack {name} will lack everything written since then; the newer files are kept separately. Roll back?"
     );
-    if !yes && !is_agreed(&question, "--yes")? {
+    if !yes && !is_confirmed(&question, "--yes")? {
         bail!("cancelled: nothing was changed");
     }
     let (path, query) = (path(name, "checkpoint/rollback"), Query::new().with("id", checkpoint.id));

@@ -9,14 +9,14 @@ use super::{Deploy, sources::Disk};
 use crate::api::Client;
 
 /// Poll interval.
-const LOOK_AGAIN: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Unchanged polls required before deploying, because editors and `git` write in steps.
-const QUIET_LOOKS: u32 = 3;
+const DEBOUNCE_POLLS: u32 = 3;
 /// Delay before retrying a failed deployment whose files are unchanged.
-const TRY_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// How long a deployment may continue after Ctrl-C, so that it is not left incomplete.
-const LAST_STEPS: Duration = Duration::from_secs(5);
+const INTERRUPT_GRACE: Duration = Duration::from_secs(5);
 
 /// Redeploys on file changes until Ctrl-C. Invalid files leave the last deployment in place.
 pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
@@ -37,7 +37,7 @@ pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
         }
         tokio::select! {
             () = changed(&disk) => settle(&disk).await,
-            () = tokio::time::sleep(TRY_AGAIN), if !is_sent => {}
+            () = tokio::time::sleep(RETRY_DELAY), if !is_sent => {}
             () = end.cancelled() => {}
         }
     }
@@ -77,21 +77,21 @@ async fn deploy_once(
 
 async fn long_after(end: &CancellationToken) {
     end.cancelled().await;
-    tokio::time::sleep(LAST_STEPS).await;
+    tokio::time::sleep(INTERRUPT_GRACE).await;
 }
 
 async fn changed(disk: &Disk) {
     while !disk.has_changed() {
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until the files stop changing.
 async fn settle(disk: &Disk) {
     let mut quiet = 0;
-    while quiet < QUIET_LOOKS {
+    while quiet < DEBOUNCE_POLLS {
         quiet = if disk.has_changed() { 0 } else { quiet + 1 };
-        disk.look_again();
-        tokio::time::sleep(LOOK_AGAIN).await;
+        disk.reset_baseline();
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

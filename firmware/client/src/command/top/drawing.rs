@@ -17,7 +17,7 @@ const LINES_FOR_ALL: u16 = 10;
 
 /// The contents of the screen.
 #[derive(Debug)]
-pub(super) struct Picture<'a> {
+pub(super) struct Screen<'a> {
     /// A short cluster summary, and whether the cluster is healthy.
     pub(super) summary: (&'a str, bool),
     pub(super) lists: &'a [List; 3],
@@ -25,7 +25,7 @@ pub(super) struct Picture<'a> {
     pub(super) is_coloured: bool,
 }
 
-impl Picture<'_> {
+impl Screen<'_> {
     /// Redraws the screen.
     pub(super) fn draw(&self, buffer: &mut Buffer) {
         let area = buffer.area;

@@ -106,17 +106,17 @@ fn state(node: &Node, now: u64) -> Cell {
         let silence = short_duration(since(node.since, now));
         return Cell::new(format!("down {silence}")).toned(Tone::Bad);
     }
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     match node.availability.as_str() {
-        "drain" => said.push("drained"),
-        "pause" => said.push("paused"),
+        "drain" => printed.push("drained"),
+        "pause" => printed.push("paused"),
         _ => {}
     }
-    said.extend(node.problems.as_deref());
+    printed.extend(node.problems.as_deref());
     let tone = if node.problems.is_some() { Tone::Warning } else { Tone::Plain };
-    match said.is_empty() {
+    match printed.is_empty() {
         true => Cell::new("ready").toned(Tone::Quiet),
-        false => Cell::new(said.join("; ")).toned(tone),
+        false => Cell::new(printed.join("; ")).toned(tone),
     }
 }
 

@@ -60,7 +60,7 @@ fn draw(cluster: &Cluster, view: &View, width: u16, height: u16) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     let lists = view.lists(cluster, NOW);
     let (text, is_well) = cluster.summary();
-    let picture = Picture { summary: (&text, is_well), lists: &lists, view, is_coloured: false };
+    let picture = Screen { summary: (&text, is_well), lists: &lists, view, is_coloured: false };
     terminal.draw(|frame| picture.draw(frame.buffer_mut())).expect("it is drawn");
     terminal.backend().buffer().clone()
 }

@@ -43,13 +43,13 @@ impl ClusterState {
             service.volumes.insert(*slot, VolumePlace { node: to, created: stamp.version });
             self.services.put(service);
             if from != to {
-                self.end_tasks_on(from, *id, *slot, stamp);
+                self.stop_tasks_on(from, *id, *slot, stamp);
             }
         }
         Ok(if slots.is_empty() { Applied::Unchanged } else { Applied::Done })
     }
 
-    fn end_tasks_on(&mut self, node: NodeId, service: ServiceId, slot: Slot, stamp: Stamp) {
+    fn stop_tasks_on(&mut self, node: NodeId, service: ServiceId, slot: Slot, stamp: Stamp) {
         let is_left =
             |task: &&Task| task.node == Some(node) && task.desired < DesiredState::Shutdown;
         let tasks = self.tasks_in(service, slot).map(AsRef::as_ref);

@@ -21,7 +21,7 @@ impl Node {
     fn run(&self, lines: Range<u64>, limit: Option<u64>) {
         self.store.register(&self.log, limit.map(|bytes| Destination::Disk { bytes })).unwrap();
         let mut ring = Ring::new(self.log.clone(), 1000, 8);
-        ring.go_on();
+        ring.resume();
         for at in lines {
             ring.add(at, LogStream::Output, &[b'x'; 84], false);
             ring.flush();

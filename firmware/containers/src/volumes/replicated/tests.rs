@@ -16,7 +16,7 @@ struct Node {
 fn node() -> Node {
     let root = tempfile::tempdir().unwrap();
     let layout = Layout::new(root.path().join("run"), root.path().join("data"), "/test");
-    volumes::create(&layout.volumes(), "db", &About::default()).unwrap();
+    volumes::create(&layout.volumes(), "db", &VolumeMetadata::default()).unwrap();
     let id = VolumeIdentity::of(&layout.volumes().join("db")).unwrap().id;
     let (directory, file) =
         (ReplicatedDirectory::new(&layout, id), layout.volumes().join("db/data/rows"));

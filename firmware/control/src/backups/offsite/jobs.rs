@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Control, ControlError,
     backups::{coordinator::parse_ids, local},
-    images::{bring, pull},
+    images::{ensure_local, pull},
     peer::{self, Call},
 };
 
@@ -78,7 +78,7 @@ impl Remote {
     async fn setup(&self, control: &Control) -> Result<ResticSetup, ControlError> {
         self.repository.validate()?;
         let name = self.repository.image_name();
-        let image = match Box::pin(bring(control, name)).await {
+        let image = match Box::pin(ensure_local(control, name)).await {
             Some(digest) => digest,
             None => {
                 let parsed = name.parse::<ImageName>().map_err(|it| ControlError::invalid(&it))?;

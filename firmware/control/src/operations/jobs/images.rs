@@ -10,7 +10,7 @@ use bramble_images::{Credentials, Progress};
 
 use crate::{
     Control, ControlError,
-    images::{bring, pull},
+    images::{ensure_local, pull},
     peer::{self, Call},
 };
 
@@ -34,7 +34,7 @@ pub(super) async fn copy(
 
 /// Whether this node has an image, or could copy it from another.
 pub(in crate::operations) async fn obtain(control: &Control, image: Digest) -> bool {
-    control.images.find(image).is_some() || bring(control, &image.to_string()).await.is_some()
+    control.images.find(image).is_some() || ensure_local(control, &image.to_string()).await.is_some()
 }
 
 /// Gets a task's image from another node, or else from its registry.

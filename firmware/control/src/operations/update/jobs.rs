@@ -56,7 +56,7 @@ pub enum PartJob {
 /// The result of a job.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Answer {
+pub struct JobResponse {
     pub(super) notes: Vec<String>,
     pub(super) copy: Option<Box<VolumeCopy>>,
     pub(super) space: Option<CheckpointSpace>,
@@ -70,7 +70,7 @@ pub(super) async fn on_parts(
     control: &Arc<Control>,
     operation: &Operation,
     job: PartJob,
-) -> Result<Vec<(NodeId, Answer)>, ControlError> {
+) -> Result<Vec<(NodeId, JobResponse)>, ControlError> {
     let Some(work) = operation.update() else { return Ok(Vec::new()) };
     let requests = nodes(&control.cluster.state(), operation).into_iter().enumerate().map(
         |(index, node)| async move {
@@ -94,7 +94,7 @@ impl Job {
     }
 
     /// Runs the job on this node.
-    pub async fn run(self, control: Arc<Control>) -> Result<Answer, ControlError> {
+    pub async fn run(self, control: Arc<Control>) -> Result<JobResponse, ControlError> {
         let task = bramble_threads::spawn(async move {
             match self {
                 Self::Pull(task) => pull(&control, &task).boxed().await,
@@ -116,7 +116,7 @@ impl Job {
         self,
         control: &Arc<Control>,
         node: NodeId,
-    ) -> Result<Answer, ControlError> {
+    ) -> Result<JobResponse, ControlError> {
         if node == control.cluster.node {
             return self.run(Arc::clone(control)).await;
         }
@@ -130,7 +130,7 @@ impl Job {
     }
 }
 
-async fn pull(control: &Control, task: &AssignedTask) -> Result<Answer, ControlError> {
+async fn pull(control: &Control, task: &AssignedTask) -> Result<JobResponse, ControlError> {
     images::fetch(control, task)
         .await
         .map_err(|error| ControlError::Conflict(error.to_string()))?;
@@ -138,10 +138,10 @@ async fn pull(control: &Control, task: &AssignedTask) -> Result<Answer, ControlE
         // A volume may have the files already.
         images::obtain(control, content).await;
     }
-    Ok(Answer::default())
+    Ok(JobResponse::default())
 }
 
-async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -> Answer {
+async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -> JobResponse {
     let (containers, supervisor) = (&control.containers.list(), control.engine.supervisor());
     let samples = tasks.into_iter().map(|(task, ports)| async move {
         let container = containers.iter().find(|container| container.id == task)?.status.id;
@@ -151,7 +151,7 @@ async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -
         let received = usage.interfaces.values().map(|counters| counters[0]);
         Some((passed, usage.cpu, disks.chain(received).sum()))
     });
-    Answer { samples: join_all(samples).await, ..Answer::default() }
+    JobResponse { samples: join_all(samples).await, ..JobResponse::default() }
 }
 
 async fn on_part(
@@ -159,12 +159,12 @@ async fn on_part(
     (id, index): (OperationId, usize),
     part: RestorePart,
     job: PartJob,
-) -> Result<Answer, ControlError> {
+) -> Result<JobResponse, ControlError> {
     // The paths of bind mounts depend on the map.
     if !control.node.network_map().nodes.contains_key(&control.cluster.node) {
         return Err(ControlError::Unavailable("the node is starting".to_owned()));
     }
-    let (backups, key, mut answer) = (local(control), format!("{id}-{index}"), Answer::default());
+    let (backups, key, mut answer) = (local(control), format!("{id}-{index}"), JobResponse::default());
     let mut turn = control.backups.restores.take(id, matches!(job, PartJob::Clean { .. })).await;
     let open = || backups.checkpoint(part.clone(), key.clone()).boxed();
     match job {

@@ -21,7 +21,7 @@ use futures_util::{
 use hyper::StatusCode;
 use tokio::time::{sleep, timeout};
 
-use super::jobs::{Answer, Job, PartJob, on_parts};
+use super::jobs::{JobResponse, Job, PartJob, on_parts};
 use crate::{
     Control, ControlError,
     operations::jobs::{JobFailure, JobOutput},
@@ -108,7 +108,7 @@ pub(crate) async fn act(
         let _ = Job::of_part(work, index, job).run_on(control, first).await;
     }
     match Job::of_part(work, index, job).run_on(control, node).await {
-        Ok(Answer { copy, notes, .. }) => Ok(JobOutput { copy, notes }),
+        Ok(JobResponse { copy, notes, .. }) => Ok(JobOutput { copy, notes }),
         Err(error) => Err(JobFailure {
             may_pass: may_pass(&error),
             error: error.to_string(),

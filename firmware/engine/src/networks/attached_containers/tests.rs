@@ -51,11 +51,11 @@ fn only_added_and_removed_containers_are_proposed() {
     map.attached_containers.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
     let nobody = BTreeMap::new();
     let expected = [Command::RemoveAttachedContainer { id: run(3) }, Command::PutAttachedContainer(Box::new(attached_container(1)))];
-    assert_eq!(news(ME, &wanted, &map, &nobody), expected);
+    assert_eq!(pending_commands(ME, &wanted, &map, &nobody), expected);
     let refused = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
-    assert_eq!(news(ME, &wanted, &map, &refused), expected[..1], "a rejection is not retried");
+    assert_eq!(pending_commands(ME, &wanted, &map, &refused), expected[..1], "a rejection is not retried");
     let unheard = NetworkMap { generation: Generation::default(), ..map };
-    assert!(news(ME, &wanted, &unheard, &nobody).is_empty(), "nothing is proposed without a map");
+    assert!(pending_commands(ME, &wanted, &unheard, &nobody).is_empty(), "nothing is proposed without a map");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
         attached_container: Some(attached_container(1)),
         ..LinkedContainer::default()
     };
-    let heard = |last| Heard { map: Arc::new(map(&[(1, last)])), ..Heard::default() };
+    let heard = |last| ClusterView { map: Arc::new(map(&[(1, last)])), ..ClusterView::default() };
     assert_eq!(heard(5).moved(&linked), None);
     assert_eq!(heard(0).moved(&linked), None, "nothing is decided yet");
     assert_eq!(heard(9).moved(&linked).map(|it| it.places), Some(vec![place(9)]));

@@ -186,7 +186,7 @@ async fn a_full_disk_leaves_the_old_data_for_the_next_start() {
     let filler = disk.0.path().join("filler");
     fs::write(&filler, vec![1; 8 << 20]).unwrap_err();
     let error = run(&disk.consensus(), manager.node, &manager.key).unwrap_err();
-    assert!(!error.is_damage(), "{error:?}");
+    assert!(!error.is_corruption(), "{error:?}");
     fs::remove_file(filler).unwrap();
     manager.assert_starts_with(&disk.consensus(), &manager.converted()).await;
 }
@@ -237,7 +237,7 @@ fn corrupt_incomplete_or_foreign_data_is_refused_and_left_unchanged() {
     let assert_refused = |node| {
         let before = fs::read(manager.segment(1)).unwrap();
         let error = run(&manager.directory, node, &manager.key).unwrap_err();
-        assert!(error.is_damage(), "{error:?}");
+        assert!(error.is_corruption(), "{error:?}");
         assert!(fs::read(manager.segment(1)).unwrap() == before);
     };
     assert_refused(NodeId::from_random(1));

@@ -20,7 +20,7 @@ use crate::consensus::{
 };
 
 /// Maximum cached entries. Replication mostly reads the newest.
-const CACHE_ITEMS: u64 = 128;
+const CACHE_ENTRIES: u64 = 128;
 /// Maximum encoded size of the cached entries.
 const CACHE_BYTES: usize = 512 * 1024;
 
@@ -270,7 +270,7 @@ impl Contents {
 
     fn shrink_cache(&mut self) {
         let end = self.first + self.slots.len() as u64;
-        while self.cached_bytes > CACHE_BYTES || self.first_cached + CACHE_ITEMS < end {
+        while self.cached_bytes > CACHE_BYTES || self.first_cached + CACHE_ENTRIES < end {
             let Some(offset) = self.first_cached.checked_sub(self.first) else { break };
             let slot = usize::try_from(offset).ok().and_then(|at| self.slots.get_mut(at));
             let Some(slot) = slot.filter(|slot| slot.place.is_some()) else { break };
@@ -359,7 +359,7 @@ fn read_body(file: &File, place: Place, key: &DiskKey) -> io::Result<Vec<u8>> {
     }
     let mut body = vec![0; length];
     file.read_exact_at(&mut body, place.frame + HEAD_BYTES as u64)?;
-    if !record::is_sound(&head, &body, place.segment, place.frame) {
+    if !record::is_valid(&head, &body, place.segment, place.frame) {
         return Err(damaged(place));
     }
     record::open(key, &body, place.segment, place.frame).ok_or_else(|| damaged(place))

@@ -116,11 +116,11 @@ pub(crate) fn frame_at(bytes: &[u8], segment: u64, offset: usize) -> Option<&[u8
         return None;
     }
     let body = bytes.get(offset + HEAD_BYTES..)?.get(..length)?;
-    is_sound(head, body, segment, offset as u64).then_some(body)
+    is_valid(head, body, segment, offset as u64).then_some(body)
 }
 
 /// Whether the header's checksum matches the body and location.
-pub(crate) fn is_sound(head: &[u8; HEAD_BYTES], body: &[u8], segment: u64, offset: u64) -> bool {
+pub(crate) fn is_valid(head: &[u8; HEAD_BYTES], body: &[u8], segment: u64, offset: u64) -> bool {
     let expected = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     checksum(segment, offset, body) == expected
 }

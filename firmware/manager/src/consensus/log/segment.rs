@@ -138,7 +138,7 @@ impl Segment {
         }
         let tail = &bytes[end..];
         let torn_bytes = tail.iter().filter(|byte| **byte != 0).count() as u64;
-        if torn_bytes > 0 && has_sound_frame(&bytes, number, end) {
+        if torn_bytes > 0 && has_valid_frame(&bytes, number, end) {
             return Err(LogError::Damaged { path, offset: end as u64 });
         }
         let allocated = bytes.len() as u64;
@@ -300,6 +300,6 @@ fn path_of(directory: &Path, number: u64, suffix: &str) -> PathBuf {
     directory.join(format!("{number:016x}.{suffix}"))
 }
 
-fn has_sound_frame(bytes: &[u8], number: u64, from: usize) -> bool {
+fn has_valid_frame(bytes: &[u8], number: u64, from: usize) -> bool {
     (from..bytes.len()).any(|offset| record::frame_at(bytes, number, offset).is_some())
 }

@@ -312,7 +312,7 @@ fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
         log.save_vote(vote).await.expect("voted");
     });
     let before = copy(directory.path());
-    Log::forget_items(directory.path(), NODE, &key()).expect("forgotten");
+    Log::clear_entries(directory.path(), NODE, &key()).expect("forgotten");
     // The old segment is still there if the process died before it was removed.
     for is_old_there in [false, true] {
         if is_old_there {

@@ -77,7 +77,7 @@ impl Writer {
         let frame = Frame::default();
         let writer =
             Self { directory, segment, contents, summary, committed, failure: None, frame, latency };
-        writer.note_room();
+        writer.update_free_space();
         writer
     }
 
@@ -137,12 +137,12 @@ impl Writer {
         for number in obsolete {
             Segment::remove(&self.directory, number)?;
         }
-        self.note_room();
+        self.update_free_space();
         Ok(())
     }
 
     /// Recreates the reserve if possible, and records how much can be written on a full disk.
-    fn note_room(&self) {
+    fn update_free_space(&self) {
         let reserve = if reserve::keep(&self.directory, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
         self.contents().room = reserve.max(self.segment.allocated_room());
     }

@@ -43,15 +43,15 @@ fn the_request_encoding_is_frozen() {
     let handover = Handover { vote: VOTE, successor: NODE, last: None };
     let offer = Offer { vote: VOTE, bytes: 300, is_voter: false };
     let asked = [
-        Ask::Ping,
-        Ask::Request(1, Request::Append(append())),
-        Ask::Request(2, Request::Vote(candidacy())),
-        Ask::Request(3, Request::PreVote(candidacy())),
-        Ask::Request(4, Request::Lead(handover)),
-        Ask::Request(5, Request::Snapshot(offer)),
-        Ask::Request(6, Request::Propose(format::encode(&[command()].as_slice()))),
-        Ask::Request(7, Request::NotifyRemoval(RemovalNotice { since: POSITION })),
-        Ask::Chunk(vec![1, 2, 3]),
+        ClientFrame::Ping,
+        ClientFrame::Request(1, Request::Append(append())),
+        ClientFrame::Request(2, Request::Vote(candidacy())),
+        ClientFrame::Request(3, Request::PreVote(candidacy())),
+        ClientFrame::Request(4, Request::Lead(handover)),
+        ClientFrame::Request(5, Request::Snapshot(offer)),
+        ClientFrame::Request(6, Request::Propose(format::encode(&[command()].as_slice()))),
+        ClientFrame::Request(7, Request::NotifyRemoval(RemovalNotice { since: POSITION })),
+        ClientFrame::Chunk(vec![1, 2, 3]),
     ];
     let frozen = [
         "00",
@@ -74,27 +74,27 @@ fn the_response_encoding_is_frozen() {
     let no_quorum = Refusal::NoQuorum { reachable: 1, managers: 3, may_apply: true };
     let outcomes = vec![Ok(Applied::Done), Err(Rejection::AlreadyBootstrapped)];
     let answered = [
-        Answer::Pong,
-        Answer::Reply(1, Reply::Appended(Appended::All)),
-        Answer::Reply(2, Reply::Appended(Appended::UpTo(Some(POSITION)))),
-        Answer::Reply(3, Reply::Appended(Appended::Conflict)),
-        Answer::Reply(4, Reply::Appended(Appended::LaterVote(VOTE))),
-        Answer::Reply(5, Reply::Voted(voted)),
-        Answer::Reply(6, Reply::Leading(Ok(()))),
-        Answer::Reply(7, Reply::Leading(Err(HandoverRefusal::VoteChanged(VOTE, VOTE)))),
-        Answer::Reply(8, Reply::Leading(Err(missing))),
-        Answer::Reply(9, Reply::Installed(VOTE)),
-        Answer::Reply(10, Reply::Proposed(Ok(outcomes))),
-        Answer::Reply(11, Reply::Proposed(Err(Refusal::NotLeader(Some(NODE))))),
-        Answer::Reply(12, Reply::Proposed(Err(no_quorum))),
-        Answer::Reply(13, Reply::Proposed(Err(Refusal::Uncertain))),
-        Answer::Reply(14, Reply::Proposed(Err(Refusal::Stopped("x".to_owned())))),
-        Answer::Reply(15, Reply::Proposed(Err(Refusal::DiskFull(NODE)))),
-        Answer::Reply(16, Reply::NotAVoter(RemovalNotice { since: POSITION })),
-        Answer::Reply(17, Reply::Dormant),
-        Answer::Reply(18, Reply::LogLost),
-        Answer::Reply(19, Reply::Refused("x".to_owned())),
-        Answer::Reply(20, Reply::Done),
+        ServerFrame::Pong,
+        ServerFrame::Reply(1, Reply::Appended(Appended::All)),
+        ServerFrame::Reply(2, Reply::Appended(Appended::UpTo(Some(POSITION)))),
+        ServerFrame::Reply(3, Reply::Appended(Appended::Conflict)),
+        ServerFrame::Reply(4, Reply::Appended(Appended::LaterVote(VOTE))),
+        ServerFrame::Reply(5, Reply::Voted(voted)),
+        ServerFrame::Reply(6, Reply::Leading(Ok(()))),
+        ServerFrame::Reply(7, Reply::Leading(Err(HandoverRefusal::VoteChanged(VOTE, VOTE)))),
+        ServerFrame::Reply(8, Reply::Leading(Err(missing))),
+        ServerFrame::Reply(9, Reply::Installed(VOTE)),
+        ServerFrame::Reply(10, Reply::Proposed(Ok(outcomes))),
+        ServerFrame::Reply(11, Reply::Proposed(Err(Refusal::NotLeader(Some(NODE))))),
+        ServerFrame::Reply(12, Reply::Proposed(Err(no_quorum))),
+        ServerFrame::Reply(13, Reply::Proposed(Err(Refusal::Uncertain))),
+        ServerFrame::Reply(14, Reply::Proposed(Err(Refusal::Stopped("x".to_owned())))),
+        ServerFrame::Reply(15, Reply::Proposed(Err(Refusal::DiskFull(NODE)))),
+        ServerFrame::Reply(16, Reply::NotAVoter(RemovalNotice { since: POSITION })),
+        ServerFrame::Reply(17, Reply::Dormant),
+        ServerFrame::Reply(18, Reply::LogLost),
+        ServerFrame::Reply(19, Reply::Refused("x".to_owned())),
+        ServerFrame::Reply(20, Reply::Done),
     ];
     let frozen = [
         "00",
@@ -126,7 +126,7 @@ proptest! {
     #[test]
     fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let bytes = BytesMut::from(bytes.as_slice());
-        let _ = decode::<Ask>(&bytes);
-        let _ = decode::<Answer>(&bytes);
+        let _ = decode::<ClientFrame>(&bytes);
+        let _ = decode::<ServerFrame>(&bytes);
     }
 }

@@ -7,7 +7,7 @@ use std::{
 
 use proptest::prelude::{any, prop_assert, proptest};
 
-use super::{Client, Order};
+use super::{Client, Action};
 use crate::dhcp::message::tests::{ME, SERVER, reply};
 
 const ADDRESS: [u8; 4] = [10, 0, 0, 9];
@@ -24,11 +24,11 @@ fn client(now: Instant) -> Client {
 }
 
 /// The transaction ID and message type of the only datagram in `orders`.
-fn said(orders: &[Order]) -> (u32, u8) {
+fn said(orders: &[Action]) -> (u32, u8) {
     let datagrams: Vec<_> = orders
         .iter()
         .filter_map(|order| match order {
-            Order::Send { bytes, .. } => Some(bytes),
+            Action::Send { bytes, .. } => Some(bytes),
             _ => None,
         })
         .collect();
@@ -36,9 +36,9 @@ fn said(orders: &[Order]) -> (u32, u8) {
     (u32::from_be_bytes(bytes[4..8].try_into().expect("four bytes")), bytes[242])
 }
 
-fn taken(orders: &[Order]) -> Option<Ipv4Addr> {
+fn taken(orders: &[Action]) -> Option<Ipv4Addr> {
     orders.iter().find_map(|order| match order {
-        Order::Take { lease, .. } => Some(lease.address),
+        Action::Take { lease, .. } => Some(lease.address),
         _ => None,
     })
 }
@@ -52,9 +52,9 @@ fn bound(now: Instant) -> Client {
     let mut client = client(now);
     let (exchange, kind) = said(&client.tick(now));
     assert_eq!(kind, 1, "expected DHCPDISCOVER");
-    let orders = client.hear(&answer(OFFER, exchange, ADDRESS), now);
+    let orders = client.handle_packet(&answer(OFFER, exchange, ADDRESS), now);
     assert_eq!(said(&orders), (exchange, 3), "expected DHCPREQUEST");
-    let orders = client.hear(&answer(ACK, exchange, ADDRESS), now);
+    let orders = client.handle_packet(&answer(ACK, exchange, ADDRESS), now);
     assert_eq!(taken(&orders), Some(ADDRESS.into()));
     client
 }
@@ -68,11 +68,11 @@ fn a_lease_is_renewed_then_rebound_then_expires() {
     let mut asked = Vec::new();
     let orders = loop {
         let orders = client.tick(now);
-        if orders.contains(&Order::GiveUp) {
+        if orders.contains(&Action::GiveUp) {
             break orders;
         }
         for order in &orders {
-            let Order::Send { to, .. } = order else {
+            let Action::Send { to, .. } = order else {
                 panic!("expected only sends, got {order:?}")
             };
             asked.push(((now - began).as_secs(), *to));
@@ -92,7 +92,7 @@ fn a_renewal_may_change_the_address() {
     let mut client = bound(Instant::now());
     let now = client.wake_at();
     let (exchange, _) = said(&client.tick(now));
-    let orders = client.hear(&answer(ACK, exchange, [10, 0, 0, 77]), now);
+    let orders = client.handle_packet(&answer(ACK, exchange, [10, 0, 0, 77]), now);
     assert_eq!(taken(&orders), Some([10, 0, 0, 77].into()));
 }
 
@@ -102,11 +102,11 @@ fn a_rejected_renewal_drops_the_address_and_restarts_discovery() {
     let now = client.wake_at();
     let (exchange, _) = said(&client.tick(now));
     let refusal = reply(NAK, exchange, [0; 4], &[FROM_SERVER]);
-    assert_eq!(client.hear(&refusal, now), [Order::GiveUp]);
+    assert_eq!(client.handle_packet(&refusal, now), [Action::GiveUp]);
     let (other, kind) = said(&client.tick(now));
     assert_eq!(kind, 1);
     assert_ne!(other, exchange);
-    assert_eq!(client.hear(&refusal, now), [], "a stale NAK is ignored");
+    assert_eq!(client.handle_packet(&refusal, now), [], "a stale NAK is ignored");
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_new_carrier_confirms_the_address() {
     let orders = client.tick(now);
     let (exchange, kind) = said(&orders);
     assert_eq!(kind, 3);
-    let orders = client.hear(&answer(ACK, exchange, ADDRESS), now);
+    let orders = client.handle_packet(&answer(ACK, exchange, ADDRESS), now);
     assert_eq!(taken(&orders), Some(ADDRESS.into()));
 
     // Without a response, the client keeps the lease and restarts discovery.
@@ -127,7 +127,7 @@ fn a_new_carrier_confirms_the_address() {
     for _ in 0..5 {
         let orders = client.tick(now);
         kinds.push(said(&orders).1);
-        assert!(!orders.contains(&Order::GiveUp));
+        assert!(!orders.contains(&Action::GiveUp));
         now = client.wake_at();
     }
     assert_eq!(kinds, [3, 3, 3, 1, 1]);
@@ -152,7 +152,7 @@ fn an_unacknowledged_offer_is_discarded() {
     let mut now = Instant::now();
     let mut client = client(now);
     let (exchange, _) = said(&client.tick(now));
-    client.hear(&answer(OFFER, exchange, ADDRESS), now);
+    client.handle_packet(&answer(OFFER, exchange, ADDRESS), now);
     let mut kinds = Vec::new();
     for _ in 0..3 {
         now = client.wake_at();
@@ -167,7 +167,7 @@ fn an_address_that_another_machine_uses_is_declined() {
     let mut client = bound(now);
     let orders = client.conflict(now);
     assert_eq!(said(&orders).1, 4);
-    assert!(orders.contains(&Order::GiveUp));
+    assert!(orders.contains(&Action::GiveUp));
     assert!(client.wake_at() >= now + Duration::from_secs(10), "the client backs off");
 }
 
@@ -187,7 +187,7 @@ fn invalid_leases_are_rejected() {
         let now = Instant::now();
         let mut client = client(now);
         let (exchange, _) = said(&client.tick(now));
-        assert_eq!(client.hear(&reply(OFFER, exchange, *address, options), now), []);
+        assert_eq!(client.handle_packet(&reply(OFFER, exchange, *address, options), now), []);
     }
 }
 
@@ -196,11 +196,11 @@ fn unrelated_replies_are_ignored() {
     let now = Instant::now();
     let mut client = client(now);
     let (exchange, _) = said(&client.tick(now));
-    assert_eq!(client.hear(&answer(OFFER, exchange ^ 1, ADDRESS), now), []);
+    assert_eq!(client.handle_packet(&answer(OFFER, exchange ^ 1, ADDRESS), now), []);
     let mut other = answer(OFFER, exchange, ADDRESS);
     other[33] ^= 1;
-    assert_eq!(client.hear(&other, now), []);
-    assert_eq!(client.hear(&answer(ACK, exchange, ADDRESS), now), [], "no request is pending");
+    assert_eq!(client.handle_packet(&other, now), []);
+    assert_eq!(client.handle_packet(&answer(ACK, exchange, ADDRESS), now), [], "no request is pending");
 }
 
 proptest! {
@@ -225,16 +225,16 @@ proptest! {
             time.extend([58, 4]);
             time.extend(renew.to_be_bytes());
             for order in &orders {
-                if let Order::Send { bytes, .. } = order {
+                if let Action::Send { bytes, .. } = order {
                     exchange = u32::from_be_bytes(bytes[4..8].try_into().expect("four bytes"));
                 }
             }
-            orders.extend(client.hear(&reply(*kind, exchange, *address, &[FROM_SERVER, MASK, &time]), now));
+            orders.extend(client.handle_packet(&reply(*kind, exchange, *address, &[FROM_SERVER, MASK, &time]), now));
             for order in &orders {
                 match order {
-                    Order::Send { .. } => sent += 1,
-                    Order::Take { until, .. } => prop_assert!(*until >= now + Duration::from_secs(4)),
-                    Order::GiveUp => {}
+                    Action::Send { .. } => sent += 1,
+                    Action::Take { until, .. } => prop_assert!(*until >= now + Duration::from_secs(4)),
+                    Action::GiveUp => {}
                 }
             }
         }
@@ -251,20 +251,20 @@ fn the_previous_address_is_requested_once_before_another_is_accepted() {
         let mut client = client(now);
         client.prefer(Some(ADDRESS.into()));
         let (exchange, _) = said(&client.tick(now));
-        let orders = client.hear(&answer(OFFER, exchange, OTHER), now);
-        let [Order::Send { bytes, .. }] = &orders[..] else { panic!("{orders:?}") };
+        let orders = client.handle_packet(&answer(OFFER, exchange, OTHER), now);
+        let [Action::Send { bytes, .. }] = &orders[..] else { panic!("{orders:?}") };
         assert!(bytes.windows(6).any(|option| option == [50, 4, 10, 0, 0, 9]));
-        match response.map(|kind| (kind, client.hear(&answer(kind, exchange, ADDRESS), now))) {
+        match response.map(|kind| (kind, client.handle_packet(&answer(kind, exchange, ADDRESS), now))) {
             Some((ACK, orders)) => {
                 assert_eq!(taken(&orders), Some(ADDRESS.into()));
                 continue;
             }
-            Some((_, orders)) => assert_eq!(orders, [Order::GiveUp]),
+            Some((_, orders)) => assert_eq!(orders, [Action::GiveUp]),
             None => {}
         }
         let now = client.wake_at();
         let (exchange, _) = said(&client.tick(now));
-        client.hear(&answer(OFFER, exchange, OTHER), now);
-        assert_eq!(taken(&client.hear(&answer(ACK, exchange, OTHER), now)), Some(OTHER.into()));
+        client.handle_packet(&answer(OFFER, exchange, OTHER), now);
+        assert_eq!(taken(&client.handle_packet(&answer(ACK, exchange, OTHER), now)), Some(OTHER.into()));
     }
 }

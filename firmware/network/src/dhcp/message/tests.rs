@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use proptest::prelude::{any, prop_assert, proptest};
 
-use super::{Query, Reply, ReplyKind, decode, encode, is_of_a_host};
+use super::{Query, Reply, ReplyKind, decode, encode, is_unicast_host};
 
 pub(crate) const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];
 pub(crate) const SERVER: [u8; 4] = [10, 0, 0, 1];

@@ -6,13 +6,13 @@ use std::{
 
 use proptest::prelude::{ProptestConfig, Strategy, prop, prop_assert_eq, prop_oneof, proptest};
 
-use super::{Claim, Company, Order};
+use super::{Claim, Candidates, Action};
 use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
 const SHARED: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
 const NODES: u8 = 5;
 /// The failover time target.
-const SOON: Duration = Duration::from_secs(1);
+const FAILOVER_TARGET: Duration = Duration::from_secs(1);
 
 /// A simulated device that answers ARP for its addresses.
 struct Machine {
@@ -43,7 +43,7 @@ fn hardware(number: u8) -> HardwareAddress {
 fn claim(number: u8, is_held: bool, now: Instant) -> Claim {
     let mut claim = Claim::new(SHARED, hardware(number), is_held, now);
     let addresses = (1..=NODES).filter(|other| *other != number).map(ip).collect();
-    claim.set_company(Company { before: u32::from(number) - 1, addresses });
+    claim.set_candidates(Candidates { before: u32::from(number) - 1, addresses });
     claim
 }
 
@@ -72,22 +72,22 @@ impl Lan {
         &mut self.machines[usize::from(number) - 1]
     }
 
-    fn obey(&mut self, index: usize, orders: Vec<Order>) {
-        let mut wire: VecDeque<(usize, Order)> = orders.into_iter().map(|it| (index, it)).collect();
+    fn perform(&mut self, index: usize, orders: Vec<Action>) {
+        let mut wire: VecDeque<(usize, Action)> = orders.into_iter().map(|it| (index, it)).collect();
         let mut messages = 0;
         while let Some((from, order)) = wire.pop_front() {
             messages += 1;
             assert!(messages < 10_000, "the nodes never stop sending");
             let (to, arp) = match order {
-                Order::Take => {
+                Action::Take => {
                     self.machines[from].has_shared = true;
                     continue;
                 }
-                Order::GiveUp => {
+                Action::GiveUp => {
                     self.machines[from].has_shared = false;
                     continue;
                 }
-                Order::Send { to, arp } => (to, arp),
+                Action::Send { to, arp } => (to, arp),
             };
             let segment = self.machines[from].segment;
             for (other, machine) in self.machines.iter_mut().enumerate() {
@@ -104,10 +104,10 @@ impl Lan {
                         sender_address: asked,
                         target_address: arp.sender_address,
                     };
-                    wire.push_back((other, Order::Send { to: Some(arp.sender), arp: reply }));
+                    wire.push_back((other, Action::Send { to: Some(arp.sender), arp: reply }));
                 }
                 if let Some(claim) = &mut machine.claim {
-                    wire.extend(claim.hear(&arp, self.now).into_iter().map(|it| (other, it)));
+                    wire.extend(claim.handle_packet(&arp, self.now).into_iter().map(|it| (other, it)));
                 }
             }
         }
@@ -121,7 +121,7 @@ impl Lan {
                 let machine = &mut self.machines[index];
                 if let Some(claim) = machine.claim.as_mut().filter(|_| machine.is_on) {
                     let orders = claim.tick(self.now);
-                    self.obey(index, orders);
+                    self.perform(index, orders);
                 }
             }
         }
@@ -164,7 +164,7 @@ proptest! {
         rounds in prop::collection::vec(prop::collection::vec((event(), 0_u64..300), 1..6), 1..8),
     ) {
         let mut lan = Lan::new();
-        lan.pass(SOON);
+        lan.pass(FAILOVER_TARGET);
         for events in rounds {
             for (event, pause) in events {
                 let now = lan.now;
@@ -186,7 +186,7 @@ proptest! {
                 }
                 lan.pass(Duration::from_millis(pause));
             }
-            lan.pass(SOON);
+            lan.pass(FAILOVER_TARGET);
             for (segment, holders) in lan.holders() {
                 prop_assert_eq!(holders.len(), 1, "segment {}: {:?}", segment, holders);
             }
@@ -197,16 +197,16 @@ proptest! {
 #[test]
 fn a_returning_node_does_not_reclaim_the_address() {
     let mut lan = Lan::new();
-    lan.pass(SOON);
+    lan.pass(FAILOVER_TARGET);
     assert_eq!(lan.holders()[&0], [ip(1)], "the first node takes the address");
     lan.node(1).is_on = false;
-    lan.pass(SOON);
+    lan.pass(FAILOVER_TARGET);
     assert_eq!(lan.holders()[&0], [ip(2)], "the next node takes the address");
     let node = lan.node(1);
     (node.is_on, node.has_shared) = (true, false);
     let now = lan.now;
     lan.node(1).claim = Some(claim(1, false, now));
-    lan.pass(SOON * 3);
+    lan.pass(FAILOVER_TARGET * 3);
     assert_eq!(lan.holders()[&0], [ip(2)]);
 }
 
@@ -215,13 +215,13 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
     // Test a MAC address below the nodes' and one above.
     for first in [0, 0xfe] {
         let (mut lan, stranger) = (Lan::new(), [first, 0, 0, 0, 0, 9]);
-        lan.pass(SOON);
+        lan.pass(FAILOVER_TARGET);
         assert!(lan.machines.iter().all(|it| it.claim.as_ref().unwrap().stranger().is_none()));
         lan.add_stranger(stranger);
         for _ in 0..40 {
             // The device sends occasional unrelated requests.
             let arp = Arp { target_address: ip(77), ..Arp::announcement(stranger, SHARED) };
-            lan.obey(NODES.into(), vec![Order::Send { to: None, arp }]);
+            lan.perform(NODES.into(), vec![Action::Send { to: None, arp }]);
             lan.pass(Duration::from_millis(100));
         }
         assert_eq!(lan.holders()[&0], [SHARED], "only the foreign device has the address");
@@ -231,7 +231,7 @@ fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
         };
         assert!(reported(&lan, Some(stranger)));
         lan.machines[usize::from(NODES)].is_on = false;
-        lan.pass(SOON * 3);
+        lan.pass(FAILOVER_TARGET * 3);
         assert_eq!(lan.holders()[&0].len(), 1, "a node holds the address again");
         assert!(reported(&lan, None));
     }

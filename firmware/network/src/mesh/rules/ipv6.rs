@@ -20,7 +20,7 @@ const LINK_LOCAL: (Ipv6Addr, u8) = (Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 
 
 /// Sends traffic for the node to the published port chain. Excludes `::1`, because replies could
 /// not return. Such connections are refused immediately, and clients fall back to 127.0.0.1.
-pub(super) fn lead_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
+pub(super) fn jump_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
     let table = table.chain(PORTS, |chain| chain);
     ["incoming", "own"].into_iter().fold(table, |table, chain| {
         table.try_rule(chain, |it| {
@@ -53,7 +53,7 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
         .set("themselves6", |set| {
             set.key_type(both).elements(plan.containers.iter().filter_map(pair))
         })
-        .set("kept-in6", |set| set.key_type(key()).elements(plan.kept_in.iter().filter_map(ipv6)))
+        .set("kept-in6", |set| set.key_type(key()).elements(plan.without_egress.iter().filter_map(ipv6)))
 }
 
 /// See the rules for IPv4.

@@ -102,9 +102,9 @@ fn an_upstream_response_must_match_the_query() {
     let adopted = query.adopt(99, answer.clone()).expect("the response matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
-    let in_small_letters = answer.to_ascii_lowercase();
-    assert_ne!(in_small_letters, answer);
-    let adopted = query.adopt(99, in_small_letters).expect("the name matches");
+    let lowercase = answer.to_ascii_lowercase();
+    assert_ne!(lowercase, answer);
+    let adopted = query.adopt(99, lowercase).expect("the name matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
     let other = read(&self::query("example.org", None)).numbered(99);

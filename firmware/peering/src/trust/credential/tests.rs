@@ -23,7 +23,7 @@ const NOW: Timestamp = Timestamp::from_millis(1_900_000_000_000);
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// A cluster and its network map.
-struct Scene {
+struct Fixture {
     cluster: ClusterId,
     authority: CertificateAuthority,
     /// The CA certificate that clients trust.
@@ -34,7 +34,7 @@ struct Scene {
     directory: tempfile::TempDir,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> anyhow::Result<Self> {
         let cluster = ClusterId::from_random(1);
         let authority = authority::create(cluster)?;
@@ -88,7 +88,7 @@ impl Scene {
     }
 
     /// Runs a TLS handshake with the node at `name`.
-    fn shake(
+    fn handshake(
         &self,
         name: &str,
         shown: Option<(&str, &str)>,
@@ -138,21 +138,21 @@ impl ResolvesServerCert for Always {
 
 #[test]
 fn a_known_client_connects_under_every_server_name() -> anyhow::Result<()> {
-    let scene = Scene::new()?;
+    let scene = Fixture::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let shown = Some((&*laptop.certificate, &*laptop.private_key));
     let names = ["pi-1", "pi-1.local", "bramble.local", "localhost", "127.0.0.1", "10.0.0.1"];
     for name in names {
-        scene.shake(name, shown, &TLS13)?;
-        scene.shake(name, shown, &TLS12)?;
+        scene.handshake(name, shown, &TLS13)?;
+        scene.handshake(name, shown, &TLS12)?;
     }
-    assert!(scene.shake("10.0.0.2", shown, &TLS13).is_err(), "another node's address");
+    assert!(scene.handshake("10.0.0.2", shown, &TLS13).is_err(), "another node's address");
     Ok(())
 }
 
 #[test]
 fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
-    let mut scene = Scene::new()?;
+    let mut scene = Fixture::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let mut cluster = Cluster {
         id: scene.cluster,
@@ -162,7 +162,7 @@ fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
         updated_at: NOW,
         spec: ClusterSpec::default(),
         authority: scene.authority.clone(),
-        join_secrets: authority::draw_join_secrets()?,
+        join_secrets: authority::generate_join_secrets()?,
         former_authorities: Vec::new(),
         unlock_key: None,
     };
@@ -175,18 +175,18 @@ fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
     }
     scene.authority = cluster.authority.clone();
     let shown = Some((&*laptop.certificate, &*laptop.private_key));
-    assert!(scene.shake("pi-1", shown, &TLS13).is_err(), "the client does not trust the new CA");
+    assert!(scene.handshake("pi-1", shown, &TLS13).is_err(), "the client does not trust the new CA");
     scene.links = authority::links(&cluster);
-    scene.shake("pi-1", shown, &TLS13)?;
-    scene.shake("pi-1", shown, &TLS12)
+    scene.handshake("pi-1", shown, &TLS13)?;
+    scene.handshake("pi-1", shown, &TLS12)
 }
 
 #[test]
 fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
-    let (scene, other) = (Scene::new()?, Scene::new()?);
+    let (scene, other) = (Fixture::new()?, Fixture::new()?);
     let refused = |shown: Option<&Credentials>| {
         let shown = shown.map(|shown| (&*shown.certificate, &*shown.private_key));
-        let errors = [&TLS13, &TLS12].map(|version| scene.shake("pi-1", shown, version));
+        let errors = [&TLS13, &TLS12].map(|version| scene.handshake("pi-1", shown, version));
         errors.map(|it| it.expect_err("it is refused").to_string()).join("; ")
     };
     let laptop = scene.give(1, true, NOW + HOUR)?;
@@ -206,7 +206,7 @@ fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
 
 #[test]
 fn node_and_client_certificates_are_not_interchangeable() -> anyhow::Result<()> {
-    let scene = Scene::new()?;
+    let scene = Fixture::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let subject = Subject {
         cluster: scene.cluster,
@@ -240,7 +240,7 @@ fn invalid_host_names_are_omitted() -> anyhow::Result<()> {
     for name in ["", "pi_1", "a..b", "pi 1", "é"] {
         assert!(!is_domain(name), "{name}");
         let key = ServerKey::draw()?;
-        let authority = Authority::load(&Scene::new()?.authority)?;
+        let authority = Authority::load(&Fixture::new()?.authority)?;
         authority.sign_server(&key.public_key(), name, &[], [NOW; 2])?;
     }
     Ok(())

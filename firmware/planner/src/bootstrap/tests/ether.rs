@@ -17,7 +17,7 @@ const STEP: u64 = 20;
 const JOINING: u64 = 100;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Weather {
+pub(super) struct NetworkConditions {
     pub(super) loss_percent: u64,
     pub(super) delay_max: u64,
     pub(super) refusal_percent: u64,
@@ -25,18 +25,18 @@ pub(super) struct Weather {
     pub(super) split_until: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     pub(super) const GOOD: Self =
         Self { loss_percent: 0, delay_max: 150, refusal_percent: 0, split_until: 0 };
 }
 
 #[derive(Debug)]
-pub(super) struct Ether {
+pub(super) struct SimulatedLan {
     now: u64,
     random: u64,
-    weather: Weather,
+    conditions: NetworkConditions,
     nodes: BTreeMap<NodeId, TestNode>,
-    mail: BTreeMap<(u64, u64), Mail>,
+    packets: BTreeMap<(u64, u64), Packet>,
     sent: u64,
     bootstrapped: u32,
 }
@@ -55,7 +55,7 @@ struct TestNode {
 }
 
 #[derive(Debug)]
-struct Mail {
+struct Packet {
     from: NodeId,
     to: NodeId,
     cluster: Option<ClusterFacts>,
@@ -63,14 +63,14 @@ struct Mail {
     is_query: bool,
 }
 
-impl Ether {
-    pub(super) fn new(seed: u64, nodes: usize, weather: Weather) -> Self {
+impl SimulatedLan {
+    pub(super) fn new(seed: u64, nodes: usize, conditions: NetworkConditions) -> Self {
         let mut ether = Self {
             now: 0,
             random: seed,
-            weather,
+            conditions,
             nodes: BTreeMap::new(),
-            mail: BTreeMap::new(),
+            packets: BTreeMap::new(),
             sent: 0,
             bootstrapped: 0,
         };
@@ -99,7 +99,7 @@ impl Ether {
             self.deliver();
             for id in self.nodes.keys().copied().collect::<Vec<_>>() {
                 if self.nodes[&id].started_at <= self.now {
-                    self.speak(id);
+                    self.send_due(id);
                     self.act(id);
                 }
             }
@@ -126,7 +126,7 @@ impl Ether {
         (mixed ^ (mixed >> 31)) % bound
     }
 
-    fn speak(&mut self, id: NodeId) {
+    fn send_due(&mut self, id: NodeId) {
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node");
         let announces = node.announce_at.iter().any(|at| *at <= now);
@@ -146,29 +146,29 @@ impl Ether {
         let (cluster, is_manager) = (node.cluster, node.is_leader);
         for to in self.nodes.keys().copied().collect::<Vec<_>>() {
             let is_split =
-                self.now < self.weather.split_until && (from.bits() ^ to.bits()) % 2 == 1;
-            if to != from && !is_split && self.draw(100) >= self.weather.loss_percent {
-                let at = self.now + self.draw(self.weather.delay_max) + 1;
+                self.now < self.conditions.split_until && (from.bits() ^ to.bits()) % 2 == 1;
+            if to != from && !is_split && self.draw(100) >= self.conditions.loss_percent {
+                let at = self.now + self.draw(self.conditions.delay_max) + 1;
                 self.sent += 1;
-                let mail = Mail { from, to, cluster, is_manager, is_query };
-                self.mail.insert((at, self.sent), mail);
+                let mail = Packet { from, to, cluster, is_manager, is_query };
+                self.packets.insert((at, self.sent), mail);
             }
         }
     }
 
     fn deliver(&mut self) {
-        while let Some(entry) = self.mail.first_entry().filter(|entry| entry.key().0 <= self.now) {
+        while let Some(entry) = self.packets.first_entry().filter(|entry| entry.key().0 <= self.now) {
             let mail = entry.remove();
             let now = self.now;
             let node = self.nodes.get_mut(&mail.to).expect("a node");
             if node.started_at > now {
                 continue;
             }
-            let first_heard = Duration::from_millis(now - node.started_at);
+            let first_seen = Duration::from_millis(now - node.started_at);
             let known = node.neighbours.entry(mail.from).or_insert(Neighbour {
                 cluster: None,
                 is_manager: false,
-                first_heard,
+                first_seen,
                 refusals: 0,
             });
             known.cluster = mail.cluster;
@@ -227,7 +227,7 @@ impl Ether {
         let cluster = self.nodes[&via].cluster.filter(|cluster| cluster.id == wanted);
         let leads = |node: &TestNode| node.is_leader && node.cluster == cluster;
         let has_leader = cluster.is_some() && self.nodes.values().any(leads);
-        let is_refused = self.draw(100) < self.weather.refusal_percent;
+        let is_refused = self.draw(100) < self.conditions.refusal_percent;
         if has_leader && !is_refused {
             self.change(id, cluster, false);
         } else {

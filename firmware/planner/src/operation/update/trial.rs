@@ -16,7 +16,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::{restart, update::runs_the_same},
+    orchestrator::{restart, update::is_equivalent},
     scheduler::dependency::depends_on,
     why::words::because,
 };
@@ -334,7 +334,7 @@ fn gap(
             expected = [if is_done(task) { Check::Completes } else { Check::Healthy }].into();
         }
         match expected.difference(&passed).next() {
-            _ if !runs_the_same(&task.spec, &service.spec.task) => return Some(Gap::Waits),
+            _ if !is_equivalent(&task.spec, &service.spec.task) => return Some(Gap::Waits),
             Some(check) if passed.contains(&Check::Runs) => return Some(Gap::Fails(*check)),
             Some(_) if task.status.state.is_terminal() => {
                 return Some(Gap::Exited { is_final: restart::next_at(task).is_none() });

@@ -36,7 +36,7 @@ fn disconnect(world: &mut World, has_spare_node: bool) {
 }
 
 fn reconnect(world: &mut World) {
-    world.hear(2);
+    world.record_heartbeat(2);
     world.settle();
     world.pass(MOMENT);
 }

@@ -71,7 +71,7 @@ fn a_global_job_runs_once_on_every_node_and_on_a_new_one() {
     assert_eq!(end(&mut world, service, TaskState::Complete), 0);
     let admission = Box::new(crate::world::admission(3));
     world.apply(vec![bramble_cluster::Command::AdmitNode(admission)]);
-    world.hear(3);
+    world.record_heartbeat(3);
     assert_eq!(end(&mut world, service, TaskState::Complete), 1);
     assert_eq!(end(&mut world, service, TaskState::Complete), 0);
 }

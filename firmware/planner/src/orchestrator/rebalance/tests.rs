@@ -14,7 +14,7 @@ fn returned(replicas: u32) -> (World, bramble_cluster::ServiceId) {
     world.live();
     world.lose(2);
     world.live();
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live();
     (world, service)
 }

@@ -126,7 +126,7 @@ fn a_new_leader_backs_off_as_the_old_one_did() {
         end(&mut world, service, TaskState::Failed);
     }
     world.heard.leading_since = world.now;
-    world.hear(1);
+    world.record_heartbeat(1);
     assert_eq!(end(&mut world, service, TaskState::Failed), Some(Duration::from_millis(3_200)));
 }
 

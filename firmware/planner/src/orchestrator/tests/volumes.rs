@@ -58,7 +58,7 @@ fn a_task_with_a_local_volume_reports_waiting_for_its_lost_node() {
     let waiting = only_claim(&world, service);
     assert_eq!((waiting.id, waiting.node), (before.id, Some(id(2))), "nothing runs elsewhere");
     assert_eq!(waiting.status.error, "waits for pi-2, which has its volume data: it is down");
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live();
     let after = only_claim(&world, service);
     assert_eq!((after.id, after.status.error.as_str()), (before.id, ""), "it was only partitioned");
@@ -70,7 +70,7 @@ fn a_task_whose_node_lost_power_starts_there_again_with_its_volume() {
     let before = only_claim(&world, service);
     world.lose(2);
     world.live_for(Duration::from_secs(10));
-    world.hear(2);
+    world.record_heartbeat(2);
     // The report of a node that no longer finds the container.
     world.report(&before, TaskState::Shutdown);
     world.live_for(Duration::from_secs(1));
@@ -100,7 +100,7 @@ fn a_task_leaves_its_volume_only_if_the_user_allows_it() {
     assert_ne!(moved.node, Some(id(2)));
     // The slot's data is now on the new node.
     let_leave(&mut world, service, "keep");
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live();
     assert_eq!(world.state.task(before.id).unwrap().status.state, TaskState::Shutdown);
     world.scale(service, 0);
@@ -211,7 +211,7 @@ fn a_rollout_skips_a_lost_node_and_completes_when_it_returns() {
         |world: &World| world.state.service(service).unwrap().update_status.as_ref().unwrap().state;
     assert_eq!(revisions(&world).iter().sum::<u64>(), 2);
     assert_eq!(status(&world), UpdateState::Updating);
-    world.hear(2);
+    world.record_heartbeat(2);
     world.live_for(Duration::from_secs(5));
     assert_eq!(world.spread(service), [1, 1, 1]);
     assert_eq!(revisions(&world), [1, 1, 1]);

@@ -356,7 +356,7 @@ fn a_global_rollout_skips_a_down_node() {
     world.live();
     assert_eq!(updated(&world, service), 2);
     assert_eq!(state(&world, service), UpdateState::Completed);
-    world.hear(3);
+    world.record_heartbeat(3);
     world.live();
     assert_eq!(updated(&world, service), 3, "it is updated on return");
 }

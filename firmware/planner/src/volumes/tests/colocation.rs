@@ -20,7 +20,7 @@ fn a_service_goes_to_the_data_of_its_peer_and_returns_after_an_outage() {
     site.world.lose(3);
     site.run();
     assert!(matches!(site.nodes(app)[..], [1 | 2]));
-    site.world.hear(3);
+    site.world.record_heartbeat(3);
     site.run();
     assert_eq!([site.nodes(app), site.nodes(db)], [[3], [3]]);
 }
@@ -56,7 +56,7 @@ fn check_faults(faults: &[(u8, u128)]) {
         let service = group[usize::try_from(node).unwrap() - 1];
         match fault {
             0 => world.lose(node),
-            1 => world.hear(node),
+            1 => world.record_heartbeat(node),
             2 => world.alive(service).iter().for_each(|it| world.report(it, TaskState::Failed)),
             3 => world.change_task(service, |task| task.force_update += 1),
             4 => world.pass(Duration::from_secs(2)),
@@ -65,7 +65,7 @@ fn check_faults(faults: &[(u8, u128)]) {
         }
         world.step();
     }
-    (1..=3).for_each(|node| world.hear(node));
+    (1..=3).for_each(|node| world.record_heartbeat(node));
     world.live_for(Duration::from_secs(40));
     let places = group.map(|it| Vec::from_iter(world.alive(it).iter().map(|it| it.node)));
     assert!(places.iter().all(|it| *it == [places[0][0]]), "{places:?}");

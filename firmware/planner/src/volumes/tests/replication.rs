@@ -272,7 +272,7 @@ fn a_returning_primary_cancels_the_nomination() {
     site.world.lose(2);
     site.run();
     assert!(site.named("a").may_claim(id(1)));
-    site.world.hear(2);
+    site.world.record_heartbeat(2);
     site.run();
     assert!(site.named("a").may_claim(id(2)) && !site.named("a").may_claim(id(1)));
 }

@@ -33,7 +33,7 @@ fn only_new_tasks_that_run_count() {
     let one = BTreeSet::from(["a".to_owned()]);
     let there = Progress::There { wanted: 2 };
     assert_eq!(judge(&service(2, 2, "completed"), &tasks, &both), there);
-    let going = Progress::Going {
+    let going = Progress::Converging {
         running: 1,
         wanted: 2,
         trouble: None,
@@ -42,12 +42,12 @@ fn only_new_tasks_that_run_count() {
     };
     assert_eq!(judge(&service(2, 2, "completed"), &tasks, &one), going);
     let rolling = judge(&service(2, 2, "updating"), &tasks, &both);
-    assert!(matches!(rolling, Progress::Going { running: 2, .. }));
+    assert!(matches!(rolling, Progress::Converging { running: 2, .. }));
     let scaled_down = judge(&service(1, 2, ""), &tasks, &both);
-    assert!(matches!(scaled_down, Progress::Going { .. }));
+    assert!(matches!(scaled_down, Progress::Converging { .. }));
     // The API does not count tasks on unreachable nodes, whatever their last state.
     let lost = judge(&service(2, 1, ""), &tasks, &both);
-    assert!(matches!(lost, Progress::Going { running: 1, .. }));
+    assert!(matches!(lost, Progress::Converging { running: 1, .. }));
 }
 
 #[test]
@@ -58,7 +58,7 @@ fn task_errors_are_reported() {
     };
     let going = |error: &str, is_failing| {
         let trouble = Some(error.to_owned());
-        Progress::Going { running: 0, wanted: 1, trouble, is_failing, is_pulling: false }
+        Progress::Converging { running: 0, wanted: 1, trouble, is_failing, is_pulling: false }
     };
     assert_eq!(judged("pending", "no board has room"), going("no board has room", true));
     assert_eq!(judged("pending", "waits for db to start"), going("waits for db to start", false));
@@ -73,9 +73,9 @@ fn only_repeated_failures_of_current_tasks_count() {
     let tasks = ["a", "b", "c"].map(|id| task(id, "shutdown", "failed", "exit 1"));
     let all = BTreeSet::from(["a", "b", "c"].map(str::to_owned));
     let failing = judge(&service(1, 0, ""), &tasks, &all);
-    assert!(matches!(failing, Progress::Going { is_failing: true, .. }), "{failing:?}");
+    assert!(matches!(failing, Progress::Converging { is_failing: true, .. }), "{failing:?}");
     let fresh = judge(&service(1, 0, ""), &tasks, &BTreeSet::new());
-    let going = Progress::Going {
+    let going = Progress::Converging {
         running: 0,
         wanted: 1,
         trouble: None,
@@ -100,7 +100,7 @@ fn a_one_shot_service_converges_when_it_completes() {
     for condition in ["none", "on-failure"] {
         assert_eq!(after_exits(condition, 0, &["complete"]), Progress::There { wanted: 1 });
     }
-    assert!(matches!(after_exits("any", 0, &["complete"]), Progress::Going { .. }));
+    assert!(matches!(after_exits("any", 0, &["complete"]), Progress::Converging { .. }));
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_failure_without_a_restart_is_reported_at_once() {
     assert!(matches!(after_exits("none", 0, &["failed"]), Progress::Stuck { .. }));
     assert!(matches!(after_exits("on-failure", 1, &["failed"; 2]), Progress::Stuck { .. }));
     for limit in [0, 2] {
-        assert!(matches!(after_exits("on-failure", limit, &["failed"; 2]), Progress::Going { .. }));
+        assert!(matches!(after_exits("on-failure", limit, &["failed"; 2]), Progress::Converging { .. }));
     }
 }
 
@@ -119,7 +119,7 @@ fn a_scheduled_job_has_converged_before_its_first_run() {
     job.spec.labels.insert(SCHEDULE_LABEL.to_owned(), "@daily".to_owned());
     assert_eq!(judge(&job, &[], &BTreeSet::new()), Progress::There { wanted: 0 });
     job.spec.task_template.force_update = 1;
-    assert!(matches!(judge(&job, &[], &BTreeSet::new()), Progress::Going { .. }));
+    assert!(matches!(judge(&job, &[], &BTreeSet::new()), Progress::Converging { .. }));
     let mut before_edit = task("a", "running", "complete", "");
     before_edit.spec.force_update = 1;
     assert_eq!(judge(&job, &[before_edit], &BTreeSet::new()), Progress::There { wanted: 0 });
@@ -140,6 +140,6 @@ fn a_held_update_is_explained() {
     held.update_status.get_or_insert_default().reason = Some("held".to_owned());
     let progress = judge(&held, &[], &BTreeSet::new());
     assert!(
-        matches!(progress, Progress::Going { trouble: Some(it), .. } if it.contains("--hold-updates"))
+        matches!(progress, Progress::Converging { trouble: Some(it), .. } if it.contains("--hold-updates"))
     );
 }

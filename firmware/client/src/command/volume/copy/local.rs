@@ -62,7 +62,7 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
     use bramble_images::Files;
     use indicatif::ProgressBar;
 
-    use crate::command::transfer::{PIECE_BYTES, body};
+    use crate::command::transfer::{CHUNK_BYTES, body};
 
     std::fs::symlink_metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
     let is_content = is_content(path) || path.file_name().is_none();
@@ -74,7 +74,7 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
         _ => (path, "/.".to_owned()),
     };
     let files = Files::of_volume(directory)?;
-    let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
+    let (reader, writer) = tokio::io::duplex(CHUNK_BYTES);
     let name = name.map(str::to_owned);
     bramble_threads::spawn_blocking(move || {
         let writer = SyncIoBridge::new(writer);

@@ -23,7 +23,7 @@ fn a_group_with_one_stale_copy_does_not_fail_over() {
         site.world.lose(2);
         site.replicate();
         assert_eq!(primaries(&site), [2; 3]);
-        site.world.hear(2);
+        site.world.record_heartbeat(2);
         site.run();
         assert_eq!(site.nodes(service), [2], "it needs no resync");
     }
@@ -54,7 +54,7 @@ fn a_group_waits_for_a_full_node_and_leaves_one_where_it_cannot_restart() {
     assert_eq!(primaries(&site), [2; 3]);
     set_full(&mut site, 1, false);
     site.replicate();
-    site.world.hear(2);
+    site.world.record_heartbeat(2);
     site.replicate();
     assert_eq!(site.nodes(service), [1]);
 
@@ -78,7 +78,7 @@ fn a_split_group_reunites_on_the_first_node_with_all_its_data() {
         take(&mut site, name, Step::Mounted(image(1)));
     }
     take(&mut site, "c", Step::Drop(image(2)));
-    site.world.hear(2);
+    site.world.record_heartbeat(2);
     for name in ["a", "b"] {
         take(&mut site, name, Step::Add(image(1)));
     }
@@ -114,7 +114,7 @@ fn a_takeover_is_reverted_only_if_it_has_served_no_write() {
             site.world.heard.leader = id(3);
             site.world.lose(1);
         }
-        site.world.hear(2);
+        site.world.record_heartbeat(2);
         site.run();
         if has_served {
             site.assert_rejects(site.step("a", Step::Revert), "not ready");

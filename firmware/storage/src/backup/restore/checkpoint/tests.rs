@@ -27,13 +27,13 @@ enum Kind {
 }
 
 /// A node with one volume, on an ext4 file system of its own that tests can fill and flush.
-struct Scene {
+struct Fixture {
     store: Store,
     disk: PathBuf,
     _base: TempDir,
 }
 
-impl Scene {
+impl Fixture {
     fn new(kind: Kind) -> Self {
         Self::with_size(kind, "32M")
     }
@@ -104,7 +104,7 @@ impl Scene {
     }
 }
 
-impl Drop for Scene {
+impl Drop for Fixture {
     fn drop(&mut self) {
         unmount(&self.disk, UnmountFlags::DETACH).unwrap();
     }

@@ -12,7 +12,7 @@ use std::{
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{super::space, CLOCK_TICK, Kind, SESSION, Scene, TREE, tree};
+use super::{super::space, CLOCK_TICK, Kind, SESSION, Fixture, TREE, tree};
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
@@ -78,7 +78,7 @@ fn describe(root: &Path) -> Vec<String> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
-    let scene = Scene::new(Kind::Named);
+    let scene = Fixture::new(Kind::Named);
     let (store, roots) = (&scene.store, [0, 1, 2, 3].map(|number| scene.path(&number.to_string())));
     let change = |random: &mut Random, count| {
         roots.iter().cycle().take(count).for_each(|root| drop(random.change(root)));
@@ -113,7 +113,7 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn every_kind_of_file_and_change_is_restored() {
-    let scene = Scene::new(Kind::Named);
+    let scene = Fixture::new(Kind::Named);
     tree("create", &scene.path(""));
     scene.precopy();
     tree("change", &scene.path(""));
@@ -129,7 +129,7 @@ fn every_kind_of_file_and_change_is_restored() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
-    let (scene, mut python) = (Scene::new(Kind::Named), Command::new("python3"));
+    let (scene, mut python) = (Fixture::new(Kind::Named), Command::new("python3"));
     python.args([TREE, "map"]).arg(scene.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut writer = python.spawn().unwrap();
     let mut replies = BufReader::new(writer.stdout.take().unwrap()).lines();
@@ -149,7 +149,7 @@ fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn only_a_new_session_reads_unchanged_files() {
     for (session, expected) in [(SESSION, "odd"), (Some("reboot\n"), "old")] {
-        let scene = Scene::new(Kind::Named);
+        let scene = Fixture::new(Kind::Named);
         scene.write("row", "old");
         scene.precopy();
         let copy = scene.store.staging.files().join("row");
@@ -163,7 +163,7 @@ fn only_a_new_session_reads_unchanged_files() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_directory_that_becomes_a_link_is_not_followed() {
-    let scene = Scene::new(Kind::Named);
+    let scene = Fixture::new(Kind::Named);
     fs::write(scene.disk.join("srv/row"), "outside").unwrap();
     for mut steps in 1..=5 {
         scene.write("directory/row", "inside");
@@ -185,7 +185,7 @@ fn a_directory_that_becomes_a_link_is_not_followed() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_copy_that_does_not_fit_leaves_space() {
-    let scene = Scene::new(Kind::Named);
+    let scene = Fixture::new(Kind::Named);
     scene.write("large", &"x".repeat(15 << 20));
     let (store, space) = (&scene.store, scene.store.measure(None).unwrap());
     assert!(space.needed > space.free && !store.staging.file("").exists(), "{space:?}");
@@ -196,7 +196,7 @@ fn a_copy_that_does_not_fit_leaves_space() {
 
 /// Rewrites a hundredth of the blocks after the pre-copy.
 fn seal_changes(disk: &str, files: u64, blocks: u64) {
-    let scene = Scene::with_size(Kind::Named, disk);
+    let scene = Fixture::with_size(Kind::Named, disk);
     let name = |file: u64| format!("{}/{file}", file / 100);
     let open = |file| File::options().write(true).open(scene.path(&name(file))).unwrap();
     for file in 0..files {

@@ -8,12 +8,12 @@ use std::{
 use bramble_containers::Replacement;
 use rustix::mount::mount_bind;
 
-use super::{super::revert::STEPS, Kind, Scene, Store, staging_key};
+use super::{super::revert::STEPS, Kind, Fixture, Store, staging_key};
 use crate::tree_copy;
 
 const KINDS: [Kind; 4] = [Kind::Named, Kind::Replicated, Kind::Directory, Kind::MountPoint];
 
-fn kept(scene: &Scene, kind: Kind) -> PathBuf {
+fn kept(scene: &Fixture, kind: Kind) -> PathBuf {
     match kind {
         Kind::Named | Kind::Replicated => scene.store.layout.volumes().join("db.newer-1/data"),
         Kind::Directory => scene.disk.join("srv/db.newer-1"),
@@ -21,7 +21,7 @@ fn kept(scene: &Scene, kind: Kind) -> PathBuf {
     }
 }
 
-fn nested(scene: &Scene, path: &str) -> Store {
+fn nested(scene: &Fixture, path: &str) -> Store {
     let (layout, key) = (&scene.store.layout, staging_key("2"));
     let staging = Replacement::of_path(layout, "/nested", &scene.path(path), Some(&key)).unwrap();
     let store = Store { staging, ..scene.store.clone() };
@@ -34,7 +34,7 @@ fn nested(scene: &Scene, path: &str) -> Store {
 fn a_revert_can_be_interrupted_after_any_step() {
     for (kind, steps) in KINDS.iter().flat_map(|kind| (1..STEPS.len()).map(|steps| (*kind, steps)))
     {
-        let mut scene = Scene::new(kind);
+        let mut scene = Fixture::new(kind);
         scene.store.excluded = vec!["files/media".into(), "later/cache".into()];
         scene.store.repositories = vec!["backups".into()];
         let old = ["row", "files/media/old", "backups/.bramble-target-1"];
@@ -71,7 +71,7 @@ fn a_revert_can_be_interrupted_after_any_step() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_revert_works_without_free_blocks_or_inodes() {
     for (kind, is_disposable) in KINDS.into_iter().zip([true, false, false, true]) {
-        let scene = Scene::new(kind);
+        let scene = Fixture::new(kind);
         scene.write("row", "old");
         scene.seal();
         scene.write("row", "new");
@@ -97,7 +97,7 @@ fn a_revert_works_without_free_blocks_or_inodes() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn media_that_the_new_version_moved_is_reported_and_kept() {
-    let mut scene = Scene::new(Kind::Named);
+    let mut scene = Fixture::new(Kind::Named);
     scene.store.excluded = vec!["media".into()];
     scene.write("media/photo", "only copy");
     scene.seal();
@@ -112,7 +112,7 @@ fn media_that_the_new_version_moved_is_reported_and_kept() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volume_with_a_nested_mount_can_only_be_listed() {
-    let mut scene = Scene::new(Kind::Named);
+    let mut scene = Fixture::new(Kind::Named);
     scene.write("usb/film", "old");
     mount_bind(scene.path("usb"), scene.path("usb")).unwrap();
     assert!(scene.store.measure(None).unwrap_err().to_string().ends_with("--exclude db"));
@@ -125,7 +125,7 @@ fn a_volume_with_a_nested_mount_can_only_be_listed() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_checkpoint_of_a_file_stays_out_of_its_parents_copies_and_survives_its_revert() {
-    let scene = Scene::new(Kind::Directory);
+    let scene = Fixture::new(Kind::Directory);
     scene.write("app/config", "first");
     let file = nested(&scene, "app/config");
     scene.write("app/config", "second");

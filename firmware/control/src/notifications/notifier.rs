@@ -27,7 +27,7 @@ const LATE_MINUTES: usize = 10;
 const SECRET_BYTES_MIN: usize = 4;
 
 /// Sends to one channel.
-pub(super) struct Courier<'a> {
+pub(super) struct Notifier<'a> {
     control: &'a Control,
     channel: &'a Channel,
     /// The address to link to, unless one is configured.
@@ -43,7 +43,7 @@ pub(super) struct DeliveryError {
     pub(super) is_rejected: bool,
 }
 
-impl<'a> Courier<'a> {
+impl<'a> Notifier<'a> {
     pub(super) const fn new(control: &'a Control, channel: &'a Channel) -> Self {
         Self { control, channel, address: None }
     }

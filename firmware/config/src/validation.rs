@@ -65,7 +65,7 @@ pub(super) fn registries<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Strin
 pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     let is_mirror = |url: &str| {
         let place = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-        place.is_some_and(|place| is_place(place.strip_suffix('/').unwrap_or(place)))
+        place.is_some_and(|place| is_host_and_port(place.strip_suffix('/').unwrap_or(place)))
     };
     texts(from, is_mirror, "invalid mirror: expected https://host[:port]")
 }
@@ -74,7 +74,7 @@ pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>
     let is_proxy = |url: &str| {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         let place = rest.map(|rest| rest.rsplit_once('@').map_or(rest, |(_, place)| place));
-        place.is_some_and(|place| is_place(place.strip_suffix('/').unwrap_or(place)))
+        place.is_some_and(|place| is_host_and_port(place.strip_suffix('/').unwrap_or(place)))
     };
     text(
         from,
@@ -156,11 +156,11 @@ fn is_passphrase(text: &str) -> bool {
 fn is_mqtt_url(url: &str) -> bool {
     let rest = url.strip_prefix("mqtts://").or_else(|| url.strip_prefix("mqtt://"));
     let Some(rest) = rest else { return false };
-    is_place(rest.strip_suffix('/').unwrap_or(rest))
+    is_host_and_port(rest.strip_suffix('/').unwrap_or(rest))
 }
 
 /// Whether this is a host with an optional port.
-fn is_place(rest: &str) -> bool {
+fn is_host_and_port(rest: &str) -> bool {
     let (host, port) = match rest.rsplit_once(':') {
         // The colons of an IPv6 address are inside brackets.
         Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
@@ -185,7 +185,7 @@ fn is_domain(name: &str) -> bool {
 
 /// Formats a parse error with its line number. `toml`'s own display would quote secrets.
 pub(super) fn locate(text: &str, error: &toml::de::Error) -> String {
-    let message = discreet(error.message());
+    let message = redact(error.message());
     match error.span() {
         Some(span) => format!("line {}: {message}", line_at(text, span.start)),
         None => message,
@@ -200,7 +200,7 @@ pub(super) fn line_at(text: &str, offset: usize) -> usize {
 
 /// Redacts the value from a parser message such as `invalid type: string "hunter2", expected a
 /// boolean`.
-pub(super) fn discreet(message: &str) -> String {
+pub(super) fn redact(message: &str) -> String {
     let message = message.trim();
     for beginning in ["invalid type: ", "invalid value: "] {
         if let Some(rest) = message.strip_prefix(beginning) {

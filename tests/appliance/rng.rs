@@ -9,9 +9,9 @@ pub fn fresh_seed() -> u64 {
 }
 
 /// A seeded generator, so that fault timing is reproducible.
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     pub fn below(&mut self, bound: u64) -> u64 {
         // Xorshift: statistical quality does not matter here.
         self.0 ^= self.0 << 13;

@@ -22,23 +22,23 @@ const MESSAGE_MAX: usize = 16 * 1024;
 
 /// A uevent subscription.
 #[derive(Debug)]
-pub struct Announcements {
+pub struct Uevents {
     socket: OwnedFd,
     message: Vec<u8>,
 }
 
 /// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Heard<'a> {
+pub(crate) enum Received<'a> {
     /// A uevent: `add@/devices/…`, then `KEY=value` pairs, each NUL-terminated.
     Device(&'a [u8]),
     /// The socket buffer overflowed, and events were lost.
-    TooMuch,
+    Overflow,
     /// No kernel message. Other processes can also send to the socket.
     Nothing,
 }
 
-impl Announcements {
+impl Uevents {
     /// Subscribes to uevents.
     pub fn listen() -> io::Result<Self> {
         let socket = socket(
@@ -58,9 +58,9 @@ impl Announcements {
             message.split(|byte| *byte == 0).any(|word| word.starts_with(b"DEVNAME="))
         };
         while !match self.next()? {
-            Heard::Device(message) => is_change(message),
-            Heard::TooMuch => true,
-            Heard::Nothing => false,
+            Received::Device(message) => is_change(message),
+            Received::Overflow => true,
+            Received::Nothing => false,
         } {}
         sleep(settle);
         while recv(self.socket.as_raw_fd(), &mut self.message, MsgFlags::MSG_DONTWAIT).is_ok() {}
@@ -68,13 +68,13 @@ impl Announcements {
     }
 
     /// Waits for the next uevent.
-    pub(crate) fn next(&mut self) -> io::Result<Heard<'_>> {
+    pub(crate) fn next(&mut self) -> io::Result<Received<'_>> {
         match recvfrom::<NetlinkAddr>(self.socket.as_raw_fd(), &mut self.message) {
             Ok((length, Some(sender))) if sender.pid() == 0 => {
-                Ok(Heard::Device(self.message.get(..length).unwrap_or_default()))
+                Ok(Received::Device(self.message.get(..length).unwrap_or_default()))
             }
-            Ok(_) | Err(Errno::EINTR) => Ok(Heard::Nothing),
-            Err(Errno::ENOBUFS) => Ok(Heard::TooMuch),
+            Ok(_) | Err(Errno::EINTR) => Ok(Received::Nothing),
+            Err(Errno::ENOBUFS) => Ok(Received::Overflow),
             Err(error) => Err(error.into()),
         }
     }

@@ -11,7 +11,7 @@ pub type OwnSession = Arc<dyn Fn() -> std::io::Result<BoxedStream> + Send + Sync
 
 /// The agent's transport to other nodes.
 #[derive(Clone)]
-pub struct Surroundings {
+pub struct Transport {
     /// Opens a connection for a session.
     pub sessions: Dial,
     /// Opens a connection for blobs.
@@ -24,7 +24,7 @@ pub struct Surroundings {
     pub disk_key: DiskKey,
 }
 
-impl fmt::Debug for Surroundings {
+impl fmt::Debug for Transport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("Surroundings")

@@ -23,13 +23,13 @@ pub const PASSWORD: &str = "open-sesame";
 pub const NAME: &str = "nas.local";
 
 /// A server that exports `share` over SMB and NFSv4.
-pub struct DiskStation {
+pub struct Nas {
     namespace: String,
     directory: PathBuf,
     servers: Vec<Child>,
 }
 
-impl DiskStation {
+impl Nas {
     pub fn new(segment: &Segment) -> Self {
         let namespace = format!("{}-station", segment.namespace());
         let directory = segment.directory().join("station");
@@ -37,10 +37,10 @@ impl DiskStation {
             fs::create_dir_all(directory.join(part)).expect("a directory");
         }
         run("ip", &["netns", "add", &namespace]);
-        segment.lay_cable(&namespace, &[&format!("{ADDRESS}/24")]);
+        segment.add_veth(&namespace, &[&format!("{ADDRESS}/24")]);
         let mut station = Self { namespace, directory, servers: Vec::new() };
         station.share_by_nfs();
-        station.share_as_windows_does();
+        station.share_by_smb();
         station.announce_name();
         station.serve_time();
         station
@@ -66,7 +66,7 @@ impl DiskStation {
         self.start("ganesha.nfsd", &[&arguments[..], &["-p".as_ref(), &pid]].concat());
     }
 
-    fn share_as_windows_does(&mut self) {
+    fn share_by_smb(&mut self) {
         let (settings, directory) = (self.directory.join("smb.conf"), self.directory.display());
         let places = ["private dir", "lock directory", "state directory", "cache directory"];
         let places = places.iter().chain(&["pid directory", "ncalrpc dir"]);
@@ -125,7 +125,7 @@ impl DiskStation {
     }
 }
 
-impl Drop for DiskStation {
+impl Drop for Nas {
     fn drop(&mut self) {
         for server in &mut self.servers {
             signal(server.id(), Signal::TERM);

@@ -162,9 +162,9 @@ const REST: &[(&str, &[&str])] = &[
 ];
 
 /// A seeded xorshift generator.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -179,9 +179,9 @@ impl Dice {
 
 /// Deterministically generates a file with one service per seed.
 pub(crate) fn file(seeds: &[u64]) -> String {
-    let dice = |seed: u64| Dice(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+    let rng = |seed: u64| Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let mut text = String::new();
-    let mut rest = dice(seeds[0] + 1_000_000);
+    let mut rest = rng(seeds[0] + 1_000_000);
     for (key, values) in REST {
         if rest.below(4) == 0 {
             let _ = writeln!(text, "{key}: {}", rest.one(values));
@@ -190,16 +190,16 @@ pub(crate) fn file(seeds: &[u64]) -> String {
     text.push_str("services:\n  other: {image: redis}\n");
     for (number, seed) in seeds.iter().enumerate() {
         let _ = writeln!(text, "  web-{number}:\n    image: nginx");
-        let mut dice = dice(*seed);
+        let mut rng = rng(*seed);
         let mut keys: Vec<usize> =
-            (0..1 + dice.below(7)).map(|_| dice.below(SERVICE.len())).collect();
+            (0..1 + rng.below(7)).map(|_| rng.below(SERVICE.len())).collect();
         keys.sort_unstable();
         keys.dedup();
         for (key, values) in keys.into_iter().map(|key| SERVICE[key]) {
-            let _ = writeln!(text, "    {key}: {}", dice.one(values));
+            let _ = writeln!(text, "    {key}: {}", rng.one(values));
         }
-        if dice.below(24) == 0 {
-            let _ = writeln!(text, "    {}", dice.one(WRONG));
+        if rng.below(24) == 0 {
+            let _ = writeln!(text, "    {}", rng.one(WRONG));
         }
     }
     text.push_str(rest.one(&[
