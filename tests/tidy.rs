@@ -166,8 +166,9 @@ fn no_file_has_marks_of_unfinished_work() {
 fn every_crate_opens_with_what_it_owns() {
     for krate in import_table().keys() {
         let directory = root().join("firmware").join(krate).join("src");
-        let path =
-            [directory.join("lib.rs"), directory.join("main.rs")].into_iter().find(|path| path.exists());
+        let path = [directory.join("lib.rs"), directory.join("main.rs")]
+            .into_iter()
+            .find(|path| path.exists());
         let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
         let opening = text.lines().take_while(|line| line.starts_with("//!")).count();
         assert!(opening >= 5, "{krate}: the crate root opens with {opening} lines of what it owns");
@@ -181,8 +182,9 @@ fn unsafe_code_is_only_where_the_kernel_demands_it() {
             continue;
         }
         let directory = root().join("firmware").join(krate).join("src");
-        let path =
-            [directory.join("lib.rs"), directory.join("main.rs")].into_iter().find(|path| path.exists());
+        let path = [directory.join("lib.rs"), directory.join("main.rs")]
+            .into_iter()
+            .find(|path| path.exists());
         let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
         assert!(text.contains("#![forbid(unsafe_code)]"), "{krate} does not forbid unsafe code");
     }

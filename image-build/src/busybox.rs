@@ -66,7 +66,8 @@ fn archive(
         archive.append_data(&mut header, path, content)?;
     }
     let directory = firmware::target_directory().join("busybox");
-    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     let path = directory.join(format!("{name}.tar"));
     let partial = directory.join(format!("{name}.{}", std::process::id()));
     fs::write(&partial, archive.into_inner()?)?;
@@ -80,7 +81,8 @@ pub(crate) fn path(kind: Kind) -> Result<PathBuf> {
     let locked = lock.find("busybox-static", kind.debian_arch())?;
     let tree = packages::unpack(&[locked])?;
     let directory = firmware::target_directory().join("busybox");
-    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     let path = directory.join(kind.debian_arch());
     let partial = directory.join(format!("{}.{}", kind.debian_arch(), std::process::id()));
     fs::write(&partial, tree.expect("usr/bin/busybox")?)?;

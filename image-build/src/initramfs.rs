@@ -117,11 +117,7 @@ fn add_modules(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) 
     Ok(())
 }
 
-fn add_firmware(
-    archive: &mut Archive,
-    from: &Inputs<'_>,
-    summary: &mut Summary,
-) -> Result<()> {
+fn add_firmware(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
     let of_boards = from.boards.iter().flat_map(|board| &board.firmware);
     let of_features = from.features.iter().flat_map(|feature| &feature.firmware);
     let names: BTreeSet<&String> = of_boards.chain(of_features).collect();
@@ -141,11 +137,7 @@ fn add_firmware(
     Ok(())
 }
 
-fn add_programs(
-    archive: &mut Archive,
-    from: &Inputs<'_>,
-    summary: &mut Summary,
-) -> Result<()> {
+fn add_programs(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
     let paths = from.features.iter().flat_map(|feature| &feature.programs).map(String::as_str);
     let programs = Programs::collect(from.packages, from.kind, paths.clone())?;
     for (path, content) in programs.files() {

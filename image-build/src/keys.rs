@@ -40,7 +40,8 @@ impl UpdateKeys {
 /// Generates the key pairs that `directory` lacks. A public key alone counts as a pair, because its
 /// private key may be offline.
 pub(crate) fn create_missing(directory: &Path) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    fs::create_dir_all(directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     for name in NAMES {
         let secret = directory.join(format!("{name}.key"));
         let public = directory.join(format!("{name}.pub"));

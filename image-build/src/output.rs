@@ -185,7 +185,8 @@ mod tests {
     #[test]
     fn flashing_tools_can_read_the_image() {
         let directory = tempfile::tempdir().unwrap();
-        let (plain, out) = (directory.path().join("card.img"), directory.path().join("card.img.zst"));
+        let (plain, out) =
+            (directory.path().join("card.img"), directory.path().join("card.img.zst"));
         raw(&plain, &a_card()).unwrap();
         card(&out, &a_card(), None, "release").unwrap();
         let mut image = Vec::new();

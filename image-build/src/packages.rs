@@ -176,7 +176,8 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
             std::io::Read::read_to_string(&mut stderr, &mut printed)?;
         }
         // The first error has the URL and the cause; the last is generic.
-        let line = printed.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
+        let line =
+            printed.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
         bail!("{}", line.trim_start_matches("E: "));
     }
     Ok(())
@@ -198,7 +199,8 @@ fn cache() -> Result<PathBuf> {
         || crate::firmware::target_directory().join("packages"),
         |cache| PathBuf::from(cache).join("bramble/packages"),
     );
-    fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    fs::create_dir_all(&directory)
+        .with_context(|| format!("cannot create {}", directory.display()))?;
     Ok(directory)
 }
 

@@ -121,7 +121,9 @@ impl Release {
         keys::read_public(directory)?;
         // Copying a file onto itself would empty it.
         if directory.canonicalize()? != out {
-            keys::PUBLIC.iter().try_for_each(|name| copy(&directory.join(name), &out.join(name)))?;
+            keys::PUBLIC
+                .iter()
+                .try_for_each(|name| copy(&directory.join(name), &out.join(name)))?;
         }
         Ok(keys::PUBLIC.map(str::to_owned).into())
     }

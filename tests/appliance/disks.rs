@@ -5,10 +5,10 @@ use std::fs;
 use crate::{
     busybox,
     command::{both, given, run, wait_for},
-    computer::{Computer, ADMIN_CONFIG},
+    computer::{ADMIN_CONFIG, Computer},
     dhcp,
-    nas::{Nas, NAME, PASSWORD, USER},
     machine::{API_READY, BOOT, Machine, Model, Settings},
+    nas::{NAME, Nas, PASSWORD, USER},
     one_board::BOOTSTRAPPING,
     segment::Segment,
     usb_disk::UsbDisk,
@@ -28,9 +28,9 @@ impl Home {
         let mut board =
             Machine::with(&segment, 1, Settings { disks, words, ..Settings::default() });
         let key = segment.key();
-        board
-            .card()
-            .configure(&format!("[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}"));
+        board.card().configure(&format!(
+            "[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}"
+        ));
         board.boot().wait_for(BOOTSTRAPPING, BOOT);
         let computer = Computer::new(&segment);
         computer.log_in(&format!("https://{}", dhcp::address(1)));

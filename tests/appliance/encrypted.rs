@@ -35,7 +35,15 @@ fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     observer.load_busybox();
     // The host kernel may lack WireGuard, which a drained node does not need.
     observer.docker_with_retry(&["node", "update", "--availability", "drain", NAME]);
-    observer.docker_with_retry(&["network", "create", "-d", "overlay", "--opt", "encrypted", "secret"]);
+    observer.docker_with_retry(&[
+        "network",
+        "create",
+        "-d",
+        "overlay",
+        "--opt",
+        "encrypted",
+        "secret",
+    ]);
     let web = format!("echo {WORDS} > /tmp/words; exec busybox httpd -f -p 80 -h /tmp");
     serve(&observer, "web", &machines[0], &web);
     let ask = "while sleep 1; do busybox wget -q -T 5 -O - http://web/words; done";

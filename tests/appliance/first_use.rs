@@ -38,7 +38,8 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
         board.set_clock("1970-01-01");
         board
     });
-    let mut command = computer.command("python3", &["-uB", SCRIPT, &directory.display().to_string()]);
+    let mut command =
+        computer.command("python3", &["-uB", SCRIPT, &directory.display().to_string()]);
     let mut browser = command.spawn().expect("nsenter starts");
     while browser.try_wait().expect("a child process").is_none() {
         supply_power(directory, &mut boards);

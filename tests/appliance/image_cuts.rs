@@ -17,10 +17,10 @@ use bramble_tests::{figures, registry};
 
 use crate::{
     command::{both, given, in_namespace, run, try_run, wait_for},
-    computer::{Computer, ADMIN_CONFIG},
-    rng::{Rng, fresh_seed},
+    computer::{ADMIN_CONFIG, Computer},
     machine::{BOOT, Machine},
     one_board::BOOTSTRAPPING,
+    rng::{Rng, fresh_seed},
     segment::Segment,
 };
 
@@ -188,7 +188,8 @@ impl User {
 
     /// The names of all images that the node lists.
     fn images(&self) -> Vec<String> {
-        let listed = self.docker_with_retry(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
+        let listed =
+            self.docker_with_retry(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
         listed.lines().filter(|name| !name.contains("<none>")).map(str::to_owned).collect()
     }
 

@@ -15,9 +15,9 @@ use crate::{
     command::{given, in_namespace, wait_for},
     console::Console,
     dhcp::{address, mac},
-    rng::{Rng, fresh_seed},
     faulty_card::{Disk, FaultyCard},
     qmp::{End, Qmp},
+    rng::{Rng, fresh_seed},
     segment::Segment,
     usb_disk::UsbDisk,
 };
@@ -307,12 +307,7 @@ impl Machine {
         let story = self.diagnostics();
         let what = format!("board{} ends", self.number);
         let running = self.running.as_mut().expect("the machine has power");
-        wait_for(
-            &what,
-            timeout,
-            || story.clone(),
-            || !matches!(running.qemu.try_wait(), Ok(None)),
-        );
+        wait_for(&what, timeout, || story.clone(), || !matches!(running.qemu.try_wait(), Ok(None)));
         let end = running.qmp.end();
         self.running = None;
         self.reset = if end == End::Reset { Reset::Reboot } else { Reset::Power };
@@ -445,7 +440,8 @@ impl Drop for Machine {
 
 fn qemu_output(directory: &Path, number: u8) -> String {
     let output_text = std::fs::read_to_string(directory.join(format!("board{number}.qemu")));
-    output_text.ok()
+    output_text
+        .ok()
         .filter(|output_text| !output_text.is_empty())
         .map(|output_text| format!("QEMU: {output_text}"))
         .unwrap_or_default()

@@ -16,8 +16,6 @@ mod command;
 mod computer;
 mod console;
 mod dhcp;
-mod rng;
-mod nas;
 mod disks;
 mod drbd;
 mod encrypted;
@@ -26,6 +24,8 @@ mod faulty_card;
 mod first_use;
 mod home;
 mod image_cuts;
+mod nas;
+mod rng;
 
 mod images;
 mod ingress;

@@ -11,7 +11,7 @@ use std::{
 use bramble_planner::timing::REBALANCE_AFTER;
 use bramble_tests::{
     figures,
-    traffic::{Requester, FIRST_TRY, fetch, on, page},
+    traffic::{FIRST_TRY, Requester, fetch, on, page},
 };
 
 use crate::{
@@ -87,7 +87,9 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     let serve = |options: &str, line: &str| {
         let create =
             ["service", "create", "--detach", "--quiet"].into_iter().chain(options.split(' '));
-        observer.docker_with_retry(&create.chain([busybox::IMAGE, "sh", "-c", line]).collect::<Vec<_>>());
+        observer.docker_with_retry(
+            &create.chain([busybox::IMAGE, "sh", "-c", line]).collect::<Vec<_>>(),
+        );
     };
     serve("--name web -p 8080:80 -p 8080:80/udp", "exec /who");
     docker("service scale --detach web=5");

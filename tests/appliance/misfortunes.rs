@@ -150,7 +150,11 @@ fn a_corrupt_data_partition() {
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()));
     let console = board.boot();
-    assert!(!console.has_printed("formatted") && !console.has_printed("from memory"), "{}", console.tail());
+    assert!(
+        !console.has_printed("formatted") && !console.has_printed("from memory"),
+        "{}",
+        console.tail()
+    );
 }
 
 #[test]

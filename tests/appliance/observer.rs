@@ -160,8 +160,9 @@ impl Observer {
             let output = self.try_docker(arguments);
             failure = (!output.status.success()).then(|| both(&output));
             // The leader also updates a new service, to allocate its addresses.
-            let passes =
-                |output_text: &String| output_text.contains("leader") || output_text.contains("out of sequence");
+            let passes = |output_text: &String| {
+                output_text.contains("leader") || output_text.contains("out of sequence")
+            };
             !failure.as_ref().is_some_and(passes)
         });
         let failure = failure.filter(|output_text| !output_text.contains("already exists"));
@@ -321,7 +322,8 @@ impl Drop for Observer {
         }
         signal(self.supervisor.id(), Signal::TERM);
         let deadline = std::time::Instant::now() + SHUTDOWN_TIMEOUT;
-        while matches!(self.supervisor.try_wait(), Ok(None)) && std::time::Instant::now() < deadline {
+        while matches!(self.supervisor.try_wait(), Ok(None)) && std::time::Instant::now() < deadline
+        {
             std::thread::sleep(Duration::from_millis(20));
         }
         // Both calls fail only if the process has already exited.

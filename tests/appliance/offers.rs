@@ -18,7 +18,8 @@ use crate::{
 fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let segment = Segment::new();
     let (directory, mut board) = (segment.directory(), Machine::new(&segment, 1));
-    let publish = |key| good_with(&directory.join("new.bup"), &key, |header| header.version.major = 9);
+    let publish =
+        |key| good_with(&directory.join("new.bup"), &key, |header| header.version.major = 9);
     publish(untrusted_key());
     let mqtt = "url = 'mqtt://10.77.0.2'\ncommands = true\nupdates = 'http://10.77.0.2/new.bup'";
     board.card().configure(&format!("[cluster]\nkey = '{}'\n[mqtt]\n{mqtt}\n", segment.key()));

@@ -15,10 +15,10 @@ use bramble_tests::figures;
 
 use crate::{
     busybox::IMAGE,
-    rng::{Rng, fresh_seed},
     machine::{BOOT, Machine, Settings},
     observer::Observer,
     one_board::BOOTSTRAPPING,
+    rng::{Rng, fresh_seed},
     segment::Segment,
 };
 

@@ -4,8 +4,8 @@ use std::{fs, path::Path};
 
 use crate::{
     busybox,
-    nas::{Nas, NAME, PASSWORD, USER},
     machine::{BOOT, Machine},
+    nas::{NAME, Nas, PASSWORD, USER},
     observer::Observer,
     one_board::BOOTSTRAPPING,
     segment::Segment,

@@ -35,7 +35,8 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
         console.wait_for(API_READY, BOOT * u32::try_from(consoles.len()).expect("a small number"));
     }
     // An observer that starts before discovery completes might bootstrap the cluster itself.
-    let is_member = |console: &Console| console.has_printed(BOOTSTRAPPING) || console.has_printed(JOINED);
+    let is_member =
+        |console: &Console| console.has_printed(BOOTSTRAPPING) || console.has_printed(JOINED);
     let story = || consoles.iter().map(Console::tail).collect();
     wait_for("every machine is a member", BOOT, story, || consoles.iter().all(is_member));
     boards
@@ -137,7 +138,13 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
             console.wait_for(LED, BOOT * 3);
         }
         for id in &before {
-            observer.docker_with_retry(&["node", "update", "--label-add", &format!("knowing={knowing}"), id]);
+            observer.docker_with_retry(&[
+                "node",
+                "update",
+                "--label-add",
+                &format!("knowing={knowing}"),
+                id,
+            ]);
         }
         assert_eq!(ids(), before);
         figures::tell("cold-start", began.elapsed().as_secs_f64(), "s");

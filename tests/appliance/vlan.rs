@@ -26,7 +26,8 @@ fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
         board.console().wait_for(API_READY, BOOT * 3);
     }
     beside.wait_for(BOOTSTRAPPING, BOOT * 3);
-    let bootstrap_nodes = || tagged.iter().filter(|board| board.console().has_printed(BOOTSTRAPPING)).count();
+    let bootstrap_nodes =
+        || tagged.iter().filter(|board| board.console().has_printed(BOOTSTRAPPING)).count();
     let story = || tagged.iter().map(|board| board.console().tail()).collect();
     crate::command::wait_for("one node of the VLAN joins the other", BOOT, story, || {
         tagged.iter().any(|board| board.console().has_printed(JOINED)) && bootstrap_nodes() == 1

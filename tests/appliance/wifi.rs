@@ -183,8 +183,9 @@ impl Lab {
         let create = ["service", "create", "--detach", "--quiet", "--name", "ap"];
         let once = ["--restart-condition", "none", "--constraint", &place];
         let access = ["--label", "bramble.privileged=true", "--label", "bramble.pid=host"];
-        observer
-            .docker_with_retry(&[&create[..], &once, &access, &[busybox::IMAGE, "sh", "-c", SETUP]].concat());
+        observer.docker_with_retry(
+            &[&create[..], &once, &access, &[busybox::IMAGE, "sh", "-c", SETUP]].concat(),
+        );
         observer.wait_at(PACE, "the access point's radio is ready", || {
             let log = both(&observer.try_docker(&["service", "logs", "--raw", "ap"]));
             assert!(!log.contains("setup failed"), "{log}");

@@ -31,7 +31,9 @@ fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
 fn a_cluster_is_bootstrapped_once() {
     let nodes = TestNodes::started(1);
     nodes.bootstrap(0);
-    let again = futures_util::FutureExt::now_or_never(nodes.consensus(0).bootstrap(vec![bootstrap_command(0)]));
+    let again = futures_util::FutureExt::now_or_never(
+        nodes.consensus(0).bootstrap(vec![bootstrap_command(0)]),
+    );
     assert!(matches!(again, Some(Err(BootstrapError::AlreadyMember))));
 }
 

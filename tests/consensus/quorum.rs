@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bramble_manager::consensus::ProposeError;
 
-use crate::test_node::{TestNodes, TIMEOUT, creation, missing, node, wait_until};
+use crate::test_node::{TIMEOUT, TestNodes, creation, missing, node, wait_until};
 
 /// Asserts that a proposal fails promptly with a clear error.
 fn assert_no_quorum(nodes: &TestNodes, through: usize, service: usize) {

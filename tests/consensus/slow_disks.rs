@@ -6,9 +6,9 @@ use std::{
 };
 
 use crate::{
-    test_node::{TestNodes, missing, node, wait_until},
     disk::SlowDisk,
     snapshots::write_until_snapshot,
+    test_node::{TestNodes, missing, node, wait_until},
 };
 
 /// Several times the lease, the election timeout and the time after which a proposal fails without

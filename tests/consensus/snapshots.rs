@@ -1,6 +1,8 @@
 //! Log compaction, and snapshot transfer to new members.
 
-use bramble_cluster::{Command, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, JoinSecrets, limits};
+use bramble_cluster::{
+    Command, JoinSecrets, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, limits,
+};
 
 use crate::test_node::{TestNodes, missing, wait_until};
 

@@ -139,7 +139,8 @@ impl TestNodes {
 
     /// Bootstraps a cluster.
     pub fn bootstrap(&self, number: usize) {
-        let outcomes = self.run(number, self.consensus(number).bootstrap(vec![bootstrap_command(number)]));
+        let outcomes =
+            self.run(number, self.consensus(number).bootstrap(vec![bootstrap_command(number)]));
         for outcome in outcomes.expect("the cluster is bootstrapped") {
             outcome.expect("the bootstrap is accepted");
         }

@@ -11,7 +11,8 @@ use crate::test_node::{TestNodes, missing, node, wait_until};
 fn pair() -> TestNodes {
     let nodes = TestNodes::started(2);
     nodes.bootstrap(0);
-    let (id, hostname, capabilities) = (node(1), "standby".to_owned(), SchemaCapabilities::own().clone());
+    let (id, hostname, capabilities) =
+        (node(1), "standby".to_owned(), SchemaCapabilities::own().clone());
     let description = NodeDescription { hostname, capabilities, ..NodeDescription::default() };
     let admission =
         NodeAdmission { id, spec: NodeSpec::default(), description, key: Digest::default() };

@@ -98,7 +98,8 @@ fn follows_its_file(lab: &Lab, file: &str) {
     runs_as("1000");
     write("services: [broken".to_owned());
     lab.wait("the invalid file is reported", || {
-        fs::read_to_string(&output_text).is_ok_and(|output_text| output_text.contains("The stack was not changed."))
+        fs::read_to_string(&output_text)
+            .is_ok_and(|output_text| output_text.contains("The stack was not changed."))
     });
     runs_as("1001");
     let process = watching.id().to_string();

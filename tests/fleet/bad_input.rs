@@ -10,7 +10,10 @@ fn refused(lab: &Lab, arguments: &[&str], words: &[&str]) {
     let output_text = both(&output);
     assert!(!output.status.success(), "docker {arguments:?} should fail: {output_text}");
     for word in words {
-        assert!(output_text.contains(word), "docker {arguments:?} should print `{word}`: {output_text}");
+        assert!(
+            output_text.contains(word),
+            "docker {arguments:?} should print `{word}`: {output_text}"
+        );
     }
 }
 

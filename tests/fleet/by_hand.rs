@@ -13,7 +13,8 @@ fn nodes(lab: &Lab, node: u8) -> Vec<String> {
 
 /// Runs the command that `docker swarm init` and `join-token` print.
 fn join(lab: &Lab, node: u8, output_text: &str) -> String {
-    let command = output_text.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
+    let command =
+        output_text.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
     let words: Vec<&str> = command.expect("a command to join").split(' ').skip(1).collect();
     lab.docker(node, &words)
 }

@@ -11,8 +11,8 @@ fn the_docker_client_manages_nodes_through_any_node() {
     }
     assert!(lab.docker(1, &["version"]).contains("Bramble"));
     for node in 1..=3 {
-        let own = lab
-            .docker(node, &["node", "inspect", "self", "--format", "{{.Description.Hostname}}"]);
+        let own =
+            lab.docker(node, &["node", "inspect", "self", "--format", "{{.Description.Hostname}}"]);
         assert_eq!(own.trim(), format!("board{node}"));
     }
     lab.docker(3, &["node", "update", "--label-add", "room=kitchen", "board1"]);

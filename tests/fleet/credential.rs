@@ -119,7 +119,10 @@ fn client_credentials_work_until_they_are_revoked() {
     let lab = Lab::with_whoami(4);
     let computer = Computer::beside(&lab);
     let output_text = computer.gets(&lab, "laptop", &[]);
-    assert!(output_text.contains("docker context create laptop --docker \"host=tcp://10.67.0."), "{output_text}");
+    assert!(
+        output_text.contains("docker context create laptop --docker \"host=tcp://10.67.0."),
+        "{output_text}"
+    );
     lab.wait("the node accepts the client", || computer.is_authorized(1, "laptop"));
     computer.follow(&output_text, "docker context create");
     computer.follow(&output_text, "docker context use");
@@ -180,7 +183,8 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
         assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
     }
 
-    let (certificate, key) = (computer.directory.join("own.pem"), computer.directory.join("own-key.pem"));
+    let (certificate, key) =
+        (computer.directory.join("own.pem"), computer.directory.join("own-key.pem"));
     let (certificate_path, key_path) = (certificate.to_str(), key.to_str());
     openssl(&[
         "req",
@@ -200,7 +204,10 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     let (node, node_key) = stolen_from(&lab, 2, &computer.directory);
     for member in 1..=3 {
         assert!(!computer.is_answered(member, None), "without a certificate");
-        assert!(!computer.is_answered(member, Some((&certificate, &key))), "with a self-signed one");
+        assert!(
+            !computer.is_answered(member, Some((&certificate, &key))),
+            "with a self-signed one"
+        );
         assert!(!computer.is_answered(member, Some((&node, &node_key))), "with a node's");
     }
 

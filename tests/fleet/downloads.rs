@@ -60,7 +60,8 @@ impl Registry {
 
     /// Adds random bytes to an image and pushes it as `name:1`.
     pub(crate) fn push(&self, lab: &Lab, name: &str, image: ImageBuilder, bytes: u64) {
-        let (archive, data) = (self.computer.directory.join(name), self.computer.directory.join("data"));
+        let (archive, data) =
+            (self.computer.directory.join(name), self.computer.directory.join("data"));
         let mut random = File::open("/dev/urandom").expect("it exists").take(bytes);
         let mut file = File::create(&data).expect("a file");
         std::io::copy(&mut random, &mut file).expect("there is space");

@@ -90,7 +90,10 @@ fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
                 ln Dockerfile a/$(printf %0120d 1) && tar -c -b 1 -f ../files.tar * && cat ../files.tar";
     let files = Command::new("sh").args(["-c", make]).current_dir(lab.directory()).output();
     let files = files.expect("a shell").stdout;
-    lab.docker(1, &["import", lab.directory().join("files.tar").to_str().expect("a path"), "small"]);
+    lab.docker(
+        1,
+        &["import", lab.directory().join("files.tar").to_str().expect("a path"), "small"],
+    );
     let places = [
         "PUT /containers/cat/archive?path=/tmp",
         "POST /images/create?fromSrc=-&repo=small",
@@ -204,7 +207,8 @@ impl Fuzzer {
         );
         if status >= 500 {
             let output_text = String::from_utf8_lossy(&output_text);
-            self.blamed.insert(format!("{line}: {}", output_text.lines().last().unwrap_or_default()));
+            self.blamed
+                .insert(format!("{line}: {}", output_text.lines().last().unwrap_or_default()));
         }
     }
 

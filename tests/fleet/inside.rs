@@ -37,7 +37,10 @@ fn a_container_is_accessible_through_any_node() {
         };
         let output_text = exec("busybox pwd; echo no >&2; exit 7");
         assert_eq!(output_text.status.code(), Some(7), "{}", both(&output_text));
-        assert_eq!((&output_text.stdout[..], &output_text.stderr[..]), (&b"/tmp\n"[..], &b"no\n"[..]));
+        assert_eq!(
+            (&output_text.stdout[..], &output_text.stderr[..]),
+            (&b"/tmp\n"[..], &b"no\n"[..])
+        );
         let missing = lab.try_docker(node, &["exec", "box", "no-such-program"]);
         assert_eq!(missing.status.code(), Some(127), "{}", both(&missing));
         assert_eq!(sent_through(&lab, node, 4 << 20), 4 << 20);

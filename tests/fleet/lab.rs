@@ -56,7 +56,8 @@ impl Lab {
             "the fleet tests make network namespaces and containers: run them as root"
         );
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let directory = PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
+        let directory =
+            PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
         let isolated: &[&str] = if machine.is_none() { &["--isolated"] } else { &[] };
         let mut lab = Self { directory, machine, nodes, said: String::new() };
         let nodes = nodes.to_string();

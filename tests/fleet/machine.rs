@@ -25,7 +25,8 @@ struct Machine {
 impl Machine {
     fn new() -> Self {
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
-        let directory = PathBuf::from(format!("/run/bramble-machine-{}-{number}", std::process::id()));
+        let directory =
+            PathBuf::from(format!("/run/bramble-machine-{}-{number}", std::process::id()));
         fs::create_dir_all(&directory).expect("a namespace directory");
         let machine = Self { directory };
         machine.add(MACHINE);

@@ -4,7 +4,6 @@
 //! `$BRAMBLE_BINARY`; `tests/run fleet` provides all of it. Each test has a lab of its own and
 //! removes it.
 
-mod credential;
 mod adopted_disks;
 mod api_socket;
 mod app_store;
@@ -12,7 +11,6 @@ mod applications;
 mod attachable;
 mod backups;
 mod bad_input;
-mod node_networks;
 mod build;
 mod by_hand;
 mod catalog;
@@ -30,6 +28,7 @@ mod compose_lifecycle;
 mod computer;
 mod containers;
 mod corruption;
+mod credential;
 mod dashboard;
 mod database;
 mod diagnostics;
@@ -66,6 +65,7 @@ mod network_costs;
 mod network_faults;
 mod networks;
 mod node_names;
+mod node_networks;
 mod notifications;
 mod offsite;
 mod page;

@@ -66,7 +66,8 @@ impl Nas {
 
     fn run(&self, line: &str) -> bool {
         let mut shell = self.computer.command("sh");
-        let output = shell.current_dir(&self.computer.directory).args(["-c", line]).output().unwrap();
+        let output =
+            shell.current_dir(&self.computer.directory).args(["-c", line]).output().unwrap();
         println!("{}", both(&output));
         output.status.success()
     }

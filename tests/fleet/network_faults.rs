@@ -166,10 +166,7 @@ impl LookUps {
             assert!(answers.len() > 10);
             for (at, answer) in answers {
                 let [tasks, service] = answer.expect("the resolver responds");
-                assert!(
-                    !tasks.is_empty() && !service.is_empty(),
-                    "a lookup failed on node {node}"
-                );
+                assert!(!tasks.is_empty() && !service.is_empty(), "a lookup failed on node {node}");
                 for (nodes, [from, to], gone) in &self.gone {
                     let is_due = nodes.contains(&node) && (*from..*to).contains(&at);
                     assert!(
@@ -269,8 +266,7 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
 fn containers_adapt_to_a_smaller_lan_mtu() {
     let lab = with_busybox(2);
     for node in 1..=2 {
-        let narrow =
-            lab.on_node(node, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
+        let narrow = lab.on_node(node, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
         assert!(narrow.is_ok_and(|status| status.success()));
     }
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);

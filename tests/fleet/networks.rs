@@ -121,8 +121,7 @@ fn the_floating_ip_fails_over_when_its_node_is_lost() {
     let lab = with_web();
     lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
     let has_it = |node: &u8| {
-        both(&lab.on_node(*node, "ip").arg("address").output().expect("ip"))
-            .contains("10.67.0.50/")
+        both(&lab.on_node(*node, "ip").arg("address").output().expect("ip")).contains("10.67.0.50/")
     };
     lab.wait("it responds", || answering(&lab, 1, 50).len() == 5);
     let holder = (1..=lab.nodes).find(has_it).expect("a node has it");

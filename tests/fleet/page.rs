@@ -41,7 +41,8 @@ fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let given = ["--output", archive, "--data", "name=laptop&password=open sesame"];
     assert_eq!(status(&ask(&lab, 2, "/access", &given)), "200");
     let directory = lab.directory().to_str().expect("a path");
-    let unpacked = std::process::Command::new("tar").args(["-xf", archive, "-C", directory]).status();
+    let unpacked =
+        std::process::Command::new("tar").args(["-xf", archive, "-C", directory]).status();
     assert!(unpacked.is_ok_and(|status| status.success()));
     lab.wait("every node has the credential", || {
         (1..=3).all(|node| {

@@ -59,7 +59,8 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
             fs::remove_file(computer.directory.join("web.tar")).expect("it was written");
         } else {
             let to = "docker://10.67.0.1:5000/team/copy:3";
-            let refused = skopeo(&computer, credential, &["copy", &copy, to]).expect_err("it may not");
+            let refused =
+                skopeo(&computer, credential, &["copy", &copy, to]).expect_err("it may not");
             assert!(refused.contains("denied"), "{refused}");
         }
     }

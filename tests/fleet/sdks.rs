@@ -23,7 +23,9 @@ fn dockers_python_sdks_are_compatible() {
     // Use the node's network namespace, where the ports are published on 127.0.0.1.
     let mut python = lab.on_node(1, "python3");
     python.args(["-m", "pytest", "-q", "--tb=short", "--durations=5", "-p", "no:cacheprovider"]);
-    python.args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"]).current_dir(lab.directory());
+    python
+        .args(["-o", "asyncio_mode=auto", "--rootdir", ".", "tests"])
+        .current_dir(lab.directory());
     python.env("PYTHONPATH", &packages).env("MISSES", directory.join("misses.txt"));
     python.env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()));
     python.env("TESTCONTAINERS_RYUK_DISABLED", "true");

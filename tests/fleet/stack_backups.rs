@@ -69,7 +69,8 @@ impl<'a> Shop<'a> {
 
     pub(crate) fn await_progress(&self) {
         let lab = &self.project.lab;
-        let rows = lab.directory().join(format!("{}/data/volumes/shop_rows/data/rows", self.database));
+        let rows =
+            lab.directory().join(format!("{}/data/volumes/shop_rows/data/rows", self.database));
         let size = || fs::metadata(&rows).map_or(0, |file| file.len());
         let before = size();
         lab.wait("the application adds rows", || size() > before + 8);

@@ -82,7 +82,8 @@ fn ping(root: &Path) -> Option<String> {
 #[test]
 fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let lab = Lab::with_whoami(2);
-    let file = |name: &str, text: &str| fs::write(lab.directory().join(name), text).expect("written");
+    let file =
+        |name: &str, text: &str| fs::write(lab.directory().join(name), text).expect("written");
     file("stack.yaml", STACK);
     file("password.txt", FIRST);
     file("site.conf", "server {{.Node.Hostname}}\n");
@@ -113,7 +114,10 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         (&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop"], "shop_back"),
     ] {
         let output_text = lab.docker(1, arguments);
-        assert!(output_text.contains(words), "{arguments:?} should print `{words}`:\n{output_text}");
+        assert!(
+            output_text.contains(words),
+            "{arguments:?} should print `{words}`:\n{output_text}"
+        );
     }
     let refused = both(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");

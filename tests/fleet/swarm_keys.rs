@@ -69,7 +69,8 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let create = ["service", "create", "--quiet", "--name", "web", "whoami"];
     lab.docker(1, &create);
     let output_text = lab.docker(1, &["swarm", "update", "--autolock=true"]);
-    let key = output_text.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
+    let key =
+        output_text.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
     assert_eq!(lab.docker(1, &["swarm", "unlock-key", "--quiet"]).trim(), key);
     let lock = lab.directory().join("1/data/consensus/lock");
     lab.wait("the log is locked", || lock.exists());

@@ -172,7 +172,10 @@ pub(crate) const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /b
 fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let lab = Lab::up(2);
     let mut shell = lab.on_node(1, "sh");
-    shell.args(["-c", MOSQUITTO]).current_dir(lab.directory()).env("DOCKER_HOST", lab.docker_host(1));
+    shell
+        .args(["-c", MOSQUITTO])
+        .current_dir(lab.directory())
+        .env("DOCKER_HOST", lab.docker_host(1));
     assert!(shell.status().is_ok_and(|status| status.success()));
     lab.docker(1, &["tag", "eclipse-mosquitto:2", "web"]);
     let id = lab
@@ -180,9 +183,7 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let mqtt = "\n[mqtt]\nbroker = 'builtin'\nusername = 'home'\npassword = 'open $esame'\ncommands = true\n";
     (1..=2).for_each(|node| lab.configure(node, |text| text + mqtt));
     let client = |program, more: &[&str]| {
-        both(
-            &lab.on_node(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program),
-        )
+        both(&lab.on_node(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program))
     };
     let login = ["-u", "home", "-P", "open $esame"];
     let kept = |topic: &str| {

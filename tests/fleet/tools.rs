@@ -19,8 +19,8 @@ fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them(
     let replayed = replayed.expect("python3 starts");
     let ours = both(&replayed);
     assert!(replayed.status.success(), "{ours}");
-    let [theirs, absent] =
-        ["docker.txt", "absent.txt"].map(|name| fs::read_to_string(directory.join(name)).expect(name));
+    let [theirs, absent] = ["docker.txt", "absent.txt"]
+        .map(|name| fs::read_to_string(directory.join(name)).expect(name));
     let mut missing: Vec<&str> =
         theirs.lines().filter(|line| !ours.lines().any(|it| it == *line)).collect();
     for field in absent.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

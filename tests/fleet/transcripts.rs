@@ -82,10 +82,12 @@ fn retype(name: &str) {
     let lab = Lab::by_hand(3);
     let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
     let mut directory = lab.directory().join("files");
-    let copied = Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&directory).status();
+    let copied =
+        Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&directory).status();
     assert!(copied.is_ok_and(|status| status.success()));
     // Hide curl's progress meter, as on a terminal.
-    fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n").expect("a file");
+    fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n")
+        .expect("a file");
     let mut known = BTreeMap::new();
     for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
         if let Some(other) = step.command.strip_prefix("cd ") {

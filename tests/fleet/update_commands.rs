@@ -15,8 +15,11 @@ pub(crate) struct Registry(Child);
 
 impl Registry {
     pub(crate) fn start(project: &Project) -> Self {
-        let config =
-            registry::configure(&project.lab.directory().join("project/base"), "127.0.0.1:5001", "");
+        let config = registry::configure(
+            &project.lab.directory().join("project/base"),
+            "127.0.0.1:5001",
+            "",
+        );
         let mut server = project.lab.on_node(1, "docker-registry");
         server.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null());
         let registry = Self(server.spawn().unwrap());

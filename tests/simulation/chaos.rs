@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use bramble_cluster::OnPartition;
 
 use super::{
-    node::{Agent, Container, Effect, Place, Replica},
     invariants::Verdict,
     leading::copied,
+    node::{Agent, Container, Effect, Place, Replica},
     world::{Event, World, node},
 };
 
 /// [`bramble_planner::timing::SUPERVISOR_KILL_AFTER`], in milliseconds.
-const SUPERVISOR_KILL_AFTER: u64 = bramble_planner::timing::SUPERVISOR_KILL_AFTER.as_millis() as u64;
+const SUPERVISOR_KILL_AFTER: u64 =
+    bramble_planner::timing::SUPERVISOR_KILL_AFTER.as_millis() as u64;
 
 /// The partition that all nodes share in a healthy network.
 const WHOLE: u32 = 0;
@@ -153,8 +154,7 @@ impl World {
         }
         let is_bound = |it: &Container| it.spec.on_partition == OnPartition::Stop;
         let bound = node.containers.iter().filter(|(_, container)| is_bound(container));
-        let (bound, daemon_life) =
-            (bound.map(|(id, _)| *id).collect::<Vec<_>>(), node.daemon_life);
+        let (bound, daemon_life) = (bound.map(|(id, _)| *id).collect::<Vec<_>>(), node.daemon_life);
         for task in bound {
             let effect = Effect::Ended { exit_code: 137 };
             let delay = self.random.between(1, 80);
@@ -205,7 +205,8 @@ impl World {
 
     /// Shuts a node down gracefully and restarts it later.
     fn leave(&mut self, place: Place) {
-        let Some(session) = self.nodes[place].agent.session.filter(|_| self.has_live_session(place))
+        let Some(session) =
+            self.nodes[place].agent.session.filter(|_| self.has_live_session(place))
         else {
             return;
         };
@@ -238,7 +239,8 @@ impl World {
         let (side, skew, resources) = (old.side, old.skew, old.resources);
         let (power_life, daemon_life) = (old.power_life, old.daemon_life);
         let fresh = node(&mut self.random);
-        let fresh = super::node::SimulatedNode { side, skew, resources, power_life, daemon_life, ..fresh };
+        let fresh =
+            super::node::SimulatedNode { side, skew, resources, power_life, daemon_life, ..fresh };
         self.nodes[place] = fresh;
         let delay = self.random.between(500, 10_000);
         self.schedule_in(delay, Event::PowerOn(place));

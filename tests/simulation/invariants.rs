@@ -36,7 +36,7 @@ use self::{
     task_starts_once::Starts,
     volume_is_not_left::Volumes,
 };
-use super::node::{SimulatedNode, Place};
+use super::node::{Place, SimulatedNode};
 
 /// The state of the invariant checkers.
 #[derive(Debug, Default)]
@@ -99,7 +99,12 @@ impl Checkers {
     }
 
     /// Checks a container start.
-    pub(super) fn started(&mut self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
+    pub(super) fn started(
+        &mut self,
+        nodes: &[SimulatedNode],
+        place: Place,
+        task: TaskId,
+    ) -> Verdict {
         self.checks += 1;
         let container = &nodes[place].containers[&task];
         if container.is_cold {

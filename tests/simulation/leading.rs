@@ -6,12 +6,12 @@ use std::{
 };
 
 use bramble_cluster::{ClusterState, Command, Entry, NodeId, Timestamp, snapshot};
-use bramble_planner::{self as planner, SessionView, Planner};
+use bramble_planner::{self as planner, Planner, SessionView};
 
 use super::{
-    node::{Place, Replica},
     consensus::{Leadership, Origin, Proposal},
     invariants::{Committed, Verdict, converged_plan_is_empty, kept_planner_is_exact},
+    node::{Place, Replica},
     world::{Event, World},
 };
 

@@ -18,12 +18,12 @@
 pub mod replication;
 
 mod behaviour;
-mod node;
 mod chaos;
 mod consensus;
 mod disk;
 mod invariants;
 mod leading;
+mod node;
 mod operator;
 mod random;
 mod sessions;
@@ -34,15 +34,15 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use bramble_cluster::{ClusterState, Entry, Timestamp};
 
+pub use self::{invariants::Violation, random::Random, storage::MIGRATION_FAULTS};
 use self::{
-    node::Replica,
     invariants::{
         Verdict, converged_plan_is_empty, drained_node_becomes_empty, healed_cluster_converges,
         replicas_agree,
     },
+    node::Replica,
     world::{Event, World},
 };
-pub use self::{invariants::Violation, random::Random, storage::MIGRATION_FAULTS};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;

@@ -4,12 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Availability, Cluster, ClusterId, ClusterSpec, ClusterState, Command, Constraint,
-    ConstraintOperator, ContainerId, ContainerSpec, Content, EndpointSpec, FailureAction, AttachedContainer,
-    OverlayAttachment, ImageReference, JoinSecrets, Labels, Mount, MountKind, Network, NetworkAttachment,
-    NetworkId, NetworkSpec, NodeState, OnPartition, Placement, ResourceLimits, RestartCondition,
-    RestartPolicy, Service, ServiceId, ServiceMode, ServiceSpec, SpreadPreference, TaskSpec,
-    Timestamp, UpdateConfig, UpdateOrder, VOLUME_LABEL, Version,
+    AttachedContainer, Availability, Cluster, ClusterId, ClusterSpec, ClusterState, Command,
+    Constraint, ConstraintOperator, ContainerId, ContainerSpec, Content, EndpointSpec,
+    FailureAction, ImageReference, JoinSecrets, Labels, Mount, MountKind, Network,
+    NetworkAttachment, NetworkId, NetworkSpec, NodeState, OnPartition, OverlayAttachment,
+    Placement, ResourceLimits, RestartCondition, RestartPolicy, Service, ServiceId, ServiceMode,
+    ServiceSpec, SpreadPreference, TaskSpec, Timestamp, UpdateConfig, UpdateOrder, VOLUME_LABEL,
+    Version,
 };
 
 use super::{
@@ -39,7 +40,9 @@ impl World {
         }
         let Some((term, ..)) = self.leader() else { return };
         if let Some(command) = self.operator_command() {
-            let attached = self.leader().and_then(|(_, _, state)| attachment_command(state, self.operator_commands));
+            let attached = self
+                .leader()
+                .and_then(|(_, _, state)| attachment_command(state, self.operator_commands));
             self.propose(term, [command].into_iter().chain(attached).collect(), Origin::Operator);
         }
     }
@@ -147,14 +150,23 @@ fn network_command(state: &ClusterState, number: u64) -> Option<Command> {
 fn attachment_command(state: &ClusterState, number: u64) -> Option<Command> {
     let network = state.networks().values().find(|network| !network.spec.is_ingress)?;
     if number.is_multiple_of(3) || state.attached_containers().len() >= ATTACHED_CONTAINERS {
-        return state.attached_containers().keys().next().map(|id| Command::RemoveAttachedContainer { id: *id });
+        return state
+            .attached_containers()
+            .keys()
+            .next()
+            .map(|id| Command::RemoveAttachedContainer { id: *id });
     }
     let place = usize::try_from(number).ok()? % state.nodes().len().max(1);
     let node = *state.nodes().keys().nth(place)?;
     let names = vec![format!("guest-{number}")];
     let places = vec![OverlayAttachment { network: network.id, names, ips: Vec::new() }];
     let id = ContainerId::from_random(number.into());
-    Some(Command::PutAttachedContainer(Box::new(AttachedContainer { id, node, places, ..AttachedContainer::default() })))
+    Some(Command::PutAttachedContainer(Box::new(AttachedContainer {
+        id,
+        node,
+        places,
+        ..AttachedContainer::default()
+    })))
 }
 
 /// Puts every third service on all networks.

@@ -9,9 +9,9 @@ use bramble_cluster::{
 use bramble_planner::assignment;
 
 use super::{
-    node::{SimulatedNode, Place, Session},
     consensus::{Contact, Fingerprint, Origin},
     invariants::Verdict,
+    node::{Place, Session, SimulatedNode},
     world::{Event, World},
 };
 

@@ -13,10 +13,10 @@ use bramble_planner::{
 };
 
 use super::{
-    node::Place,
     consensus::Origin,
     disk::Stored,
     invariants::Verdict,
+    node::Place,
     world::{Event, World},
 };
 

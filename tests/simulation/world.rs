@@ -7,10 +7,10 @@ use bramble_cluster::{Assignment, ClusterState, NodeId, Resources, ServiceId, Ta
 use super::{
     Options,
     behaviour::{Behaviour, Behaviours},
-    node::{Agent, SimulatedNode, Effect, Place, Process, Round},
     consensus::Consensus,
     disk::{Disk, Stored},
     invariants::{Checkers, Verdict},
+    node::{Agent, Effect, Place, Process, Round, SimulatedNode},
     random::Random,
 };
 
@@ -251,7 +251,8 @@ impl World {
     ) -> Verdict {
         let node = &mut self.nodes[place];
         let is_from_supervisor = !matches!(effect, Effect::Prepared { .. } | Effect::Removed);
-        if node.power_life != power_life || (!is_from_supervisor && node.daemon_life != daemon_life) {
+        if node.power_life != power_life || (!is_from_supervisor && node.daemon_life != daemon_life)
+        {
             return Ok(());
         }
         if self.is_healing && matches!(effect, Effect::Crashed { .. }) {

@@ -9,7 +9,7 @@ use bramble_tests::fake_firmware::Reset;
 use crate::{
     card::Bench,
     medium::{Loss, Power},
-    suite::{Machine, Backend},
+    suite::{Backend, Machine},
 };
 
 /// The step that an update reached before the power failed.

@@ -9,7 +9,7 @@ use minisign::KeyPair;
 use crate::{
     card::{Bench, SLOT_BYTES, running},
     medium::Power,
-    suite::{Machine, Backend},
+    suite::{Backend, Machine},
 };
 
 fn try_install(

@@ -16,7 +16,7 @@ use fatfs::{FileSystem, FsOptions};
 use crate::{
     card::{Bench, SLOT_BYTES, SLOTS, slot_image},
     medium::{Loss, Power},
-    suite::{Machine, Backend},
+    suite::{Backend, Machine},
 };
 
 const OVERLAY: &[u8] = b"\xd0\x0d\xfe\xed an overlay";

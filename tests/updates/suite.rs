@@ -26,7 +26,8 @@ pub(crate) enum Backend {
     Counted,
 }
 
-pub(crate) const BACKENDS: [Backend; 4] = [Backend::Kernel, Backend::Mailbox, Backend::Emulator, Backend::Counted];
+pub(crate) const BACKENDS: [Backend; 4] =
+    [Backend::Kernel, Backend::Mailbox, Backend::Emulator, Backend::Counted];
 
 /// A mailbox backed by the fake firmware.
 struct Mailbox(FakeFirmware);

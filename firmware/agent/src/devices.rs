@@ -2,8 +2,8 @@
 
 use std::{io, sync::Arc, thread, time::Duration};
 
-use bramble_cluster::{NodeDevice, DeviceUse};
-use bramble_host::{Uevents, Places, Sources, devices};
+use bramble_cluster::{DeviceUse, NodeDevice};
+use bramble_host::{Places, Sources, Uevents, devices};
 use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 

@@ -10,10 +10,10 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ClusterId, Content, SecretOrConfigId, Generation, NetworkMap,
-    NodeDescription, NodeId, TaskId, Timestamp, SensorReadings,
+    AssignedTask, Assignment, ClusterId, Content, Generation, NetworkMap, NodeDescription, NodeId,
+    SecretOrConfigId, SensorReadings, TaskId, Timestamp,
 };
-use bramble_containers::{ContainerStatus, Supervisor, LogError, LogQuery, LogReader};
+use bramble_containers::{ContainerStatus, LogError, LogQuery, LogReader, Supervisor};
 use bramble_host::{Sensors, Sources};
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, mesh::TunnelKeys, serve_containers};
@@ -39,9 +39,9 @@ use crate::{
     reconciler,
     reloads::Reloads,
     session::{Listing, Managers, Session},
-    transport::{OwnSession, Transport},
     tasks::Tasks,
     template::NodeFacts,
+    transport::{OwnSession, Transport},
 };
 
 /// The sensor polling interval.
@@ -160,14 +160,21 @@ impl Agent {
         let described = (surroundings.describe)();
         let node = NodeFacts::of(config.node, &described);
         let (links, map) = (config.links, orders.maps().routing());
-        let reloads = Reloads::new(orders.subscribe(), supervisor.clone(), node.clone(), map.clone());
+        let reloads =
+            Reloads::new(orders.subscribe(), supervisor.clone(), node.clone(), map.clone());
         let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
         let store = images.clone();
         let supply =
             Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
 
-        let tools =
-            Tools::new(supervisor.clone(), supply.clone(), node, links.clone(), devices.clone(), map);
+        let tools = Tools::new(
+            supervisor.clone(),
+            supply.clone(),
+            node,
+            links.clone(),
+            devices.clone(),
+            map,
+        );
         let jobs = Jobs::new(tools);
         let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
@@ -290,7 +297,8 @@ impl Agent {
         known: Option<&Content>,
     ) -> Option<Content> {
         let newest = |current: &Current| {
-            let found = current.assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == id);
+            let found =
+                current.assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == id);
             found.map(|(_, object)| object.content.clone())
         };
         let mut orders = self.0.orders.subscribe();
@@ -363,10 +371,7 @@ impl Agent {
 }
 
 /// Reads the state left by the previous daemon and the previous boot.
-fn load(
-    config: &AgentConfig,
-    surroundings: &Transport,
-) -> Result<(Orders, Starter), StartError> {
+fn load(config: &AgentConfig, surroundings: &Transport) -> Result<(Orders, Starter), StartError> {
     let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
     let orders = Orders::load(run_dir, *cluster, NodeClock::load(run_dir)?);
     let (path, key) = (data_dir.join(COLD_START_FILE), surroundings.disk_key.clone());

@@ -15,7 +15,7 @@ use bramble_cluster::{
     TaskState, TaskStatus, chain,
 };
 use bramble_images::{
-    BlobSource, PeerSource, Credentials, FetchError, ImageStore, Progress, PullError,
+    BlobSource, Credentials, FetchError, ImageStore, PeerSource, Progress, PullError,
     RegistrySource, StoredImage,
 };
 use bramble_peering::Dial;

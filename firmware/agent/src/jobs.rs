@@ -11,7 +11,7 @@ use bramble_cluster::{
     MountKind, NetworkMap, Propagation, TaskId, chain,
 };
 use bramble_containers::{
-    CallError, ContainerState, Containers, Supervisor, NetworkMode, Owner, Refusal,
+    CallError, ContainerState, Containers, NetworkMode, Owner, Refusal, Supervisor,
 };
 use bramble_network::{ContainerLinks, LinkedContainer};
 use bramble_threads::JoinSet;
@@ -25,9 +25,9 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     content::{Content, owning_rootfs},
     devices::{self, Devices},
-    secrets_and_configs::{self, SecretsAndConfigs},
     images::Images,
     links::linked,
+    secrets_and_configs::{self, SecretsAndConfigs},
     template::{self, NodeFacts},
     volumes,
     work::tasks,

@@ -7,7 +7,10 @@ use bramble_containers::{CallError, Supervisor};
 use crate::{error::AgentError, orders::Orders};
 
 /// Renews the supervisor's lease on each confirmation from the leader.
-pub(crate) async fn renew(orders: Orders, supervisor: Supervisor) -> Result<Infallible, AgentError> {
+pub(crate) async fn renew(
+    orders: Orders,
+    supervisor: Supervisor,
+) -> Result<Infallible, AgentError> {
     let mut leases = orders.lease();
     loop {
         leases.changed().await.map_err(|_| AgentError::Ended)?;

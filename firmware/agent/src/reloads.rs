@@ -8,10 +8,10 @@ use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
-    secrets_and_configs::{self, SecretsAndConfigs},
     error::AgentError,
     orders::Current,
     reconciler::{Reconcile, Step},
+    secrets_and_configs::{self, SecretsAndConfigs},
     template::{self, NodeFacts},
 };
 
@@ -85,7 +85,8 @@ impl Reconcile for Reloads {
         for task in &assignment.tasks {
             if let Some(signal) = task.spec.reload_signal
                 && runs(task.id)
-                && let Some(objects) = secrets_and_configs::needed(task, &assignment.secrets_and_configs)
+                && let Some(objects) =
+                    secrets_and_configs::needed(task, &assignment.secrets_and_configs)
                 && self.given.get(&task.id) != Some(&objects)
             {
                 self.give(task, objects, signal);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    AssignedSecretOrConfig, AssignedTask, ContainerSpec, Content, SecretOrConfigFile, SecretOrConfigKind,
-    SecretOrConfigRevision, NodeDescription, NodeId,
+    AssignedSecretOrConfig, AssignedTask, ContainerSpec, Content, NodeDescription, NodeId,
+    SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigRevision,
 };
 use bramble_containers::{ContainerFile, SpecError};
 

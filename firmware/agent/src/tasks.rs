@@ -3,18 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{Assignment, NetworkMap, TaskId, Timestamp};
-use bramble_containers::{HealthStatuses, Containers};
+use bramble_containers::{Containers, HealthStatuses};
 use bramble_planner::node::{KILL_RETRY_DELAY, NodeAction, NodePlan};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
     cold_start::Starter,
-    secrets_and_configs,
     error::AgentError,
     jobs::{Done, Jobs, Outcome},
     orders::{Current, Orders},
     outbox::Outbox,
     reconciler::{Reconcile, Step as Round},
+    secrets_and_configs,
     work::{Step, Work, tasks},
 };
 
@@ -43,7 +43,10 @@ impl Tasks {
     /// that the mesh's first rules include them.
     pub(crate) fn take_over(
         orders: Orders,
-        (containers, health_statuses): (watch::Receiver<Containers>, watch::Receiver<HealthStatuses>),
+        (containers, health_statuses): (
+            watch::Receiver<Containers>,
+            watch::Receiver<HealthStatuses>,
+        ),
         outbox: Outbox,
         jobs: Jobs,
         starter: Starter,
@@ -123,7 +126,8 @@ impl Tasks {
                 let Some(task) = known.tasks.iter().find(|task| task.id == id) else { return };
                 // Secrets and configs are missing just after a daemon start, or while the leader
                 // cannot read them.
-                if let Some(objects) = secrets_and_configs::needed(task, &known.secrets_and_configs) {
+                if let Some(objects) = secrets_and_configs::needed(task, &known.secrets_and_configs)
+                {
                     self.work.set(id, Step::Preparing { since: now });
                     self.jobs.prepare(task.clone(), objects);
                 }

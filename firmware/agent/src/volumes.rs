@@ -31,7 +31,8 @@ pub(crate) async fn verify(
     task: &AssignedTask,
 ) -> Result<(), String> {
     for expected in &task.volumes {
-        let (layout, node, name) = (supervisor.layout().clone(), node.clone(), expected.name.clone());
+        let (layout, node, name) =
+            (supervisor.layout().clone(), node.clone(), expected.name.clone());
         let found = blocking(move || probe_volume(&layout, (node.id, &node.hostname), &name)).await;
         let name = &expected.name;
         match found {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Assignment, ContainerId, TaskId, TaskReport, TaskSpec, Timestamp};
-use bramble_containers::{HealthStatuses, ContainerState, Containers, Health as Verdict};
+use bramble_containers::{ContainerState, Containers, Health as Verdict, HealthStatuses};
 use bramble_planner::node::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +100,11 @@ impl Work {
     }
 
     /// Records the specs of assigned tasks, and drops tasks that are neither assigned nor present.
-    pub(crate) fn record_assignment(&mut self, assignment: &Assignment, containers: &TaskContainers<'_>) {
+    pub(crate) fn record_assignment(
+        &mut self,
+        assignment: &Assignment,
+        containers: &TaskContainers<'_>,
+    ) {
         for task in &assignment.tasks {
             self.tasks.entry(task.id).or_default().spec = Some(Arc::clone(&task.spec));
         }
@@ -112,7 +116,11 @@ impl Work {
 
     /// Records the health status of running containers. A container without a status yet may still
     /// have a health check.
-    pub(crate) fn record_health(&mut self, containers: &TaskContainers<'_>, health_statuses: &HealthStatuses) {
+    pub(crate) fn record_health(
+        &mut self,
+        containers: &TaskContainers<'_>,
+        health_statuses: &HealthStatuses,
+    ) {
         let runs = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
         for (id, _) in containers.iter().filter(|(_, state)| runs(state)) {
             let health = health_statuses.get(&ContainerId::from(*id));

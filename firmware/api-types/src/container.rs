@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ContainerSpec as ClusterContainer, SecretOrConfigKind, Healthcheck as ClusterHealthcheck, ImageName,
-    ImageReference, ParseImageNameError, Ulimit as ClusterUlimit,
+    ContainerSpec as ClusterContainer, Healthcheck as ClusterHealthcheck, ImageName,
+    ImageReference, ParseImageNameError, SecretOrConfigKind, Ulimit as ClusterUlimit,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    secret_or_config_reference::{ConfigReference, SecretReference},
     json::{InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration},
     mount::Mount,
     privileges::Privileges,
+    secret_or_config_reference::{ConfigReference, SecretReference},
 };
 
 /// A container in a service specification.
@@ -198,8 +198,12 @@ impl ContainerSpec {
             shm_size: integer(spec.shared_memory_bytes),
             storage_size: spec.storage_bytes,
             privileges: Privileges::from_cluster(&spec.privileges),
-            secrets: objects(SecretOrConfigKind::Secret).map(SecretReference::from_cluster).collect(),
-            configs: objects(SecretOrConfigKind::Config).map(ConfigReference::from_cluster).collect(),
+            secrets: objects(SecretOrConfigKind::Secret)
+                .map(SecretReference::from_cluster)
+                .collect(),
+            configs: objects(SecretOrConfigKind::Config)
+                .map(ConfigReference::from_cluster)
+                .collect(),
         }
     }
 
@@ -217,7 +221,8 @@ impl ContainerSpec {
         let configs = self.configs.into_iter().map(|it| it.into_cluster(&at("Configs")));
         let mut secrets_and_configs = secrets.chain(configs).collect::<Result<Vec<_>, _>>()?;
         // Clients send them in any order, which must not count as a change.
-        secrets_and_configs.sort_by(|one, other| (one.kind, &one.target).cmp(&(other.kind, &other.target)));
+        secrets_and_configs
+            .sort_by(|one, other| (one.kind, &one.target).cmp(&(other.kind, &other.target)));
         Ok(ClusterContainer {
             image,
             labels: self.labels,

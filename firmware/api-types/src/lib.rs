@@ -6,17 +6,15 @@
 
 #![forbid(unsafe_code)]
 
-pub mod credential;
 pub mod acme;
 pub mod apps;
 pub mod attachment;
 pub mod builtin;
 pub mod cluster_backup;
 pub mod container;
+pub mod credential;
 pub mod diagnostics;
 pub mod disk;
-pub mod secret_or_config;
-pub mod secret_or_config_reference;
 pub mod endpoint;
 mod error_detail;
 pub mod exec;
@@ -42,6 +40,8 @@ pub mod protection;
 pub mod registry;
 pub mod rehearsal;
 pub mod replication;
+pub mod secret_or_config;
+pub mod secret_or_config_reference;
 pub mod service;
 pub mod settings;
 pub mod stack;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::{DecodeError, Engine, prelude::BASE64_STANDARD};
 use bramble_cluster::{
-    SecretOrConfig as ClusterSecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec as ClusterSecretOrConfigSpec,
+    SecretOrConfig as ClusterSecretOrConfig, SecretOrConfigKind,
+    SecretOrConfigSpec as ClusterSecretOrConfigSpec,
 };
 use serde::{Deserialize, Serialize};
 

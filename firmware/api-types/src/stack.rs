@@ -6,8 +6,8 @@ use bramble_cluster::{SecretOrConfigKind, StackOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ErrorDetail, secret_or_config::SecretOrConfigSpec, initial_data::DataVolume, mount::Mount,
-    network::NewNetwork, service::ServiceSpec, volume::NewVolume,
+    ErrorDetail, initial_data::DataVolume, mount::Mount, network::NewNetwork,
+    secret_or_config::SecretOrConfigSpec, service::ServiceSpec, volume::NewVolume,
 };
 
 /// The body of `POST /bramble/stacks/{name}`.

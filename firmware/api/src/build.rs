@@ -15,7 +15,7 @@ use axum::{
     response::Response,
     routing::post,
 };
-use bramble_build::{Build, BuildError, FindImage, Output, BuildMessage};
+use bramble_build::{Build, BuildError, BuildMessage, FindImage, Output};
 use bramble_cluster::{ImageName, chain};
 use bramble_containers::now;
 use bramble_control::{Control, ControlError, images, transfers::async_reader};

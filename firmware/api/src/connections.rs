@@ -43,7 +43,7 @@ use tower::ServiceExt;
 
 use self::{
     quotes::Quoted,
-    register::{Activity, Full, Number, ConnectionTable},
+    register::{Activity, ConnectionTable, Full, Number},
     tracked::Tracked,
 };
 use crate::{error::ApiError, parameters::Parameters, prefix};
@@ -189,7 +189,12 @@ impl Connections {
         }
     }
 
-    async fn handle_client(&self, opening: Opening, place: &ConnectionHandle, end: CancellationToken) {
+    async fn handle_client(
+        &self,
+        opening: Opening,
+        place: &ConnectionHandle,
+        end: CancellationToken,
+    ) {
         let (first_request, first) = oneshot::channel();
         let conversing = async {
             let opened = opening.await?;
@@ -324,7 +329,11 @@ async fn first_request_timeout(first: oneshot::Receiver<Infallible>) {
 }
 
 /// Handles a request and tracks its activity until the response is complete.
-async fn tracked(place: ConnectionHandle, router: Router, request: Request) -> Result<Response, Infallible> {
+async fn tracked(
+    place: ConnectionHandle,
+    router: Router,
+    request: Request,
+) -> Result<Response, Infallible> {
     let activity = if is_stream(&request) { Activity::Streaming } else { Activity::Responding };
     if place.begin(activity).is_err() {
         return Ok(full("event, log and terminal streams").into_response());

@@ -114,15 +114,17 @@ fn task_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
 
 /// The health changes of this node's tasks. Traefik adds a backend only after such an event.
 fn health_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
-    let (control, mut health_statuses) = (Arc::clone(control), control.engine.supervisor().health_statuses());
+    let (control, mut health_statuses) =
+        (Arc::clone(control), control.engine.supervisor().health_statuses());
     let first = Arc::clone(&health_statuses.borrow_and_update());
-    let changes = stream::unfold((health_statuses, first), |(mut health_statuses, before)| async move {
-        health_statuses.changed().await.ok()?;
-        let after = Arc::clone(&health_statuses.borrow_and_update());
-        let mut changed = Vec::from_iter(after.iter().map(|(id, it)| (*id, it.health)));
-        changed.retain(|(id, health)| before.get(id).is_none_or(|it| it.health != *health));
-        Some((stream::iter(changed), (health_statuses, after)))
-    });
+    let changes =
+        stream::unfold((health_statuses, first), |(mut health_statuses, before)| async move {
+            health_statuses.changed().await.ok()?;
+            let after = Arc::clone(&health_statuses.borrow_and_update());
+            let mut changed = Vec::from_iter(after.iter().map(|(id, it)| (*id, it.health)));
+            changed.retain(|(id, health)| before.get(id).is_none_or(|it| it.health != *health));
+            Some((stream::iter(changed), (health_statuses, after)))
+        });
     let event = move |(id, health)| {
         let action = match health {
             Health::Healthy => "health_status: healthy",

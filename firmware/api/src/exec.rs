@@ -85,7 +85,8 @@ async fn start(
     // The exec keeps running after its client disconnects.
     let (near, far) = duplex(BUFFER_BYTES);
     bramble_threads::spawn(async move {
-        handle_client(launch(&control, &exec, run).await, exec, Box::new(near), !requested.tty).await
+        handle_client(launch(&control, &exec, run).await, exec, Box::new(near), !requested.tty)
+            .await
     });
     let request = Request::from_parts(parts, Body::empty());
     Ok(hijack(request, OutputFormat::of(requested.tty), |line| join(line, far)))

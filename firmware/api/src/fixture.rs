@@ -1,9 +1,9 @@
 //! An in-memory cluster for tests: commands apply immediately and streams are pipes.
 
 mod addresses;
-mod fake_node;
 mod client;
 pub mod containers;
+mod fake_node;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,17 +20,17 @@ use axum::Router;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{
-    ClientCredential, CredentialId, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
-    Digest, Entry, Image, JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role,
-    ServiceId, Slot, TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version,
-    SensorReadings,
+    ClientCredential, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
+    CredentialId, Digest, Entry, Image, JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome,
+    Restarts, Role, SensorReadings, ServiceId, Slot, TaskCause, TaskId, TaskReport, TaskState,
+    TaskStatus, Timestamp, Version,
 };
-use bramble_containers::{Supervisor, Layout};
+use bramble_containers::{Layout, Supervisor};
 use bramble_control::{
     Control, cluster::Cluster, credentials::token_digest, exec::record::Execs,
     live_view::viewers::Live, password::PasswordVerifier, random::random,
 };
-use bramble_engine::{Engine, EnvironmentSource, Networks, Options, NetworkEnvironment};
+use bramble_engine::{Engine, EnvironmentSource, NetworkEnvironment, Networks, Options};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{BoxedStream, Leadership, consensus::ProposeError};
 use bramble_network::ContainerLinks;
@@ -47,8 +47,8 @@ use crate::{
 };
 
 pub use self::{
+    client::{Client, Following, TestResponse},
     fake_node::{FakeNode, admission, node_id},
-    client::{TestResponse, Client, Following},
 };
 
 /// The buffer size of a pipe between nodes.
@@ -149,7 +149,8 @@ impl World {
         let directories: Vec<_> =
             (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         for (number, directory) in (1..).zip(&directories) {
-            let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
+            let images =
+                ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
             self.add_node(number, FakeNode { images: Some(images), ..FakeNode::new(number) });
         }
         directories
@@ -296,7 +297,10 @@ impl World {
                 Box::pin(async move { world.dial_blobs(peer.id) })
             }),
             sensor_readings: Arc::new(|| {
-                let readings = SensorReadings { temperature_millicelsius: Some(48_300), ..SensorReadings::default() };
+                let readings = SensorReadings {
+                    temperature_millicelsius: Some(48_300),
+                    ..SensorReadings::default()
+                };
                 BTreeMap::from([(node_id(1), readings)])
             }),
             decisions: Arc::new(Vec::new),

@@ -70,7 +70,8 @@ impl OutputFormat {
 /// Proxies another node's hijacked connection to the client.
 pub(crate) async fn proxy_upgraded(request: Request, mut answer: Response<Incoming>) -> Response {
     let content_type = answer.headers().get(header::CONTENT_TYPE);
-    let shape = OutputFormat::of(content_type.is_some_and(|it| it == OutputFormat::Raw.content_type()));
+    let shape =
+        OutputFormat::of(content_type.is_some_and(|it| it == OutputFormat::Raw.content_type()));
     match hyper::upgrade::on(&mut answer).await {
         Ok(node) => {
             let mut response = hijack(request, shape, |line| join(line, TokioIo::new(node)));

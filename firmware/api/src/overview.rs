@@ -162,7 +162,12 @@ fn everything(control: &Control) -> Json<Value> {
 /// `GET /bramble/vitals`: sensor readings by node.
 async fn sensor_readings(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Readings>> {
     let sensor_readings = (control.cluster.sensor_readings)();
-    Json(sensor_readings.iter().map(|(node, sensor_readings)| (node.to_string(), readings(sensor_readings))).collect())
+    Json(
+        sensor_readings
+            .iter()
+            .map(|(node, sensor_readings)| (node.to_string(), readings(sensor_readings)))
+            .collect(),
+    )
 }
 
 /// `GET /bramble/events`: streams the overview as JSON lines, on each change and every second.

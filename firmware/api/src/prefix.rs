@@ -11,7 +11,8 @@ pub(crate) const MIN_API_VERSION: &str = "1.24";
 /// Strips a supported version prefix from the request path.
 pub(crate) fn strip(mut request: Request) -> Result<Request, ControlError> {
     let Some((version, rest)) = split(request.uri().path()) else { return Ok(request) };
-    let (requested, newest, oldest) = (number(version), number(API_VERSION), number(MIN_API_VERSION));
+    let (requested, newest, oldest) =
+        (number(version), number(API_VERSION), number(MIN_API_VERSION));
     if requested > newest {
         let message = format!(
             "client version {version} is too new. Maximum supported API version is {API_VERSION}"

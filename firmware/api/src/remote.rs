@@ -83,7 +83,12 @@ impl Remote {
             None if credential.is_read_only => self.read_only,
             None => self.router,
         };
-        Ok(Opened { stream: Box::new(stream), client: Client::Credential(credential.id), router, end })
+        Ok(Opened {
+            stream: Box::new(stream),
+            client: Client::Credential(credential.id),
+            router,
+            end,
+        })
     }
 }
 

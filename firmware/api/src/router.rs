@@ -12,11 +12,11 @@ use axum::{
 use bramble_control::Control;
 
 use crate::{
-    absent, credential, acme, admission, apps, backups, build, certificate, cluster_backup, containers,
-    diagnostics, disks, secrets_and_configs, events, exec, images, ingress, live, logs, metrics, networks,
-    nodes, notifications, operations, os, overview, admin, prefix::API_VERSION, protection,
-    registries, rehearsal, routes::Routes, services, settings, stacks, swarm, system, tasks, trace,
-    usage, volumes, why,
+    absent, acme, admin, admission, apps, backups, build, certificate, cluster_backup, containers,
+    credential, diagnostics, disks, events, exec, images, ingress, live, logs, metrics, networks,
+    nodes, notifications, operations, os, overview, prefix::API_VERSION, protection, registries,
+    rehearsal, routes::Routes, secrets_and_configs, services, settings, stacks, swarm, system,
+    tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.

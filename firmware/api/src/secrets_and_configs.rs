@@ -8,9 +8,11 @@ use axum::{
     http::StatusCode,
     routing::{delete, get, post},
 };
-use bramble_api_types::secret_or_config::{Comparison, SecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec};
+use bramble_api_types::secret_or_config::{
+    Comparison, SecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec,
+};
 use bramble_cluster::SecretOrConfigKind;
-use bramble_control::{Control, secrets_and_configs, lookup};
+use bramble_control::{Control, lookup, secrets_and_configs};
 
 use crate::{
     body::JsonBody,
@@ -57,7 +59,11 @@ async fn inspect(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<SecretOrConfig>, ApiError> {
-    Ok(Json(SecretOrConfig::from_cluster(lookup::secret_or_config(&control.cluster.state(), kind, &id)?)))
+    Ok(Json(SecretOrConfig::from_cluster(lookup::secret_or_config(
+        &control.cluster.state(),
+        kind,
+        &id,
+    )?)))
 }
 
 async fn create(

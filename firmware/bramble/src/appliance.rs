@@ -54,7 +54,8 @@ pub(crate) fn run() -> ! {
     log::start();
     let prepared = prepare(&places, &mut report, card.as_deref(), watchdog.as_mut());
     let end = prepared.and_then(|layout| {
-        let mut options = SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
+        let mut options =
+            SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
         options.failures_max = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
         Ok(supervisor::run(options)?)

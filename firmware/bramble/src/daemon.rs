@@ -88,7 +88,9 @@ impl Daemon {
         match end {
             SupervisorEnd::Signal | SupervisorEnd::Daemon => Ok(()),
             SupervisorEnd::Reboot | SupervisorEnd::PowerOff => Ok(()),
-            SupervisorEnd::Refused => bail!("the daemon cannot run on this host; see the errors above"),
+            SupervisorEnd::Refused => {
+                bail!("the daemon cannot run on this host; see the errors above")
+            }
         }
     }
 

@@ -269,7 +269,10 @@ impl Building {
         run.complete_path();
         let triggers = std::mem::take(&mut run.on_build);
         self.output
-            .send_text(format!(" ---> {}\n", if base == SCRATCH { String::new() } else { short(&draft) }))
+            .send_text(format!(
+                " ---> {}\n",
+                if base == SCRATCH { String::new() } else { short(&draft) }
+            ))
             .await?;
         let mut build = StageBuild {
             building: self,

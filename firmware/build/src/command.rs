@@ -106,7 +106,10 @@ async fn follow(
 }
 
 /// Forwards a container's output until it exits.
-async fn forward_output(attachment: &mut Attachment, output: &Output) -> Result<(), RunCommandError> {
+async fn forward_output(
+    attachment: &mut Attachment,
+    output: &Output,
+) -> Result<(), RunCommandError> {
     let (mut said, mut complained) = (Vec::new(), Vec::new());
     while let Some(attached) = attachment.next().await.map_err(RunCommandError::Output)? {
         let Attached::Output(stream, bytes) = attached else { continue };

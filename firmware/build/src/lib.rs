@@ -46,7 +46,7 @@ pub use building::FindImage;
 pub use command::{RunCommandError, RunOptions};
 pub use dockerfile::{DockerfileError, RunNetwork};
 pub use error::BuildError;
-pub use output::{Gone, Output, BuildMessage};
+pub use output::{BuildMessage, Gone, Output};
 pub use request::BuildRequest;
 pub use run_config::{ChangeConfigError, RunConfig};
 pub use substitution::SubstitutionError;

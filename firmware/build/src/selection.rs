@@ -291,7 +291,12 @@ impl Origin {
             self.describe(hasher, &name, &stat);
             match kind(&stat) {
                 FileType::Directory => {
-                    self.digest_directory(hasher, &open_directory(directory, &name)?, &path, depth)?;
+                    self.digest_directory(
+                        hasher,
+                        &open_directory(directory, &name)?,
+                        &path,
+                        depth,
+                    )?;
                 }
                 FileType::RegularFile => {
                     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;

@@ -219,7 +219,10 @@ impl StageBuild<'_> {
             return Err(BuildError::Command { command, code });
         }
         let layer = bench.take_layer(&name).await?;
-        self.building.output.send_text(format!("Removing intermediate container {shown}\n")).await?;
+        self.building
+            .output
+            .send_text(format!("Removing intermediate container {shown}\n"))
+            .await?;
         self.add(key, created_by, layer)
     }
 

@@ -3,18 +3,17 @@
 mod app;
 mod app_choices;
 mod archive;
-mod hardware;
 #[cfg(target_os = "linux")]
 mod card;
 mod certificates;
 mod cluster;
 mod disk;
 mod doctor;
-mod secret_or_config;
 mod ending;
 mod exec;
 #[cfg(target_os = "linux")]
 mod flash;
+mod hardware;
 mod help;
 mod human;
 mod image;
@@ -38,6 +37,7 @@ mod ps;
 mod question;
 mod registry;
 mod rehearse;
+mod secret_or_config;
 mod service;
 mod settings;
 mod spelling;

@@ -61,7 +61,8 @@ impl ClusterState {
     pub fn is_first_visit(&self, now: Timestamp) -> bool {
         let bootstrapped_at = self.cluster().map(|cluster| cluster.created_at);
         self.admin_password.is_none()
-            && bootstrapped_at.is_some_and(|bootstrapped_at| now.since(bootstrapped_at) < FIRST_VISIT)
+            && bootstrapped_at
+                .is_some_and(|bootstrapped_at| now.since(bootstrapped_at) < FIRST_VISIT)
     }
 }
 

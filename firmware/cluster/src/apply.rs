@@ -1,12 +1,11 @@
 //! Applies log entries, which is the only way to change a [`ClusterState`].
 
-mod credentials;
 mod acme;
+mod attached_containers;
 mod authority;
 mod clock;
+mod credentials;
 mod disks;
-mod secrets_and_configs;
-mod attached_containers;
 mod images;
 mod ingress;
 mod networks;
@@ -21,6 +20,7 @@ mod protection;
 mod registry_logins;
 mod restore;
 mod rollback;
+mod secrets_and_configs;
 mod services;
 mod stacks;
 mod tasks;
@@ -133,7 +133,9 @@ impl ClusterState {
             }
             Command::SetEndpoint { id, endpoint } => self.set_endpoint(*id, endpoint),
             Command::NumberNode { id, number } => self.number_node(*id, *number, stamp),
-            Command::CreateSecretOrConfig { id, spec } => self.create_secret_or_config(*id, spec, stamp),
+            Command::CreateSecretOrConfig { id, spec } => {
+                self.create_secret_or_config(*id, spec, stamp)
+            }
             Command::UpdateSecretOrConfig { id, version, spec } => {
                 self.update_secret_or_config(*id, *version, spec, stamp)
             }

@@ -9,9 +9,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedSecretOrConfig, Content, Delta, DesiredState, Digest, SecretOrConfigRevision, Labels,
-    NetworkDriver, NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus,
-    Version, VolumeCopy,
+    AssignedSecretOrConfig, Content, Delta, DesiredState, Digest, Labels, NetworkDriver, NetworkId,
+    NodeId, SecretOrConfigRevision, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus, Version,
+    VolumeCopy,
 };
 
 /// The complete desired state of one node. Data shared by several tasks is listed once and
@@ -79,7 +79,9 @@ impl Assignment {
             from: before.map(|before| before.generation),
             to: self.generation,
             secrets_and_configs: match before {
-                Some(before) => Delta::between(&before.secrets_and_configs, &self.secrets_and_configs),
+                Some(before) => {
+                    Delta::between(&before.secrets_and_configs, &self.secrets_and_configs)
+                }
                 None => Delta::between(&BTreeMap::new(), &self.secrets_and_configs),
             },
             pinned: Delta::between(before.map_or(&BTreeMap::new(), |it| &it.pinned), &self.pinned),
@@ -111,9 +113,17 @@ impl Assignment {
     /// Applies a delta. Returns `None` if it does not match this assignment.
     #[must_use]
     pub fn changed(&self, change: AssignmentChange) -> Option<Self> {
-        let AssignmentChange { from, to, specs, tasks, gone, secrets_and_configs: news, pinned: pins } =
-            change;
-        let mut secrets_and_configs = if from.is_some() { self.secrets_and_configs.clone() } else { BTreeMap::new() };
+        let AssignmentChange {
+            from,
+            to,
+            specs,
+            tasks,
+            gone,
+            secrets_and_configs: news,
+            pinned: pins,
+        } = change;
+        let mut secrets_and_configs =
+            if from.is_some() { self.secrets_and_configs.clone() } else { BTreeMap::new() };
         news.apply(&mut secrets_and_configs);
         let mut pinned = if from.is_some() { self.pinned.clone() } else { BTreeMap::new() };
         pins.apply(&mut pinned);
@@ -133,7 +143,12 @@ impl Assignment {
             let spec = Arc::clone(spec?);
             known.insert(task.id, AssignedTask { spec, ..task });
         }
-        Some(Self { generation: to, tasks: known.into_values().collect(), secrets_and_configs, pinned })
+        Some(Self {
+            generation: to,
+            tasks: known.into_values().collect(),
+            secrets_and_configs,
+            pinned,
+        })
     }
 }
 

@@ -2,7 +2,7 @@
 
 use imbl::ordmap::DiffItem;
 
-use crate::{ClusterState, SecretOrConfig, Node, Objects, Service, Task};
+use crate::{ClusterState, Node, Objects, SecretOrConfig, Service, Task};
 
 /// A change to one object.
 #[derive(Debug, PartialEq, Eq)]

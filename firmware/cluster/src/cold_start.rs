@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AssignedSecretOrConfig, AssignedTask, SecretOrConfigRevision, NetworkMap, ServiceId};
+use crate::{AssignedSecretOrConfig, AssignedTask, NetworkMap, SecretOrConfigRevision, ServiceId};
 
 /// The contents of a node's cold start file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

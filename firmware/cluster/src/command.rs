@@ -3,12 +3,13 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClientCredential, CredentialId, Address, CertificateAuthority, Cluster, ClusterSpec, ContainerId,
-    DesiredState, Digest, SecretOrConfigId, SecretOrConfigSpec, Endpoint, AttachedContainer, Image, JoinSecrets, NetworkId,
+    Address, AttachedContainer, CertificateAuthority, ClientCredential, Cluster, ClusterSpec,
+    ContainerId, CredentialId, DesiredState, Digest, Endpoint, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
-    PasswordHash, PrefetchCommand, Restarts, RestoreStep, Role, ServiceId, ServiceSpec, Slot,
-    StackDeployment, StatusReason, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey,
-    UpdateStatus, Version, VolumeCommand, notifications::NotificationCommand,
+    PasswordHash, PrefetchCommand, Restarts, RestoreStep, Role, SecretOrConfigId,
+    SecretOrConfigSpec, ServiceId, ServiceSpec, Slot, StackDeployment, StatusReason, Subnet,
+    TaskCause, TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus, Version, VolumeCommand,
+    notifications::NotificationCommand,
 };
 
 /// A log entry: commands that were proposed together, and their proposal time.

@@ -155,7 +155,10 @@ impl ClusterBackup {
     pub fn into_view(self) -> ClusterState {
         let (mut state, content) = (ClusterState::default(), self.content);
         content.networks.into_iter().for_each(|network| state.networks.put(network));
-        content.secrets_and_configs.into_iter().for_each(|object| state.secrets_and_configs.put(object));
+        content
+            .secrets_and_configs
+            .into_iter()
+            .for_each(|object| state.secrets_and_configs.put(object));
         content.services.into_iter().for_each(|service| state.services.put(service));
         content.volumes.into_iter().for_each(|volume| state.volumes.put(volume));
         let stacks = content.stacks.into_iter();

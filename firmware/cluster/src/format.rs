@@ -19,18 +19,18 @@
 //! [`decode`] skips unknown fields, which suits node descriptions. [`decode_whole`] rejects them,
 //! which suits replicated state. [`SchemaCapabilities`] predicts which nodes would reject a value.
 
+mod capabilities;
 mod decoder;
 mod encoder;
 mod survey;
-mod capabilities;
 
 use serde::{Deserialize, Serialize};
 
-use self::{decoder::Decoder, encoder::Encoder};
 pub use self::{
+    capabilities::{SchemaCapabilities, Unknown, Used},
     survey::survey,
-    capabilities::{Unknown, Used, SchemaCapabilities},
 };
+use self::{decoder::Decoder, encoder::Encoder};
 
 /// A value could not be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

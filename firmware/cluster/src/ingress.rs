@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL};
 use crate::{
-    ClusterState, Content, DesiredState, SecretOrConfigId, Labels, Lan, NodeId, Service, ServiceId,
+    ClusterState, Content, DesiredState, Labels, Lan, NodeId, SecretOrConfigId, Service, ServiceId,
     Subnet,
 };
 

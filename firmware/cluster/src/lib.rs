@@ -46,9 +46,10 @@ pub mod operation;
 pub mod snapshot;
 pub mod validate;
 
-mod credential;
+mod admin;
 mod apply;
 mod assignment;
+mod attached_container;
 mod backup;
 mod cause;
 mod changes;
@@ -57,14 +58,13 @@ mod cluster;
 mod cold_start;
 mod command;
 mod counted;
+mod credential;
 mod delta;
 mod devices;
 mod digest;
 mod disk;
-mod secret_or_config;
 mod export;
 mod feature;
-mod attached_container;
 mod ids;
 mod image;
 mod image_name;
@@ -79,7 +79,6 @@ mod node;
 mod offsite;
 mod os_rollout;
 mod own_registry;
-mod admin;
 mod prefetch;
 mod privileges;
 mod protection;
@@ -90,6 +89,8 @@ mod running;
 #[cfg(test)]
 mod sample;
 mod schedule;
+mod secret_or_config;
+mod sensor_readings;
 mod service;
 pub mod settings;
 mod sidecar;
@@ -105,16 +106,16 @@ pub mod template;
 mod time;
 mod tmpfs;
 mod update_settings;
-mod sensor_readings;
 mod volume;
 mod volume_queries;
 mod witness;
 
-pub use credential::{ClientCredential, ClientCredentials, MetricsDigests};
+pub use admin::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
 pub use assignment::{
     AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Gate, Generation,
     LanInterface, Peer, PinnedSlot, PinnedSlots, TaskReport,
 };
+pub use attached_container::{AttachedContainer, OverlayAttachment};
 pub use backup::{
     BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL,
     BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BACKUP_TIMEOUT_LABEL, BackupHistory,
@@ -124,25 +125,23 @@ pub use cause::chain;
 pub use changes::{Change, Changes};
 pub use clock_steps::ClockSteps;
 pub use cluster::{
-    SharedClusterKey, CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, UnlockKey,
+    CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, SharedClusterKey,
+    UnlockKey,
 };
 pub use cold_start::{ColdStartRecord, SavedTask};
 pub use command::{Command, Entry, NewTask, NodeAdmission};
 pub use counted::counted;
+pub use credential::{ClientCredential, ClientCredentials, MetricsDigests};
 pub use delta::Delta;
 pub use devices::{
-    NodeDevice, DEVICES_LABEL, DeviceSource, DeviceUse, ParseDeviceError, UsbDevice,
+    DEVICES_LABEL, DeviceSource, DeviceUse, NodeDevice, ParseDeviceError, UsbDevice,
 };
 pub use digest::{Digest, ParseDigestError};
 pub use disk::{DISKS_LABEL, DiskCommand, DiskSpec, DiskSpecs};
-pub use secret_or_config::{
-    AssignedSecretOrConfig, Content, SecretOrConfig, SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigRevision, SecretOrConfigSpec,
-};
 pub use feature::{Feature, Unsupported};
-pub use attached_container::{AttachedContainer, OverlayAttachment};
 pub use ids::{
-    CredentialId, ClusterId, ContainerId, CopyId, SecretOrConfigId, NetworkId, NodeId, OperationId,
-    ParseIdError, ServiceId, TaskId, VolumeId,
+    ClusterId, ContainerId, CopyId, CredentialId, NetworkId, NodeId, OperationId, ParseIdError,
+    SecretOrConfigId, ServiceId, TaskId, VolumeId,
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
@@ -154,8 +153,8 @@ pub use network::{
     Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
 };
 pub use network_map::{
-    MappedAuthority, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork, MappedTask,
-    NetworkMap, NetworkMapChange,
+    MappedAttachedContainer, MappedAuthority, MappedEndpoint, MappedNetwork, MappedNode,
+    MappedTask, NetworkMap, NetworkMapChange,
 };
 pub use node::{
     Availability, DISKLESS_LABEL, DRAINED_LABEL, FORMER_NAMES_LABEL, FULL_LABEL, Labels,
@@ -167,7 +166,6 @@ pub use os_rollout::{
     AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
 pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
-pub use admin::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
 pub use prefetch::{
     Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
 };
@@ -177,6 +175,11 @@ pub use rejection::{Applied, Kind, Outcome, Rejection};
 pub use restore::{ClusterBackup, ClusterContent, RestoreStep};
 pub use running::Replicas;
 pub use schedule::{CLUSTER_ZONE_KEY, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
+pub use secret_or_config::{
+    AssignedSecretOrConfig, Content, SecretOrConfig, SecretOrConfigFile, SecretOrConfigKind,
+    SecretOrConfigRevision, SecretOrConfigSpec,
+};
+pub use sensor_readings::SensorReadings;
 pub use service::{
     Endpoint, EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode,
     Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
@@ -196,7 +199,6 @@ pub use table::{Named, Objects};
 pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
 pub use update_settings::{UpdateSettings, UpdateWindow};
-pub use sensor_readings::SensorReadings;
 pub use volume::{
     DIRECTORY_LABEL, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState, VolumeSurvey,
     VolumeUser,

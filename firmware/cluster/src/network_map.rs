@@ -13,9 +13,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClientCredential, CredentialId, ClientCredentials, Address, Attachment, SharedClusterKey, ContainerId, Delta, Digest,
-    Generation, NetworkDriver, NetworkId, NodeId, PortConfig, ServiceId, Slot, Subnet, TaskId,
-    TunnelKey, Volume, VolumeId, VolumeSurvey,
+    Address, Attachment, ClientCredential, ClientCredentials, ContainerId, CredentialId, Delta,
+    Digest, Generation, NetworkDriver, NetworkId, NodeId, PortConfig, ServiceId, SharedClusterKey,
+    Slot, Subnet, TaskId, TunnelKey, Volume, VolumeId, VolumeSurvey,
 };
 
 /// The cluster's routing and service discovery data.
@@ -233,9 +233,11 @@ impl NetworkMap {
             credentials: Delta::between(&before.credentials, &self.credentials),
             networks: Delta::between(&before.networks, &self.networks),
             endpoints: Delta::between(&before.endpoints, &self.endpoints),
-            floating_ip: (before.floating_ip != self.floating_ip)
-                .then_some(self.floating_ip),
-            attached_containers: Delta::between(&before.attached_containers, &self.attached_containers),
+            floating_ip: (before.floating_ip != self.floating_ip).then_some(self.floating_ip),
+            attached_containers: Delta::between(
+                &before.attached_containers,
+                &self.attached_containers,
+            ),
             authority: self.authority.filter(|_| before.authority != self.authority),
             images: Delta::between(&before.images, &self.images),
             members: Delta::between(&before.members, &self.members),

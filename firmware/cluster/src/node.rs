@@ -8,8 +8,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    NodeDevice, Digest, NodeId, Subnet, Timestamp, Version,
-    format::{Unknown, Used, SchemaCapabilities},
+    Digest, NodeDevice, NodeId, Subnet, Timestamp, Version,
+    format::{SchemaCapabilities, Unknown, Used},
 };
 
 /// Key-value metadata.

@@ -60,11 +60,7 @@ impl NetworkMap {
 }
 
 /// `is_taken` means that a service publishes the default port, which then refers to that service.
-fn own_name(
-    name: &ImageName,
-    is_taken: bool,
-    is_node: impl Fn(&str) -> bool,
-) -> Option<ImageName> {
+fn own_name(name: &ImageName, is_taken: bool, is_node: impl Fn(&str) -> bool) -> Option<ImageName> {
     let (registry, path) = name.repository().split_once('/')?;
     let (host, port) = registry.rsplit_once(':')?;
     let is_ours = match port.parse().ok()? {
@@ -94,7 +90,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        MappedNode, MappedEndpoint, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId,
+        MappedEndpoint, MappedNode, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId,
     };
 
     fn map() -> NetworkMap {

@@ -11,9 +11,10 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClientCredential, ClusterId, ClusterSpec, SecretOrConfig, Image, Labels, Network, NodeId, PasswordHash,
-    Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
-    snapshot::written_task::WrittenTask, state::registry_login::RegistryLogin,
+    ClientCredential, ClusterId, ClusterSpec, Image, Labels, Network, NodeId, PasswordHash,
+    SecretOrConfig, Service, Stack, Timestamp, Version, Volume, acme::Acme,
+    ingress::IngressSettings, snapshot::written_task::WrittenTask,
+    state::registry_login::RegistryLogin,
 };
 
 /// The state at one log entry, without the cluster's members and keys.
@@ -147,7 +148,11 @@ impl ClusterContent {
         );
         parts.extend(channels.into_iter().map(|it| Self { channels: [it].into(), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
-        parts.extend(secrets_and_configs.into_iter().map(|it| Self { secrets_and_configs: vec![it], ..empty() }));
+        parts.extend(
+            secrets_and_configs
+                .into_iter()
+                .map(|it| Self { secrets_and_configs: vec![it], ..empty() }),
+        );
         parts.extend(services.into_iter().map(|it| Self { services: vec![it], ..empty() }));
         for mut stack in stacks {
             for revision in std::mem::take(&mut stack.revisions) {

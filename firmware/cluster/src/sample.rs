@@ -3,17 +3,18 @@
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 use crate::{
-    ClientCredential, CredentialId, Address, Applied, Availability, CertificateAuthority, Cluster, ClusterId,
-    ClusterSpec, ClusterState, Command, Constraint, ConstraintOperator, ContainerId, ContainerSpec,
-    Content, DesiredState, Digest, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Endpoint, EndpointMode,
-    EndpointSpec, Entry, FailureAction, AttachedContainer, OverlayAttachment, Healthcheck, Image, ImageReference,
+    Address, Applied, AttachedContainer, Availability, CertificateAuthority, ClientCredential,
+    Cluster, ClusterId, ClusterSpec, ClusterState, Command, Constraint, ConstraintOperator,
+    ContainerId, ContainerSpec, Content, CredentialId, DesiredState, Digest, Endpoint,
+    EndpointMode, EndpointSpec, Entry, FailureAction, Healthcheck, Image, ImageReference,
     JoinSecrets, Labels, LogDriver, Mount, MountKind, NetworkAttachment, NetworkDriver, NetworkId,
     NetworkSpec, NewTask, NodeAdmission, NodeDescription, NodeId, NodeSpec, NodeState, OnPartition,
-    Outcome, PasswordHash, Placement, Platform, PortConfig, PortProtocol, Propagation, PublishMode,
-    ResourceLimits, Resources, RestartCondition, RestartPolicy, Restarts, Role, ServiceId,
-    ServiceMode, ServiceSpec, Slot, SpreadPreference, Subnet, SubnetSpec, TaskCause, TaskId,
-    TaskPrivileges, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp, Ulimit, UnlockKey,
-    UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, Version,
+    Outcome, OverlayAttachment, PasswordHash, Placement, Platform, PortConfig, PortProtocol,
+    Propagation, PublishMode, ResourceLimits, Resources, RestartCondition, RestartPolicy, Restarts,
+    Role, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, ServiceId, ServiceMode,
+    ServiceSpec, Slot, SpreadPreference, Subnet, SubnetSpec, TaskCause, TaskId, TaskPrivileges,
+    TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp, Ulimit, UnlockKey, UpdateConfig,
+    UpdateOrder, UpdateState, UpdateStatus, Version,
 };
 
 pub(crate) const MIB: u64 = 1 << 20;
@@ -76,7 +77,8 @@ fn full_network() -> NetworkSpec {
 /// A standalone container with every field set.
 fn attached_container() -> AttachedContainer {
     let ip = IpAddr::from([10, 9, 1, 6]);
-    let place = OverlayAttachment { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
+    let place =
+        OverlayAttachment { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
     AttachedContainer {
         id: ContainerId::from_random(70),
         version: Version(300),
@@ -465,8 +467,15 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::SetSubnets { id: network_id(4), version, subnets: vec![subnet("10.1.0.0/24")] },
         Command::SetEndpoint { id: service, endpoint: full_endpoint() },
         Command::NumberNode { id: node, number: 3 },
-        Command::CreateSecretOrConfig { id: secret_or_config_id(6), spec: Box::new(full_secret_or_config()) },
-        Command::UpdateSecretOrConfig { id: secret_or_config_id(6), version, spec: Box::new(full_secret_or_config()) },
+        Command::CreateSecretOrConfig {
+            id: secret_or_config_id(6),
+            spec: Box::new(full_secret_or_config()),
+        },
+        Command::UpdateSecretOrConfig {
+            id: secret_or_config_id(6),
+            version,
+            spec: Box::new(full_secret_or_config()),
+        },
         Command::RemoveSecretOrConfig { id: secret_or_config_id(6) },
         Command::LetNodeGo { id: node },
         Command::MoveVolumes {

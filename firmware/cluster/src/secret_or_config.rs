@@ -4,7 +4,7 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use crate::{SecretOrConfigId, Kind, Labels, Named, Timestamp, Version, limits};
+use crate::{Kind, Labels, Named, SecretOrConfigId, Timestamp, Version, limits};
 
 /// A secret or config: named content that containers receive as a file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use self::written_task::{Origins, WrittenTask};
 use crate::{
-    ClientCredential, Cluster, ClusterState, Command, SecretOrConfig, AttachedContainer, Image, Network, Node, NodeId,
-    OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
-    Volumes,
-    format::{self, FormatError, Used, SchemaCapabilities},
+    AttachedContainer, ClientCredential, Cluster, ClusterState, Command, Image, Network, Node,
+    NodeId, OsRollout, PasswordHash, SecretOrConfig, Service, ServiceId, Stack, Task, TaskId,
+    TaskSpec, Timestamp, Version, Volumes,
+    format::{self, FormatError, SchemaCapabilities, Used},
     index::Index,
     restore::RestoreState,
     state::registry_login::RegistryLogin,

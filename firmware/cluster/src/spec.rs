@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{SecretOrConfigFile, ImageReference, Labels, Platform, TaskPrivileges};
+use crate::{ImageReference, Labels, Platform, SecretOrConfigFile, TaskPrivileges};
 
 /// The spec of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Content, SecretOrConfigId, SecretOrConfigSpec, NetworkId, NetworkSpec, ServiceId, ServiceSpec, Timestamp,
-    Version,
+    Content, NetworkId, NetworkSpec, SecretOrConfigId, SecretOrConfigSpec, ServiceId, ServiceSpec,
+    Timestamp, Version,
 };
 
 /// Docker's label for the objects of a stack. Its value is the stack's name.

@@ -5,10 +5,10 @@ pub(crate) mod registry_login;
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    ClientCredential, CredentialId, Address, Cluster, ContainerId, Digest, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
-    AttachedContainer, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
-    PasswordHash, Resources, Service, ServiceId, Slot, Stack, Task, TaskId, Timestamp, Version,
-    Volumes,
+    Address, AttachedContainer, ClientCredential, Cluster, ContainerId, CredentialId, Digest,
+    Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
+    PasswordHash, Resources, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Service,
+    ServiceId, Slot, Stack, Task, TaskId, Timestamp, Version, Volumes,
     index::Index,
     restore::RestoreState,
     table::{Objects, Table},
@@ -182,7 +182,11 @@ impl ClusterState {
     }
 
     /// A secret or a config by its name.
-    pub fn secret_or_config_by_name(&self, kind: SecretOrConfigKind, name: &str) -> Option<&SecretOrConfig> {
+    pub fn secret_or_config_by_name(
+        &self,
+        kind: SecretOrConfigKind,
+        name: &str,
+    ) -> Option<&SecretOrConfig> {
         self.secrets_and_configs.by_kind_and_name(kind.kind(), name)
     }
 
@@ -294,7 +298,10 @@ impl ClusterState {
     }
 
     /// Removes a standalone container.
-    pub(crate) fn take_attached_container(&mut self, id: ContainerId) -> Option<Arc<AttachedContainer>> {
+    pub(crate) fn take_attached_container(
+        &mut self,
+        id: ContainerId,
+    ) -> Option<Arc<AttachedContainer>> {
         let attached = self.attached_containers.remove(&id)?;
         self.index.readdress(&attached.addresses, &[]);
         Some(attached)

@@ -1,8 +1,8 @@
 //! Spec validation. The API and the state machine share it, so their errors match.
 
+mod attached_container;
 mod container;
 mod secret_or_config;
-mod attached_container;
 mod text;
 
 use std::{collections::BTreeSet, net::IpAddr};
@@ -12,8 +12,8 @@ use crate::{
     ResourceLimits, RestartCondition, RestartPolicy, SCHEDULE_LABEL, Schedule, ServiceMode,
     ServiceSpec, SubnetSpec, TaskSpec, UpdateConfig, VOLUME_LABEL, format, limits,
 };
-pub use secret_or_config::secret_or_config_spec;
 pub use attached_container::attached_container;
+pub use secret_or_config::secret_or_config_spec;
 use text::{duration, labels, list, optional_duration, text};
 
 /// The networks that exist on every node.

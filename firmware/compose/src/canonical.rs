@@ -44,9 +44,9 @@ pub(crate) fn expand_short_syntax(value: &mut Value, place: &Place) -> Result<()
         return Ok(());
     }
     match value {
-        Value::Object(mapping) => {
-            mapping.iter_mut().try_for_each(|(key, value)| expand_short_syntax(value, &next(place, key)))
-        }
+        Value::Object(mapping) => mapping
+            .iter_mut()
+            .try_for_each(|(key, value)| expand_short_syntax(value, &next(place, key))),
         Value::Array(members) => {
             let member = next(place, MEMBER);
             members.iter_mut().try_for_each(|value| expand_short_syntax(value, &member))

@@ -12,12 +12,12 @@ use std::{collections::BTreeSet, fmt::Display};
 
 use bramble_api_types::{
     ErrorDetail,
-    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     network::Network,
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     service::{Service, ServiceSpec},
     stack::{Accepted, Change, DeployRequest, Layout, LayoutRequest},
 };
-use bramble_cluster::{SecretOrConfigKind, Rejection};
+use bramble_cluster::{Rejection, SecretOrConfigKind};
 
 #[cfg(unix)]
 pub use self::content::inode_identity;
@@ -74,7 +74,8 @@ pub trait Cluster {
     async fn image_digest(&self, name: &str) -> Option<String>;
 
     /// Compares a secret with the stored one of the same name.
-    async fn compare_secret(&self, secret: &SecretOrConfigSpec) -> Result<SecretState, Self::Error>;
+    async fn compare_secret(&self, secret: &SecretOrConfigSpec)
+    -> Result<SecretState, Self::Error>;
 }
 
 /// The result of [`Cluster::compare_secret`].

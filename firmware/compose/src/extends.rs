@@ -72,11 +72,13 @@ fn whole(
             }
             let own_directory = path.parent().unwrap_or_else(|| Path::new(""));
             let directory = source.directory.join(own_directory);
-            let inner = Source { directory: &directory, file: file.to_owned(), services: &services };
+            let inner =
+                Source { directory: &directory, file: file.to_owned(), services: &services };
             let found = whole(loading, &inner, base, depth + 1)?;
             let mut model = serde_json::json!({"services": {base: found}});
             canonical::check_ports(&model).map_err(|error| error.in_file(file))?;
-            canonical::expand_short_syntax(&mut model, &Place::new()).map_err(|error| error.in_file(file))?;
+            canonical::expand_short_syntax(&mut model, &Place::new())
+                .map_err(|error| error.in_file(file))?;
             normalize::move_paths(&mut model, own_directory);
             model["services"][base].take()
         }

@@ -148,7 +148,8 @@ fn name(
 ) -> Result<String, ComposeError> {
     let asked = [&request.name, environment.get("COMPOSE_PROJECT_NAME").unwrap_or(&request.name)];
     let said = model["name"].as_str().unwrap_or_default();
-    let directory = request.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let directory =
+        request.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let name =
         asked.into_iter().map(String::as_str).chain([said, directory]).find(|it| !it.is_empty());
     let mut plain = name.unwrap_or_default().to_lowercase();

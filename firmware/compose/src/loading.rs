@@ -63,8 +63,9 @@ impl<'a> Loading<'a> {
         file: &Path,
     ) -> Result<Vec<Document>, ComposeError> {
         let name = file.display().to_string();
-        let text = text(self.files, &directory.join(file))
-            .map_err(|error| ComposeError::unreadable(&directory.join(file), &error).in_file(&name))?;
+        let text = text(self.files, &directory.join(file)).map_err(|error| {
+            ComposeError::unreadable(&directory.join(file), &error).in_file(&name)
+        })?;
         self.spend(text.len()).map_err(|error| error.in_file(&name))?;
         let mut documents = yaml::read(&text).map_err(|error| error.in_file(&name))?;
         documents.retain(|document| !document.root.is_null());

@@ -23,8 +23,8 @@ use std::{
 };
 
 use bramble_api_types::{
-    secret_or_config::SecretOrConfigSpec,
     network::NewNetwork,
+    secret_or_config::SecretOrConfigSpec,
     service::ServiceSpec,
     stack::{PullPolicy, ResolveImage, SourceTree, StackSources, StackSpec},
     volume::NewVolume,
@@ -129,7 +129,9 @@ pub fn stack(
     let environment = model.environment.iter().chain(environment);
     let environment = environment.map(|(name, value)| (name.clone(), value.clone())).collect();
     match objects(model, directory, &environment, files) {
-        Ok(stack) => Ok(Stack { origins, relative_paths, directory: directory.to_owned(), ..stack }),
+        Ok(stack) => {
+            Ok(Stack { origins, relative_paths, directory: directory.to_owned(), ..stack })
+        }
         Err(error) => Err(origins.locate(error)),
     }
 }
@@ -176,7 +178,8 @@ fn objects(
             let place = vec![kind.to_owned(), key.clone()];
             let data = content(object, &place, directory, environment, files)?;
             let (name, labels) = (text(&object["name"]), labels(&stack.name, &object["labels"]));
-            let spec = SecretOrConfigSpec { name, labels, ..SecretOrConfigSpec::default() }.with_content(&data);
+            let spec = SecretOrConfigSpec { name, labels, ..SecretOrConfigSpec::default() }
+                .with_content(&data);
             objects.push(spec.with_templating(object.get("template_driver").map(text)));
         }
     }

@@ -5,7 +5,7 @@ use std::{fmt, ops::Range};
 use serde::{Deserialize, Deserializer};
 use toml::de::DeTable;
 
-use super::{lenient::gather, validation::admin_password, text::Text};
+use super::{lenient::gather, text::Text, validation::admin_password};
 
 /// `[owner]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]

@@ -10,8 +10,8 @@ use toml::{Table, Value, de::DeTable};
 
 use super::{
     Config,
-    validation::{redact, line_at, shown, unknown_key},
     text::Text,
+    validation::{line_at, redact, shown, unknown_key},
 };
 
 /// The maximum number of bytes that are parsed. No real configuration is longer.

@@ -9,17 +9,17 @@
 
 #![forbid(unsafe_code)]
 
+mod admin;
 mod boot;
 mod imager;
 pub mod imager_password;
 mod images;
 mod lenient;
 mod network;
-mod admin;
-mod validation;
 #[cfg(test)]
 mod tests;
 mod text;
+mod validation;
 
 use std::{
     collections::BTreeMap,
@@ -30,13 +30,13 @@ use std::{
 
 use serde::Deserialize;
 
+pub use admin::{AdminConfig, AdminPassword, with_admin_password};
 pub use images::ImagesConfig;
 pub use lenient::heading;
 pub use network::{Method, NetworkConfig, ParsePrefixedError, Prefixed, TimeConfig, WifiConfig};
-pub use admin::{AdminConfig, AdminPassword, with_admin_password};
-use validation::{api_address, hostname, locate, mqtt_url};
 use text::Text;
 pub use text::{SyntaxError, parse_file};
+use validation::{api_address, hostname, locate, mqtt_url};
 
 /// The initial file, with every setting commented out.
 pub const TEMPLATE: &str = include_str!("bramble.toml");

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, ops::Range};
 use toml::Table;
 
 use self::encoding::{Char, Encoding, INVALID};
-use crate::validation::{BACKSLASH, redact, line_at};
+use crate::validation::{BACKSLASH, line_at, redact};
 
 const RICH_TEXT: &str = "the file is rich text (RTF): save bramble.toml as plain text (in \
      TextEdit, choose Format > Make Plain Text)";

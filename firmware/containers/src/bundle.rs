@@ -132,7 +132,10 @@ fn put(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
 
 /// Updates the files of a running container. Returns the marker file if the container still needs
 /// to be signalled, including for a change by an earlier daemon.
-pub(crate) fn renew_files(directory: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
+pub(crate) fn renew_files(
+    directory: &Path,
+    files: &[ContainerFile],
+) -> io::Result<Option<PathBuf>> {
     let mark = directory.join(SIGNAL_PENDING);
     for (number, file) in files.iter().enumerate() {
         let path = directory.join(number.to_string());

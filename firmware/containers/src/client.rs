@@ -43,8 +43,8 @@ use self::{
     wire::{Outgoing, Waiting},
 };
 use crate::{
-    HealthStatuses, ContainerRequest, ContainerStatus, CreateError, ExecId, ExecRequest, SupervisorEvent,
-    Layout, LogError, LogQuery, LogReader, Owner, Refusal, Share, VolumeError, bundle,
+    ContainerRequest, ContainerStatus, CreateError, ExecId, ExecRequest, HealthStatuses, Layout,
+    LogError, LogQuery, LogReader, Owner, Refusal, Share, SupervisorEvent, VolumeError, bundle,
     cgroups::Hierarchies,
     protocol::{Answer, Request, VERSION},
     volumes,

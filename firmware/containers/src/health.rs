@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep_until};
 
 use self::course::HealthTracker;
 use crate::{
-    CallError, HealthStatus, ContainerState, Health, Supervisor, Layout, supervisor::clock::now,
-    runtime_spec::RuntimeSpec, spec,
+    CallError, ContainerState, Health, HealthStatus, Layout, Supervisor, runtime_spec::RuntimeSpec,
+    spec, supervisor::clock::now,
 };
 
 /// The number of results kept per container, as in Docker.

@@ -46,16 +46,15 @@
 //! - Paths inside an image or a container are only ever resolved with `RESOLVE_IN_ROOT`.
 //! - A new supervisor cleans up after a killed one before it serves requests.
 
-mod host_paths;
 mod bundle;
 mod cgroups;
-mod health_status;
 mod client;
 mod disk_paths;
 mod file_system;
 mod health;
+mod health_status;
+mod host_paths;
 mod in_root;
-pub mod supervisor;
 mod layout;
 pub mod logs;
 mod medium;
@@ -72,6 +71,7 @@ mod seccomp;
 mod spec;
 mod start_failure;
 mod status;
+pub mod supervisor;
 mod terminal_size;
 mod unwritable;
 mod usage;
@@ -79,20 +79,19 @@ mod volume_probe;
 mod volume_store;
 mod volumes;
 
-pub use host_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
-pub use health_status::{HealthStatus, HealthStatuses, Health, Probe};
 pub use client::port_probe::tcp_listeners;
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
-    HoldError, Input, Supervisor, RunningExec, Terminal, TerminalStream, VisitedVolume,
+    HoldError, Input, RunningExec, Supervisor, Terminal, TerminalStream, VisitedVolume,
     delivery::Delivery,
 };
 pub use disk_paths::DiskPath;
 pub use file_system::FileSystem;
 pub use health::attend;
-pub use supervisor::clock::now;
+pub use health_status::{Health, HealthStatus, HealthStatuses, Probe};
+pub use host_paths::{create_host_path, host_path};
 pub use layout::{DATA_DISK_PREFIX, Layout};
 pub use logs::{LogEntry, LogError, LogQuery, LogReader, LogStream};
 pub use medium::{medium_of_path, medium_of_volume};
@@ -108,6 +107,7 @@ pub use runtime_spec::Bind;
 pub use spec::{MIN_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use start_failure::StartFailure;
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, SupervisorEvent};
+pub use supervisor::clock::now;
 pub use terminal_size::TerminalSize;
 pub use unwritable::Unwritable;
 pub use usage::{Counters, Traffic, Usage};

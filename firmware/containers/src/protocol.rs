@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use bramble_cluster::{ContainerId, TaskId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::{ContainerState, ExecId, SupervisorEvent, Owner};
+use crate::{ContainerState, ExecId, Owner, SupervisorEvent};
 
 /// The protocol version sent in [`Request::Hello`].
 pub(crate) const VERSION: u16 = 1;

@@ -53,8 +53,8 @@ fn limit(directories: &[PathBuf], bytes: u64) -> io::Result<()> {
     let directories = directories.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
     let Some(first) = directories.first() else { return Ok(()) };
     // The inode number is unique while the directory exists, so no allocation state is needed.
-    let project =
-        PROJECT_ID_FLAG | u32::try_from(first.metadata()?.ino() % u64::from(PROJECT_ID_FLAG)).unwrap_or_default();
+    let project = PROJECT_ID_FLAG
+        | u32::try_from(first.metadata()?.ino() % u64::from(PROJECT_ID_FLAG)).unwrap_or_default();
     // `struct if_dqblk`: the hard limit in KiB is first, and the mask of valid fields is last.
     let quota = [bytes / 1_024, 0, 0, 0, 0, 0, 0, 0, libc::QIF_BLIMITS.into()];
     // SAFETY: the kernel reads as many bytes as `quota` has.

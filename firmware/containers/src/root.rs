@@ -51,7 +51,11 @@ pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<Container
 impl ContainerRoot {
     /// Opens a path with `O_PATH`. Symbolic links cannot escape the container.
     pub fn resolve(&self, path: &Path) -> io::Result<OwnedFd> {
-        open_at(format!("/proc/self/fd/{}/.", self.directory.as_raw_fd()).as_ref(), path, OFlags::PATH)
+        open_at(
+            format!("/proc/self/fd/{}/.", self.directory.as_raw_fd()).as_ref(),
+            path,
+            OFlags::PATH,
+        )
     }
 
     /// The root of a stopped container, with `binds` mounted in a private mount namespace. Blocks.

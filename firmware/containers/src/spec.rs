@@ -103,7 +103,10 @@ pub fn check_request(mut request: ContainerRequest) -> Result<(), SpecError> {
 }
 
 /// Writes the specification of a container.
-pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<BundleContents, SpecError> {
+pub(crate) fn write(
+    layout: &Layout,
+    request: &ContainerRequest,
+) -> Result<BundleContents, SpecError> {
     let spec = &request.spec;
     let hostname = names::hostname(spec, request.id)?;
     let (added, dropped) = (&spec.capabilities_added, &spec.capabilities_dropped);
@@ -124,7 +127,13 @@ pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Bundl
         .build()?;
     // In a shared UTS namespace, this would rename the namespace's owner.
     config.set_hostname((request.sharing.hostname == Namespace::Own).then_some(hostname));
-    Ok(BundleContents { config: RuntimeSpec(config), order: order(request)?, files, volumes, directories })
+    Ok(BundleContents {
+        config: RuntimeSpec(config),
+        order: order(request)?,
+        files,
+        volumes,
+        directories,
+    })
 }
 
 /// The health check of a created container.

@@ -11,7 +11,7 @@ use crate::{
     DiskPath, Layout,
     host_paths::host_path,
     mount_table::MountTable,
-    volumes::{self, VolumeMetadata, VolumeIdentity},
+    volumes::{self, VolumeIdentity, VolumeMetadata},
 };
 
 /// The size limit for the volume labels that are replicated.

@@ -15,7 +15,7 @@ use crate::{
     Bind, Layout, OptionError, VolumeError, bundle,
     runtime_spec::RuntimeSpec,
     volumes::{
-        self, ANONYMOUS_LABEL, VolumeMetadata, BackupRecord, NewVolume, VolumeIdentity,
+        self, ANONYMOUS_LABEL, BackupRecord, NewVolume, VolumeIdentity, VolumeMetadata,
         replicated::{self, Backing},
     },
 };

@@ -28,8 +28,8 @@ use bramble_cluster::{
 use rustix::fs::OFlags;
 
 use crate::{Layout, in_root, layout::DISKLESS};
-pub(crate) use about::VolumeMetadata;
 pub use about::BackupRecord;
+pub(crate) use about::VolumeMetadata;
 pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError, mount_source};
@@ -264,7 +264,11 @@ pub(crate) fn visit(layout: &Layout, visitor: ContainerId, name: &str) -> Result
 }
 
 /// Creates an empty volume unless it exists. Returns whether it is new.
-pub(crate) fn create(volumes: &Path, name: &str, about: &VolumeMetadata) -> Result<bool, VolumeError> {
+pub(crate) fn create(
+    volumes: &Path,
+    name: &str,
+    about: &VolumeMetadata,
+) -> Result<bool, VolumeError> {
     let home = volumes.join(name);
     if home.exists() {
         return Ok(false);

@@ -6,8 +6,8 @@ use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
 
 use bramble_cluster::{Digest, NetworkMap, Timestamp};
 use bramble_peering::{
-    credential::{self, ServerKey},
     authority::{self, Authority, AuthorityError},
+    credential::{self, ServerKey},
 };
 use rustls::{
     server::{ClientHello, ResolvesServerCert},

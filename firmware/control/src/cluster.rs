@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use bramble_api_types::swarm::JoinTokens;
 use bramble_cluster::{
     Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, OsRollout, Outcome,
-    Timestamp, SensorReadings,
+    SensorReadings, Timestamp,
 };
 use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError};
 use bramble_planner::why::Decision;

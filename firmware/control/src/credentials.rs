@@ -7,11 +7,12 @@ use bramble_api_types::{
     credential::{Bundle, NewCredential, NewMetricsCredential},
 };
 use bramble_cluster::{
-    ClientCredential, CredentialId, ClientCredentials, Command, Digest, MetricsDigests, Timestamp, Version,
+    ClientCredential, ClientCredentials, Command, CredentialId, Digest, MetricsDigests, Timestamp,
+    Version,
 };
 use bramble_peering::{
-    credential::{Credentials, pem},
     authority::Authority,
+    credential::{Credentials, pem},
 };
 
 use crate::{Control, ControlError, random::random};
@@ -84,9 +85,15 @@ pub async fn revoke(control: &Control, name: String) -> Result<(), ControlError>
 }
 
 /// The unexpired credentials that a bearer token belongs to, except metrics-only ones.
-pub fn find<'a>(credentials: &'a ClientCredentials, token: &str, now: Timestamp) -> Option<&'a ClientCredential> {
+pub fn find<'a>(
+    credentials: &'a ClientCredentials,
+    token: &str,
+    now: Timestamp,
+) -> Option<&'a ClientCredential> {
     let token = token_digest(token);
-    credentials.values().find(|credential| credential.token == Some(token) && !credential.has_expired(now))
+    credentials
+        .values()
+        .find(|credential| credential.token == Some(token) && !credential.has_expired(now))
 }
 
 /// The unexpired metrics-only credentials that a bearer token belongs to.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bramble_api_types::builtin::{self, BUILTIN, Builtin};
 use bramble_cluster::{
-    ClusterState, DesiredState, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Image, ImageName, Network,
-    Node, NodeId, Service, ServiceId, Slot, Task, TaskId,
+    ClusterState, DesiredState, Image, ImageName, Network, Node, NodeId, SecretOrConfig,
+    SecretOrConfigId, SecretOrConfigKind, Service, ServiceId, Slot, Task, TaskId,
 };
 
 pub(crate) use self::task_name::TaskName;

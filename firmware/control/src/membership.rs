@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
-use bramble_peering::{PendingNode, JoinError, JoinToken};
+use bramble_peering::{JoinError, JoinToken, PendingNode};
 
 use crate::NodeError;
 
@@ -60,7 +60,11 @@ pub trait Membership: Send + Sync + 'static {
     async fn unlock(&self, key: UnlockKey) -> Result<bool, NodeError>;
 
     /// Bootstraps a cluster with this node as its only member. [`NodeError::InUse`] if it is in one.
-    async fn bootstrap(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError>;
+    async fn bootstrap(
+        &self,
+        spec: ClusterSpec,
+        availability: Availability,
+    ) -> Result<(), NodeError>;
 
     /// Joins the cluster of a token through one of its managers. A node that is in another
     /// cluster leaves it and restarts its daemon.

@@ -9,7 +9,7 @@ use bramble_api_types::{
     words::word,
 };
 use bramble_cluster::{
-    Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, Version, SensorReadings,
+    Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, SensorReadings, Version,
 };
 use bramble_manager::Leadership;
 use bramble_planner::node_changes::{release_obstacle, rename_obstacle};

@@ -8,8 +8,8 @@
 
 mod channel;
 mod controller;
-mod notifier;
 mod email;
+mod notifier;
 mod payload;
 mod quorum;
 mod request;

@@ -1,7 +1,11 @@
 //! Secrets and configs. No operation returns the content of a secret.
 
-use bramble_api_types::secret_or_config::{Comparison, SecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec};
-use bramble_cluster::{Command, SecretOrConfigId, SecretOrConfigKind, Version, ingress::PROXY_SECRET};
+use bramble_api_types::secret_or_config::{
+    Comparison, SecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec,
+};
+use bramble_cluster::{
+    Command, SecretOrConfigId, SecretOrConfigKind, Version, ingress::PROXY_SECRET,
+};
 
 use crate::{Control, ControlError, filters::Filters, lookup, random::random};
 
@@ -69,7 +73,11 @@ pub fn compare(
 }
 
 /// Removes a secret or config.
-pub async fn remove(control: &Control, kind: SecretOrConfigKind, name: &str) -> Result<(), ControlError> {
+pub async fn remove(
+    control: &Control,
+    kind: SecretOrConfigKind,
+    name: &str,
+) -> Result<(), ControlError> {
     let id = lookup::secret_or_config(&control.cluster.state(), kind, name)?.id;
     control.cluster.change(Command::RemoveSecretOrConfig { id }).await.map(drop)
 }

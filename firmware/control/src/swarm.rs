@@ -14,7 +14,7 @@ use bramble_api_types::{
     InvalidField,
     swarm::{Swarm, SwarmSpec},
 };
-use bramble_cluster::{SharedClusterKey, ClusterSpec, ClusterState, Command, JoinSecrets, Version};
+use bramble_cluster::{ClusterSpec, ClusterState, Command, JoinSecrets, SharedClusterKey, Version};
 
 use crate::{Control, ControlError, leader, peer::Call, random::random};
 
@@ -132,10 +132,7 @@ pub async fn offer_floating_ip(
 }
 
 /// A floating IP must be on a subnet of some node, and must not be a node's own address.
-pub(crate) fn check_floating_ip(
-    state: &ClusterState,
-    address: IpAddr,
-) -> Result<(), ControlError> {
+pub(crate) fn check_floating_ip(state: &ClusterState, address: IpAddr) -> Result<(), ControlError> {
     let nodes = || state.nodes().values().map(|node| &node.description);
     if let Some(own) = nodes().find(|it| it.addresses.iter().any(|it| it.ip() == address)) {
         let message = format!("{address} is already used by node {}", own.hostname);

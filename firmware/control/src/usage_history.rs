@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{ServiceId, SensorReadings, whole};
+use bramble_cluster::{SensorReadings, ServiceId, whole};
 use serde::{Deserialize, Serialize};
 
 /// The time between two ticks.
@@ -87,7 +87,12 @@ const SERVICE_COLUMNS: [Column<ServiceSample>; 2] = [
 
 impl UsageHistory {
     /// Records the samples of a tick. Ticks start at 1; one that is not newer than the last is ignored.
-    pub fn record(&self, tick: u32, readings: SensorReadings, services: BTreeMap<ServiceId, ServiceSample>) {
+    pub fn record(
+        &self,
+        tick: u32,
+        readings: SensorReadings,
+        services: BTreeMap<ServiceId, ServiceSample>,
+    ) {
         let mut rings = self.lock();
         if tick <= rings.tick {
             return;

@@ -78,8 +78,9 @@ impl TestClient {
         let router =
             router(world.control(node), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
         let connections = Connections::default();
-        let serving =
-            serve_tls(listener, certificate.config(), connections, router, |ip| ip != BLOCKED_ADDRESS);
+        let serving = serve_tls(listener, certificate.config(), connections, router, |ip| {
+            ip != BLOCKED_ADDRESS
+        });
         let serving = tokio::spawn(serving).abort_handle();
         Self { address, browser: TlsConnector::from(Arc::new(browser)), serving }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, Digest};
 use bramble_containers::{
-    ContainerStatus, Supervisor, LogError, LogQuery, LogReader, VolumeStore, now,
+    ContainerStatus, LogError, LogQuery, LogReader, Supervisor, VolumeStore, now,
 };
 use bramble_images::{ImageStore, StoredImage};
 use bramble_workload::{Config, HostConfig, Runtime};
@@ -21,7 +21,7 @@ use crate::{
     event::Event,
     id::Id,
     mounts, names,
-    networks::{self, Networks, NetworkRequest},
+    networks::{self, NetworkRequest, Networks},
     store::Store,
 };
 

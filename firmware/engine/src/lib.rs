@@ -56,8 +56,8 @@ pub use error::EngineError;
 pub use event::Event;
 pub use id::Id;
 pub use networks::{
-    AddressError, BRIDGE, CreateNetworkError, JoinError, LINKS, EnvironmentSource, Networks, PortError,
-    Propose, Proposed, RemoveNetworkError, SubnetError, NetworkEnvironment,
+    AddressError, BRIDGE, CreateNetworkError, EnvironmentSource, JoinError, LINKS,
+    NetworkEnvironment, Networks, PortError, Propose, Proposed, RemoveNetworkError, SubnetError,
 };
 
 pub use run::Change;

@@ -5,12 +5,12 @@
 
 mod addresses;
 mod arrangement;
-mod cluster;
 mod attached_containers;
+mod cluster;
 mod listeners;
 mod ports;
-mod store;
 mod request;
+mod store;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,8 +21,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Attachment, ContainerId, AttachedContainer, Network, NetworkId, NetworkMap, NetworkSpec, NodeId, Rejection,
-    Subnet, Version,
+    AttachedContainer, Attachment, ContainerId, Network, NetworkId, NetworkMap, NetworkSpec,
+    NodeId, Rejection, Subnet, Version,
 };
 use bramble_containers::{NetworkMode as ContainerNetwork, now};
 use bramble_network::{ContainerLinks, LinkError, LinkedContainer};
@@ -33,11 +33,11 @@ pub use self::{
     attached_containers::{Propose, Proposed},
     ports::PortError,
 };
-use self::{arrangement::NodeNetworks, attached_containers::AttachedContainers, store::Store};
 pub(crate) use self::{
     arrangement::Joining,
     request::{InvalidNetworkRequest, NetworkRequest, places},
 };
+use self::{arrangement::NodeNetworks, attached_containers::AttachedContainers, store::Store};
 
 /// The subdirectory of the run directory for network namespaces.
 pub const LINKS: &str = "own-networks";
@@ -184,7 +184,14 @@ impl Networks {
         let links = links.beside(run_dir.join(LINKS));
         let turn = tokio::sync::Mutex::default();
         let attached_containers = AttachedContainers::new();
-        let networks = Self(Arc::new(Inner { networks, store, links, attached_containers, environment, turn }));
+        let networks = Self(Arc::new(Inner {
+            networks,
+            store,
+            links,
+            attached_containers,
+            environment,
+            turn,
+        }));
         networks.ensure_bridge();
         Ok(networks)
     }
@@ -399,7 +406,8 @@ impl Networks {
         let others: BTreeMap<_, _> =
             containers.iter().filter(|(run, _)| **run != container.run).collect();
         let networks = self.networks().clone();
-        let arranger = NodeNetworks { node, map: &map, networks: &networks, others: &others, shared };
+        let arranger =
+            NodeNetworks { node, map: &map, networks: &networks, others: &others, shared };
         Ok(LinkedContainer { attached_container, ..arranger.arrange(container, before)? })
     }
 }

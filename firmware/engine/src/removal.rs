@@ -60,7 +60,11 @@ impl Engine {
     }
 
     /// Removes a stopped container. The caller must hold its lock.
-    pub(crate) async fn remove_stopped(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
+    pub(crate) async fn remove_stopped(
+        &self,
+        id: Id,
+        with_volumes: bool,
+    ) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let name = id.to_string();
         self.runtime().remove_log(self.supervisor().layout().persistent_log(&name)).await;

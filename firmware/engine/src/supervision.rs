@@ -70,8 +70,11 @@ impl Engine {
         let mut health_statuses = self.supervisor().health_statuses();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
         loop {
-            let found: BTreeMap<ContainerId, Health> =
-                health_statuses.borrow_and_update().iter().map(|(id, it)| (*id, it.health)).collect();
+            let found: BTreeMap<ContainerId, Health> = health_statuses
+                .borrow_and_update()
+                .iter()
+                .map(|(id, it)| (*id, it.health))
+                .collect();
             for container in self.list() {
                 let run = container.state.run;
                 let word = match found.get(&run) {

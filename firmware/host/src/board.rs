@@ -156,8 +156,7 @@ pub(crate) fn text(path: &Path) -> Option<String> {
 }
 
 fn read(path: &Path) -> Result<String, ReadHostError> {
-    fs::read_to_string(path)
-        .map_err(|source| ReadHostError::Read { path: path.to_owned(), source })
+    fs::read_to_string(path).map_err(|source| ReadHostError::Read { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

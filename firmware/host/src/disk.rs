@@ -127,7 +127,9 @@ impl Disk {
 
     /// All disks with Bramble's label, USB disks last.
     fn cards(places: &Places) -> Vec<Self> {
-        let Ok(directory) = fs::read_dir(places.sources.sys.join("block")) else { return Vec::new() };
+        let Ok(directory) = fs::read_dir(places.sources.sys.join("block")) else {
+            return Vec::new();
+        };
         let mut names: Vec<String> = directory
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
             .filter(|name| !NO_CARD.iter().any(|prefix| name.starts_with(prefix)))

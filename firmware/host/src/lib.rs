@@ -26,7 +26,6 @@
 
 #![deny(unsafe_code)]
 
-mod uevents;
 pub mod block;
 mod board;
 pub mod boot;
@@ -59,10 +58,10 @@ mod sensors;
 pub mod slot;
 pub mod status_file;
 mod sysctls;
+mod uevents;
 pub mod update;
 pub mod watchdog;
 
-pub use uevents::Uevents;
 pub use board::{
     ReadHostError, Sources, boot_id, description, hostname, model, platform, resources, serial,
     uptime,
@@ -70,3 +69,4 @@ pub use board::{
 pub use metrics::metrics;
 pub use places::Places;
 pub use sensors::{Sensors, card_wear};
+pub use uevents::Uevents;

@@ -105,7 +105,10 @@ fn end_all_processes() {
 fn seal(mount_point: &Path) {
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     if let Err(error) = mount(None::<&str>, mount_point, None::<&str>, flags, None::<&str>) {
-        print_console(&format!("problem: failed to remount {} read-only: {error}", mount_point.display()));
+        print_console(&format!(
+            "problem: failed to remount {} read-only: {error}",
+            mount_point.display()
+        ));
     }
 }
 

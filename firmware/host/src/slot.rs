@@ -60,7 +60,8 @@ impl Slot {
 
     /// `command_line` as the content of this slot's `cmdline.txt`, naming this slot and no other.
     pub fn label(self, command_line: &str) -> String {
-        let words = command_line.split_ascii_whitespace().filter(|word| !word.starts_with(SLOT_PARAMETER));
+        let words =
+            command_line.split_ascii_whitespace().filter(|word| !word.starts_with(SLOT_PARAMETER));
         format!("{} {SLOT_PARAMETER}{self}\n", Vec::from_iter(words).join(" "))
     }
 

@@ -426,7 +426,9 @@ impl<R: Read> Read for ProgressReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.bytes += count as u64;
-        if self.bytes - self.told >= PROGRESS_INTERVAL_BYTES || (count == 0 && self.bytes != self.told) {
+        if self.bytes - self.told >= PROGRESS_INTERVAL_BYTES
+            || (count == 0 && self.bytes != self.told)
+        {
             self.told = self.bytes;
             (self.progress)(Progress::Reading { bytes: self.bytes, total: self.total });
         }

@@ -53,7 +53,8 @@ impl Inner {
         let upper = self.directory.join("containers").join(container).join("upper");
         let layers = self.layers_of(container).unwrap_or_default();
         let open = |path: &Path| {
-            let directory = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
+            let directory =
+                rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
             directory.map_err(|errno| RootfsError::Io {
                 action: "inspect",
                 path: path.to_owned(),

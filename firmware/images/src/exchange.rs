@@ -104,9 +104,9 @@ async fn receive(
     let mut length = [0; 4];
     match timeout(time_limit, stream.read(&mut length[..1])).await.map_err(|_| late())?? {
         0 => return Ok(false),
-        _ => {
-            timeout(FRAME_TIMEOUT, stream.read_exact(&mut length[1..])).await.map_err(|_| late())??
-        }
+        _ => timeout(FRAME_TIMEOUT, stream.read_exact(&mut length[1..]))
+            .await
+            .map_err(|_| late())??,
     };
     let length = u32::from_be_bytes(length) as usize;
     if length > FRAME_BYTES {

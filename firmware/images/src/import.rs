@@ -305,12 +305,7 @@ impl Inner {
     }
 
     /// Checks a layer without unpacking it: its digest, its size, its entries' paths. Blocks.
-    fn validate_layer(
-        &self,
-        layer: Digest,
-        blob: Digest,
-        budget: u64,
-    ) -> Result<u64, LoadError> {
+    fn validate_layer(&self, layer: Digest, blob: Digest, budget: u64) -> Result<u64, LoadError> {
         let (file, _) = self.blobs.open_blob(blob, None)?;
         Ok(Unpacker::new(layer, None, &self.limits, budget)?.unpack(file)?)
     }

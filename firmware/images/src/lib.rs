@@ -111,7 +111,7 @@ pub use manifest::{DocumentError, native_platform};
 pub use materials::MaterialError;
 pub use mirror::{MirrorError, MirroredBlob};
 pub use outline::Referrer;
-pub use publish::{PublishError, Published, PushStep, PushProgress};
+pub use publish::{PublishError, Published, PushProgress, PushStep};
 pub use pull::{PullError, Pulled};
 pub use registry::{
     Access, Answer, Call, Content, Credentials, DownloadError, ParseProxyError, Proxies,

@@ -216,7 +216,12 @@ impl Inner {
         is_whole.then_some(layers)
     }
 
-    fn mount_on(&self, layers: &[Digest], directory: &Path, lasts: bool) -> Result<(), RootfsError> {
+    fn mount_on(
+        &self,
+        layers: &[Digest],
+        directory: &Path,
+        lasts: bool,
+    ) -> Result<(), RootfsError> {
         let rootfs = directory.join("rootfs");
         // overlayfs takes the topmost layer first and rejects duplicates. A lower copy of a layer
         // is completely hidden by the upper one.

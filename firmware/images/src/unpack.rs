@@ -28,7 +28,7 @@ mod tree;
 
 pub(super) use lower::LowerLayers;
 pub(super) use path::{Location, PathError};
-pub(super) use tree::{WriteEntryError, Tree};
+pub(super) use tree::{Tree, WriteEntryError};
 
 /// Marks a deleted name.
 const WHITEOUT_PREFIX: &[u8] = b".wh.";

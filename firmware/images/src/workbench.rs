@@ -208,7 +208,8 @@ impl Inner {
 
     /// Syncs pending layers and moves them to their final paths. Blocks.
     pub(super) fn settle(&self, layers: &[Digest]) -> Result<(), BlobError> {
-        let failed = |source| BlobError::Io { action: "write", path: self.directory.clone(), source };
+        let failed =
+            |source| BlobError::Io { action: "write", path: self.directory.clone(), source };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = rustix::fs::open(&self.directory, flags, Mode::empty());
         directory.and_then(syncfs).map_err(|errno| failed(errno.into()))?;

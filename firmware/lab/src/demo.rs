@@ -188,10 +188,11 @@ async fn table(nodes: &[Node], observers: &[Node]) -> String {
 fn row(node: &Node, overview: &ClusterOverview) -> Option<String> {
     let (hostname, address) = (node.hostname(), node.address().to_string());
     let node = overview.nodes.iter().find(|node| node.hostname == hostname)?;
-    let temperature = match node.sensor_readings.as_ref().and_then(|readings| readings.temperature_celsius) {
-        Some(degrees) => format!("{degrees:.1} °C"),
-        None => "no sensor".to_owned(),
-    };
+    let temperature =
+        match node.sensor_readings.as_ref().and_then(|readings| readings.temperature_celsius) {
+            Some(degrees) => format!("{degrees:.1} °C"),
+            None => "no sensor".to_owned(),
+        };
     let tasks = node.tasks_running.to_string();
     Some(line([&hostname, &address, &node.state, &node.role, &tasks, &temperature]))
 }

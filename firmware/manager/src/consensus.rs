@@ -15,9 +15,9 @@
 
 mod alone;
 mod config;
+mod directory;
 mod era;
 mod error;
-mod directory;
 mod full_disk;
 mod heartbeat;
 mod import;

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{NodeId, Timestamp, SensorReadings};
+use bramble_cluster::{NodeId, SensorReadings, Timestamp};
 use bramble_planner::{Contact, SessionView, timing::DOWN_AFTER};
 use tokio::sync::{oneshot, watch};
 
@@ -160,7 +160,8 @@ impl Contacts {
     /// The latest sensor readings of each node.
     pub(crate) fn sensor_readings(&self) -> BTreeMap<NodeId, SensorReadings> {
         let book = self.book();
-        let readings = |(node, known): (&NodeId, &Known)| Some((*node, known.sensor_readings.clone()?));
+        let readings =
+            |(node, known): (&NodeId, &Known)| Some((*node, known.sensor_readings.clone()?));
         book.nodes.iter().filter_map(readings).collect()
     }
 

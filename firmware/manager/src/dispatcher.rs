@@ -5,9 +5,9 @@
 //! down and places tasks.
 
 mod batch;
-mod secrets_and_configs;
 mod map;
 mod orders;
+mod secrets_and_configs;
 mod session;
 
 use std::{convert::Infallible, sync::Arc};

@@ -7,7 +7,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, SensorReadings};
+use bramble_cluster::{
+    ClusterState, Command, NodeId, Outcome, Peer, SensorReadings, Timestamp, UnlockKey,
+};
 use bramble_peering::{ClusterDraft, PeerStream, Peering, Protocol};
 use bramble_planner::why::Decision;
 use bramble_threads::JoinSet;
@@ -20,14 +22,14 @@ use tokio::{
 use crate::{
     Leadership, admission,
     consensus::{
-        ForceNewClusterError, Consensus, ConsensusConfig, BootstrapError, LogError, ProposeError, StartError,
-        UnlockError, VotersError,
+        BootstrapError, Consensus, ConsensusConfig, ForceNewClusterError, LogError, ProposeError,
+        StartError, UnlockError, VotersError,
     },
     consensus_handle::ConsensusHandle,
     contacts::Contacts,
     decisions::Decisions,
     directory,
-    dispatcher::{Caller, RedirectTargets, Dispatcher},
+    dispatcher::{Caller, Dispatcher, RedirectTargets},
     leader::Leader,
     locking, membership,
 };

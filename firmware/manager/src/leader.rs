@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 use bramble_cluster::{Applied, Command, NodeId, Timestamp};
 use bramble_peering::Clock;
 use bramble_planner::{
-    SessionView, Plan, Planner,
+    Plan, Planner, SessionView,
     clock::{Step, plan_step, running_since},
 };
 use futures_util::future::BoxFuture;
@@ -145,7 +145,12 @@ impl Leader {
     }
 
     /// Steps the cluster clock if it is behind. Returns whether it did.
-    async fn step_clock(&mut self, leadership: &Leadership, heard: &SessionView, now: Timestamp) -> bool {
+    async fn step_clock(
+        &mut self,
+        leadership: &Leadership,
+        heard: &SessionView,
+        now: Timestamp,
+    ) -> bool {
         let Some((cluster, nodes)) = self.clocks.clone() else { return false };
         let mut known = nodes.members();
         known.insert(self.consensus.me, nodes.own());

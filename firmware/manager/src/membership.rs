@@ -107,7 +107,7 @@ mod tests {
     use std::{net::Ipv4Addr, path::Path};
 
     use bramble_cluster::{Command, NodeDescription, Peer, Timestamp};
-    use bramble_peering::{ClusterKey, Discovery, ClusterDraft, PeeringConfig};
+    use bramble_peering::{ClusterDraft, ClusterKey, Discovery, PeeringConfig};
 
     use super::*;
     use crate::handle::consensus_config;

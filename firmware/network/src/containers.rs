@@ -16,10 +16,11 @@ use crate::{
     KernelError,
     blocking::urgently,
     container_links::{ContainerLinks, LinkError},
+    floating_ip,
     linked::{LinkMap, RESOLVER},
     mesh::{self, MeshInputs, TunnelKeys},
     names::{DnsClient, DnsClients, NameServer, OwnNames},
-    floating_ip, silence,
+    silence,
 };
 
 /// Retry delay for binding the DNS server, whose address the mesh assigns.

@@ -23,7 +23,7 @@ use tokio::{
     time::{sleep, sleep_until},
 };
 
-use self::claim::{Claim, Candidates, Action};
+use self::claim::{Action, Candidates, Claim};
 use crate::{
     KernelError,
     arp::Arp,

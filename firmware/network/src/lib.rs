@@ -34,6 +34,7 @@ mod container_links;
 mod containers;
 mod dhcp;
 pub mod firewall;
+mod floating_ip;
 mod gateway;
 mod lan_links;
 mod link_local;
@@ -45,7 +46,6 @@ mod netlink;
 mod publish;
 mod random;
 mod segment;
-mod floating_ip;
 mod silence;
 pub mod sntp;
 mod sysctl;
@@ -54,14 +54,14 @@ mod wifi;
 
 pub use container_links::{ContainerLinks, LinkError, is_assignable_link_local};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
+pub use floating_ip::share_address;
 pub use gateway::Gateway;
 pub use lan_links::LanLinkError;
 pub use linked::{
-    NodeNetwork, NodePort, Identity, LinkMap, LinkedContainer, LinkedContainers,
+    Identity, LinkMap, LinkedContainer, LinkedContainers, NodeNetwork, NodePort,
     PREFIX as LINK_PREFIX, RESOLVER_INSIDE,
 };
 pub use mdns::{announce_local_names, announce_node_name};
 pub use names::{DnsClient, DnsClients, NameServer, NamesError, OwnNames};
 pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};
-pub use floating_ip::share_address;

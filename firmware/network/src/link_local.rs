@@ -181,7 +181,7 @@ fn choose(random: &mut Random) -> Ipv4Addr {
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Claim, Action};
+    use super::{Action, Claim};
     use crate::arp::Arp;
 
     const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];

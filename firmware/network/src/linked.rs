@@ -7,7 +7,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Attachment, ContainerId, Gate, AttachedContainer, LanInterface, NetworkId, PortProtocol, ServiceId, Slot,
+    AttachedContainer, Attachment, ContainerId, Gate, LanInterface, NetworkId, PortProtocol,
+    ServiceId, Slot,
 };
 use serde::{Deserialize, Serialize};
 

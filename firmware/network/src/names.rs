@@ -38,7 +38,7 @@ use crate::random::Random;
 use answer::{Answer, Record, answer};
 use message::{QUERY_BYTES_MAX, Query, Relayed, Transport};
 pub use own::OwnNames;
-use places::{Place, Permits};
+use places::{Permits, Place};
 
 /// The timeout for reading a query or writing a response over TCP.
 const IDLE: Duration = Duration::from_secs(10);

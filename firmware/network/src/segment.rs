@@ -178,7 +178,8 @@ impl Segment {
     /// # Errors
     /// If a namespace cannot be removed.
     pub fn remove(&self) -> Result<(), SegmentError> {
-        let directory = |source| SegmentError::Directory { directory: self.directory.clone(), source };
+        let directory =
+            |source| SegmentError::Directory { directory: self.directory.clone(), source };
         let entries = match std::fs::read_dir(&self.directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),

@@ -45,7 +45,11 @@ impl MissedProbes {
             let (_, asked) = self.0.entry(*id).or_insert((*ip, 0));
             *asked = asked.saturating_add(1);
         }
-        self.0.iter().filter(|(_, (_, asked))| *asked > MAX_MISSED_PROBES).map(|(id, _)| *id).collect()
+        self.0
+            .iter()
+            .filter(|(_, (_, asked))| *asked > MAX_MISSED_PROBES)
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     fn handle_packet(&mut self, from: IpAddr) {

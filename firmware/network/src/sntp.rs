@@ -92,7 +92,11 @@ pub async fn ask(servers: &[String]) -> Result<Sample, QueryError> {
     }
     if samples.is_empty() {
         let all_unwelcome = unwelcome > 0 && usize::try_from(unwelcome) == Ok(reasons.len());
-        return Err(if all_unwelcome { QueryError::KissOfDeath } else { QueryError::Nobody { reasons } });
+        return Err(if all_unwelcome {
+            QueryError::KissOfDeath
+        } else {
+            QueryError::Nobody { reasons }
+        });
     }
     Ok(vote::agree(&samples)?)
 }

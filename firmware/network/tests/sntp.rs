@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use bramble_network::sntp::{self, QueryError, Fallback};
+use bramble_network::sntp::{self, Fallback, QueryError};
 
 /// Starts a server whose clock is `ahead_s` seconds ahead. `change` edits each response.
 fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> String {

@@ -43,7 +43,8 @@ mod tests {
     #[test]
     fn a_trial_boot_announces_the_committed_capabilities() {
         let data = tempfile::tempdir().unwrap();
-        let (data, own, old) = (data.path(), SchemaCapabilities::own(), SchemaCapabilities::default());
+        let (data, own, old) =
+            (data.path(), SchemaCapabilities::own(), SchemaCapabilities::default());
         assert_eq!(at_start(data, true), *own, "there is no file");
         assert!(!data.join(FILE).exists(), "it is not committed yet");
         fs::write(data.join(FILE), encode(&old)).unwrap();
@@ -61,6 +62,9 @@ mod tests {
         let written = fs::metadata(&path).unwrap().modified().unwrap();
         assert_eq!(at_start(data.path(), false), *SchemaCapabilities::own());
         assert_eq!(fs::metadata(&path).unwrap().modified().unwrap(), written);
-        assert_eq!(decode::<SchemaCapabilities>(&fs::read(&path).unwrap()).as_ref(), Ok(SchemaCapabilities::own()));
+        assert_eq!(
+            decode::<SchemaCapabilities>(&fs::read(&path).unwrap()).as_ref(),
+            Ok(SchemaCapabilities::own())
+        );
     }
 }

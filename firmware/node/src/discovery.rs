@@ -18,7 +18,7 @@ use bramble_manager::Manager;
 use bramble_peering::{
     ClusterDraft, JoinError, JoinRefusal, JoinToken, MemberStatus, Neighbours, Peering,
 };
-use bramble_planner::bootstrap::{self, ClusterFacts, ClusterStatus, BootstrapStep, Neighbour};
+use bramble_planner::bootstrap::{self, BootstrapStep, ClusterFacts, ClusterStatus, Neighbour};
 use tokio::{
     sync::{mpsc, watch},
     time::{sleep, timeout},

@@ -16,7 +16,7 @@ use bramble_api_types::{
 use bramble_cluster::{ContainerId, Metric, NetworkMap, PortConfig, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
-    CallError, ContainerRoot, ExecIo, ExecRequest, Supervisor, LogError, LogQuery, Process, Usage,
+    CallError, ContainerRoot, ExecIo, ExecRequest, LogError, LogQuery, Process, Supervisor, Usage,
 };
 use bramble_control::local_node::{Containers, Facts, LocalNode, Log, StartedExec};
 use bramble_host::{Sources, boot::Report};

@@ -13,7 +13,7 @@ use bramble_manager::{
     Manager,
     consensus::{ForceNewClusterError, UnlockError},
 };
-use bramble_peering::{PendingNode, JoinError, JoinToken, Membership as Known, Peering};
+use bramble_peering::{JoinError, JoinToken, Membership as Known, Peering, PendingNode};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{CurrentAgent, discovery::Request, failed, leave};
@@ -82,7 +82,11 @@ impl Membership for NodeMembership {
         }
     }
 
-    async fn bootstrap(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError> {
+    async fn bootstrap(
+        &self,
+        spec: ClusterSpec,
+        availability: Availability,
+    ) -> Result<(), NodeError> {
         let (done, result) = oneshot::channel();
         // If discovery has stopped, `done` is dropped.
         let _ = self.requests.send(Request::Bootstrap { spec, availability, done }).await;

@@ -194,7 +194,8 @@ impl Mdns {
         let theirs = announcement.cluster.map(|cluster| cluster.id);
         let is_of_our_cluster = ours.is_some() && ours == theirs;
         let tag = self.key.tag();
-        let may_be_ours = if tag.is_some() { tag == announcement.tag } else { self.accepts_any_key };
+        let may_be_ours =
+            if tag.is_some() { tag == announcement.tag } else { self.accepts_any_key };
         if !is_of_our_cluster && !may_be_ours {
             return;
         }

@@ -7,8 +7,8 @@
 //! one. A node without credentials waits for the administrator's approval and trusts the first
 //! cluster that grants it.
 
-pub(crate) mod pending_nodes;
 pub(crate) mod messages;
+pub(crate) mod pending_nodes;
 pub(crate) mod server;
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
@@ -252,7 +252,13 @@ async fn ask_one(
             let managers = with(managers, shown.node, address);
             (
                 proof,
-                Reply::Admitted(Member { cluster, bootstrapped_at, authority, certificate, managers }),
+                Reply::Admitted(Member {
+                    cluster,
+                    bootstrapped_at,
+                    authority,
+                    certificate,
+                    managers,
+                }),
             )
         }
     };

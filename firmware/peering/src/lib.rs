@@ -99,9 +99,9 @@ pub use discovery::{
     interfaces::Interfaces,
 };
 pub use join::{
-    RESPONSE_TIMEOUT, JoinError,
-    pending_nodes::PendingNode,
+    JoinError, RESPONSE_TIMEOUT,
     messages::{JoinMethod, JoinRefusal},
+    pending_nodes::PendingNode,
     server::{Admission, AdmissionRequest},
 };
 pub use peering::{BootstrapError, ClusterDraft, Peering, Place};
@@ -110,9 +110,10 @@ pub use protocol::Protocol;
 pub use pulse::Pulse;
 pub use start::{Discovery, PORT, PeeringConfig, StartError};
 pub use trust::{
-    Member, Membership, MembershipError, credential, authority,
+    Member, Membership, MembershipError, authority,
     certificate::{CertificateError, NodeCertificate},
     clock::Clock,
+    credential,
     disk_key::{DiskKey, SEAL_BYTES},
     identity::{Identity, IdentityError, PublicKey, forget_identity},
     lock::LogSecret,

@@ -246,7 +246,9 @@ impl Listener {
             MembershipState::Removed => Err(Refusal::Removed),
             MembershipState::NoList if !has_run_out => Ok(()),
             MembershipState::Unknown if protocol == Protocol::Raft && !has_run_out => Ok(()),
-            MembershipState::Impostor | MembershipState::NoList | MembershipState::Unknown => Err(Refusal::Unknown),
+            MembershipState::Impostor | MembershipState::NoList | MembershipState::Unknown => {
+                Err(Refusal::Unknown)
+            }
         }
     }
 }

@@ -19,9 +19,9 @@ use tokio::{
 };
 
 use crate::{
-    Admission, AdmissionRequest, PendingNode, Clock, ClusterKey, ConnectError, Directory, DiskKey,
-    Instance, JoinError, JoinRefusal, JoinToken, Member, MemberList, MemberStatus, Membership,
-    MembershipError, Neighbours, PeerStream, Problem, Protocol,
+    Admission, AdmissionRequest, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance,
+    JoinError, JoinRefusal, JoinToken, Member, MemberList, MemberStatus, Membership,
+    MembershipError, Neighbours, PeerStream, PendingNode, Problem, Protocol,
     connection::member_list::MembersFile,
     dial::Dialer,
     discovery::interfaces::OwnDescription,
@@ -333,7 +333,8 @@ impl Peering {
         let issued = Admission::issue(cluster, node, key, self.clock().now(), lifetime);
         let Admission { cluster, bootstrapped_at, authority, certificate } =
             issued.map_err(BootstrapError::Authority)?;
-        let member = Member { cluster, bootstrapped_at, authority, certificate, managers: Vec::new() };
+        let member =
+            Member { cluster, bootstrapped_at, authority, certificate, managers: Vec::new() };
         trust.enter(member).map_err(BootstrapError::Membership)
     }
 

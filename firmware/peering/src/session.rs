@@ -12,7 +12,7 @@ use std::{fmt, io, marker::PhantomData, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     AssignmentChange, Image, NetworkMapChange, NodeDescription, NodeId, Peer, PrefetchOrder,
-    PrefetchReport, TaskReport, Timestamp, SensorReadings,
+    PrefetchReport, SensorReadings, TaskReport, Timestamp,
     format::{self, FormatError},
 };
 use bytes::Bytes;

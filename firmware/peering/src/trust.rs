@@ -1,10 +1,10 @@
 //! This node's membership and the TLS configurations derived from it.
 
-pub mod credential;
 pub mod authority;
 pub(crate) mod certificate;
 pub(crate) mod chain;
 pub(crate) mod clock;
+pub mod credential;
 pub(crate) mod current_key;
 pub(crate) mod disk_key;
 pub(crate) mod identity;

@@ -19,9 +19,10 @@ use bramble_cluster::{
     EndpointSpec, Entry, JoinSecrets, Labels, Mount, MountKind, NetworkId, NetworkSpec,
     NodeAdmission, NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec,
     SpreadPreference, SubnetSpec, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp,
-    UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, format::SchemaCapabilities,
+    UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
+    format::SchemaCapabilities,
 };
-use bramble_planner::{Contact, SessionView, Planner};
+use bramble_planner::{Contact, Planner, SessionView};
 
 #[global_allocator]
 static HEAP: Counting = Counting(AtomicUsize::new(0));

@@ -143,8 +143,9 @@ impl DirtySet {
     /// Marks a group as converged.
     pub(crate) fn rest(&mut self, group: &Group<'_>) {
         self.due.remove(&group.id);
-        let service =
-            group.service.filter(|it| group.only.is_none() && !is_in_progress(it) && !is_paused(it));
+        let service = group
+            .service
+            .filter(|it| group.only.is_none() && !is_in_progress(it) && !is_paused(it));
         let is_filled = service.is_some_and(|service| match service.spec.mode {
             ServiceMode::Replicated { replicas } => {
                 u32::try_from(group.kept_slots().count()) == Ok(replicas)

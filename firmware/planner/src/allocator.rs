@@ -165,10 +165,17 @@ fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
 }
 
 /// Allocates missing addresses to standalone containers, or records the error.
-fn settle_attached_containers(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
-    for attached in state.attached_containers().values().filter(|attached| attached.error.is_empty()) {
+fn settle_attached_containers(
+    state: &ClusterState,
+    addresses: &mut Addresses<'_>,
+    draft: &mut Draft<'_>,
+) {
+    for attached in
+        state.attached_containers().values().filter(|attached| attached.error.is_empty())
+    {
         let (mut chosen, mut error) = (attached.addresses.clone(), String::new());
-        let networks = attached.places.iter().filter_map(|place| state.networks().get(&place.network));
+        let networks =
+            attached.places.iter().filter_map(|place| state.networks().get(&place.network));
         for network in networks {
             for subnet in &network.subnets {
                 let is_its = |it: &Address| it.network == network.id && subnet.contains(it.ip);

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedSecretOrConfig, AssignedTask, Assignment, CONTAINER_NAME_LABEL, Changes, ClusterState,
-    ContainerNetwork, DesiredState, Digest, SecretOrConfigRevision, Feature, Gate, Generation,
-    ImageReference, Labels, MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots,
+    ContainerNetwork, DesiredState, Digest, Feature, Gate, Generation, ImageReference, Labels,
+    MountKind, Node, NodeId, NodeState, OnPartition, Peer, PinnedSlots, SecretOrConfigRevision,
     Service, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus, VolumeCopy, plain_options,
     template::SERVICE_LABELS,
 };
@@ -251,7 +251,10 @@ fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
 /// The labels of a task's service, if one of its templates may use them.
 fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Labels> {
     let container = &task.spec.container;
-    let mut objects = container.secrets_and_configs.iter().filter_map(|it| state.secrets_and_configs().get(&it.id));
+    let mut objects = container
+        .secrets_and_configs
+        .iter()
+        .filter_map(|it| state.secrets_and_configs().get(&it.id));
     let is_used = container.templates().any(|(_, text)| text.contains(SERVICE_LABELS))
         || objects.any(|object| object.spec.has_templates);
     is_used.then(|| state.service(task.service))?.map(|service| &service.spec.labels)

@@ -143,7 +143,11 @@ pub fn decide(
     }
 }
 
-fn discover(me: NodeId, elapsed: Duration, neighbours: &BTreeMap<NodeId, Neighbour>) -> BootstrapStep {
+fn discover(
+    me: NodeId,
+    elapsed: Duration,
+    neighbours: &BTreeMap<NodeId, Neighbour>,
+) -> BootstrapStep {
     if let Some((via, cluster)) = best_member(neighbours.iter()) {
         return BootstrapStep::Join { via, cluster: cluster.id };
     }
@@ -158,7 +162,9 @@ fn bootstrap_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duratio
         return BOOTSTRAP_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
     }
     match neighbours.values().map(|neighbour| neighbour.first_seen).max() {
-        Some(last) => (DISCOVERY_PERIOD + jitter(me)).max(last.saturating_add(QUIET_PERIOD)).min(BOOTSTRAP_AFTER),
+        Some(last) => (DISCOVERY_PERIOD + jitter(me))
+            .max(last.saturating_add(QUIET_PERIOD))
+            .min(BOOTSTRAP_AFTER),
         None => BOOTSTRAP_AFTER + jitter(me),
     }
 }

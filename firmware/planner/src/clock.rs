@@ -35,7 +35,11 @@ pub fn running_since(state: &ClusterState, leader: NodeId, first_seen: Timestamp
     let is_bootstrap_node = state.cluster().is_some_and(|cluster| cluster.bootstrap_node == leader);
     let had_joined =
         state.node(leader).is_some_and(|node| first_seen.since(node.created_at) < JOIN_TIME);
-    if had_joined && !is_bootstrap_node { first_seen.min(state.clock_steps().end()) } else { first_seen }
+    if had_joined && !is_bootstrap_node {
+        first_seen.min(state.clock_steps().end())
+    } else {
+        first_seen
+    }
 }
 
 /// The step that is due. `clocks` has a reading of each reachable node, including the leader.

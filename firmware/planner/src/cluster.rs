@@ -56,7 +56,10 @@ impl Planner {
         // A pending task's reason can change when an earlier one takes resources or an address.
         let takes = plan.commands.iter().any(|command| {
             use Command::{AssignTask, SetEndpoint, SettleAttachedContainer};
-            matches!(command, AssignTask { .. } | SetEndpoint { .. } | SettleAttachedContainer { .. })
+            matches!(
+                command,
+                AssignTask { .. } | SetEndpoint { .. } | SettleAttachedContainer { .. }
+            )
         });
         if takes && self.add_waiting() { self.plan_once(state, heard, now) } else { plan }
     }
@@ -133,8 +136,9 @@ impl Planner {
         nodes.extend(judged.map(|(node, _)| *node));
         (self.verdicts, self.leaving, self.now) = (verdicts, leaving, now);
 
-        let mut may_have_room =
-            !nodes.is_empty() || !changes.tasks.is_empty() || before.attached_containers() != state.attached_containers();
+        let mut may_have_room = !nodes.is_empty()
+            || !changes.tasks.is_empty()
+            || before.attached_containers() != state.attached_containers();
         for change in &changes.services {
             may_have_room |= self.agenda.note_service(change);
         }

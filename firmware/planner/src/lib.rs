@@ -48,11 +48,11 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
+pub mod bootstrap;
 pub mod certificates;
 pub mod claim;
 pub mod clock;
 pub mod disks;
-pub mod bootstrap;
 pub mod health;
 pub mod ingress;
 pub mod local_ca;

@@ -52,7 +52,12 @@ pub(crate) fn judge(
     verdicts
 }
 
-fn verdict(node: &Node, heard: &SessionView, extended: Duration, draft: &mut Draft<'_>) -> NodeState {
+fn verdict(
+    node: &Node,
+    heard: &SessionView,
+    extended: Duration,
+    draft: &mut Draft<'_>,
+) -> NodeState {
     if node.has_left {
         // Any remaining heartbeats are part of its departure.
         return NodeState::Down;

@@ -103,9 +103,12 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let (mut witnesses, mut candidates): (Vec<_>, Vec<_>) =
         view.nodes.iter().partition(|node_info| node_info.node.description.is_witness);
     witnesses.retain(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
-    let nodes = candidates.iter().filter(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
+    let nodes = candidates
+        .iter()
+        .filter(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
     if nodes.count() >= 2 {
-        candidates.extend(witnesses.into_iter().min_by_key(|node_info| preference(view, node_info)));
+        candidates
+            .extend(witnesses.into_iter().min_by_key(|node_info| preference(view, node_info)));
     }
     let managers = candidates.iter().filter(|node_info| is_pinned_manager(node_info)).count();
     let could = candidates.iter().filter(|node_info| may_vote(node_info.node));
@@ -142,7 +145,8 @@ fn is_dead(node_info: &NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
 
 /// A non-voter must be ready to be promoted.
 fn is_eligible(node_info: &NodeInfo<'_>, is_voter: bool) -> bool {
-    may_vote(node_info.node) && (is_voter || (node_info.state == NodeState::Ready && !node_info.is_leaving))
+    may_vote(node_info.node)
+        && (is_voter || (node_info.state == NodeState::Ready && !node_info.is_leaving))
 }
 
 /// The sort key for voters, lowest first: pinned, leader, ready, already voting, not drained,

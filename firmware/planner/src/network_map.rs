@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClientCredential, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
-    Generation, AttachedContainer, MappedAuthority, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
-    MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, ServiceSpec, Task, TaskState,
-    template::Context,
+    AttachedContainer, Changes, ClientCredential, Cluster, ClusterState, ContainerNetwork,
+    DesiredState, Digest, Feature, Generation, MappedAttachedContainer, MappedAuthority,
+    MappedEndpoint, MappedNetwork, MappedNode, MappedTask, NetworkId, NetworkMap, Node, NodeState,
+    Service, ServiceSpec, Task, TaskState, template::Context,
 };
 
 use crate::{
@@ -22,7 +22,10 @@ const AFFINITY_LABEL: &str = "bramble.affinity";
 pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     let services = state.services().values();
     let tasks = state.tasks().values().filter_map(|task| Some((task.id, place(state, task)?)));
-    let credentials = state.credentials().iter().map(|(id, credential)| (*id, ClientCredential::clone(credential)));
+    let credentials = state
+        .credentials()
+        .iter()
+        .map(|(id, credential)| (*id, ClientCredential::clone(credential)));
     let networks = state.networks().values().map(|network| {
         let mapped = MappedNetwork {
             name: network.spec.name.clone(),
@@ -46,7 +49,11 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
             .filter_map(|service| Some((service.id, endpoint(state, service)?)))
             .collect(),
         floating_ip: state.cluster().and_then(|cluster| cluster.spec.floating_ip),
-        attached_containers: state.attached_containers().iter().map(|(id, it)| (*id, mapped_attached_container(state, it))).collect(),
+        attached_containers: state
+            .attached_containers()
+            .iter()
+            .map(|(id, it)| (*id, mapped_attached_container(state, it)))
+            .collect(),
         authority: state.cluster().and_then(authority),
         images: state.services().values().map(|it| (it.id, images(state, it))).collect(),
         key: state.cluster().and_then(|cluster| cluster.spec.key),
@@ -144,7 +151,10 @@ fn hostname(state: &ClusterState, task: &Task, node: &Node) -> String {
     context.expand(name).ok().filter(|name| *name != context.node.1).unwrap_or_default()
 }
 
-fn mapped_attached_container(state: &ClusterState, attached: &AttachedContainer) -> MappedAttachedContainer {
+fn mapped_attached_container(
+    state: &ClusterState,
+    attached: &AttachedContainer,
+) -> MappedAttachedContainer {
     let node = state.node(attached.node);
     MappedAttachedContainer {
         node: attached.node,

@@ -132,8 +132,14 @@ fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
             release_networks(view, node_info.id, draft);
             continue;
         }
-        let attached_containers = view.state.attached_containers().values().filter(|attached| attached.node == node_info.node.id);
-        attached_containers.for_each(|attached| draft.command(Command::RemoveAttachedContainer { id: attached.id }));
+        let attached_containers = view
+            .state
+            .attached_containers()
+            .values()
+            .filter(|attached| attached.node == node_info.node.id);
+        attached_containers.for_each(|attached| {
+            draft.command(Command::RemoveAttachedContainer { id: attached.id })
+        });
         let lost = view.state.tasks_on(node_info.node.id);
         for task in lost.filter(|task| !task.status.state.is_terminal()) {
             if view.state.is_kept_by_volume(task) {

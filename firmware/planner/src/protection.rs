@@ -35,8 +35,7 @@ pub(crate) fn reconcile(state: &ClusterState, draft: &mut Draft<'_>) {
 
 /// The services whose tasks depend on more than their own volumes.
 pub(crate) fn dependents(state: &ClusterState) -> impl Iterator<Item = &Service> {
-    let is_used =
-        state.protection().is_some() || state.volumes().path_volumes().next().is_some();
+    let is_used = state.protection().is_some() || state.volumes().path_volumes().next().is_some();
     let services = state.services().values().take_while(move |_| is_used).map(|service| &**service);
     services.filter(|service| {
         state.policy_of(&service.spec).is_some() || service.spec.task.bound_paths().next().is_some()

@@ -211,7 +211,9 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
     let name = match task.slot {
         Slot::Replica(number) => format!("{}.{number}", task.service_name),
         Slot::Node(slot) => match state.node(slot) {
-            Some(node_info) => format!("{} on {}", task.service_name, node_info.description.hostname),
+            Some(node_info) => {
+                format!("{} on {}", task.service_name, node_info.description.hostname)
+            }
             None => task.service_name.clone(),
         },
     };

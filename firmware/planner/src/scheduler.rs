@@ -190,7 +190,8 @@ fn create<'a>(
             TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
         let node_info = &view.nodes[index];
-        let is_left = view.state.data_node(service, request.slot).is_some_and(|it| it != node_info.id);
+        let is_left =
+            view.state.data_node(service, request.slot).is_some_and(|it| it != node_info.id);
         let source = is_left.then(|| view.volumes.sources(service, spec, request.slot).pop());
         let without =
             source.flatten().map(|it| format!(" without the data of its volume {}", it.name));

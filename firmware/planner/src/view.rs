@@ -16,8 +16,8 @@ use bramble_cluster::{
 };
 
 use crate::{
-    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::SessionView, tally::Tally,
-    timing::DOWN_AFTER,
+    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::SessionView,
+    tally::Tally, timing::DOWN_AFTER,
 };
 
 /// The size of the grouping cache.
@@ -103,7 +103,8 @@ impl<'a> View<'a> {
             ports: BTreeSet::new(),
             cluster: state,
         };
-        let mut nodes: Vec<NodeInfo<'a>> = state.nodes().values().map(|node| node_info(node)).collect();
+        let mut nodes: Vec<NodeInfo<'a>> =
+            state.nodes().values().map(|node| node_info(node)).collect();
         for service in state.services().values().filter(|it| host_ports(it).next().is_some()) {
             let tasks = tally.service(service.id);
             for node in tasks.claims.keys().chain(tasks.ending.keys()) {

@@ -10,8 +10,8 @@ use bramble_cluster::{
 };
 
 use crate::{
-    Contact, SessionView, Plan, Planner, assignment, may_alter_assignment, may_alter_map, network_map,
-    plan_cluster, rehearsal::stage::instant_report,
+    Contact, Plan, Planner, SessionView, assignment, may_alter_assignment, may_alter_map,
+    network_map, plan_cluster, rehearsal::stage::instant_report,
 };
 
 /// The maximum number of plans at one instant before planning counts as divergent.

@@ -154,7 +154,12 @@ impl RegistryServer {
             true => self.registry.layer(middleware::map_request(restrict)),
             false => self.registry,
         };
-        Ok(Opened { stream: Box::new(stream), client: Client::Credential(credential.id), router, end })
+        Ok(Opened {
+            stream: Box::new(stream),
+            client: Client::Credential(credential.id),
+            router,
+            end,
+        })
     }
 
     /// The router for a connection without TLS, which only local processes may use.
@@ -197,8 +202,12 @@ async fn authenticate(
     next: Next,
 ) -> Response {
     let credential = bearer_token(request.headers()).and_then(|token| {
-        bramble_control::credentials::find(&maps.borrow().credentials, &token, clock.credential_time())
-            .map(|it| it.is_read_only)
+        bramble_control::credentials::find(
+            &maps.borrow().credentials,
+            &token,
+            clock.credential_time(),
+        )
+        .map(|it| it.is_read_only)
     });
     let Some(is_read_only) = credential else {
         let message = "authentication required: run `docker login` with a client credential's token as the \

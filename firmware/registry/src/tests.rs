@@ -2,7 +2,7 @@
 //! behaviour.
 
 use axum::{body::Body, http::Request};
-use bramble_api::fixture::{TestResponse, Client, World};
+use bramble_api::fixture::{Client, TestResponse, World};
 use bramble_cluster::Digest;
 use bramble_control::credentials::token_digest;
 use serde_json::{Value, json};
@@ -66,7 +66,13 @@ impl Registry {
         digest
     }
 
-    async fn put(&self, repository: &str, reference: &str, kind: &str, document: &Value) -> TestResponse {
+    async fn put(
+        &self,
+        repository: &str,
+        reference: &str,
+        kind: &str,
+        document: &Value,
+    ) -> TestResponse {
         let path = format!("/v2/{repository}/manifests/{reference}");
         self.send("PUT", &path, &[("Content-Type", kind)], document.to_string().as_bytes()).await
     }
@@ -415,7 +421,12 @@ async fn deletion_takes_effect_immediately() {
 }
 
 /// Pushes an image with one file.
-async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &str) -> TestResponse {
+async fn push_image(
+    registry: &Registry,
+    repository: &str,
+    tag: &str,
+    content: &str,
+) -> TestResponse {
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_ustar();
     header.set_mode(0o644);

@@ -16,7 +16,7 @@ use std::{
 
 use bramble_api_types::disk::MountStatus;
 use bramble_cluster::{DiskSpec, DiskSpecs, NetworkMap, NodeId};
-use bramble_containers::{Supervisor, Layout};
+use bramble_containers::{Layout, Supervisor};
 use tokio::sync::{oneshot, watch};
 
 use self::mounts::Mounts;

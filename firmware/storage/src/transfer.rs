@@ -135,7 +135,7 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
 mod tests {
     use std::fs;
 
-    use bramble_containers::{Supervisor, Layout, VolumeStore};
+    use bramble_containers::{Layout, Supervisor, VolumeStore};
 
     use super::*;
 

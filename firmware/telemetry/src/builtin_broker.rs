@@ -6,7 +6,9 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_api_types::stack::{Base, StackSources};
-use bramble_cluster::{ClusterState, Command, SecretOrConfigKind, SecretOrConfigSpec, Feature, StackOwner};
+use bramble_cluster::{
+    ClusterState, Command, Feature, SecretOrConfigKind, SecretOrConfigSpec, StackOwner,
+};
 use bramble_config::MqttConfig;
 use bramble_control::{
     Control, ControlError,
@@ -119,8 +121,9 @@ fn claim(state: &ClusterState) -> Option<Command> {
 }
 
 fn update_login(state: &ClusterState, login: &str) -> Option<Command> {
-    let secret =
-        state.secret_or_config_by_name(SecretOrConfigKind::Secret, SECRET).filter(|_| has_signature(state))?;
+    let secret = state
+        .secret_or_config_by_name(SecretOrConfigKind::Secret, SECRET)
+        .filter(|_| has_signature(state))?;
     let content =
         with_login(str::from_utf8(&secret.spec.content).ok()?, login)?.into_bytes().into();
     let spec = Box::new(SecretOrConfigSpec { content, ..secret.spec.clone() });

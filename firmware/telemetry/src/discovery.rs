@@ -9,9 +9,9 @@ use serde_json::{Map, Value, json};
 use crate::{
     commands::{OFF, ON, PRESS},
     events::Event,
-    report::{NodeReport, CONDITIONS, NODE_STATES, bounded},
+    report::{CONDITIONS, NODE_STATES, NodeReport, bounded},
     topics::{
-        node_device, cluster_device, of_node, of_cluster, of_member, of_service, of_volume,
+        cluster_device, node_device, of_cluster, of_member, of_node, of_service, of_volume,
         service_device, volume_device,
     },
 };
@@ -128,15 +128,11 @@ pub(crate) fn node_config(node: NodeId, report: &NodeReport, is_commanded: bool)
     it.sensor("role", "Role", json!({"device_class": "enum", "options": roles}));
     it.sensor("version", "Version", json!({"entity_category": "diagnostic"}));
     let reboots = is_commanded && report.can_reboot;
-    it.control(
-        "button",
-        "reboot",
-        "Restart",
-        reboots.then(|| button(of_node(node, "set/reboot"))),
-    );
+    it.control("button", "reboot", "Restart", reboots.then(|| button(of_node(node, "set/reboot"))));
     if let Some(cluster) = report.cluster {
         let topic = of_member(cluster, node, "state");
-        let state_name = json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
+        let state_name =
+            json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
         let tasks = json!({"state_class": "measurement", "state_topic": topic});
         it.sensor("state", "State", state_name);
         it.sensor("tasks", "Tasks", tasks);
@@ -328,7 +324,10 @@ mod tests {
     fn a_node_has_only_the_controls_that_it_accepts() {
         let mut report = NodeReport { cluster: Some(CLUSTER), ..NodeReport::default() };
         let nothing = |platform: &str| json!({"platform": platform});
-        assert_eq!(*entity(&node_config(node(7), &report, false), "takes_tasks"), nothing("switch"));
+        assert_eq!(
+            *entity(&node_config(node(7), &report, false), "takes_tasks"),
+            nothing("switch")
+        );
         let machine = node_config(node(7), &report, true);
         assert_eq!(*entity(&machine, "reboot"), nothing("button"));
         let topic = of_member(CLUSTER, node(7), "set/tasks");

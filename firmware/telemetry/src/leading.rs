@@ -11,8 +11,8 @@ use crate::{
     offers::Offers,
     report::{cluster_state, member_state, service_state},
     topics::{
-        Subject, node_device, cluster_device, discovery as discovered, of_node, of_cluster,
-        of_member, of_service, service_device,
+        Subject, cluster_device, discovery as discovered, node_device, of_cluster, of_member,
+        of_node, of_service, service_device,
     },
 };
 

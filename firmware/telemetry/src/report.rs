@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{json::rfc3339, live::Problem, replication::Replication};
 use bramble_cluster::{
-    Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, Timestamp, UpdateState,
-    SensorReadings,
+    Availability, ClusterId, ClusterState, Node, NodeState, Role, SensorReadings, Service,
+    Timestamp, UpdateState,
 };
 use bramble_host::mailbox::Throttled;
 use serde_json::{Value, json};

@@ -16,7 +16,7 @@ use crate::{
     commands::{self, Command, CommandError},
     connection::Connection,
     discovery,
-    events::{Event, node_name, events_between},
+    events::{Event, events_between, node_name},
     leading,
     offers::Offers,
     outbox::Outbox,
@@ -164,7 +164,8 @@ impl<'a> Reporter<'a> {
                 self.publish_online();
                 self.outbox.start_over();
                 self.filters = topics::for_node(self.node, self.config.commands);
-                if let Some(cluster) = self.published.as_ref().and_then(|told| told.state.cluster()) {
+                if let Some(cluster) = self.published.as_ref().and_then(|told| told.state.cluster())
+                {
                     self.filters.extend(topics::for_leader(cluster.id, self.config.commands));
                 }
                 self.publish_node();
@@ -316,8 +317,11 @@ impl<'a> Reporter<'a> {
                 self.outbox.clear_state(&topic);
             }
         }
-        self.published =
-            Some(Published { state: Arc::clone(&state), topics, has_problems: !problems.is_empty() });
+        self.published = Some(Published {
+            state: Arc::clone(&state),
+            topics,
+            has_problems: !problems.is_empty(),
+        });
     }
 
     /// Leaves the cluster topics to the next leader.

@@ -35,7 +35,8 @@ impl Ignore {
     pub fn is_ignored(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         let directories: Vec<&str> = ends.map(|end| &path[..end]).collect();
-        let is_about = |pattern: &Pattern| directories.iter().any(|directory| pattern.matches(directory));
+        let is_about =
+            |pattern: &Pattern| directories.iter().any(|directory| pattern.matches(directory));
         let last = self.0.iter().rev().find(|(pattern, _)| is_about(pattern));
         last.is_some_and(|(_, is_kept)| !is_kept)
     }

@@ -11,8 +11,8 @@ use bramble_cluster::{
     Ulimit, chain,
 };
 use bramble_containers::{
-    ContainerFile, ContainerRequest, Device, MIN_MEMORY, Namespace, NetworkMode, OwnNetwork,
-    Owner, Privileges, Sharing, check_request,
+    ContainerFile, ContainerRequest, Device, MIN_MEMORY, Namespace, NetworkMode, OwnNetwork, Owner,
+    Privileges, Sharing, check_request,
     logs::{Destination, LogSource},
 };
 

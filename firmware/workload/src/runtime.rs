@@ -4,7 +4,7 @@ use std::{io, net::IpAddr, path::PathBuf};
 
 use bramble_cluster::{ContainerId, Digest, chain};
 use bramble_containers::{
-    CreateError, Supervisor, NetworkMode, OwnNetwork, Owner, QuotaError, limit_size, logs::LogStore,
+    CreateError, NetworkMode, OwnNetwork, Owner, QuotaError, Supervisor, limit_size, logs::LogStore,
 };
 use bramble_images::{ImageStore, RootfsError};
 use bramble_network::RESOLVER_INSIDE;

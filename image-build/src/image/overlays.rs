@@ -86,7 +86,8 @@ impl Overlays {
             let is_overlay = path.extension().is_some_and(|kind| kind == "dtso" || kind == "dtbo");
             ensure!(!is_overlay || listed.contains(&file), "{file} is missing from overlays.toml");
         }
-        let exemptions: BTreeMap<String, Exemption> = parse(&directory.join("unbound-devices.toml"))?;
+        let exemptions: BTreeMap<String, Exemption> =
+            parse(&directory.join("unbound-devices.toml"))?;
         let mut exempt = BTreeSet::new();
         for (name, exemption) in exemptions {
             ensure!(!exemption.reason.is_empty(), "unbound-devices.toml: [{name}] has no reason");

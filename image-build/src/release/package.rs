@@ -190,7 +190,10 @@ mod tests {
             fs::read(out).unwrap()
         };
         let out = directory.path().join("first.deb");
-        assert!(package(&out) == package(&directory.path().join("second.deb")), "it is reproducible");
+        assert!(
+            package(&out) == package(&directory.path().join("second.deb")),
+            "it is reproducible"
+        );
         let mut files = Tree::default();
         files.unpack(&out).unwrap();
         assert_eq!(files.expect("usr/bin/bramble").unwrap(), b"a program");

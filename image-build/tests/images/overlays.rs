@@ -49,7 +49,8 @@ fn overlay(built: &Built, name: &str) -> Vec<u8> {
 fn source(built: &Built, tree: &str, overlays: &[&str]) -> String {
     let directory = tempfile::tempdir().unwrap();
     let run = |program: &str, arguments: &[&str]| {
-        let output = Command::new(program).args(arguments).current_dir(&directory).output().unwrap();
+        let output =
+            Command::new(program).args(arguments).current_dir(&directory).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };

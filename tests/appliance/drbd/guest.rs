@@ -16,9 +16,9 @@ use tempfile::TempDir;
 use crate::{
     card::Card,
     command::{given, run, wait_at},
-    rng::fresh_seed,
     faulty_card::{Disk, FaultyCard},
     machine::Model,
+    rng::fresh_seed,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(180);

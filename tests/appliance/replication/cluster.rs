@@ -18,7 +18,7 @@ use serde_json::Value;
 use super::{ledger::Ledger, probe, witness::Witness};
 use crate::{
     command::{both, given, run, wait_at},
-    computer::{Computer, ADMIN_CONFIG},
+    computer::{ADMIN_CONFIG, Computer},
     dhcp,
     faulty_card::Disk,
     machine::{Machine, Settings},
@@ -177,8 +177,9 @@ impl Cluster {
     /// The response of a node's API; empty if the request fails.
     pub fn fetch(&self, node: u8, path: &str) -> String {
         let (directory, seconds) = (self.computer.directory.display(), POLL_TIMEOUT.as_secs());
-        let options =
-            format!("--fail --max-time {seconds} --cert {directory}/cert.pem --key {directory}/key.pem");
+        let options = format!(
+            "--fail --max-time {seconds} --cert {directory}/cert.pem --key {directory}/key.pem"
+        );
         let url = format!("https://{}:2376{path}", dhcp::address(node));
         self.computer.browse(&url, &options.split(' ').collect::<Vec<_>>()).1
     }

@@ -9,9 +9,9 @@ use super::{
     workload::{UPLOADS, VOLUME},
 };
 use crate::{
-    rng::Rng,
     faulty_card::Disk,
     machine::{API_READY, BOOT, Machine},
+    rng::Rng,
 };
 
 /// The node that keeps its data on a USB disk, in runs that unplug it.

@@ -14,7 +14,7 @@ use super::{
     ledger::MARKER,
     workload::{PLAIN, REPLICATED, VOLUME, service},
 };
-use crate::{rng::fresh_seed, qmp::End};
+use crate::{qmp::End, rng::fresh_seed};
 
 /// The volume of `./files` in the stack `site`.
 const DIRECTORY: &str = "site.files";

@@ -8,7 +8,7 @@ use super::{
     cluster::Cluster,
     workload::{PLAIN, VOLUME},
 };
-use crate::{rng::fresh_seed, facts::written, faulty_card::Disk};
+use crate::{facts::written, faulty_card::Disk, rng::fresh_seed};
 
 /// Long enough for the volume's file system, and then the card's, to write back.
 const REST: Duration = Duration::from_secs(45);

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     command::{given, wait_for},
-    rng::fresh_seed,
     machine::{API_READY, BOOT},
+    rng::fresh_seed,
 };
 
 /// The timeout for a drain, and for a trial boot.

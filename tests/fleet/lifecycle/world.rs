@@ -321,7 +321,10 @@ impl Drop for World {
             );
             let seconds = figures::length("BRAMBLE_LIFECYCLE_HOLD", 0);
             if seconds > 0 {
-                println!("the lab stays up for {seconds} s in {}", self.lab().directory().display());
+                println!(
+                    "the lab stays up for {seconds} s in {}",
+                    self.lab().directory().display()
+                );
                 thread::sleep(Duration::from_secs(seconds));
             }
         }

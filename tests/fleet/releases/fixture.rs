@@ -84,7 +84,8 @@ impl Fixture {
         let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fixtures");
         let output = tar(&lab, &directory, name).arg("--extract").output().unwrap();
         assert!(output.status.success(), "{}", both(&output));
-        let report = serde_json::from_slice(&fs::read(lab.directory().join(REPORT)).unwrap()).unwrap();
+        let report =
+            serde_json::from_slice(&fs::read(lab.directory().join(REPORT)).unwrap()).unwrap();
         Self { lab, report }
     }
 

@@ -87,7 +87,8 @@ impl Journal {
     /// Moves the tag to a new version, and returns its number.
     pub(super) fn publish(&self, behaviour: &str) -> usize {
         let (lab, version) = (&self.project.lab, self.versions.fetch_add(1, Ordering::Relaxed) + 1);
-        let archive = images::write(&images::journal(version, behaviour), "journal", lab.directory());
+        let archive =
+            images::write(&images::journal(version, behaviour), "journal", lab.directory());
         let mut copy = lab.on_node(1, "skopeo");
         copy.args(["--insecure-policy", "copy", "--preserve-digests", "--dest-tls-verify=false"]);
         let output = copy
@@ -155,8 +156,8 @@ impl Journal {
 
     /// Returns the response of the next node, and the version that sent it.
     fn request(&self, query: &str) -> Option<(String, usize)> {
-        let node = 1 + self.sent.fetch_add(1, Ordering::Relaxed) / 2
-            % usize::from(self.project.lab.nodes);
+        let node =
+            1 + self.sent.fetch_add(1, Ordering::Relaxed) / 2 % usize::from(self.project.lab.nodes);
         let address: SocketAddr = format!("10.67.0.{node}:8080").parse().unwrap();
         let connection = on(&self.client, move || {
             TcpStream::connect_timeout(&address, Duration::from_millis(300))

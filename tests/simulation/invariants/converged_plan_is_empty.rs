@@ -14,7 +14,11 @@ const NAME: &str = "converged_plan_is_empty";
 const ROUNDS: usize = 40;
 
 /// Plans at one instant until there is nothing to plan.
-pub(in super::super) fn settles(state: &ClusterState, heard: &SessionView, now: Timestamp) -> Verdict {
+pub(in super::super) fn settles(
+    state: &ClusterState,
+    heard: &SessionView,
+    now: Timestamp,
+) -> Verdict {
     let (mut state, mut heard) = (state.clone(), heard.clone());
     let mut last = String::new();
     for _ in 0..ROUNDS {

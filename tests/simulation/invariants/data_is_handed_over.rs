@@ -4,7 +4,7 @@
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::node::{SimulatedNode, Container};
+use crate::node::{Container, SimulatedNode};
 
 const NAME: &str = "data_is_handed_over";
 /// The volume that the workload passes from service to service.

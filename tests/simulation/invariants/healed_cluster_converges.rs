@@ -16,7 +16,7 @@ use super::{
     verdict::{Verdict, broken},
 };
 use crate::{
-    node::{SimulatedNode, Process},
+    node::{Process, SimulatedNode},
     world::{World, newest},
 };
 

@@ -1,7 +1,7 @@
 //! **Incremental planning is exact.** Each plan equals that of a fresh planner.
 
 use bramble_cluster::{ClusterState, Timestamp};
-use bramble_planner::{SessionView, Plan, Planner};
+use bramble_planner::{Plan, Planner, SessionView};
 
 use super::verdict::{Violation, broken};
 

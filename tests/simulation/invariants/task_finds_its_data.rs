@@ -54,7 +54,12 @@ impl Ledger {
     }
 
     /// Fails if the product has just deleted the last complete copy of a lineage.
-    pub(crate) fn deleted(&self, nodes: &[SimulatedNode], lineage: VolumeId, writes: u64) -> Verdict {
+    pub(crate) fn deleted(
+        &self,
+        nodes: &[SimulatedNode],
+        lineage: VolumeId,
+        writes: u64,
+    ) -> Verdict {
         let mut copies = nodes.iter().flat_map(|node| node.disk.0.values());
         if self.destroyed.contains(&lineage)
             || copies.any(|it| it.lineage == lineage && it.writes >= writes)

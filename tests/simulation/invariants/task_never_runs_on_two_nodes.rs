@@ -14,7 +14,7 @@ use super::{
     change::Change,
     verdict::{Verdict, broken},
 };
-use crate::node::{SimulatedNode, Place, Process};
+use crate::node::{Place, Process, SimulatedNode};
 
 const NAME: &str = "task_never_runs_on_two_nodes";
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::node::{SimulatedNode, Place};
+use crate::node::{Place, SimulatedNode};
 
 const NAME: &str = "task_starts_once";
 

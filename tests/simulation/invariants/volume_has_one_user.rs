@@ -5,7 +5,7 @@
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::node::{SimulatedNode, Process};
+use crate::node::{Process, SimulatedNode};
 
 const NAME: &str = "volume_has_one_user";
 

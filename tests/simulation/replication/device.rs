@@ -177,7 +177,11 @@ impl Site {
         }
     }
 
-    fn write(&mut self, place @ (host, volume): Place, onto: Contents) -> Result<Contents, Violation> {
+    fn write(
+        &mut self,
+        place @ (host, volume): Place,
+        onto: Contents,
+    ) -> Result<Contents, Violation> {
         // A fenced primary may still read old data, but cannot complete a write.
         if self.hosts[host].id == self.volume(volume).node {
             self.check_contents(place, onto)?;

@@ -10,7 +10,7 @@ use bramble_cluster::{
     format::SchemaCapabilities,
 };
 use bramble_planner::{
-    Contact, SessionView, Planner,
+    Contact, Planner, SessionView,
     volumes::mirror::{Link, Memory, Step},
 };
 
@@ -18,7 +18,7 @@ use super::{
     Counts, Weakening,
     history::{Contents, History},
 };
-use crate::{Violation, Options, Random, invariants::Verdict, world::World};
+use crate::{Options, Random, Violation, invariants::Verdict, world::World};
 
 /// The sizes of the volumes. A larger one takes longer to resync.
 pub(super) const SIZES: [u64; 3] = [32 << 20, 64 << 20, 256 << 20];
@@ -161,7 +161,11 @@ impl Site {
             planner: Planner::default(),
             proposals: BTreeMap::new(),
         };
-        site.commit(vec![world.bootstrap_command(), service(), Command::Volume(VolumeCommand::Track)]);
+        site.commit(vec![
+            world.bootstrap_command(),
+            service(),
+            Command::Volume(VolumeCommand::Track),
+        ]);
         site.hosts = (0..site.random.between(2, 3)).map(|_| site.admit()).collect();
         site.hosts[0].copies.iter_mut().for_each(|copy| copy.plain = Some(0));
         for node in Vec::from_iter(site.state.nodes().keys().copied()) {

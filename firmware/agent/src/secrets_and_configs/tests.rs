@@ -94,7 +94,8 @@ fn templates_can_use_the_task_environment_and_secrets() {
 
 #[test]
 fn errors_do_not_leak_secret_content() {
-    let (secret, config) = (file(SecretOrConfigKind::Secret, 1, "a"), file(SecretOrConfigKind::Config, 1, "a"));
+    let (secret, config) =
+        (file(SecretOrConfigKind::Secret, 1, "a"), file(SecretOrConfigKind::Config, 1, "a"));
     let refused = |file: &SecretOrConfigFile| {
         made(&task(vec![file.clone()]), &known(&[(file, "{{hunter2}}", true)])).unwrap_err()
     };

@@ -126,7 +126,8 @@ impl World {
     /// Accepts the next connection to manager `number` and reads its hello.
     async fn asked(&mut self, number: usize) -> Leading {
         let incoming = &mut self.nodes[number - 1].incoming;
-        let stream = timeout(TIMEOUT, incoming.recv()).await.expect("in time").expect("a connection");
+        let stream =
+            timeout(TIMEOUT, incoming.recv()).await.expect("in time").expect("a connection");
         let (sender, mut receiver) = leader_side(stream);
         let hello = match receiver.receive().await {
             Ok(Some(NodeMessage::Hello(hello))) => hello,

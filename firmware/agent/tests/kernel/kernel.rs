@@ -2,8 +2,8 @@
 
 #![cfg(test)]
 
-mod test_node;
 mod leader;
+mod test_node;
 
 mod lifecycle;
 mod partition;

@@ -17,8 +17,8 @@ use nix::{
 };
 
 use crate::{
-    test_node::{TestNode, IMAGE, TIMEOUT, add_image, load_image, pid, session, store},
     leader::Leader,
+    test_node::{IMAGE, TIMEOUT, TestNode, add_image, load_image, pid, session, store},
 };
 
 fn kill_container(pid: u32) {

@@ -30,7 +30,8 @@ async fn a_partitioned_node_stops_only_at_most_once_tasks() {
     leader.answers.store(false, Ordering::SeqCst);
     let cut = Instant::now();
     let mut containers = agent.supervisor().containers();
-    let gone = containers.wait_for(|_| [2, 3].iter().all(|it| pid(agent.supervisor(), *it).is_none()));
+    let gone =
+        containers.wait_for(|_| [2, 3].iter().all(|it| pid(agent.supervisor(), *it).is_none()));
     tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
     let took = cut.elapsed();
     println!("cut off -> tasks that must not run twice ended: {took:?}");

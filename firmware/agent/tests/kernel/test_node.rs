@@ -19,8 +19,8 @@ use bramble_cluster::{
     TaskId, TaskSpec, TaskStatus,
 };
 use bramble_containers::{
-    ContainerRequest, ContainerState, Supervisor, Layout, NetworkMode, Owner, Privileges, Share,
-    Sharing,
+    ContainerRequest, ContainerState, Layout, NetworkMode, Owner, Privileges, Share, Sharing,
+    Supervisor,
 };
 use bramble_host::Sources;
 use bramble_images::{FileContent, ImageBuilder, ImageStore, ImageStoreOptions};
@@ -33,7 +33,7 @@ use nix::{
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
-use crate::leader::{SessionListener, Leader};
+use crate::leader::{Leader, SessionListener};
 
 /// The timeout for every step of these tests.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,7 +62,8 @@ impl TestNode {
         let directory = tempfile::tempdir().expect("a directory");
         let number = NODES.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
-        let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
+        let layout =
+            Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         let mut command = Command::new(STAND_IN);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
         let supervisor = command.spawn().expect("a supervisor");
@@ -71,7 +72,10 @@ impl TestNode {
         let (listener, incoming) = mpsc::channel(8);
         let blobs: Dial =
             Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
-        (Self { layout, images, image, listener, blobs, supervisor, directory }, SessionListener { incoming })
+        (
+            Self { layout, images, image, listener, blobs, supervisor, directory },
+            SessionListener { incoming },
+        )
     }
 
     pub(crate) async fn connect(&self) -> Supervisor {
@@ -253,11 +257,11 @@ impl Drop for TestNode {
 /// The PID of a task's container, if it is running.
 pub(crate) fn pid(supervisor: &Supervisor, number: u128) -> Option<u32> {
     let id = TaskId::from_random(number);
-    supervisor.list().into_iter().find(|status| status.id == id.into()).and_then(|status| match status
-        .state
-    {
-        ContainerState::Running { pid, .. } => Some(pid),
-        _ => None,
+    supervisor.list().into_iter().find(|status| status.id == id.into()).and_then(|status| {
+        match status.state {
+            ContainerState::Running { pid, .. } => Some(pid),
+            _ => None,
+        }
     })
 }
 

@@ -3,9 +3,8 @@
 use std::{ffi::OsString, process::ExitCode};
 
 use bramble_containers::{
-    Layout,
+    Layout, oci,
     supervisor::{self, SupervisorOptions},
-    oci,
 };
 
 fn main() -> ExitCode {

@@ -1,7 +1,8 @@
 use std::{collections::BTreeMap, fs};
 
 use bramble_cluster::{
-    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport, format::SchemaCapabilities,
+    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport,
+    format::SchemaCapabilities,
 };
 use bramble_control::backups;
 use serde_json::json;
@@ -34,8 +35,7 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
         assert!(films.contains("films is not protected") && films.contains("same disk"), "{films}");
         assert!(mail.contains("mail") && mail.contains("mounted"), "{mail}");
     }
-    let listed =
-        world.node(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
+    let listed = world.node(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
     assert!(listed.json()["Backups"][0]["File"].as_str().unwrap().starts_with("songs-"));
     let storage = world.node(2).get("/bramble/storage").await.json();
     assert!(storage["Volumes"].to_string().contains("volume mail is not backed up"), "{storage}");

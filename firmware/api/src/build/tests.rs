@@ -34,7 +34,8 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
     assert_eq!(messages[0]["stream"], "Step 1/6 : FROM scratch\n");
     let output_lines: Vec<_> = messages.iter().filter_map(|line| line["stream"].as_str()).collect();
     assert!(
-        output_lines.ends_with(&["Successfully tagged mine:2\n", "Successfully tagged mine:latest\n"]),
+        output_lines
+            .ends_with(&["Successfully tagged mine:2\n", "Successfully tagged mine:latest\n"]),
         "{output_lines:?}"
     );
     let id = messages.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("an id");
@@ -166,7 +167,8 @@ async fn invalid_builds_are_rejected_with_a_reason() {
     let missing = node.send("POST", "/build?q=1", context(&file)).await;
     let messages = lines(&missing.body);
     assert_eq!(
-        messages[0]["stream"], "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
+        messages[0]["stream"],
+        "Step 1/1 : FROM localhost:1/none\nPulling localhost:1/none:latest\n",
         "a quiet client gets the earlier output"
     );
     assert_eq!(messages[1]["errorDetail"]["code"], 1);

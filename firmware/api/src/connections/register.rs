@@ -91,7 +91,12 @@ impl ConnectionTable {
     }
 
     /// Records the start of a request.
-    pub(super) fn begin(&mut self, number: Number, activity: Activity, now: Instant) -> Result<(), Full> {
+    pub(super) fn begin(
+        &mut self,
+        number: Number,
+        activity: Activity,
+        now: Instant,
+    ) -> Result<(), Full> {
         let Some(entry) = self.entries.get(&number) else { return Err(Full) };
         if activity == Activity::Streaming {
             let client = entry.client.clone();

@@ -157,9 +157,7 @@ fn refused(container: &str, error: &FilesError) -> ControlError {
         FilesError::Missing { path } => ControlError::Missing(format!(
             "Could not find the file {path} in container {container}"
         )),
-        FilesError::Io { source, .. } if is_invalid_archive(source) => {
-            ControlError::invalid(error)
-        }
+        FilesError::Io { source, .. } if is_invalid_archive(source) => ControlError::invalid(error),
         FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
         _ => ControlError::invalid(error),
     }

@@ -2,7 +2,7 @@
 
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::ContainerId;
-use bramble_containers::{HealthStatus, Health, Probe};
+use bramble_containers::{Health, HealthStatus, Probe};
 use bramble_control::Control;
 use serde_json::{Value, json};
 

@@ -55,7 +55,8 @@ fn labels<'a>(listed: &'a Listed, node: &'a str) -> Vec<(&'static str, String)> 
         ("image", listed.image.clone()),
         ("container_label_com_docker_swarm_node_id", node.to_owned()),
     ];
-    let present = LABELS.iter().filter_map(|(name, label)| Some((*name, listed.labels.get(*label)?)));
+    let present =
+        LABELS.iter().filter_map(|(name, label)| Some((*name, listed.labels.get(*label)?)));
     labels.extend(present.map(|(name, value)| (name, value.clone())));
     labels
 }

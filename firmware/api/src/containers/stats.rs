@@ -81,7 +81,8 @@ async fn sample(control: &Control, id: &str) -> Sample {
 }
 
 fn to_json(id: &str, name: &str, before: &Sample, now: &Sample) -> Value {
-    let instant = |look: &Sample| look.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
+    let instant =
+        |look: &Sample| look.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
     let usage = &now.usage;
     let mut stats = json!({
         "read": instant(now),
@@ -208,8 +209,7 @@ mod tests {
         let number = |path: &str| stats.pointer(path).and_then(Value::as_f64).unwrap_or(0.0);
         let used = number("/cpu_stats/cpu_usage/total_usage")
             - number("/precpu_stats/cpu_usage/total_usage");
-        let node =
-            number("/cpu_stats/system_cpu_usage") - number("/precpu_stats/system_cpu_usage");
+        let node = number("/cpu_stats/system_cpu_usage") - number("/precpu_stats/system_cpu_usage");
         used / node * number("/cpu_stats/online_cpus") * 100.0
     }
 

@@ -43,8 +43,10 @@ pub(super) async fn top(
 ) -> Result<Json<Value>, ApiError> {
     let columns = columns(parameters.get("ps_args").unwrap_or(DEFAULT_ARGUMENTS))?;
     let run = Subject::find(&control, &id)?.running()?;
-    let host =
-        HostInfo { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };
+    let host = HostInfo {
+        now: now(),
+        memory_bytes: control.node.facts().description.resources.memory_bytes,
+    };
     let processes = control.containers.processes(run).await;
     let row = |process| columns.iter().map(|it| (it.value)(process, &host)).collect::<Vec<_>>();
     let titles: Vec<&str> = columns.iter().map(|column| column.title.as_str()).collect();

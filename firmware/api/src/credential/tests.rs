@@ -94,8 +94,9 @@ async fn metrics_credentials_match_nothing_that_an_older_node_checks() {
     let request = json!({"name": "prometheus", "days": 1});
     let bundle = world.node(2).post("/bramble/metrics/credentials", &request).await.json();
     let (state, token) = (world.state(), bundle["token"].as_str().expect("a token"));
-    let credential =
-        bramble_cluster::ClientCredential::clone(state.credential_by_name("prometheus").expect("issued"));
+    let credential = bramble_cluster::ClientCredential::clone(
+        state.credential_by_name("prometheus").expect("issued"),
+    );
     assert_eq!((credential.key, credential.token), (bramble_cluster::Digest::default(), None));
     let all = [(credential.id, credential.clone())].into();
     let is_valid =

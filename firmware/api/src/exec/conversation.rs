@@ -113,11 +113,17 @@ impl Source {
 
 /// Copies the streams until the process exits. Output is drained even without a client, so the
 /// process never blocks.
-pub(super) async fn run_session(streams: Streams, client: Option<Line>, is_framed: bool, exec: &Exec) {
+pub(super) async fn run_session(
+    streams: Streams,
+    client: Option<Line>,
+    is_framed: bool,
+    exec: &Exec,
+) {
     let (read_half, write_half) = client.map(split).unzip();
     let Streams { input, mut sources, terminal } = streams;
     // The keys were validated when the exec was created.
-    let keys = terminal.as_ref().and_then(|_| DetachDetector::parse(&exec.request.detach_keys).ok());
+    let keys =
+        terminal.as_ref().and_then(|_| DetachDetector::parse(&exec.request.detach_keys).ok());
     let typing = async {
         if let (Some(client), Some(mut input)) = (read_half, input) {
             if copy_input(client, &mut input, keys).await {

@@ -13,7 +13,7 @@ use bramble_control::{
     images::{catalog::Scope, push},
     peer::{self, Call},
 };
-use bramble_images::{Published, PushStep, PushProgress};
+use bramble_images::{Published, PushProgress, PushStep};
 use serde_json::{Value, json};
 
 use super::{credentials, layer_progress::LayerProgress};

@@ -18,8 +18,7 @@ async fn logs_from_all_nodes_are_merged_in_order() {
     node.logs.insert(one, vec![line(1, "a"), line(3, "c")]);
     world.add_node(2, node);
     let mut node = FakeNode::new(3);
-    node
-        .logs
+    node.logs
         .insert(two, vec![line(2, "b"), LogEntry { stream: LogStream::Error, ..line(4, "d") }]);
     world.add_node(3, node);
     let both = "stdout=1&stderr=1";

@@ -139,8 +139,7 @@ async fn invalid_networks_are_rejected_without_changes() {
     let world = World::new(1);
     let node = world.node(1);
     let config = |config: Value| json!({"Driver": "default", "Options": {}, "Config": [config]});
-    create_network(&node, &overlay("back", "IPAM", config(json!({"Subnet": "10.9.0.0/24"}))))
-        .await;
+    create_network(&node, &overlay("back", "IPAM", config(json!({"Subnet": "10.9.0.0/24"})))).await;
     let ipam = |value| overlay("new", "IPAM", config(value));
     let mut ingress = overlay("new", "EnableIPv6", json!(true));
     ingress["Ingress"] = json!(true);
@@ -190,8 +189,7 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
         text.parse().expect("it is written as one")
     };
     assert!(subnet(0).is_ipv4() && !subnet(1).is_ipv4());
-    let service =
-        create(&node, &with("/TaskTemplate/Networks", json!([{"Target": "back"}]))).await;
+    let service = create(&node, &with("/TaskTemplate/Networks", json!([{"Target": "back"}]))).await;
     let task = world.run_task(service, 1, 1);
     let network = node.get("/networks/back").await.json();
     let container = &network["Containers"][task.to_string()];

@@ -6,7 +6,7 @@ mod layout;
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{TestResponse, Client, World, unique},
+    fixture::{Client, TestResponse, World, unique},
     routes::Permission,
 };
 

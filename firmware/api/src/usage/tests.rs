@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use bramble_cluster::{ServiceId, SensorReadings};
+use bramble_cluster::{SensorReadings, ServiceId};
 use bramble_control::usage_history::{SAMPLES, ServiceSample, UsageHistory, UsageReport};
 
 use crate::fixture::{World, create, web};

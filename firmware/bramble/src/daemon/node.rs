@@ -25,7 +25,9 @@ use bramble_control::{
     Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
     operating_system::Power, password::PasswordVerifier,
 };
-use bramble_engine::{Engine, EnvironmentSource, Networks, Options as EngineOptions, NetworkEnvironment};
+use bramble_engine::{
+    Engine, EnvironmentSource, NetworkEnvironment, Networks, Options as EngineOptions,
+};
 use bramble_host::{Sources, boot::Report, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::Manager;
@@ -272,7 +274,18 @@ async fn start(
     let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone())
         .with_host_config(daemon.config.as_deref().filter(|_| !daemon.appliance));
     let warnings = warnings.clone();
-    Ok(Components { supervisor, engine, links, images, peering, manager, agent, restart, warnings, os })
+    Ok(Components {
+        supervisor,
+        engine,
+        links,
+        images,
+        peering,
+        manager,
+        agent,
+        restart,
+        warnings,
+        os,
+    })
 }
 
 /// Provides the addresses and ports that local networks must not conflict with.

@@ -8,7 +8,7 @@ use hyper::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Client, Query, Refused, write_body, escape, is_not_found};
+use super::{Client, Query, Refused, escape, is_not_found, write_body};
 
 /// How long to wait for quorum.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);

@@ -12,7 +12,7 @@ use ring::digest::{Context, Digest, SHA256};
 
 use super::{
     disk::Disk,
-    image::{Image, ImageError, CHUNK_BYTES},
+    image::{CHUNK_BYTES, Image, ImageError},
 };
 
 /// Bytes between flushes, which keep the progress display accurate.

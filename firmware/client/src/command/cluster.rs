@@ -1,7 +1,7 @@
 //! `bramble cluster …`
 
-mod credential;
 mod backup;
+mod credential;
 pub(super) mod recovery_key;
 
 use std::path::PathBuf;

@@ -4,7 +4,9 @@ use std::io::{self, IsTerminal, Read};
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{
-    secret_or_config::{SecretOrConfig as ApiSecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec},
+    secret_or_config::{
+        SecretOrConfig as ApiSecretOrConfig, SecretOrConfigCreated, SecretOrConfigSpec,
+    },
     stack::ObjectKind,
 };
 use clap::Subcommand;
@@ -76,10 +78,15 @@ impl SecretOrConfig {
         let path = |name: &str| format!("/{kind}s/{}", escape(name));
         match self {
             Self::Create { name, file, labels: given, template_driver } => {
-                let spec = SecretOrConfigSpec { name, labels: labels(&given), ..SecretOrConfigSpec::default() };
+                let spec = SecretOrConfigSpec {
+                    name,
+                    labels: labels(&given),
+                    ..SecretOrConfigSpec::default()
+                };
                 let spec = spec.with_content(&read(&file)?).with_templating(template_driver);
                 let path = format!("/{kind}s/create");
-                let created: SecretOrConfigCreated = client.post(&path, &Query::new(), &spec).await?;
+                let created: SecretOrConfigCreated =
+                    client.post(&path, &Query::new(), &spec).await?;
                 print(&format!("{}\n", created.id))
             }
             Self::Ls { filters, format } => {

@@ -82,12 +82,17 @@ async fn open(client: &Client) -> Result<Lines> {
 }
 
 async fn next(lines: &mut Lines) -> Result<Change> {
-    let change = timeout(READ_TIMEOUT, lines.next()).await.context("the node did not respond")??;
+    let change =
+        timeout(READ_TIMEOUT, lines.next()).await.context("the node did not respond")??;
     change.context("the node closed the stream")
 }
 
 /// Forwards changes, and reconnects when the stream stalls.
-async fn follow(client: &Client, mut lines: Lines, news: mpsc::Sender<StreamEvent>) -> Result<Infallible> {
+async fn follow(
+    client: &Client,
+    mut lines: Lines,
+    news: mpsc::Sender<StreamEvent>,
+) -> Result<Infallible> {
     loop {
         // A timeout does not mean the node is down: without a leader it has no changes to send.
         while let Ok(change) = next(&mut lines).await {

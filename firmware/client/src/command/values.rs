@@ -1,8 +1,8 @@
 //! Parsers for command-line values in Docker's syntax.
 
-pub(super) mod secret_or_config;
 pub(super) mod mount;
 pub(super) mod port;
+pub(super) mod secret_or_config;
 
 use std::{collections::BTreeMap, path::Path};
 

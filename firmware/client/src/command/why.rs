@@ -29,7 +29,8 @@ impl Why {
             Some(name) => Query::new().with("of", resolve(client, name).await?),
             None => Query::new(),
         };
-        let why: Explanation = client.get("/bramble/why", &query.with_flag("backups", true)).await?;
+        let why: Explanation =
+            client.get("/bramble/why", &query.with_flag("backups", true)).await?;
         self.format.print(&why, || print(&describe(&why, Timestamp::now())))
     }
 }

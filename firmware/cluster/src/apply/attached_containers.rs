@@ -4,13 +4,18 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Address, Applied, ClusterState, ContainerId, AttachedContainer, OverlayAttachment, Kind, NetworkId, NodeId,
-    NodeState, Outcome, Rejection, Version, limits, rejection::check_version, validate,
+    Address, Applied, AttachedContainer, ClusterState, ContainerId, Kind, NetworkId, NodeId,
+    NodeState, Outcome, OverlayAttachment, Rejection, Version, limits, rejection::check_version,
+    validate,
 };
 
 impl ClusterState {
     /// Adds or updates a standalone container. It keeps the addresses that are still valid.
-    pub(super) fn put_attached_container(&mut self, wanted: &AttachedContainer, stamp: Stamp) -> Outcome {
+    pub(super) fn put_attached_container(
+        &mut self,
+        wanted: &AttachedContainer,
+        stamp: Stamp,
+    ) -> Outcome {
         let node = self.node(wanted.node).filter(|node| !node.has_left);
         node.ok_or_else(|| self.no_node(wanted.node))?;
         validate::attached_container(wanted)?;
@@ -46,7 +51,12 @@ impl ClusterState {
         self.check_addresses(&new)?;
         addresses.extend(new);
         let (version, error) = (stamp.version, String::new());
-        self.enter_attached_container(AttachedContainer { version, addresses, error, ..wanted.clone() });
+        self.enter_attached_container(AttachedContainer {
+            version,
+            addresses,
+            error,
+            ..wanted.clone()
+        });
         Ok(Applied::Done)
     }
 
@@ -83,14 +93,18 @@ impl ClusterState {
 
     /// Removes the standalone containers of a departed node.
     pub(super) fn remove_attached_containers_of(&mut self, node: NodeId) {
-        let attached_containers = self.attached_containers.values().filter(|attached| attached.node == node);
+        let attached_containers =
+            self.attached_containers.values().filter(|attached| attached.node == node);
         for id in attached_containers.map(|attached| attached.id).collect::<Vec<_>>() {
             self.take_attached_container(id);
         }
     }
 
     /// The standalone containers that block a network's removal. Those on down nodes do not count.
-    pub(super) fn attached_containers_on(&self, network: NetworkId) -> impl Iterator<Item = &Arc<AttachedContainer>> {
+    pub(super) fn attached_containers_on(
+        &self,
+        network: NetworkId,
+    ) -> impl Iterator<Item = &Arc<AttachedContainer>> {
         self.attached_containers.values().filter(move |attached| {
             let node = self.node(attached.node);
             node.is_some_and(|node| node.status.state != NodeState::Down)
@@ -100,8 +114,12 @@ impl ClusterState {
 
     /// Detaches the standalone containers of down nodes from a removed network.
     pub(super) fn forget_network(&mut self, network: NetworkId) {
-        let is_its = |attached: &&Arc<AttachedContainer>| attached.places.iter().any(|it| it.network == network);
-        for attached in self.attached_containers.values().filter(is_its).cloned().collect::<Vec<_>>() {
+        let is_its = |attached: &&Arc<AttachedContainer>| {
+            attached.places.iter().any(|it| it.network == network)
+        };
+        for attached in
+            self.attached_containers.values().filter(is_its).cloned().collect::<Vec<_>>()
+        {
             let mut attached = Arc::unwrap_or_clone(attached);
             attached.places.retain(|place| place.network != network);
             attached.addresses.retain(|address| address.network != network);

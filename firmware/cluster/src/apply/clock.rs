@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Stamp;
-use crate::{ClientCredential, Applied, ClusterState, Stack, Timestamp, operation::Work};
+use crate::{Applied, ClientCredential, ClusterState, Stack, Timestamp, operation::Work};
 
 impl ClusterState {
     /// Records a step, and postpones the stored deadlines that it would shorten.
@@ -56,7 +56,7 @@ mod tests {
     use crate::{
         Command,
         operation::{Operation, Update},
-        sample::{credential, credential_id, apply_one, bootstrapped},
+        sample::{apply_one, bootstrapped, credential, credential_id},
         snapshot,
     };
 
@@ -65,7 +65,8 @@ mod tests {
         let (mut state, at) = (bootstrapped(), Timestamp::from_millis);
         let issued = [("earlier", 2_000, 9_000), ("expired", 4_000, 4_500), ("new", 4_000, 9_000)];
         for (id, (name, created, expires)) in (1..).zip(issued) {
-            let credential = ClientCredential { id: credential_id(id), ..credential(name, expires) };
+            let credential =
+                ClientCredential { id: credential_id(id), ..credential(name, expires) };
             apply_one(&mut state, created, Command::AddCredential(Box::new(credential))).unwrap();
         }
         for until in [4_500, 9_000] {

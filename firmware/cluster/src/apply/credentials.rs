@@ -1,10 +1,14 @@
 //! Commands about client credentials.
 
 use super::Stamp;
-use crate::{ClientCredential, CredentialId, Applied, ClusterState, Outcome, Rejection, validate};
+use crate::{Applied, ClientCredential, ClusterState, CredentialId, Outcome, Rejection, validate};
 
 impl ClusterState {
-    pub(super) fn add_credential(&mut self, credential: &ClientCredential, stamp: Stamp) -> Outcome {
+    pub(super) fn add_credential(
+        &mut self,
+        credential: &ClientCredential,
+        stamp: Stamp,
+    ) -> Outcome {
         validate::name("name", &credential.name)?;
         if credential.has_expired(stamp.at) {
             return Err(Rejection::invalid("expiry", "the expiry time is in the past"));
@@ -16,7 +20,11 @@ impl ClusterState {
             credentials.remove(id)?;
         }
         credentials.check_new(credential.id, &credential.name)?;
-        credentials.put(ClientCredential { version: stamp.version, created_at: stamp.at, ..credential.clone() });
+        credentials.put(ClientCredential {
+            version: stamp.version,
+            created_at: stamp.at,
+            ..credential.clone()
+        });
         self.credentials = credentials;
         Ok(Applied::Done)
     }
@@ -30,14 +38,15 @@ impl ClusterState {
 mod tests {
     use crate::{
         ClientCredential, Command,
-        sample::{credential, credential_id, apply_one, bootstrapped},
+        sample::{apply_one, bootstrapped, credential, credential_id},
     };
 
     #[test]
     fn expired_or_revoked_credentials_release_their_name() {
         let mut state = bootstrapped();
         let mut add = |at, id: u128, expires_at: u64| {
-            let credential = ClientCredential { id: credential_id(id), ..credential("laptop", expires_at) };
+            let credential =
+                ClientCredential { id: credential_id(id), ..credential("laptop", expires_at) };
             apply_one(&mut state, at, Command::AddCredential(Box::new(credential)))
         };
         assert!(add(2_000, 1, 5_000).is_ok());
@@ -49,7 +58,11 @@ mod tests {
         assert!(add(5_000, 2, 9_000).is_ok());
         assert!(add(5_000, 3, 5_000).is_err(), "it would already be expired");
         assert_eq!(state.credentials().len(), 1);
-        assert!(state.credential_by_name("laptop").is_some_and(|credential| credential.id == credential_id(2)));
+        assert!(
+            state
+                .credential_by_name("laptop")
+                .is_some_and(|credential| credential.id == credential_id(2))
+        );
         let remove = Command::RemoveCredential { id: credential_id(2) };
         assert!(apply_one(&mut state, 6_000, remove.clone()).is_ok());
         assert!(apply_one(&mut state, 6_000, remove).is_err());

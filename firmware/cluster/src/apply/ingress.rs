@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Content, SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec, ImageName, Outcome,
-    REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec,
+    Applied, ClusterState, Content, ImageName, Outcome, REGISTRY_PORT, REGISTRY_PORT_ALWAYS,
+    Rejection, SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec, ServiceId, ServiceSpec,
     ingress::{
         IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
     },
@@ -78,7 +78,9 @@ impl ClusterState {
         let kind = SecretOrConfigKind::Secret;
         let (name, created_at) = match self.secrets_and_configs().get(&PROXY_SECRET) {
             Some(secret) => (secret.spec.name.clone(), secret.created_at),
-            None => (proxy_name(|name| self.secret_or_config_by_name(kind, name).is_some()), stamp.at),
+            None => {
+                (proxy_name(|name| self.secret_or_config_by_name(kind, name).is_some()), stamp.at)
+            }
         };
         let (labels, content) = (proxy_labels(), content.clone());
         self.secrets_and_configs.put(SecretOrConfig {

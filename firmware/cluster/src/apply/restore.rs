@@ -89,12 +89,13 @@ impl ClusterState {
     pub fn check_blank(&self) -> Result<(), Rejection> {
         self.cluster().ok_or_else(no_cluster)?;
         let services = self.services().values().map(|it| format!("service {}", it.spec.name));
-        let objects =
-            self.secrets_and_configs().values().map(|it| format!("{} {}", it.spec.kind.kind(), it.spec.name));
+        let objects = self
+            .secrets_and_configs()
+            .values()
+            .map(|it| format!("{} {}", it.spec.kind.kind(), it.spec.name));
         let networks = self.networks().values().filter(|it| !it.spec.is_ingress);
         let networks = networks.map(|it| format!("network {}", it.spec.name));
-        let content: Vec<_> =
-            services.chain(objects).chain(networks).take(OBJECTS_NAMED).collect();
+        let content: Vec<_> = services.chain(objects).chain(networks).take(OBJECTS_NAMED).collect();
         let reason = if !content.is_empty() {
             format!(
                 "the cluster is not empty ({}): use blank nodes, or remove its content",

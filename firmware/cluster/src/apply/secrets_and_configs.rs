@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, SecretOrConfig, SecretOrConfigId, SecretOrConfigSpec, Outcome, Rejection, Service,
-    ServiceSpec, Version, ingress::PROXY_SECRET, limits, validate,
+    Applied, ClusterState, Outcome, Rejection, SecretOrConfig, SecretOrConfigId,
+    SecretOrConfigSpec, Service, ServiceSpec, Version, ingress::PROXY_SECRET, limits, validate,
 };
 
 impl ClusterState {
@@ -61,7 +61,9 @@ impl ClusterState {
     }
 
     pub(super) fn remove_secret_or_config(&mut self, id: SecretOrConfigId) -> Outcome {
-        if let Some(SecretOrConfig { spec, .. }) = self.secrets_and_configs.all().get(&id).map(Arc::as_ref) {
+        if let Some(SecretOrConfig { spec, .. }) =
+            self.secrets_and_configs.all().get(&id).map(Arc::as_ref)
+        {
             let users: Vec<&str> = self.users_of(id).map(|it| it.spec.name.as_str()).collect();
             if !users.is_empty() {
                 let noun = if users.len() == 1 { "service" } else { "services" };
@@ -105,7 +107,11 @@ impl ClusterState {
 
     /// Starts a rolling update of the services that use a secret or config. Skips services with a
     /// reload signal, whose nodes always receive the latest content.
-    fn roll_out_secret_or_config(&mut self, id: SecretOrConfigId, stamp: Stamp) -> Result<(), Rejection> {
+    fn roll_out_secret_or_config(
+        &mut self,
+        id: SecretOrConfigId,
+        stamp: Stamp,
+    ) -> Result<(), Rejection> {
         let users: Vec<Arc<Service>> = self.users_of(id).cloned().collect();
         for service in users.iter().filter(|service| service.spec.task.reload_signal.is_none()) {
             let mut spec = service.spec.clone();

@@ -167,7 +167,9 @@ impl ClusterState {
     ) -> Outcome {
         let mut spec = spec.clone();
         let task = Arc::make_mut(&mut spec.task);
-        for file in task.container.secrets_and_configs.iter_mut().filter(|file| file.revision > planned) {
+        for file in
+            task.container.secrets_and_configs.iter_mut().filter(|file| file.revision > planned)
+        {
             file.revision = stamp.version;
         }
         let Some(before) = before else { return self.create_service(id, &spec, stamp) };

@@ -7,7 +7,7 @@ use crate::{
     Kind, NodeSpec, NodeState, PasswordHash, Rejection, Role, ServiceMode, TaskReport, TaskState,
     TaskStatus, Version, limits,
     sample::{
-        MIB, admission, apply, apply_one, at, cluster, bootstrapped, image, new_task, node_id,
+        MIB, admission, apply, apply_one, at, bootstrapped, cluster, image, new_task, node_id,
         service_id, spec, task_id,
     },
     snapshot,

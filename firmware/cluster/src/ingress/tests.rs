@@ -4,7 +4,7 @@ use proptest::prelude::{prop, proptest};
 
 use super::{IngressCommand, IngressSettings, PROXY_SECRET, PUBLIC_LABEL, ROUTE_LABEL};
 use crate::{
-    ClusterState, Command, SecretOrConfigId, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp,
+    ClusterState, Command, STACK_LABEL, SecretOrConfigId, ServiceSpec, StackDeployment, Timestamp,
     Version, limits,
     sample::{admission, apply_one, bootstrapped, service_id, spec},
     snapshot,
@@ -142,7 +142,11 @@ fn the_proxy_secret_is_outside_the_quota_of_users() {
     submit(&mut state, Command::Ingress(IngressCommand::Publish(content))).unwrap();
     let mut spec = Box::new(state.secrets_and_configs()[&PROXY_SECRET].spec.clone());
     (spec.name, spec.content) = ("password".to_owned(), vec![1].into());
-    submit(&mut state, Command::CreateSecretOrConfig { id: SecretOrConfigId::from_random(1), spec }).unwrap();
+    submit(
+        &mut state,
+        Command::CreateSecretOrConfig { id: SecretOrConfigId::from_random(1), spec },
+    )
+    .unwrap();
 }
 
 #[test]

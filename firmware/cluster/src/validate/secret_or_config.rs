@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::text::{at_most, labels, list, text};
-use crate::{SecretOrConfigFile, SecretOrConfigSpec, Rejection, limits};
+use crate::{Rejection, SecretOrConfigFile, SecretOrConfigSpec, limits};
 
 /// Checks the spec of a secret or a config.
 pub fn secret_or_config_spec(spec: &SecretOrConfigSpec) -> Result<(), Rejection> {

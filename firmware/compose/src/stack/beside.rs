@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, path::Path};
 
 use bramble_api_types::{
+    mount::Mount,
     secret_or_config::SecretOrConfigSpec,
     secret_or_config_reference::{ConfigReference, FileTarget},
-    mount::Mount,
     stack::SourceEntry,
 };
 
@@ -59,7 +59,8 @@ impl Stack {
                 let config_name = known.entry(mount.source).or_insert_with(|| {
                     let name = free_name(&self.name, &path, &self.configs);
                     let labels = [(STACK_LABEL.to_owned(), self.name.clone())].into();
-                    let config = SecretOrConfigSpec { name: name.clone(), labels, ..Default::default() };
+                    let config =
+                        SecretOrConfigSpec { name: name.clone(), labels, ..Default::default() };
                     self.configs.push(config.with_content(&content));
                     name
                 });

@@ -3,8 +3,8 @@
 use bramble_api_types::{
     Driver,
     container::{ContainerSpec, DnsConfig, Healthcheck, Ulimit},
-    secret_or_config_reference::{ConfigReference, FileTarget, SecretReference},
     mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions},
+    secret_or_config_reference::{ConfigReference, FileTarget, SecretReference},
 };
 use bramble_cluster::{MountKind, template::escape_unknown};
 use bramble_units::parse_signed_size;

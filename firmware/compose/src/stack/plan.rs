@@ -3,8 +3,8 @@
 use std::fmt;
 
 use bramble_api_types::{
-    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     network::{Network, NewNetwork},
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     service::{Service, ServiceSpec},
     stack::ObjectKind,
     volume::NewVolume,
@@ -37,8 +37,13 @@ impl Existing {
         self.networks.iter().find(|network| network.name == name)
     }
 
-    pub(crate) fn secret_or_config(&self, kind: SecretOrConfigKind, name: &str) -> Option<&SecretOrConfig> {
-        let objects = if kind == SecretOrConfigKind::Secret { &self.secrets } else { &self.configs };
+    pub(crate) fn secret_or_config(
+        &self,
+        kind: SecretOrConfigKind,
+        name: &str,
+    ) -> Option<&SecretOrConfig> {
+        let objects =
+            if kind == SecretOrConfigKind::Secret { &self.secrets } else { &self.configs };
         objects.iter().find(|object| object.spec.name == name)
     }
 
@@ -68,7 +73,12 @@ pub enum Step {
     /// Creates a secret or config.
     CreateSecretOrConfig(SecretOrConfigKind, SecretOrConfigSpec),
     /// Updates a secret or config.
-    UpdateSecretOrConfig { kind: SecretOrConfigKind, id: String, version: u64, spec: SecretOrConfigSpec },
+    UpdateSecretOrConfig {
+        kind: SecretOrConfigKind,
+        id: String,
+        version: u64,
+        spec: SecretOrConfigSpec,
+    },
     /// Creates a service.
     CreateService(ServiceSpec),
     /// Updates a service at its current version, which an earlier step may have advanced by
@@ -85,9 +95,8 @@ impl Step {
         match self {
             Self::CreateVolume { volume, .. } => (ObjectKind::Volume, &volume.name),
             Self::CreateNetwork(network) => (ObjectKind::Network, &network.name),
-            Self::CreateSecretOrConfig(kind, spec) | Self::UpdateSecretOrConfig { kind, spec, .. } => {
-                ((*kind).into(), &spec.name)
-            }
+            Self::CreateSecretOrConfig(kind, spec)
+            | Self::UpdateSecretOrConfig { kind, spec, .. } => ((*kind).into(), &spec.name),
             Self::CreateService(spec) | Self::UpdateService { spec, .. } => {
                 (ObjectKind::Service, &spec.name)
             }
@@ -142,11 +151,16 @@ pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
     for (kind, specs) in
         [(SecretOrConfigKind::Secret, &stack.secrets), (SecretOrConfigKind::Config, &stack.configs)]
     {
-        steps.extend(specs.iter().cloned().map(|spec| match existing.secret_or_config(kind, &spec.name) {
-            Some(SecretOrConfig { id, version, .. }) => {
-                Step::UpdateSecretOrConfig { kind, id: id.clone(), version: version.index, spec }
+        steps.extend(specs.iter().cloned().map(|spec| {
+            match existing.secret_or_config(kind, &spec.name) {
+                Some(SecretOrConfig { id, version, .. }) => Step::UpdateSecretOrConfig {
+                    kind,
+                    id: id.clone(),
+                    version: version.index,
+                    spec,
+                },
+                None => Step::CreateSecretOrConfig(kind, spec),
             }
-            None => Step::CreateSecretOrConfig(kind, spec),
         }));
     }
     for mut spec in stack.services.iter().cloned() {

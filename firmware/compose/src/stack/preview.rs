@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bramble_api_types::{
-    secret_or_config::SecretOrConfigSpec,
     network::Ipam,
+    secret_or_config::SecretOrConfigSpec,
     service::ServiceSpec,
     stack::{Action, Change, Difference, ObjectKind},
 };

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use crate::{deploy, cpu_time};
+use crate::{cpu_time, deploy};
 
 /// Time limit, relative to a [`large`] file, for bombs that are detected only after parsing. The
 /// classic alias bomb gets a third of that file's time.

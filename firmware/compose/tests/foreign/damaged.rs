@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::Path, time::Duration};
 
-use crate::{deploy, cpu_time};
+use crate::{cpu_time, deploy};
 
 /// Tokens to insert: YAML, interpolation and Compose syntax.
 const PIECES: &[&str] = &[

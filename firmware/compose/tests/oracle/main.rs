@@ -3,7 +3,7 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
+mod generated;
 mod judge;
 mod keys;
-mod generated;
 mod stack_judge;

@@ -10,8 +10,8 @@ use bramble_compose::{ComposeError, Environment, Files, Request, load, stack::st
 use serde_json::{Map, Value, json};
 
 use crate::{
-    judge::{differences, real_world_files},
     generated,
+    judge::{differences, real_world_files},
 };
 
 const HOME: &str = "/home/who";

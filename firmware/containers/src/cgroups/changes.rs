@@ -77,8 +77,8 @@ impl Hierarchies {
     /// Writes the first of `files` that exists, since v1 and v2 use different names.
     fn write(&self, cgroup: &Path, files: &[(&str, &str)]) -> io::Result<()> {
         let directories = self.mounts.iter().map(|mount| below(mount, cgroup));
-        let candidates =
-            directories.flat_map(|directory| files.iter().map(move |it| (directory.join(it.0), it.1)));
+        let candidates = directories
+            .flat_map(|directory| files.iter().map(move |it| (directory.join(it.0), it.1)));
         for (path, value) in candidates {
             if path.exists() {
                 return fs::write(path, value);

@@ -24,8 +24,10 @@ impl JoinMethod {
     pub(crate) fn open(cgroup: &Path, first: &OwnedFd) -> io::Result<Self> {
         if !is_unified() {
             let directories = Hierarchies::find()?.directories(cgroup).into_iter();
-            let tasks: Vec<PathBuf> =
-                directories.map(|directory| directory.join("tasks")).filter(|tasks| tasks.exists()).collect();
+            let tasks: Vec<PathBuf> = directories
+                .map(|directory| directory.join("tasks"))
+                .filter(|tasks| tasks.exists())
+                .collect();
             return match tasks.is_empty() {
                 true => Err(io::ErrorKind::NotFound.into()),
                 false => Ok(Self::Each(tasks)),

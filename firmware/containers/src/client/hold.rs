@@ -21,7 +21,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{CallError, Supervisor, Shared, mounted::Mounted};
+use super::{CallError, Shared, Supervisor, mounted::Mounted};
 use crate::{
     Layout, Owner, VolumeError,
     cgroups::Hierarchies,

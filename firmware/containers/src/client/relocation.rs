@@ -4,7 +4,7 @@ use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{Labels, Timestamp};
 
-use super::{Supervisor, Shared, hold::HeldVolume, hold::HoldError};
+use super::{Shared, Supervisor, hold::HeldVolume, hold::HoldError};
 use crate::{VolumeError, VolumeIdentity, volumes, volumes::VolumeMetadata, volumes::relocation};
 
 impl Supervisor {

@@ -19,7 +19,7 @@ use tokio::{
 
 use super::Containers;
 use crate::{
-    ContainerStatus, ExecId, SupervisorEvent, Refusal,
+    ContainerStatus, ExecId, Refusal, SupervisorEvent,
     packet::send,
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request},
 };

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{CallError, ExecIo, ExecRequest, Supervisor, Probe, supervisor::clock::now};
+use crate::{CallError, ExecIo, ExecRequest, Probe, Supervisor, supervisor::clock::now};
 
 /// How much of a check's output is kept, as in Docker.
 const OUTPUT_BYTES: usize = 4_096;

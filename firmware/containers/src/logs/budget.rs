@@ -85,7 +85,13 @@ fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<EvictionCandidate>) {
             let bytes = fs::metadata(segment(&directory, number)).map_or(0, |it| it.len()).max(1);
             from_here += bytes;
             if from_here > PROTECTED_TAIL_BYTES && (has_ended || age > 0) {
-                spares.push(EvictionCandidate { has_ended, from_here, bytes, directory: directory.clone(), number });
+                spares.push(EvictionCandidate {
+                    has_ended,
+                    from_here,
+                    bytes,
+                    directory: directory.clone(),
+                    number,
+                });
             }
         }
         used += from_here;

@@ -53,12 +53,17 @@ impl LogReader {
     }
 
     /// Like [`Self::open`], but includes the saved part of the log, which needs no bundle.
-    pub fn with_saved(layout: &Layout, directory: &Path, query: LogQuery) -> Result<Self, LogError> {
+    pub fn with_saved(
+        layout: &Layout,
+        directory: &Path,
+        query: LogQuery,
+    ) -> Result<Self, LogError> {
         Self::new(directory, Some(layout.saved_log(directory)), query)
     }
 
     fn new(directory: &Path, saved: Option<PathBuf>, query: LogQuery) -> Result<Self, LogError> {
-        if !directory.parent().is_some_and(Path::is_dir) && !saved.as_deref().is_some_and(Path::is_dir)
+        if !directory.parent().is_some_and(Path::is_dir)
+            && !saved.as_deref().is_some_and(Path::is_dir)
         {
             return Err(LogError::NotFound { path: directory.to_owned() });
         }
@@ -246,7 +251,9 @@ impl LogReader {
         match &self.watch {
             // The log was removed with its container. Also check for an unlinked last segment:
             // while it is open here, inotify does not report the directory's deletion.
-            Some(Watched::Directory(_)) if !has_directory || self.is_removed() => self.has_ended = true,
+            Some(Watched::Directory(_)) if !has_directory || self.is_removed() => {
+                self.has_ended = true
+            }
             Some(Watched::Directory(watch)) => {
                 watch.changed().await.map_err(fail(self.directory.clone()))?;
             }

@@ -61,7 +61,10 @@ pub(super) enum ExecuteError {
 
 /// Drops privileges and executes the program. This process has already switched to the container's
 /// user, but still has root's capabilities.
-pub(super) fn execute(process: &Process, guards: ProgramOptions) -> Result<Infallible, ExecuteError> {
+pub(super) fn execute(
+    process: &Process,
+    guards: ProgramOptions,
+) -> Result<Infallible, ExecuteError> {
     let strings = |list: &[String]| {
         list.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()
     };
@@ -140,7 +143,8 @@ fn find(process: &Process) -> Option<PathBuf> {
     }
     let environment = process.env().as_deref().unwrap_or_default();
     let path = environment.iter().find_map(|entry| entry.strip_prefix("PATH="))?;
-    let directories = path.split(':').map(|directory| if directory.is_empty() { "." } else { directory });
+    let directories =
+        path.split(':').map(|directory| if directory.is_empty() { "." } else { directory });
     let found: Vec<PathBuf> = directories
         .map(|directory| Path::new(directory).join(program))
         .filter(|candidate| candidate.is_file())

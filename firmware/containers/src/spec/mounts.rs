@@ -10,9 +10,8 @@ use oci_spec::runtime::Mount as OciMount;
 
 use super::SpecError;
 use crate::{
-    ContainerRequest, Layout, Namespace,
+    ContainerRequest, Layout, Namespace, cgroups, disk_paths,
     host_paths::{self, HostPath},
-    cgroups, disk_paths,
     volumes::{self, ANONYMOUS_LABEL, NewVolume},
 };
 

@@ -88,7 +88,8 @@ fn an_anonymous_volume_belongs_to_its_container() {
         options: Labels::new(),
     };
     let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
-    let BundleContents { config, volumes, .. } = written(|request| request.spec.mounts = vec![mount]);
+    let BundleContents { config, volumes, .. } =
+        written(|request| request.spec.mounts = vec![mount]);
     let mounts = config["mounts"].as_array().unwrap();
     let mount = mounts.iter().find(|mount| mount["destination"] == json!("/data")).unwrap();
     assert!(mount["source"].as_str().unwrap().starts_with("/data/b/volumes/"));

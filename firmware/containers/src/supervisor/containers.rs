@@ -18,7 +18,7 @@ use super::{
     turn::State,
 };
 use crate::{
-    ContainerExit, ContainerState, ContainerStatus, SupervisorEvent, Layout, Refusal,
+    ContainerExit, ContainerState, ContainerStatus, Layout, Refusal, SupervisorEvent,
     logs::Ring,
     protocol::{Answer, Order, OrderV1, StatusFile},
 };

@@ -6,7 +6,7 @@ use bramble_cluster::ContainerId;
 use nix::{libc, unistd::Pid};
 
 use super::{helper::Job, sessions::PendingRequest, turn::State};
-use crate::{ContainerState, ExecId, SupervisorEvent, Refusal, protocol::Answer};
+use crate::{ContainerState, ExecId, Refusal, SupervisorEvent, protocol::Answer};
 
 /// The maximum number of execs per node.
 const EXECS: usize = 256;

@@ -22,7 +22,7 @@ use nix::{
 
 use super::turn::State;
 use crate::{
-    ContainerStatus, SupervisorEvent, Refusal,
+    ContainerStatus, Refusal, SupervisorEvent,
     packet::receive,
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request, VERSION},
 };

@@ -92,7 +92,9 @@ impl State {
         for directory in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
             let mut builder = fs::DirBuilder::new();
             builder.recursive(true).mode(0o700);
-            builder.create(&directory).map_err(|source| SupervisorError::File { path: directory, source })?;
+            builder
+                .create(&directory)
+                .map_err(|source| SupervisorError::File { path: directory, source })?;
         }
         let lock = take_lock(&layout.lock())?;
         let system = |what| move |source: io::Error| SupervisorError::System { what, source };

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{VolumeMetadata, VolumeError, fail, unfinished_name};
+use super::{VolumeError, VolumeMetadata, fail, unfinished_name};
 
 /// Marks a migrated volume that has not been used yet.
 pub(crate) const ARRIVED: &str = "arrived";
@@ -69,8 +69,14 @@ mod tests {
         super::super::clean(volumes);
         assert_eq!(fs::read_dir(volumes).unwrap().count(), 0);
         for text in ["first", "second"] {
-            finish_arrival(volumes, "db", &arrive(text), &VolumeMetadata::default(), text == "second")
-                .unwrap();
+            finish_arrival(
+                volumes,
+                "db",
+                &arrive(text),
+                &VolumeMetadata::default(),
+                text == "second",
+            )
+            .unwrap();
             assert_eq!(fs::read_to_string(data(volumes, "db").join("row")).unwrap(), text);
         }
         assert!(is_unused_copy(volumes, "db") && !volumes.join("db").join(REPLACEMENT).exists());

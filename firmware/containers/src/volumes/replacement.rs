@@ -20,7 +20,7 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
 use super::{
-    VolumeMetadata, FILLING, NewVolume, REPLACEMENT, device, fill, is_name, lock,
+    FILLING, NewVolume, REPLACEMENT, VolumeMetadata, device, fill, is_name, lock,
     replicated::{self, state_directory},
     unfinished_name,
 };

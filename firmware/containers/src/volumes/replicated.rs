@@ -17,8 +17,8 @@ use bramble_durable::{if_exists, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 
 use super::{
-    VolumeMetadata, FILLING, REPLACEMENT, VolumeError, VolumeIdentity, device::is_mounted, is_name, lock,
-    unfinished_name,
+    FILLING, REPLACEMENT, VolumeError, VolumeIdentity, VolumeMetadata, device::is_mounted, is_name,
+    lock, unfinished_name,
 };
 use crate::Layout;
 
@@ -167,7 +167,8 @@ impl ReplicatedDirectory {
             let _lock = lock(&home)?;
             // Done first, because an adopted directory could otherwise be mounted over the image's
             // files.
-            let mut about = VolumeMetadata { options: Labels::new(), ..VolumeMetadata::read(&home) };
+            let mut about =
+                VolumeMetadata { options: Labels::new(), ..VolumeMetadata::read(&home) };
             // An import adds a label.
             about.labels.extend(volume.labels.clone());
             about.write(&home)?;

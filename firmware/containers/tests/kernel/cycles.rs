@@ -80,7 +80,9 @@ async fn invalid_requests_are_rejected() {
     supervisor.create(request.clone()).await.unwrap();
     supervisor.start(id).await.unwrap();
     assert!(text(supervisor.start(id).await.unwrap_err()).ends_with("was already started"));
-    assert!(supervisor.create(request).await.unwrap_err().to_string().ends_with("was already started"));
+    assert!(
+        supervisor.create(request).await.unwrap_err().to_string().ends_with("was already started")
+    );
     assert!(text(supervisor.signal(id, 99).await.unwrap_err()).contains("invalid signal: 99"));
     supervisor.signal(id, 9).await.unwrap();
     ended(&supervisor, id).await;

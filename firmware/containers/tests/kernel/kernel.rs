@@ -3,11 +3,11 @@
 #![expect(clippy::tests_outside_test_module, reason = "this crate contains only tests")]
 
 mod attachments;
-mod test_node;
 mod cycles;
 mod lifecycle;
 mod limits;
 mod profile;
 mod speed;
 mod survival;
+mod test_node;
 mod worlds;

@@ -30,7 +30,9 @@ async fn an_exec_runs_and_reports_its_exit_code() {
     let id = request.id;
     supervisor.create(request).await.unwrap();
     let pid = supervisor.start(id).await.unwrap();
-    assert!(matches!(supervisor.list()[0].state, ContainerState::Running { pid: p, .. } if p == pid));
+    assert!(
+        matches!(supervisor.list()[0].state, ContainerState::Running { pid: p, .. } if p == pid)
+    );
     assert_eq!(exec(&supervisor, id, "echo $((6*7)); exit 3").await, (3, "42\n".to_owned()));
     supervisor.signal(id, 9).await.unwrap();
     assert_eq!(ended(&supervisor, id).await.code, 137);

@@ -7,7 +7,12 @@ use crate::test_node::{TestNode, ended, log, output, run};
 
 const MIB: u64 = 1024 * 1024;
 
-fn limited(node: &TestNode, number: u128, line: &str, resources: ResourceLimits) -> ContainerRequest {
+fn limited(
+    node: &TestNode,
+    number: u128,
+    line: &str,
+    resources: ResourceLimits,
+) -> ContainerRequest {
     ContainerRequest { resources, ..node.shell(number, line) }
 }
 

@@ -221,7 +221,10 @@ async fn a_read_only_container_writes_only_to_writable_mounts() {
     assert!(log.contains("nodev") && log.contains("/data/null: Permission denied"), "{log}");
     supervisor.remove(id).await.unwrap();
     let again = with(node.shell(2, "ls /data"), |spec| spec.mounts = vec![mounts[1].clone()]);
-    assert!(output(&supervisor, again).await.1.contains("x\n"), "the volume outlives its container");
+    assert!(
+        output(&supervisor, again).await.1.contains("x\n"),
+        "the volume outlives its container"
+    );
 }
 
 #[tokio::test]
@@ -235,10 +238,9 @@ async fn a_container_has_the_requested_limits() {
             spec.oom_score_adjustment = 500;
         });
     assert_eq!(output(&supervisor, request).await.1, "77\n0\n500\n");
-    let request =
-        with(node.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
-            spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: -1, hard: -1 }];
-        });
+    let request = with(node.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
+        spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: -1, hard: -1 }];
+    });
     assert_eq!(output(&supervisor, request).await.1, "maximum\n");
     let request = with(node.shell(4, "grep -o 'shm.*size=[0-9a-z]*' /proc/mounts"), |spec| {
         spec.shared_memory_bytes = 128 << 20;
@@ -310,7 +312,8 @@ async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
     assert_eq!(err, "oops\n");
     assert_eq!(running.wait().await.unwrap(), 0);
     let missing = ExecRequest { command: text(&["nothing"]), ..ExecRequest::default() };
-    let error = supervisor.exec(id, missing, ExecIo::null().unwrap()).await.unwrap_err().to_string();
+    let error =
+        supervisor.exec(id, missing, ExecIo::null().unwrap()).await.unwrap_err().to_string();
     assert!(error.contains("executable file not found in $PATH"), "{error}");
     supervisor.remove(id).await.unwrap();
     node.assert_clean().await;

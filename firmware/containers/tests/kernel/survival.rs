@@ -9,14 +9,14 @@ use std::{
 
 use bramble_cluster::{ContainerId, TaskId};
 use bramble_containers::{
-    ContainerRequest, ContainerState, ContainerStatus, Supervisor, LogQuery, Owner,
+    ContainerRequest, ContainerState, ContainerStatus, LogQuery, Owner, Supervisor,
 };
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
 
-use crate::test_node::{TestNode, TIMEOUT, children_of, ended, log};
+use crate::test_node::{TIMEOUT, TestNode, children_of, ended, log};
 
 const CONTAINERS: u128 = 120;
 const LINES: u128 = 100;
@@ -89,7 +89,10 @@ async fn a_task_is_killed_when_its_lease_expires() {
         let id = ContainerId::from(task);
         // It ignores SIGTERM.
         let request = node.shell(3, "trap '' TERM; while :; do sleep 0.02; done");
-        supervisor.create(ContainerRequest { id, owner: Owner::Task(task), ..request }).await.unwrap();
+        supervisor
+            .create(ContainerRequest { id, owner: Owner::Task(task), ..request })
+            .await
+            .unwrap();
         supervisor.start(id).await.unwrap();
     }
     let left = Duration::from_millis(600);

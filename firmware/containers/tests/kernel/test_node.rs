@@ -13,8 +13,8 @@ use std::{
 
 use bramble_cluster::{ContainerId, ContainerSpec, ResourceLimits};
 use bramble_containers::{
-    ContainerExit, ContainerRequest, ContainerState, ExecIo, ExecRequest, Supervisor, Layout, LogQuery,
-    NetworkMode, Owner, Privileges, Share, Sharing,
+    ContainerExit, ContainerRequest, ContainerState, ExecIo, ExecRequest, Layout, LogQuery,
+    NetworkMode, Owner, Privileges, Share, Sharing, Supervisor,
 };
 use nix::{
     sys::signal::{Signal, kill},
@@ -96,7 +96,8 @@ impl TestNode {
         let directory = tempfile::tempdir().unwrap();
         let number = NODES.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/{}-{number}", std::process::id());
-        let layout = Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
+        let layout =
+            Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         make_rootfs(&directory.path().join("rootfs"));
         let supervisor = Self::spawn(program, &layout, &daemon(&layout, directory.path()));
         Self { layout, supervisor, directory }
@@ -256,10 +257,8 @@ pub(crate) async fn ended(supervisor: &Supervisor, id: ContainerId) -> Container
     let wait = containers.wait_for(|all| {
         all.get(&id).is_some_and(|status| matches!(status.state, ContainerState::Exited(_)))
     });
-    let all = tokio::time::timeout(TIMEOUT, wait)
-        .await
-        .expect("timed out waiting for the exit")
-        .unwrap();
+    let all =
+        tokio::time::timeout(TIMEOUT, wait).await.expect("timed out waiting for the exit").unwrap();
     match all[&id].state {
         ContainerState::Exited(exit) => exit,
         ref state => panic!("{state:?}"),

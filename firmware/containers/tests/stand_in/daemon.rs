@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ffi::OsString, path::PathBuf, process::ExitCode
 
 use bramble_cluster::{ContainerId, ContainerSpec, ResourceLimits};
 use bramble_containers::{
-    ContainerRequest, Supervisor, NetworkMode, Owner, Privileges, Share, Sharing,
+    ContainerRequest, NetworkMode, Owner, Privileges, Share, Sharing, Supervisor,
 };
 
 /// `once SOCKET ROOTFS LINE`: starts only container 1, with a shell command.

@@ -5,9 +5,8 @@ mod daemon;
 use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use bramble_containers::{
-    Layout,
+    Layout, oci,
     supervisor::{self, SupervisorEnd, SupervisorOptions},
-    oci,
 };
 
 fn main() -> ExitCode {

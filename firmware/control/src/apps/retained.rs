@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use bramble_api_types::stack::StackSources;
 use bramble_catalog::ID_LABEL;
 use bramble_cluster::{
-    ClusterState, Command, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, Labels, ServiceSpec,
+    ClusterState, Command, Labels, SecretOrConfig, SecretOrConfigId, SecretOrConfigKind,
+    SecretOrConfigSpec, ServiceSpec,
 };
 use ring::digest::{SHA256, digest};
 
@@ -56,20 +57,28 @@ pub(super) fn any_files(state: &ClusterState, stack: &str) -> Option<StackSource
 /// Removes those files once the stack exists again.
 pub(super) async fn discard_files(control: &Control, stack: &str) {
     let state = control.cluster.state();
-    if let Some(secret) = state.secret_or_config_by_name(SecretOrConfigKind::Secret, &files_name(stack)) {
+    if let Some(secret) =
+        state.secret_or_config_by_name(SecretOrConfigKind::Secret, &files_name(stack))
+    {
         discard(control, secret.id).await;
     }
 }
 
 pub(super) fn icon<'a>(state: &'a ClusterState, source: &str, id: &str) -> Option<&'a [u8]> {
-    Some(&state.secret_or_config_by_name(SecretOrConfigKind::Config, &icon_name(source, id))?.spec.content)
+    Some(
+        &state
+            .secret_or_config_by_name(SecretOrConfigKind::Config, &icon_name(source, id))?
+            .spec
+            .content,
+    )
 }
 
 /// Keeps an icon if there is space. Otherwise it continues to come from the store.
 pub(super) async fn save_icon(control: &Control, source: &str, id: &str, icon: Vec<u8>) {
     let used: usize = icons(&control.cluster.state()).map(|it| it.spec.content.len()).sum();
     if used + icon.len() <= ICONS_BYTES
-        && let Err(error) = save(control, SecretOrConfigKind::Config, icon_name(source, id), icon).await
+        && let Err(error) =
+            save(control, SecretOrConfigKind::Config, icon_name(source, id), icon).await
     {
         tracing::warn!(id, %error, "failed to keep an application's icon");
     }
@@ -93,7 +102,9 @@ fn unused_icons(state: &ClusterState) -> Vec<SecretOrConfigId> {
 
 fn icons(state: &ClusterState) -> impl Iterator<Item = &SecretOrConfig> {
     let all = state.secrets_and_configs().values().map(|object| &**object);
-    all.filter(|it| it.spec.kind == SecretOrConfigKind::Config && it.spec.name.starts_with(ICON_PREFIX))
+    all.filter(|it| {
+        it.spec.kind == SecretOrConfigKind::Config && it.spec.name.starts_with(ICON_PREFIX)
+    })
 }
 
 async fn save(

@@ -107,8 +107,7 @@ fn plan(control: &Control, state: &[u8]) -> Result<Installation, ControlError> {
     let (mut backup, mut warnings) = (decode_state(state)?, Vec::new());
     let mut preview = ClusterState::clone(&control.cluster.state());
     if let Some(settings) = &mut backup.content.settings
-        && let Some(Err(error)) =
-            settings.floating_ip.map(|it| check_floating_ip(&preview, it))
+        && let Some(Err(error)) = settings.floating_ip.map(|it| check_floating_ip(&preview, it))
     {
         warnings.push(format!("the floating IP was not restored: {error}"));
         settings.floating_ip = None;
@@ -210,7 +209,9 @@ fn review(backup: &ClusterBackup, state: &ClusterState) -> BTreeSet<String> {
             size.div_ceil(1 << 20)
         ));
     }
-    for credential in content.credentials.iter().filter(|it| !state.credentials().contains_key(&it.id)) {
+    for credential in
+        content.credentials.iter().filter(|it| !state.credentials().contains_key(&it.id))
+    {
         warnings.insert(format!(
             "client credential {} conflicts with this cluster's and was not restored",
             credential.name

@@ -110,7 +110,8 @@ impl Subject {
         pauses: bool,
     ) -> Result<Digest, ControlError> {
         let rootfs = self.rootfs_name(control).await?;
-        let (supervisor, run) = (control.engine.supervisor(), self.running().ok().filter(|_| pauses));
+        let (supervisor, run) =
+            (control.engine.supervisor(), self.running().ok().filter(|_| pauses));
         if let Some(run) = run {
             supervisor.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
         }

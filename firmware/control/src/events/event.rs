@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, sync::OnceLock};
 
 use bramble_api_types::words::word;
-use bramble_cluster::{Change, Changes, SecretOrConfig, SecretOrConfigKind, Node, Service, TaskId};
+use bramble_cluster::{Change, Changes, Node, SecretOrConfig, SecretOrConfigKind, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
 use bramble_engine::Event as EngineEvent;
 use bytes::Bytes;
@@ -42,7 +42,10 @@ impl Event {
     pub fn all(changes: &Changes<'_>) -> Vec<Self> {
         let services = changes.services.iter().map(Self::of_service);
         let nodes = changes.nodes.iter().map(Self::of_node);
-        services.chain(nodes).chain(changes.secrets_and_configs.iter().map(Self::of_secret_or_config)).collect()
+        services
+            .chain(nodes)
+            .chain(changes.secrets_and_configs.iter().map(Self::of_secret_or_config))
+            .collect()
     }
 
     fn of_service(change: &Change<'_, Service>) -> Self {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bramble_build::FindImage;
 use bramble_cluster::{Digest, ImageName, NodeId, Peer, Timestamp, chain};
 use bramble_images::{
-    BlobSource, PeerSource, Credentials, FetchError, Progress, PullError, Pulled,
+    BlobSource, Credentials, FetchError, PeerSource, Progress, PullError, Pulled,
 };
 
 use super::{

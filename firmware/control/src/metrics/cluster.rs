@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::words::word;
 use bramble_cluster::{
-    ClusterState, DesiredState, SecretOrConfigKind, Metric, NodeState, TaskState, whole,
+    ClusterState, DesiredState, Metric, NodeState, SecretOrConfigKind, TaskState, whole,
 };
 use bramble_manager::Leadership;
 
@@ -97,7 +97,8 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
             state.tasks().values().map(|task| word(task.status.state)),
         ),
     ];
-    let objects = |kind| state.secrets_and_configs().values().filter(|it| it.spec.kind == kind).count();
+    let objects =
+        |kind| state.secrets_and_configs().values().filter(|it| it.spec.kind == kind).count();
     metrics.extend(
         [
             ("services", state.services().len()),

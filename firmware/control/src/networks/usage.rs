@@ -8,7 +8,8 @@ use bramble_api_types::{
     task::container_name,
 };
 use bramble_cluster::{
-    Address, ClusterState, AttachedContainer, Network, NetworkId, NodeId, NodeState, Task, TaskState,
+    Address, AttachedContainer, ClusterState, Network, NetworkId, NodeId, NodeState, Task,
+    TaskState,
 };
 
 /// Whether a service or container uses the network.

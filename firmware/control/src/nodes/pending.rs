@@ -78,7 +78,11 @@ pub async fn set_rejected(
 }
 
 /// A node chooses its own host name, so a name never stands in for another's key or address.
-fn find(control: &Control, name: &str, prefers_rejected: bool) -> Result<PendingNode, ControlError> {
+fn find(
+    control: &Control,
+    name: &str,
+    prefers_rejected: bool,
+) -> Result<PendingNode, ControlError> {
     let (state, address) = (control.cluster.state(), name.parse::<std::net::IpAddr>());
     let is_match = |it: &PendingNode| match &address {
         Ok(address) => it.address == *address,

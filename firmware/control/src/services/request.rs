@@ -6,7 +6,7 @@ use bramble_api_types::{
     InvalidField, container::write_image, service as json, submitted::Submitted,
 };
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, Content, SecretOrConfigId, PortConfig, PublishMode, Rejection,
+    ClusterState, ContainerNetwork, Content, PortConfig, PublishMode, Rejection, SecretOrConfigId,
     ServiceSpec,
 };
 
@@ -148,9 +148,11 @@ fn pin_secrets_and_configs(
         (it.task.force_update, it.task.reload_signal)
             == (spec.task.force_update, spec.task.reload_signal)
     });
-    let known = previous.map(|it| it.task.container.secrets_and_configs.as_slice()).unwrap_or_default();
+    let known =
+        previous.map(|it| it.task.container.secrets_and_configs.as_slice()).unwrap_or_default();
     for file in &mut Arc::make_mut(&mut spec.task).container.secrets_and_configs {
-        let name = if file.id == SecretOrConfigId::default() { &file.name } else { &file.id.to_string() };
+        let name =
+            if file.id == SecretOrConfigId::default() { &file.name } else { &file.id.to_string() };
         let object = lookup::secret_or_config(state, file.kind, name)?;
         let kept = known.iter().find(|known| known.id == object.id);
         file.id = object.id;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bramble_api_types::{
-    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     escape,
     image::Distribution,
     network::Network,
+    secret_or_config::{SecretOrConfig, SecretOrConfigSpec},
     service::Service,
     stack::{Accepted, Base, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
@@ -21,11 +21,12 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::{layout, transaction};
 use crate::{
-    Control, ControlError, secrets_and_configs,
+    Control, ControlError,
     filters::Filters,
     images::resolve,
     leader, lookup, networks,
     peer::{self, Call},
+    secrets_and_configs,
     services::{self, RegistryAuth},
     volumes,
 };
@@ -121,7 +122,13 @@ impl Cluster for Deployer {
                 self.change(Call::post(path, spec), local).await
             }
             Step::UpdateSecretOrConfig { kind, id, version, spec } => {
-                let local = secrets_and_configs::update(control, *kind, id, Version(*version), spec.clone());
+                let local = secrets_and_configs::update(
+                    control,
+                    *kind,
+                    id,
+                    Version(*version),
+                    spec.clone(),
+                );
                 self.change(Call::post(path, spec), local).await
             }
             Step::CreateService(spec) => {
@@ -189,9 +196,13 @@ impl Cluster for Deployer {
         self.run(call, local).await.ok().map(|it: Distribution| it.descriptor.digest)
     }
 
-    async fn compare_secret(&self, secret: &SecretOrConfigSpec) -> Result<SecretState, ControlError> {
+    async fn compare_secret(
+        &self,
+        secret: &SecretOrConfigSpec,
+    ) -> Result<SecretState, ControlError> {
         let call = Call::post(format!("/bramble/secrets/{}/compare", escape(&secret.name)), secret);
-        let local = async { secrets_and_configs::compare(&self.control, &secret.name, secret.clone()) };
+        let local =
+            async { secrets_and_configs::compare(&self.control, &secret.name, secret.clone()) };
         let is_same = self.run(call, local).await?.is_same;
         Ok(if is_same { SecretState::Same } else { SecretState::Changed })
     }

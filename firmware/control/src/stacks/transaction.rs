@@ -7,8 +7,8 @@ use bramble_api_types::{
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
-    ClusterState, Command, Content, SecretOrConfigId, SecretOrConfigKind, Feature, Kind, Labels, NetworkId,
-    OperationId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
+    ClusterState, Command, Content, Feature, Kind, Labels, NetworkId, OperationId, STACK_LABEL,
+    SecretOrConfigId, SecretOrConfigKind, ServiceId, ServiceSpec, StackDeployment, limits,
     operation::OperationCommand,
 };
 use bramble_compose::deploy::is_same_tag;
@@ -98,12 +98,12 @@ impl<'a> Transaction<'a> {
     ) -> Result<(StackDeployment, Vec<String>), ControlError> {
         let (state, mut missing) = (control.cluster.state(), external.clone());
         missing.networks.retain(|network| state.network(&network.name).is_none());
-        missing
-            .secrets
-            .retain(|secret| state.secret_or_config_by_name(SecretOrConfigKind::Secret, &secret.name).is_none());
-        missing
-            .configs
-            .retain(|config| state.secret_or_config_by_name(SecretOrConfigKind::Config, &config.name).is_none());
+        missing.secrets.retain(|secret| {
+            state.secret_or_config_by_name(SecretOrConfigKind::Secret, &secret.name).is_none()
+        });
+        missing.configs.retain(|config| {
+            state.secret_or_config_by_name(SecretOrConfigKind::Config, &config.name).is_none()
+        });
         let mut this = Self { restored: Some(volumes), ..Self::new(control, state, name) };
         this.add_networks(&missing)?;
         this.add_secrets_and_configs(&missing)?;
@@ -301,9 +301,10 @@ impl<'a> Transaction<'a> {
     }
 
     fn add_secrets_and_configs(&mut self, stack: &StackSpec) -> Result<(), ControlError> {
-        for (kind, specs) in
-            [(SecretOrConfigKind::Secret, &stack.secrets), (SecretOrConfigKind::Config, &stack.configs)]
-        {
+        for (kind, specs) in [
+            (SecretOrConfigKind::Secret, &stack.secrets),
+            (SecretOrConfigKind::Config, &stack.configs),
+        ] {
             for spec in specs {
                 let existing = self
                     .state
@@ -390,8 +391,11 @@ impl<'a> Transaction<'a> {
         let services = state.services_of(&self.deployment.name).map(|service| service.id);
         self.deployment.removed_services = services.filter(|id| !kept.contains(id)).collect();
         let objects = state.secrets_and_configs().values().filter(|it| {
-            let kept =
-                if it.spec.kind == SecretOrConfigKind::Secret { &stack.secrets } else { &stack.configs };
+            let kept = if it.spec.kind == SecretOrConfigKind::Secret {
+                &stack.secrets
+            } else {
+                &stack.configs
+            };
             self.owns(&it.spec.labels) && kept.iter().all(|kept| kept.name != it.spec.name)
         });
         self.deployment.removed_secrets_and_configs = objects.map(|object| object.id).collect();

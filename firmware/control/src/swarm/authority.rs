@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bramble_api_types::swarm::TlsInfo;
 use bramble_cluster::{Cluster, Command, Node};
-use bramble_peering::{credential, authority};
+use bramble_peering::{authority, credential};
 
 use crate::{Control, ControlError};
 

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn the_first_certificate_is_kept_until_renewal_or_ca_rotation() {
-        let [bootstrap_node, newcomer] = ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
+        let [bootstrap_node, newcomer] =
+            ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
         let shared = view(2026, "ca").choose(bootstrap_node.clone(), Vec::new(), "a").unwrap();
         assert_eq!(shared.certificate, bootstrap_node.certificate);
         let later = view(2027, "ca");

@@ -29,7 +29,9 @@ fn api() -> Router {
 
 fn revoke_all(world: &World) {
     let state = world.state();
-    world.apply(state.credentials().keys().map(|id| Command::RemoveCredential { id: *id }).collect());
+    world.apply(
+        state.credentials().keys().map(|id| Command::RemoveCredential { id: *id }).collect(),
+    );
 }
 
 async fn read_first_chunk(stream: &mut (impl AsyncRead + Unpin)) {

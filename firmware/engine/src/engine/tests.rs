@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{EnvironmentSource, Networks, NetworkEnvironment, waiting::Condition};
+use crate::{EnvironmentSource, NetworkEnvironment, Networks, waiting::Condition};
 
 /// An engine without a supervisor, so its containers cannot run.
 fn engine(directory: &TempDir) -> Engine {

@@ -5,15 +5,15 @@ use std::{collections::BTreeMap, net::IpAddr};
 use bramble_cluster::{
     Attachment, ContainerId, MappedNetwork, Network, NetworkId, NetworkMap, NodeId,
 };
-use bramble_network::{NodeNetwork, NodePort, LinkedContainer};
+use bramble_network::{LinkedContainer, NodeNetwork, NodePort};
 
 use super::{
     BRIDGE, JoinError,
     addresses::choose_address,
     listeners::listens,
     ports::TakenPorts,
-    taken_addresses,
     request::{EndpointRequest, NetworkRequest},
+    taken_addresses,
 };
 
 /// A container's request to join its networks.

@@ -6,8 +6,8 @@
 use std::{collections::BTreeMap, convert::Infallible, pin::Pin, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Attachment, Command, ContainerId, Generation, AttachedContainer, MappedNetwork, NetworkId, NetworkMap,
-    NodeId, Outcome, Rejection, Subnet,
+    AttachedContainer, Attachment, Command, ContainerId, Generation, MappedNetwork, NetworkId,
+    NetworkMap, NodeId, Outcome, Rejection, Subnet,
 };
 use bramble_network::LinkedContainer;
 use tokio::{
@@ -56,7 +56,8 @@ impl AttachedContainers {
 
     /// Adopts an earlier daemon's overlay containers.
     pub(super) fn take_over(&self, attached_containers: Wanted) {
-        self.wanted.send_modify(|wanted| wanted.get_or_insert_default().extend(attached_containers));
+        self.wanted
+            .send_modify(|wanted| wanted.get_or_insert_default().extend(attached_containers));
     }
 
     /// Finds an overlay network by name or ID, waiting briefly for a new one to propagate.
@@ -83,7 +84,10 @@ impl AttachedContainers {
     }
 
     /// Registers a container and waits for its addresses.
-    pub(super) async fn enter(&self, attached: AttachedContainer) -> Result<Vec<Attachment>, JoinError> {
+    pub(super) async fn enter(
+        &self,
+        attached: AttachedContainer,
+    ) -> Result<Vec<Attachment>, JoinError> {
         // Nothing is proposed until the earlier daemon's containers have been adopted.
         drop(self.wanted.subscribe().wait_for(Option::is_some).await);
         let mut heard = self.heard.subscribe();
@@ -146,7 +150,9 @@ impl AttachedContainers {
             let news = {
                 let (wanted, heard) = (wanted.borrow_and_update(), self.heard.borrow());
                 let wanted = wanted.as_ref();
-                wanted.map(|wanted| pending_commands(node, wanted, &map, &heard.refused)).unwrap_or_default()
+                wanted
+                    .map(|wanted| pending_commands(node, wanted, &map, &heard.refused))
+                    .unwrap_or_default()
             };
             self.heard.send_modify(|heard| heard.map = map);
             let is_idle = news.is_empty();
@@ -178,7 +184,9 @@ impl ClusterView {
             Ok(outcomes) => {
                 self.proposal_error.clear();
                 for (command, outcome) in commands.iter().zip(outcomes) {
-                    if let (Command::PutAttachedContainer(attached), Err(rejection)) = (command, outcome) {
+                    if let (Command::PutAttachedContainer(attached), Err(rejection)) =
+                        (command, outcome)
+                    {
                         self.refused.insert(attached.id, rejection);
                     }
                 }
@@ -192,7 +200,8 @@ impl ClusterView {
         if let Some(rejection) = self.refused.get(&wanted.id) {
             return Some(Err(JoinError::Refused(rejection.clone())));
         }
-        let known = self.map.attached_containers.get(&wanted.id).filter(|it| it.names == names(wanted))?;
+        let known =
+            self.map.attached_containers.get(&wanted.id).filter(|it| it.names == names(wanted))?;
         if !known.error.is_empty() {
             let (container, reason) = (wanted.name().to_owned(), known.error.clone());
             return Some(Err(JoinError::NoAddress { container, reason }));
@@ -247,10 +256,12 @@ fn pending_commands(
     let gone = gone.map(|(id, _)| Command::RemoveAttachedContainer { id: *id });
     let is_known = |attached: &&AttachedContainer| {
         let known = map.attached_containers.get(&attached.id);
-        known.is_some_and(|known| known.names == names(attached)) || refused.contains_key(&attached.id)
+        known.is_some_and(|known| known.names == names(attached))
+            || refused.contains_key(&attached.id)
     };
     let new = wanted.values().filter(|attached| !is_known(attached));
-    gone.chain(new.map(|attached| Command::PutAttachedContainer(Box::new(attached.clone())))).collect()
+    gone.chain(new.map(|attached| Command::PutAttachedContainer(Box::new(attached.clone()))))
+        .collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,9 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use bramble_cluster::{Attachment, AttachedContainer, OverlayAttachment, MappedNetwork, NetworkId, NetworkMap};
+use bramble_cluster::{
+    AttachedContainer, Attachment, MappedNetwork, NetworkId, NetworkMap, OverlayAttachment,
+};
 use bramble_network::LinkedContainer;
 use tokio::sync::watch;
 
@@ -43,11 +45,15 @@ impl Networks {
     }
 
     /// Builds a container's request for its overlay networks.
-    pub(super) async fn attached_container(&self, container: &Joining) -> Result<Option<AttachedContainer>, JoinError> {
+    pub(super) async fn attached_container(
+        &self,
+        container: &Joining,
+    ) -> Result<Option<AttachedContainer>, JoinError> {
         let mut places = Vec::new();
         let wanted = container.request.places.iter();
         for place in wanted.filter(|place| self.find(&place.network).is_none()) {
-            let Some((network, mapped)) = self.0.attached_containers.network(&place.network).await else {
+            let Some((network, mapped)) = self.0.attached_containers.network(&place.network).await
+            else {
                 return Err(JoinError::Unknown { name: place.network.clone() });
             };
             if mapped.driver.is_lan() {
@@ -58,7 +64,8 @@ impl Networks {
         }
         let node = (self.0.environment)().node;
         let (id, container) = (container.run, container.container.clone());
-        let attached = AttachedContainer { id, node, container, places, ..AttachedContainer::default() };
+        let attached =
+            AttachedContainer { id, node, container, places, ..AttachedContainer::default() };
         Ok((!attached.places.is_empty()).then_some(attached))
     }
 
@@ -108,9 +115,13 @@ impl Networks {
 }
 
 /// Adds the endpoints that `had` has on other networks to `attached`.
-fn with_places_of(attached: &AttachedContainer, had: Option<&AttachedContainer>) -> AttachedContainer {
+fn with_places_of(
+    attached: &AttachedContainer,
+    had: Option<&AttachedContainer>,
+) -> AttachedContainer {
     let mut both = attached.clone();
-    let is_new = |it: &&OverlayAttachment| attached.places.iter().all(|place| place.network != it.network);
+    let is_new =
+        |it: &&OverlayAttachment| attached.places.iter().all(|place| place.network != it.network);
     both.places.extend(had.into_iter().flat_map(|had| &had.places).filter(is_new).cloned());
     both
 }

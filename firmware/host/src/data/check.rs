@@ -177,7 +177,8 @@ mod tests {
         let script = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&script, "exec sleep 600").unwrap();
         // Bash accepts the options `-f -p`, and runs the "partition".
-        let outcome = run(Path::new("/bin/bash"), script.path(), Repair::Preen, POLL_INTERVAL, &mut || {});
+        let outcome =
+            run(Path::new("/bin/bash"), script.path(), Repair::Preen, POLL_INTERVAL, &mut || {});
         assert!(matches!(outcome, Err(CheckError::TooLong)), "{outcome:?}");
     }
 }

@@ -8,7 +8,7 @@ use std::{convert::Infallible, io};
 use super::{Coldplug, LoadError, Modules};
 use crate::{
     Places,
-    uevents::{Uevents, Received},
+    uevents::{Received, Uevents},
 };
 
 /// Hotplug handling failed.

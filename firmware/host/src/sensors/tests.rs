@@ -46,7 +46,9 @@ fn missing_sensors_do_not_prevent_a_reading() {
 fn this_machine_has_memory_a_disk_and_an_uptime() {
     let mut sensors = Sensors::new(Sources::default(), std::env::temp_dir());
     let readings = sensors.read();
-    assert!(readings.memory_total_bytes > readings.memory_used_bytes && readings.memory_used_bytes > 0);
+    assert!(
+        readings.memory_total_bytes > readings.memory_used_bytes && readings.memory_used_bytes > 0
+    );
     assert!(readings.disk_total_bytes > 0 && readings.cpu_permille <= 1000);
     assert!(!readings.uptime.is_zero());
 }

@@ -109,7 +109,9 @@ impl Transfer {
                     match self.ask(wanted, size, limit, partial).await? {
                         TransferOutcome::Whole => return Ok(()),
                         // The bad bytes may be from an earlier source, so retry from the start.
-                        TransferOutcome::Partial(left, _) if left.offset() < previous_offset => partial = *left,
+                        TransferOutcome::Partial(left, _) if left.offset() < previous_offset => {
+                            partial = *left
+                        }
                         TransferOutcome::Partial(left, reason) => {
                             partial = *left;
                             break reason;
@@ -157,7 +159,10 @@ impl Transfer {
             Err(error) => return Ok(TransferOutcome::Partial(Box::new(partial), error)),
         };
         let Some(total) = open.size.or(size) else {
-            return Ok(TransferOutcome::Partial(Box::new(partial), refused("did not report the blob's size")));
+            return Ok(TransferOutcome::Partial(
+                Box::new(partial),
+                refused("did not report the blob's size"),
+            ));
         };
         if size.is_some_and(|size| size != total) || total > limit {
             let reason = refused(format!("reported an unexpected blob size of {total} bytes"));

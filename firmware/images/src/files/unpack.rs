@@ -17,7 +17,7 @@ use crate::{
     compression::{CHUNK_BYTES, Decoded},
     space::SpaceWatch,
     tar_stream::{Entry, EntryKind, TarReader},
-    unpack::{DIRECTORY_PATHS_BYTES, Location, WriteEntryError, Tree, fill, readable},
+    unpack::{DIRECTORY_PATHS_BYTES, Location, Tree, WriteEntryError, fill, readable},
 };
 
 /// Further warnings are only counted.
@@ -163,8 +163,10 @@ impl Unpacker<'_> {
             }
             EntryKind::Directory => self.tree.directory(&location, entry),
             EntryKind::HardLink => {
-                let target = Location::parse(&entry.link, self.files.limits.depth)
-                    .map_err(|error| WriteEntryError::Refused(format!("has a link target that {error}")))?;
+                let target =
+                    Location::parse(&entry.link, self.files.limits.depth).map_err(|error| {
+                        WriteEntryError::Refused(format!("has a link target that {error}"))
+                    })?;
                 return self.tree.hard_link(&location, &target.below(self.directory));
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
@@ -258,7 +260,8 @@ impl Unpacker<'_> {
     }
 
     fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), WriteEntryError> {
-        if self.options.is_whole && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES {
+        if self.options.is_whole && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES
+        {
             self.finish_other_directories(&location)?;
         }
         self.directory_bytes += location.bytes();

@@ -121,8 +121,9 @@ impl Session {
             return Err(self.protocol_error("returned a manifest that does not match the digest"));
         }
         let document = manifest::parse(&bytes, &Limits::default());
-        let document = document
-            .map_err(|error| self.protocol_error(format!("returned an invalid manifest: {error}")))?;
+        let document = document.map_err(|error| {
+            self.protocol_error(format!("returned an invalid manifest: {error}"))
+        })?;
         let platforms = match document {
             Document::Index(manifests) => {
                 let platforms = manifest::images(&manifests).filter_map(|it| it.platform.clone());

@@ -251,8 +251,8 @@ impl Session {
         // An anonymous token for the server that the last redirect led to.
         let mut redirect_token: Option<HeaderValue> = None;
         loop {
-            let server =
-                Origin::of(&uri).ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
+            let server = Origin::of(&uri)
+                .ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
             let is_registry = server == origin;
             let can_repeat = !matches!(content, Content::Stream { .. });
             let mut request = Request::new(());
@@ -318,13 +318,16 @@ impl Session {
         } else {
             format!("{origin}/v2/{}/{target}", self.repository)
         };
-        address.parse().map_err(|_| self.protocol_error(format!("returned the invalid URL `{address}`")))
+        address
+            .parse()
+            .map_err(|_| self.protocol_error(format!("returned the invalid URL `{address}`")))
     }
 
     /// Returns a redirect's target, rejecting a downgrade from TLS.
     fn follow(&self, from: &Uri, headers: &HeaderMap) -> Result<Uri, RegistryError> {
         let next = headers.get(header::LOCATION).and_then(|next| next.to_str().ok());
-        let next = next.ok_or_else(|| self.protocol_error("returned a redirect without a location"))?;
+        let next =
+            next.ok_or_else(|| self.protocol_error("returned a redirect without a location"))?;
         let origin =
             Origin::of(from).ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
         let next = self.locate(&origin, next)?;
@@ -367,7 +370,8 @@ impl Session {
                 if !status.is_success() {
                     return Err(RegistryError::read(&self.registry, status, &headers, &body));
                 }
-                token::read(&body).ok_or_else(|| self.protocol_error("returned an invalid token"))?
+                token::read(&body)
+                    .ok_or_else(|| self.protocol_error("returned an invalid token"))?
             }
         };
         Ok(Some(value))

@@ -180,7 +180,8 @@ impl Inner {
                     tracing::warn!(%digest, error = &error as &dyn std::error::Error, "failed to remove a blob");
                 }
             }
-            let directories = ["layers", "making"].map(|name| fs::read_dir(self.directory.join(name)));
+            let directories =
+                ["layers", "making"].map(|name| fs::read_dir(self.directory.join(name)));
             for entry in directories.into_iter().flatten().flatten().flatten() {
                 let text = format!("sha256:{}", entry.file_name().to_string_lossy());
                 let inheriting = layer_stack::parse_name(&entry.file_name().to_string_lossy());

@@ -116,7 +116,11 @@ impl Tree {
     }
 
     /// Creates a directory if necessary and sets its attributes.
-    pub(crate) fn directory(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
+    pub(crate) fn directory(
+        &mut self,
+        location: &Location,
+        entry: &Entry,
+    ) -> Result<(), WriteEntryError> {
         let Some(name) = location.name() else {
             return set_attributes(&self.root, entry);
         };
@@ -149,7 +153,11 @@ impl Tree {
         Ok(())
     }
 
-    pub(crate) fn symlink(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
+    pub(crate) fn symlink(
+        &mut self,
+        location: &Location,
+        entry: &Entry,
+    ) -> Result<(), WriteEntryError> {
         if entry.link.is_empty() || entry.link.contains(&0) {
             return Err(WriteEntryError::Refused("has an empty link target".to_owned()));
         }
@@ -186,7 +194,11 @@ impl Tree {
     }
 
     /// Creates a device node or FIFO.
-    pub(crate) fn node(&mut self, location: &Location, entry: &Entry) -> Result<(), WriteEntryError> {
+    pub(crate) fn node(
+        &mut self,
+        location: &Location,
+        entry: &Entry,
+    ) -> Result<(), WriteEntryError> {
         let (kind, device) = match entry.kind {
             EntryKind::CharDevice => (FileType::CharacterDevice, entry.device),
             EntryKind::BlockDevice => (FileType::BlockDevice, entry.device),
@@ -243,7 +255,11 @@ impl Tree {
     }
 
     /// Removes the entries of a directory that its listing in an incremental archive lacks.
-    pub(crate) fn purge(&mut self, location: &Location, listing: &[u8]) -> Result<(), WriteEntryError> {
+    pub(crate) fn purge(
+        &mut self,
+        location: &Location,
+        listing: &[u8],
+    ) -> Result<(), WriteEntryError> {
         let names = listing.split(|byte| *byte == 0).filter_map(|record| record.get(1..));
         let kept: BTreeSet<&[u8]> = names.chain([&b"."[..], b".."]).collect();
         let directory = self.existing(location)?;
@@ -262,7 +278,10 @@ impl Tree {
     }
 
     /// Clears `location` and returns its parent directory and name.
-    fn place<'a>(&mut self, location: &'a Location) -> Result<(Rc<OwnedFd>, &'a [u8]), WriteEntryError> {
+    fn place<'a>(
+        &mut self,
+        location: &'a Location,
+    ) -> Result<(Rc<OwnedFd>, &'a [u8]), WriteEntryError> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
         self.clear(&parent, name, false)?;
@@ -304,7 +323,10 @@ impl Tree {
     }
 
     /// Whether `location` is a directory, or `None` if it does not exist.
-    pub(crate) fn has_directory(&mut self, location: &Location) -> Result<Option<bool>, WriteEntryError> {
+    pub(crate) fn has_directory(
+        &mut self,
+        location: &Location,
+    ) -> Result<Option<bool>, WriteEntryError> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
         Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
@@ -316,7 +338,9 @@ impl Tree {
             return Ok(Rc::clone(directory));
         }
         let directory = match self.existing(location) {
-            Err(WriteEntryError::Io(error)) if is_missing(&error) => self.make_directories(location)?,
+            Err(WriteEntryError::Io(error)) if is_missing(&error) => {
+                self.make_directories(location)?
+            }
             result => result?,
         };
         self.last = Some((location.clone(), Rc::clone(&directory)));
@@ -383,7 +407,9 @@ impl Tree {
                 hide_all(&open_directory(parent, name)?)?;
             }
             Some(_) => {
-                return Err(WriteEntryError::Refused("has a parent that is not a directory".to_owned()));
+                return Err(WriteEntryError::Refused(
+                    "has a parent that is not a directory".to_owned(),
+                ));
             }
         }
         Ok(())
@@ -416,7 +442,12 @@ fn times(seconds: i64, nanoseconds: u32) -> Timestamps {
     Timestamps { last_access: time, last_modification: time }
 }
 
-fn set_time(parent: &OwnedFd, name: &[u8], seconds: i64, nanoseconds: u32) -> Result<(), WriteEntryError> {
+fn set_time(
+    parent: &OwnedFd,
+    name: &[u8],
+    seconds: i64,
+    nanoseconds: u32,
+) -> Result<(), WriteEntryError> {
     Ok(utimensat(parent, name, &times(seconds, nanoseconds), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
@@ -450,7 +481,9 @@ fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), WriteEntryError>
             continue;
         }
         if name.len() > ATTRIBUTE_NAME_BYTES || name.contains(&0) {
-            return Err(WriteEntryError::Refused("has an extended attribute without a name".to_owned()));
+            return Err(WriteEntryError::Refused(
+                "has an extended attribute without a name".to_owned(),
+            ));
         }
         match fsetxattr(&file, name.as_slice(), value, XattrFlags::empty()) {
             // Some file systems, such as tmpfs, do not support every attribute namespace.

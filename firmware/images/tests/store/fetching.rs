@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain},
-    nodes::{node, named, serve},
+    nodes::{named, node, serve},
     scene::Fixture,
 };
 

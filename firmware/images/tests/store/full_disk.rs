@@ -68,7 +68,8 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
         let before = disk.free();
         let small = image(&[Tar::new().file("small", &noise(100_000)).end()], gzip);
-        let crowd: Vec<u8> = (0..500).fold(Tar::new(), |tar, n| tar.directory(&n.to_string())).end();
+        let crowd: Vec<u8> =
+            (0..500).fold(Tar::new(), |tar, n| tar.directory(&n.to_string())).end();
         for archive in [
             // Too large to spool.
             oci(&image(&[Tar::new().file("a", &noise(9 << 20)).end()], plain), None),

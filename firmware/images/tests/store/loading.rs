@@ -64,7 +64,8 @@ fn every_format_and_compression_gives_the_same_image() {
 #[test]
 fn a_generated_manifest_is_deterministic() {
     let archive = saved(&image(&layers(), plain), "whoami:1");
-    let digests = [Fixture::new(), Fixture::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
+    let digests =
+        [Fixture::new(), Fixture::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
     assert_eq!(digests[0], digests[1]);
 }
 

@@ -3,8 +3,6 @@
 #[cfg(test)]
 mod archives;
 #[cfg(test)]
-mod nodes;
-#[cfg(test)]
 mod fetching;
 #[cfg(test)]
 mod full_disk;
@@ -14,6 +12,8 @@ mod hostile;
 mod loading;
 #[cfg(test)]
 mod making;
+#[cfg(test)]
+mod nodes;
 #[cfg(test)]
 #[path = "../../src/overlay.rs"]
 mod overlay;

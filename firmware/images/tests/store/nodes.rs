@@ -10,7 +10,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use bramble_images::{BlobSource, PeerSource, ImageStore};
+use bramble_images::{BlobSource, ImageStore, PeerSource};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 /// A stream to a store that serves it.

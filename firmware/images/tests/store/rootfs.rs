@@ -197,7 +197,9 @@ async fn the_layer_count_is_not_limited_by_mount_option_length() {
 fn both_mount_apis_give_the_same_result() {
     let directory = tempfile::tempdir().unwrap();
     // Paths too long for fsconfig are passed as descriptors.
-    for base in [directory.path().join("short"), directory.path().join("long-".repeat(50)).join("er")] {
+    for base in
+        [directory.path().join("short"), directory.path().join("long-".repeat(50)).join("er")]
+    {
         let layers: Vec<PathBuf> = (0..130).map(|number| base.join(number.to_string())).collect();
         for (number, layer) in layers.iter().enumerate() {
             fs::create_dir_all(layer).unwrap();

@@ -6,7 +6,7 @@ use bramble_cluster::Digest;
 use bramble_images::{BlobSource, SourceError, StoredImage, Wanted};
 use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 
-use crate::{nodes::node, fetching::holder, registry::Registry, scene::Fixture};
+use crate::{fetching::holder, nodes::node, registry::Registry, scene::Fixture};
 
 /// Creates a source for a stored image. Its nth transfer is interrupted after `cuts[n]` bytes.
 type MakeSource =

@@ -13,8 +13,9 @@ use openraft::{RaftLogReader as _, storage::RaftStateMachine as _};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Consensus, END_TIMEOUT, StartError, era,
+    Consensus, END_TIMEOUT, StartError,
     directory::{self, Opened},
+    era,
     snapshot::{Head, Image},
     space::Space,
     state_machine::{LastInstant, StateMachine},
@@ -56,7 +57,10 @@ impl Consensus {
         tracing::warn!(node = %self.inner.node, "forcing a new cluster with this node as its only manager");
         let rewritten = self.rewrite().await;
         self.begin(false).await.map_err(ForceNewClusterError::Log)?;
-        rewritten.map_err(ForceNewClusterError::Log)?.then_some(()).ok_or(ForceNewClusterError::NoLog)
+        rewritten
+            .map_err(ForceNewClusterError::Log)?
+            .then_some(())
+            .ok_or(ForceNewClusterError::NoLog)
     }
 
     async fn is_leaderless(&self) -> bool {

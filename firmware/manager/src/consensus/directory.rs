@@ -95,12 +95,14 @@ pub(super) fn reencrypt(
     remove(&staging)?;
     for part in [LOG_DIRECTORY, SNAPSHOT_DIRECTORY] {
         for directory in [directory.join(part), staging.join(part)] {
-            let refused = |source| LogError::File { action: "make", path: directory.clone(), source };
+            let refused =
+                |source| LogError::File { action: "make", path: directory.clone(), source };
             fs::create_dir_all(&directory).map_err(refused)?;
         }
     }
     let parts = |part: &str| (directory.join(part), staging.join(part));
-    let ((log, new_log), (snapshot, new_snapshot)) = (parts(LOG_DIRECTORY), parts(SNAPSHOT_DIRECTORY));
+    let ((log, new_log), (snapshot, new_snapshot)) =
+        (parts(LOG_DIRECTORY), parts(SNAPSHOT_DIRECTORY));
     segment::reencrypt(&log, &new_log, (old, new))?;
     snapshot::reencrypt(&snapshot, &new_snapshot, (old, new))?;
     if let Some(lock) = lock {
@@ -144,7 +146,11 @@ pub(super) fn restart(
     opened.snapshots.save(image)?;
     if opened.is_filling {
         let path = directory.join(FILLING_FILE);
-        end_filling(directory).map_err(|source| LogError::File { action: "remove", path, source })?;
+        end_filling(directory).map_err(|source| LogError::File {
+            action: "remove",
+            path,
+            source,
+        })?;
     }
     // The mark must not return after a power cut: it would keep the only voter from campaigning.
     Ok(sync_directory(directory)?)

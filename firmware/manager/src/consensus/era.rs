@@ -19,7 +19,7 @@ use super::{
     local_view::Event,
     log::Log,
     snapshot::Image,
-    types::{RaftVote, Position},
+    types::{Position, RaftVote},
     wire::{RemovalNotice, Reply},
 };
 

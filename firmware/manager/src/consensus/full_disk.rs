@@ -64,7 +64,8 @@ impl Running {
 
     /// Whether a follower has space for these entries.
     pub(super) fn has_space_to_follow(&self, items: &[Item]) -> bool {
-        self.has_space(FOLLOWER_MIN_FREE_BYTES) || self.log.room() > size(items) + VOTE_RESERVE_BYTES / 2
+        self.has_space(FOLLOWER_MIN_FREE_BYTES)
+            || self.log.room() > size(items) + VOTE_RESERVE_BYTES / 2
     }
 }
 
@@ -80,7 +81,8 @@ impl Consensus {
             if running.has_space(LEADER_MIN_FREE_BYTES) {
                 return self.check_quorum_space();
             }
-        } else if running.has_space(LEADER_MIN_FREE_BYTES) || running.log.room() > size(commands) + VOTE_RESERVE_BYTES
+        } else if running.has_space(LEADER_MIN_FREE_BYTES)
+            || running.log.room() > size(commands) + VOTE_RESERVE_BYTES
         {
             return Ok(());
         }

@@ -22,8 +22,8 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use self::reader::{OldContent, OldLog};
 use super::{
-    error::StartError,
     directory::{self, FILLING_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY},
+    error::StartError,
     log::{
         LogError,
         record::{self, Body, Change, Summary},

@@ -23,7 +23,7 @@ use tokio::{
 use crate::consensus::{
     reachability::Reachability,
     runtime::spawn_on,
-    wire::{ServerFrame, ClientFrame, Receiver, Reply, Request, Sender},
+    wire::{ClientFrame, Receiver, Reply, Request, Sender, ServerFrame},
 };
 
 /// Timeout for the first dial.

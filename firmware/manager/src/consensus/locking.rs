@@ -144,7 +144,8 @@ impl Consensus {
         let after = Seal { lock, ..before.clone() };
         let file = after.lock.as_ref().map(|(secret, key)| secret.lock(key));
         let keys = (before.key(), after.key());
-        let written = spawn_blocking(move || directory::reencrypt(&directory, &keys, file.as_deref()));
+        let written =
+            spawn_blocking(move || directory::reencrypt(&directory, &keys, file.as_deref()));
         written.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
         self.set_seal(after.lock);
         Ok(())

@@ -43,7 +43,7 @@ use self::{
     segment::Segment,
     writer::{Encoded, Job, Writer},
 };
-use crate::consensus::types::{RaftVote, Item, Position};
+use crate::consensus::types::{Item, Position, RaftVote};
 
 /// Maximum queued write jobs. More than openraft keeps in flight.
 const JOBS: usize = 1_024;
@@ -157,7 +157,11 @@ impl Log {
 
     /// Empties a closed log but keeps the vote, because voting twice in a term violates Raft's
     /// safety.
-    pub(crate) fn clear_entries(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
+    pub(crate) fn clear_entries(
+        directory: &Path,
+        node: NodeId,
+        key: &DiskKey,
+    ) -> Result<(), LogError> {
         let (contents, segment) = load(directory, node, key)?;
         let summary = Summary {
             owner: node,

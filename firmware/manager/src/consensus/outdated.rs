@@ -19,15 +19,22 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
         if let Some(node) =
             state.node_without(Feature::Volumes).filter(|_| has_volume_template(command))
         {
-            let (hostname, unknown) = (node.description.hostname.clone(), "templates in volume names");
-            return Some((place, Rejection::Outdated { board: hostname, unknown: unknown.to_owned() }));
+            let (hostname, unknown) =
+                (node.description.hostname.clone(), "templates in volume names");
+            return Some((
+                place,
+                Rejection::Outdated { board: hostname, unknown: unknown.to_owned() },
+            ));
         }
         if let Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } = command
             && let Some(unknown) = validate::newer_value(spec)
             && let Some(node) = state.node_without(Feature::Stacks)
         {
             let hostname = node.description.hostname.clone();
-            return Some((place, Rejection::Outdated { board: hostname, unknown: unknown.to_owned() }));
+            return Some((
+                place,
+                Rejection::Outdated { board: hostname, unknown: unknown.to_owned() },
+            ));
         }
         let used = format::used(command);
         let refusal = others.iter().find_map(|node| {

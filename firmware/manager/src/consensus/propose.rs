@@ -189,7 +189,10 @@ impl Consensus {
             Ok(Ok(Reply::Proposed(Err(refusal)))) => {
                 let is_final = !matches!(refusal, Refusal::NoQuorum { may_apply: false, .. });
                 let error = refusal.into();
-                Err((None, if is_final { AttemptError::Final(error) } else { AttemptError::Retry(error) }))
+                Err((
+                    None,
+                    if is_final { AttemptError::Final(error) } else { AttemptError::Retry(error) },
+                ))
             }
             Ok(Err(LinkError::Unreachable { .. }) | Ok(_)) => Err((None, nobody())),
             Ok(Err(LinkError::Broken { .. })) | Err(_) => {

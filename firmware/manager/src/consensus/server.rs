@@ -31,10 +31,10 @@ use crate::consensus::{
     outdated,
     snapshot::{SNAPSHOT_BYTES, SnapshotFile},
     space::FOLLOWER_MIN_FREE_BYTES,
-    types::{RaftVote, LogId, RaftEntry, Vote, Voter},
+    types::{LogId, RaftEntry, RaftVote, Vote, Voter},
     wire::{
-        ServerFrame, Append, Appended, ClientFrame, Candidacy, RemovalNotice, Handover, HandoverRefusal, Offer,
-        Receiver, Reply, Request, Sender, Voted,
+        Append, Appended, Candidacy, ClientFrame, Handover, HandoverRefusal, Offer, Receiver,
+        RemovalNotice, Reply, Request, Sender, ServerFrame, Voted,
     },
 };
 
@@ -151,7 +151,8 @@ impl Consensus {
             return Reply::Refused("Raft is starting or stopping".to_owned());
         }
         let (directory, node, key) = self.inner.disk();
-        match bramble_threads::spawn_blocking(move || directory::holds_log(&directory, node, &key)).await
+        match bramble_threads::spawn_blocking(move || directory::holds_log(&directory, node, &key))
+            .await
         {
             Ok(Ok(false)) => Reply::LogLost,
             Ok(Ok(true)) => Reply::Refused("the peer's Raft log is closed".to_owned()),
@@ -193,8 +194,7 @@ impl Consensus {
                 self.inner.view.follow(peer, received, append.quorum_age);
                 if matches!(response, AppendEntriesResponse::Success) {
                     // The leader's commit index is current once it is of its own term.
-                    let is_current =
-                        append.committed.is_some_and(|it| it.term == append.vote.term);
+                    let is_current = append.committed.is_some_and(|it| it.term == append.vote.term);
                     let counts = append.is_voter || (is_current && self.is_standby());
                     self.fill(&running, counts, append.committed);
                 }
@@ -251,7 +251,8 @@ impl Consensus {
         let is_settled = committed.log_id() == metrics.membership_config.log_id()
             && committed.get_joint_config().len() == 1;
         let since = (*committed.log_id())?.into();
-        (is_settled && committed.get_node(&Voter(peer)).is_none()).then_some(RemovalNotice { since })
+        (is_settled && committed.get_node(&Voter(peer)).is_none())
+            .then_some(RemovalNotice { since })
     }
 
     async fn lead(&self, peer: NodeId, handover: Handover) -> Reply {
@@ -291,7 +292,8 @@ impl Consensus {
             Ok(running) => running,
             Err(refusal) => return Ok(refusal),
         };
-        if !running.space.has(FOLLOWER_MIN_FREE_BYTES.saturating_add(offer.bytes.saturating_mul(2))) {
+        if !running.space.has(FOLLOWER_MIN_FREE_BYTES.saturating_add(offer.bytes.saturating_mul(2)))
+        {
             return Ok(Reply::Refused("the peer's disk is full".to_owned()));
         }
         if offer.bytes > SNAPSHOT_BYTES {
@@ -307,7 +309,9 @@ impl Consensus {
                     received.extend_from_slice(&chunk);
                 }
                 Some(ClientFrame::Ping) => send(answers, ServerFrame::Pong).await?,
-                Some(ClientFrame::Request(..)) | None => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Some(ClientFrame::Request(..)) | None => {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
             }
         }
         let snapshot = SnapshotFile::received(received);

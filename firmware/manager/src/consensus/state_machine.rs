@@ -17,7 +17,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use crate::consensus::{
-    snapshot::{Head, Image, SnapshotError, SnapshotFile, SnapshotDirectory},
+    snapshot::{Head, Image, SnapshotDirectory, SnapshotError, SnapshotFile},
     space::{FOLLOWER_MIN_FREE_BYTES, Space},
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };

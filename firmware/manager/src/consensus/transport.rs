@@ -30,8 +30,8 @@ use crate::consensus::{
     timing::{FLUSH_TIMEOUT, RESPONSE_TIMEOUT},
     types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
     wire::{
-        ServerFrame, Append, Appended, ClientFrame, CHUNK_BYTES, Candidacy, Handover, HandoverRefusal, Offer,
-        Receiver, Reply, Request, Sender,
+        Append, Appended, CHUNK_BYTES, Candidacy, ClientFrame, Handover, HandoverRefusal, Offer,
+        Receiver, Reply, Request, Sender, ServerFrame,
     },
 };
 
@@ -140,11 +140,8 @@ impl Client {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let stream = self.links.dial(self.peer).await.map_err(|error| unreachable_peer(&error))?;
         let (read, write) = tokio::io::split(stream);
-        let offer = Offer {
-            vote: vote.into(),
-            bytes: file.len(),
-            is_voter: self.view.is_voter(self.peer),
-        };
+        let offer =
+            Offer { vote: vote.into(), bytes: file.len(), is_voter: self.view.is_voter(self.peer) };
         let (mut sender, mut receiver) = (Sender::new(write), Receiver::new(read));
         match transfer(&mut sender, &mut receiver, offer, &file).await {
             Ok(Reply::Installed(vote)) => Ok(SnapshotResponse::new(vote.into())),

@@ -36,7 +36,7 @@ use crate::{
         Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, directory,
         link::Lane,
         local_view::Event,
-        types::{RaftVote, Position, Types, Voter},
+        types::{Position, RaftVote, Types, Voter},
         wire::{Candidacy, RemovalNotice, Reply, Request},
     },
 };
@@ -219,7 +219,8 @@ impl Consensus {
             let links = self.inner.links.clone();
             bramble_threads::spawn(async move {
                 let request = Request::NotifyRemoval(RemovalNotice { since });
-                let told = timeout(REMOVAL_NOTICE_TIMEOUT, links.ask(node, Lane::Control, request)).await;
+                let told =
+                    timeout(REMOVAL_NOTICE_TIMEOUT, links.ask(node, Lane::Control, request)).await;
                 if !matches!(told, Ok(Ok(_))) {
                     tracing::debug!(%node, "failed to notify a node of its demotion");
                 }
@@ -286,7 +287,8 @@ impl Consensus {
             bramble_threads::spawn(async move {
                 let question = Candidacy { vote, last: None, is_handover: false };
                 let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
-                if let Ok(Ok(Reply::NotAVoter(notice))) = timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
+                if let Ok(Ok(Reply::NotAVoter(notice))) =
+                    timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
                 {
                     view.report(Event::Removed(voter, notice));
                 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
-use crate::consensus::types::{RaftVote, Item, Position};
+use crate::consensus::types::{Item, Position, RaftVote};
 
 /// Maximum frame size. A message exceeds its target size by at most one entry, which is no larger
 /// than a proposal.

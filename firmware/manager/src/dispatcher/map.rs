@@ -26,7 +26,10 @@ impl ComputedMap {
 }
 
 /// Recomputes the map on relevant state changes while this node is the leader.
-pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<ComputedMap>) -> Infallible {
+pub(super) async fn draw(
+    mut consensus: ConsensusHandle,
+    maps: watch::Sender<ComputedMap>,
+) -> Infallible {
     // The state and term that the map reflects.
     let mut drawn = None;
     let mut retained = RetainedImages::default();

@@ -47,7 +47,8 @@ impl AssignmentTracker {
 /// reported it, and image holders matter only until the image is fetched.
 pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
     // Unused secrets and configs are dropped with the next change.
-    let has_secrets_or_configs = new.secrets_and_configs.keys().all(|key| old.secrets_and_configs.contains_key(key));
+    let has_secrets_or_configs =
+        new.secrets_and_configs.keys().all(|key| old.secrets_and_configs.contains_key(key));
     has_secrets_or_configs
         && new.pinned == old.pinned
         && new.tasks.len() == old.tasks.len()

@@ -23,14 +23,18 @@ pub(super) fn hold_back(new: &mut Assignment, told: Option<&Assignment>) -> bool
 
 #[cfg(test)]
 mod tests {
-    use bramble_cluster::{AssignedSecretOrConfig, SecretOrConfigId, SecretOrConfigRevision, Version};
+    use bramble_cluster::{
+        AssignedSecretOrConfig, SecretOrConfigId, SecretOrConfigRevision, Version,
+    };
 
     use super::*;
 
     fn assignment(sizes: &[usize]) -> Assignment {
         let objects = sizes.iter().zip(1..).map(|(size, number)| {
-            let source =
-                SecretOrConfigRevision { id: SecretOrConfigId::from_random(number), revision: Version(1) };
+            let source = SecretOrConfigRevision {
+                id: SecretOrConfigId::from_random(number),
+                revision: Version(1),
+            };
             let content = vec![7; *size].into();
             (source, AssignedSecretOrConfig { content, has_templates: false })
         });
@@ -45,7 +49,10 @@ mod tests {
         loop {
             let mut next = all.clone();
             let is_behind = hold_back(&mut next, told.as_ref());
-            messages.push(next.secrets_and_configs.len() - told.map_or(0, |told| told.secrets_and_configs.len()));
+            messages.push(
+                next.secrets_and_configs.len()
+                    - told.map_or(0, |told| told.secrets_and_configs.len()),
+            );
             told = Some(next);
             if !is_behind {
                 break;

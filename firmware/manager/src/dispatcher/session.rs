@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bramble_cluster::{
     Availability, ClusterState, Command, DesiredState, Image, NetworkMap, Node, NodeDescription,
     NodeId, NodeState, Peer, PrefetchCommand, Slot, Task, TaskReport,
-    format::{Unknown, SchemaCapabilities},
+    format::{SchemaCapabilities, Unknown},
     snapshot,
 };
 use bramble_peering::session::{

@@ -234,7 +234,9 @@ async fn assignment_changes_precede_the_heartbeat_response() {
     fixture.running[1].abort();
     for (number, id) in (1..).zip(ids) {
         node.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await;
-        fixture.cluster.apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
+        fixture
+            .cluster
+            .apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
         let news = node.receive().await;
         assert!(matches!(news, LeaderMessage::Assignment(_)), "heartbeat {number}: {news:?}");
         let answer = node.receive().await;
@@ -448,7 +450,8 @@ async fn the_only_node_may_leave_immediately() {
     let (leave, leaving) = tokio::sync::oneshot::channel();
     let only = tokio::spawn(run_everything(fixture.session(1).await, leaving));
     fixture.cluster.apply(vec![service(1, 2)]);
-    let is_running = |_: &Arc<ClusterState>| task_states(&fixture.cluster) == [TaskState::Running; 2];
+    let is_running =
+        |_: &Arc<ClusterState>| task_states(&fixture.cluster) == [TaskState::Running; 2];
     fixture.cluster.until("running", is_running).await;
     leave.send(()).expect("the node listens");
     timeout(TIMEOUT, only).await.expect("in time").expect("the node may leave");

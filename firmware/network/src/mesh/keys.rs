@@ -87,7 +87,10 @@ async fn draw() -> Result<KeyPair, KernelError> {
     })?;
     let kernel = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     remove(&kernel).await?;
-    kernel.add_link(WireguardLink::new(KEYGEN_INTERFACE)).await.map_err(explain("use WireGuard"))?;
+    kernel
+        .add_link(WireguardLink::new(KEYGEN_INTERFACE))
+        .await
+        .map_err(explain("use WireGuard"))?;
     let public = public_of(private).await;
     remove(&kernel).await?;
     Ok(KeyPair { public: public?, private })
@@ -96,7 +99,8 @@ async fn draw() -> Result<KeyPair, KernelError> {
 async fn public_of(private: [u8; 32]) -> Result<TunnelKey, KernelError> {
     let action = "generate a key for encrypted networks";
     let wireguard = Connection::<Wireguard>::new_async().await.map_err(explain(action))?;
-    let set = wireguard.set_device_by_name(KEYGEN_INTERFACE, |device| device.private_key(private)).await;
+    let set =
+        wireguard.set_device_by_name(KEYGEN_INTERFACE, |device| device.private_key(private)).await;
     set.map_err(explain(action))?;
     let device = wireguard.get_device_by_name(KEYGEN_INTERFACE).await.map_err(explain(action))?;
     let nothing = || explain(action)(std::io::Error::from(std::io::ErrorKind::InvalidData).into());

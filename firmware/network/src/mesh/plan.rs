@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, MappedNode, MappedEndpoint, MappedIngress, MappedTask, NetworkId,
+    Address, Attachment, MappedEndpoint, MappedIngress, MappedNode, MappedTask, NetworkId,
     NetworkMap, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
 };
 
@@ -16,7 +16,7 @@ use super::{
     SECURE_PORT,
     balance::{round_robin, share, slot_count},
 };
-use crate::linked::{NodePort, LinkMap, LinkedContainer, RESOLVER, ipv4};
+use crate::linked::{LinkMap, LinkedContainer, NodePort, RESOLVER, ipv4};
 
 /// The desired kernel state. The default is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -83,7 +83,8 @@ pub(super) async fn through(
     let Some(link) = kernel.get_link_by_name(device).await? else { return Ok(BTreeSet::new()) };
     let routes = kernel.get_routes_for_table(MAIN).await?;
     let ours = routes.iter().filter(|route| {
-        route.protocol() == RouteProtocol::from(ROUTE_PROTOCOL) && route.oif() == Some(link.ifindex())
+        route.protocol() == RouteProtocol::from(ROUTE_PROTOCOL)
+            && route.oif() == Some(link.ifindex())
     });
     Ok(ours.filter_map(|it| Some(Subnet::new(*it.destination()?, it.dst_len()))).collect())
 }

@@ -3,8 +3,8 @@
 //! Rules depend only on services and networks. Tasks are map elements, so adding or removing one
 //! changes no rules.
 
-mod node_ports;
 mod ipv6;
+mod node_ports;
 mod primaries;
 mod resolved;
 
@@ -28,7 +28,7 @@ use nlink::netlink::{
 
 use super::{
     KernelError, PORT, TUNNEL, explain,
-    plan::{MeshNode, Frontend, Plan, Slots, Target},
+    plan::{Frontend, MeshNode, Plan, Slots, Target},
 };
 use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
@@ -76,7 +76,8 @@ impl Rules {
                 self.change(nothing.diff(&self.kernel).await).await?;
             }
             (Some(_), Some(known)) if without_tasks(&known) == without_tasks(plan) => {
-                if (&known.containers, &known.without_egress) != (&plan.containers, &plan.without_egress)
+                if (&known.containers, &known.without_egress)
+                    != (&plan.containers, &plan.without_egress)
                     || known.primaries != plan.primaries
                 {
                     let of = |plan| {
@@ -404,7 +405,11 @@ fn destination(is_ipv4: bool, has_port: bool) -> Option<Expr> {
 }
 
 /// Applies source NAT to connections whose replies would otherwise not return.
-fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: MeshNode) -> DeclaredTableBuilder {
+fn rewrite_sources(
+    table: DeclaredTableBuilder,
+    plan: &Plan,
+    own: MeshNode,
+) -> DeclaredTableBuilder {
     let after = BaseChain::nat(NatHook::Postrouting, Priority::SrcNat);
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let pair = [PacketField::Ip4Saddr, PacketField::Ip4Daddr];

@@ -19,7 +19,7 @@ use nlink::{
 use super::{
     KernelError, PORT, TUNNEL, explain,
     plan::{MeshNode, Plan},
-    routes::{ROUTE_PROTOCOL, MAIN, MeshRoute},
+    routes::{MAIN, MeshRoute, ROUTE_PROTOCOL},
 };
 use crate::{
     linked::{MTU, OVERHEAD, RESOLVER},
@@ -104,7 +104,9 @@ impl Tunnel {
             if let Some([0, 0, high, low]) = rule.fwmark().map(u32::to_ne_bytes) {
                 let number = u16::from_be_bytes([high, low]);
                 let nobody = Ipv4Addr::UNSPECIFIED;
-                known.nodes.insert(number, MeshNode { number, ip: nobody, underlay: nobody.into() });
+                known
+                    .nodes
+                    .insert(number, MeshNode { number, ip: nobody, underlay: nobody.into() });
             }
         }
         let rules = self.kernel.get_rules_v6().await.map_err(explain("list the routing rules"))?;
@@ -194,7 +196,8 @@ impl Tunnel {
                 IpAddr::V4(_) => node.ip.into(),
                 IpAddr::V6(_) => node.link_local().into(),
             };
-            let way = MeshRoute { gateway: Some(gateway), ..MeshRoute::through(alone(*ip), TUNNEL) };
+            let way =
+                MeshRoute { gateway: Some(gateway), ..MeshRoute::through(alone(*ip), TUNNEL) };
             let replaced = way.replace(&self.kernel).await;
             replaced.map_err(explain(format!("route to {ip} via node {}", node.ip)))?;
             self.known.routes.insert(*ip, *number);
@@ -325,8 +328,7 @@ impl Tunnel {
     async fn add_node(&self, node: &MeshNode) -> Result<(), KernelError> {
         let action = || format!("reach node {} through the tunnel", node.underlay);
         let hardware = hardware(node.number);
-        let way =
-            FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(node.underlay).self_().permanent();
+        let way = FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(node.underlay).self_().permanent();
         self.kernel.replace_fdb(way).await.map_err(explain(action()))?;
         let neighbour = Neighbor::new_v4(TUNNEL, node.ip).lladdr(hardware).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;

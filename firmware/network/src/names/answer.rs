@@ -15,7 +15,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bramble_cluster::{
-    Address, MappedAttachedContainer, MappedNetwork, MappedTask, NetworkId, NetworkMap, ServiceId, Slot, TaskId,
+    Address, MappedAttachedContainer, MappedNetwork, MappedTask, NetworkId, NetworkMap, ServiceId,
+    Slot, TaskId,
 };
 use domain::base::iana::Rtype;
 
@@ -153,7 +154,8 @@ fn attached_containers(name: &str, network: NetworkId, map: &NetworkMap) -> Opti
         let mut names = attached.names.get(&network).into_iter().flatten();
         attached.is_there && names.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let places = map.attached_containers.values().filter(is_meant).flat_map(|attached| &attached.places);
+    let places =
+        map.attached_containers.values().filter(is_meant).flat_map(|attached| &attached.places);
     let found: Vec<_> = places.filter(|it| it.network == network).map(|it| it.ip).collect();
     (!found.is_empty()).then_some(found)
 }
@@ -246,7 +248,9 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
         service.and_then(|(id, _)| map.services.get(id)).cloned()
     };
     let attached = || {
-        let is_there = |attached: &&MappedAttachedContainer| attached.places.iter().any(|place| place.ip == ip);
+        let is_there = |attached: &&MappedAttachedContainer| {
+            attached.places.iter().any(|place| place.ip == ip)
+        };
         map.attached_containers.values().find(is_there)?.names.get(id)?.first().cloned()
     };
     let Some(name) = task.or_else(service).or_else(attached) else { return nobody };

@@ -116,7 +116,7 @@ mod tests {
     use bramble_cluster::{Attachment, ContainerId};
 
     use super::*;
-    use crate::linked::{NodeNetwork, LinkedContainer};
+    use crate::linked::{LinkedContainer, NodeNetwork};
 
     fn container(network: u8, last: u8, names: &[&str]) -> LinkedContainer {
         let id = NetworkId::from_random(network.into());

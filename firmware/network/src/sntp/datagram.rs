@@ -67,7 +67,9 @@ pub(super) fn read(
     // A server that has no time yet also reports stratum 0, with another code or none.
     if stratum == 0 && matches!(&bytes[12..16], b"RATE" | b"DENY" | b"RSTR") {
         let code = bytes[12..16].iter().filter(|byte| byte.is_ascii_alphanumeric());
-        return Err(ResponseError::KissOfDeath { code: code.map(|byte| char::from(*byte)).collect() });
+        return Err(ResponseError::KissOfDeath {
+            code: code.map(|byte| char::from(*byte)).collect(),
+        });
     }
     if bytes[0] >> 6 == UNSYNCHRONIZED || !(1..=STRATUM_MAX).contains(&stratum) {
         return Err(ResponseError::Unsynchronized);

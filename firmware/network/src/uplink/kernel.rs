@@ -245,7 +245,9 @@ fn route_config(index: u32, route: &KernelRoute, is_on_link: bool) -> Ipv4Route 
     if is_on_link { config.onlink() } else { config }
 }
 
-fn ignore_not_found(result: Result<(), nlink::netlink::Error>) -> Result<(), nlink::netlink::Error> {
+fn ignore_not_found(
+    result: Result<(), nlink::netlink::Error>,
+) -> Result<(), nlink::netlink::Error> {
     match result {
         Err(error) if error.is_not_found() => Ok(()),
         result => result,

@@ -334,7 +334,10 @@ impl Port {
         Ok(())
     }
 
-    async fn perform_claim_actions(&mut self, orders: Vec<link_local::Action>) -> Result<(), PortError> {
+    async fn perform_claim_actions(
+        &mut self,
+        orders: Vec<link_local::Action>,
+    ) -> Result<(), PortError> {
         for order in orders {
             match order {
                 link_local::Action::Send(arp) => self.broadcast_arp(&arp),

@@ -13,8 +13,8 @@ use std::{
 
 use bramble_cluster::{PublishMode, TaskId};
 use world::{
-    LAN_NETWORK, BACK, CLIENT, INGRESS, OTHER, Placed, World, address, address6, ask, eventually,
-    lan6, is_refused, serve, virtual_address, virtual_address6,
+    BACK, CLIENT, INGRESS, LAN_NETWORK, OTHER, Placed, World, address, address6, ask, eventually,
+    is_refused, lan6, serve, virtual_address, virtual_address6,
 };
 
 /// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
@@ -101,9 +101,7 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     // A LAN device, another node and its own node all reach it without NAT.
     for from in [CLIENT, 2, 1] {
         let seen = Some((attached.number, world.lan(from).to_string()));
-        eventually("the task responds on the LAN", || {
-            ask(world.node(from), ip, 80, false) == seen
-        });
+        eventually("the task responds on the LAN", || ask(world.node(from), ip, 80, false) == seen);
         // Its outbound connections keep their source address too.
         serve(from, world.node(from));
         let seen = Some((from, ip.to_string()));
@@ -220,8 +218,7 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     world.set_cable(first, true).await;
     world.set_silent(&[]);
     eventually("the first node is back", || {
-        answering(|| self::ask(world.node(CLIENT), world.lan(first), 8080, false))
-            == [1, 2].into()
+        answering(|| self::ask(world.node(CLIENT), world.lan(first), 8080, false)) == [1, 2].into()
     });
     assert_eq!(world.holders(), second, "the floating IP does not fail back");
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");

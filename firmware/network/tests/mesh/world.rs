@@ -12,9 +12,9 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, Generation, LanInterface, MappedNode, MappedEndpoint,
-    MappedNetwork, MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig,
-    PortProtocol, PublishMode, ServiceId, Slot, Subnet, TaskId, Version,
+    Address, Attachment, ContainerId, Generation, LanInterface, MappedEndpoint, MappedNetwork,
+    MappedNode, MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig, PortProtocol,
+    PublishMode, ServiceId, Slot, Subnet, TaskId, Version,
 };
 use bramble_network::{
     ContainerLinks, LinkedContainer, Segment, clean,
@@ -212,8 +212,7 @@ impl World {
     pub(crate) fn run(&self, number: u8, program: &str, arguments: &[&str]) -> String {
         let mut command = std::process::Command::new(program);
         command.args(arguments).stdout(std::process::Stdio::piped());
-        let output =
-            namespace::spawn_path(self.node(number), command).expect("the command starts");
+        let output = namespace::spawn_path(self.node(number), command).expect("the command starts");
         let output = output.wait_with_output().expect("the command exits").stdout;
         String::from_utf8_lossy(&output).into_owned()
     }

@@ -3,9 +3,9 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
-mod test_node;
 mod dhcp_server;
 mod outages;
+mod test_node;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -17,8 +17,8 @@ use bramble_network::uplink::{Method, Origin, Settings};
 
 use nlink::{Ipv4Address, Route, netlink::Connection};
 
-use test_node::{Network, has};
 use dhcp_server::{DhcpServer, Policy};
+use test_node::{Network, has};
 
 fn run(network: &Network, number: u8, line: &str) -> bool {
     let mut words = line.split(' ');
@@ -167,8 +167,7 @@ async fn an_address_conflict_is_reported() {
     node.wait(3, |status| has(status, address, Origin::Static)).await;
     // The other device's ARP request reveals the conflict.
     run(&network, 2, "ping -c1 -W1 -q 10.67.106.200");
-    node
-        .wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
+    node.wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
         .await;
 }
 

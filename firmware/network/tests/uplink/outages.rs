@@ -10,9 +10,9 @@ use bramble_network::uplink::{Method, Origin, Settings};
 use tokio::time::sleep;
 
 use crate::{
-    test_node::{Network, has, in_namespace},
     dhcp_server::{DhcpServer, Policy},
     run,
+    test_node::{Network, has, in_namespace},
 };
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use std::{
 
 use bramble_host::{Places, clock};
 use bramble_network::{
-    sntp::{QueryError, Fallback, Policy},
+    sntp::{Fallback, Policy, QueryError},
     uplink::Status,
 };
 use tokio::{

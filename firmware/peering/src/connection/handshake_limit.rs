@@ -134,14 +134,17 @@ impl Book {
 
     fn source(&mut self, source: IpAddr, now: Instant) -> &mut Source {
         if self.sources.len() >= SOURCES && !self.sources.contains_key(&source) {
-            self.sources.retain(|_, entry| !entry.pending.is_empty() || entry.failures_expire_at > now);
+            self.sources
+                .retain(|_, entry| !entry.pending.is_empty() || entry.failures_expire_at > now);
             let idle = self.sources.iter().filter(|(_, entry)| entry.pending.is_empty());
             let mildest = idle.min_by_key(|(_, entry)| entry.failures_expire_at).map(|(ip, _)| *ip);
             if let Some(mildest) = mildest.filter(|_| self.sources.len() >= SOURCES) {
                 self.sources.remove(&mildest);
             }
         }
-        self.sources.entry(source).or_insert(Source { pending: VecDeque::new(), failures_expire_at: now })
+        self.sources
+            .entry(source)
+            .or_insert(Source { pending: VecDeque::new(), failures_expire_at: now })
     }
 }
 

@@ -148,7 +148,11 @@ impl ConnectionTable {
 
     /// Returns a node's membership state. Waits briefly if the node is unknown, because it may have
     /// just joined.
-    pub(crate) async fn settled_membership_state(&self, node: NodeId, key: Digest) -> MembershipState {
+    pub(crate) async fn settled_membership_state(
+        &self,
+        node: NodeId,
+        key: Digest,
+    ) -> MembershipState {
         let heard = async {
             loop {
                 let news = self.0.news.notified();

@@ -23,10 +23,10 @@ use crate::{
     Directory, JoinMethod, JoinRefusal, NodeCertificate, PublicKey,
     connection::{frame, handshake_limit::HandshakePermit, table::ConnectionTable},
     hello::HANDSHAKE_TIMEOUT,
-    join::pending_nodes::{PendingNodes, MAC_LABEL, SERIAL_LABEL},
     join::messages::{
         Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
     },
+    join::pending_nodes::{MAC_LABEL, PendingNodes, SERIAL_LABEL},
     trust::{
         Trust,
         authority::{self, Authority, AuthorityError, CERTIFICATE_LIFETIME, Subject},
@@ -86,7 +86,12 @@ impl Admission {
         let mut certificate = Authority::load(&cluster.authority)?.sign(&subject, now, lifetime)?;
         certificate.extend(authority::links(cluster));
         let authority = authority::trusted(cluster);
-        Ok(Self { cluster: cluster.id, bootstrapped_at: cluster.created_at, authority, certificate })
+        Ok(Self {
+            cluster: cluster.id,
+            bootstrapped_at: cluster.created_at,
+            authority,
+            certificate,
+        })
     }
 }
 
@@ -298,8 +303,15 @@ impl JoinServer {
         match self.request(node, public_key, method, from).await {
             Ok(Admission { cluster, bootstrapped_at, authority, certificate }) => {
                 let at = self.trust.clock().own();
-                let admitted =
-                    Admitted { proof, cluster, bootstrapped_at, certificate, authority, managers, at };
+                let admitted = Admitted {
+                    proof,
+                    cluster,
+                    bootstrapped_at,
+                    certificate,
+                    authority,
+                    managers,
+                    at,
+                };
                 Answer::Admitted(Box::new(admitted))
             }
             Err(refusal) => Answer::Refused(refusal),

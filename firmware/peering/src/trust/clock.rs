@@ -79,8 +79,11 @@ impl Clock {
         let saved = private_file::read_cached(&path)?;
         let saved = saved.map_or(built_at, |Stored::V1 { at }| at);
         let time = if saved > latest_plausible { built_at } else { saved.max(built_at) };
-        let heard =
-            Mutex::new(ClockReports { kept: ClockReading::new(time), members: BTreeMap::new(), cluster: None });
+        let heard = Mutex::new(ClockReports {
+            kept: ClockReading::new(time),
+            members: BTreeMap::new(),
+            cluster: None,
+        });
         Ok(Self(Arc::new(Inner { path, latest_plausible, heard })))
     }
 

@@ -9,7 +9,9 @@
 
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
-use bramble_cluster::{ClientCredential, CredentialId, ClientCredentials, ClusterId, Digest, NetworkMap, Timestamp};
+use bramble_cluster::{
+    ClientCredential, ClientCredentials, ClusterId, CredentialId, Digest, NetworkMap, Timestamp,
+};
 use pem::{EncodeConfig, LineEnding, Pem};
 use rcgen::{
     CertificateParams, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
@@ -79,8 +81,10 @@ impl Authority {
         credential: &ClientCredential,
         now: Timestamp,
     ) -> Result<Credentials, AuthorityError> {
-        let error =
-            |source| AuthorityError::Sign { subject: format!("access {}", credential.name), source };
+        let error = |source| AuthorityError::Sign {
+            subject: format!("access {}", credential.name),
+            source,
+        };
         let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(error)?;
         let mut parameters = CertificateParams::default();
         parameters.distinguished_name = named(credential.name.clone());
@@ -88,7 +92,8 @@ impl Authority {
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         let name = subject_name(cluster, credential.id).try_into().map_err(error)?;
         parameters.subject_alt_names = vec![SanType::URI(name)];
-        let certificate = self.certify(parameters, &pair, now, credential.expires_at).map_err(error)?;
+        let certificate =
+            self.certify(parameters, &pair, now, credential.expires_at).map_err(error)?;
         Ok(Credentials {
             certificate: pem(&certificate),
             private_key: pair.serialize_pem(),
@@ -202,7 +207,11 @@ impl CredentialCertificate {
     }
 
     /// Returns the matching client credentials, unless they have expired.
-    pub fn find<'all>(&self, credentials: &'all ClientCredentials, now: Timestamp) -> Option<&'all ClientCredential> {
+    pub fn find<'all>(
+        &self,
+        credentials: &'all ClientCredentials,
+        now: Timestamp,
+    ) -> Option<&'all ClientCredential> {
         let credential = credentials.get(&self.credential)?;
         let key = credential.metrics_only.map_or(credential.key, |digests| digests.key);
         (key == self.key && !credential.has_expired(now)).then_some(credential)

@@ -24,8 +24,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::{
-    test_nodes::{TestNode, KEY, Manager, look, soon},
     mirror::{Answer, Ask, Credential, Refusal, frame},
+    test_nodes::{KEY, Manager, TestNode, look, soon},
 };
 
 /// Accepts any certificate.

@@ -8,7 +8,7 @@ use bramble_peering::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::test_nodes::{TestNode, KEY, Manager, OTHER_KEY, look, send, soon};
+use crate::test_nodes::{KEY, Manager, OTHER_KEY, TestNode, look, send, soon};
 
 #[tokio::test]
 async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()> {
@@ -208,7 +208,8 @@ async fn a_node_without_a_cluster_cannot_be_joined() -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
-    let (older, younger) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
+    let (older, younger) =
+        (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
     let own = younger.peering().membership().borrow().clone();
     let refused = younger.peering().join(&older.peer()).await;
     assert!(matches!(refused, Err(JoinError::AlreadyMember)), "{refused:?}");
@@ -227,7 +228,8 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
 /// Otherwise the node would look like a sole manager that has lost its log, and never start again.
 #[tokio::test]
 async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow::Result<()> {
-    let (older, younger) = (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
+    let (older, younger) =
+        (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
     let place = younger.peering().request_membership(&older.peer()).await?;
     younger.peering().install_membership(place)?;
     // The old log reports this until the daemon exits. Wait longer than the save delay.
@@ -304,7 +306,8 @@ async fn a_rotated_cluster_key_is_rejected() -> anyhow::Result<()> {
     for member in [manager.peering(), &node.peering] {
         member.set_cluster_key(OTHER_KEY);
     }
-    let (thief, newcomer) = (TestNode::new(Some(KEY)).await?, TestNode::new(Some(OTHER_KEY)).await?);
+    let (thief, newcomer) =
+        (TestNode::new(Some(KEY)).await?, TestNode::new(Some(OTHER_KEY)).await?);
     let refused = thief.peering.join(&manager.peer()).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));

@@ -2,7 +2,6 @@
 
 #![cfg(test)]
 
-mod test_nodes;
 mod impostors;
 mod joining;
 mod members;
@@ -11,3 +10,4 @@ mod multicast;
 mod renewal;
 mod segment;
 mod succession;
+mod test_nodes;

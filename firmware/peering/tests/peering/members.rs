@@ -15,7 +15,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::test_nodes::{BUILT_AT, TestNode, KEY, Manager, config, eventually, look, send, soon};
+use crate::test_nodes::{BUILT_AT, KEY, Manager, TestNode, config, eventually, look, send, soon};
 
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {

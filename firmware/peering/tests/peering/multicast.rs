@@ -12,8 +12,8 @@ use mdns_sd::{HostnameResolutionEvent, ServiceDaemon};
 use tokio::io::AsyncReadExt;
 
 use crate::{
-    test_nodes::{TestNode, KEY, Manager, OTHER_KEY, eventually, look, send, soon},
     segment::{Segment, Station, address},
+    test_nodes::{KEY, Manager, OTHER_KEY, TestNode, eventually, look, send, soon},
 };
 
 fn found(peering: &Peering) -> BTreeSet<NodeId> {
@@ -75,16 +75,20 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     let (one, two, three) =
         (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, Some(KEY))?);
     let bootstrap_node = one.peering.node_id();
-    eventually("the first node is discovered", || found(&two.peering).contains(&bootstrap_node)).await;
+    eventually("the first node is discovered", || found(&two.peering).contains(&bootstrap_node))
+        .await;
     let manager = found_cluster(&one).await;
     let bootstrapped = Instant::now();
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
     for node in [&two, &three] {
         eventually("the cluster is seen", || {
             let neighbours = node.peering.neighbours().borrow().clone();
-            let facts = neighbours.get(&bootstrap_node).and_then(|found| found.announcement.cluster);
+            let facts =
+                neighbours.get(&bootstrap_node).and_then(|found| found.announcement.cluster);
             facts.is_some_and(|facts| {
-                facts.id == cluster.id && facts.bootstrapped_at == cluster.created_at && facts.is_manager
+                facts.id == cluster.id
+                    && facts.bootstrapped_at == cluster.created_at
+                    && facts.is_manager
             })
         })
         .await;

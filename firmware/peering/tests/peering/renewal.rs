@@ -10,7 +10,7 @@ use bramble_peering::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::test_nodes::{TestNode, KEY, Manager, eventually, look, send, soon};
+use crate::test_nodes::{KEY, Manager, TestNode, eventually, look, send, soon};
 
 fn member(node: &TestNode) -> Arc<Member> {
     node.peering.membership().borrow().member().cloned().expect("a member")
@@ -57,8 +57,7 @@ async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
     node.peering.directory().set_managers(&[]);
     let before = member(&node);
     let mut admissions = node.peering.admissions().expect("not taken");
-    node
-        .peering
+    node.peering
         .set_status(bramble_peering::MemberStatus { is_manager: true, ..Default::default() });
     let request = soon("the renewal", admissions.recv()).await.expect("open");
     assert_eq!((request.node.id, request.method), (node.id(), JoinMethod::Certificate));

@@ -6,7 +6,7 @@ use bramble_peering::{
     authority::{self, fingerprint},
 };
 
-use crate::test_nodes::{TestNode, KEY, Manager, eventually, look, soon};
+use crate::test_nodes::{KEY, Manager, TestNode, eventually, look, soon};
 
 /// The CA that the cluster currently requires.
 fn wanted(manager: &Manager) -> MappedAuthority {

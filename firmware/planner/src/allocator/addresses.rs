@@ -7,8 +7,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Address, Attachment, ClusterState, ContainerNetwork, AttachedContainer, LanInterface, Network, Subnet, Task,
-    TaskId, TaskSpec, limits,
+    Address, AttachedContainer, Attachment, ClusterState, ContainerNetwork, LanInterface, Network,
+    Subnet, Task, TaskId, TaskSpec, limits,
 };
 
 use crate::volumes::wait::Wait;
@@ -223,7 +223,10 @@ pub(crate) fn lan_interfaces(state: &ClusterState, task: &Task) -> Vec<LanInterf
 }
 
 /// A standalone container's network attachments.
-pub(crate) fn overlay_attachments(state: &ClusterState, attached: &AttachedContainer) -> Vec<Attachment> {
+pub(crate) fn overlay_attachments(
+    state: &ClusterState,
+    attached: &AttachedContainer,
+) -> Vec<Attachment> {
     let place = |address: &Address| {
         let network = state.networks().get(&address.network)?;
         let (subnet, has_way_out) = (network.subnet_of(address.ip)?, !network.spec.is_internal);

@@ -1,9 +1,9 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Address, Command, ContainerId, DesiredState, EndpointMode, AttachedContainer, OverlayAttachment,
-    NetworkAttachment, NetworkDriver, NetworkId, NetworkSpec, PortConfig, PortProtocol,
-    PublishMode, Subnet, SubnetSpec, Version,
+    Address, AttachedContainer, Command, ContainerId, DesiredState, EndpointMode,
+    NetworkAttachment, NetworkDriver, NetworkId, NetworkSpec, OverlayAttachment, PortConfig,
+    PortProtocol, PublishMode, Subnet, SubnetSpec, Version,
 };
 
 use crate::{
@@ -272,9 +272,15 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
 /// Attaches a standalone container to network 101.
 fn attach_container(world: &mut World, number: u128, member: u128) {
     let names = vec![format!("own-{number}")];
-    let places = vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
+    let places =
+        vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
     let (id, node) = (ContainerId::from_random(number), crate::world::id(member));
-    world.apply(vec![Command::PutAttachedContainer(Box::new(AttachedContainer { id, node, places, ..AttachedContainer::default() }))]);
+    world.apply(vec![Command::PutAttachedContainer(Box::new(AttachedContainer {
+        id,
+        node,
+        places,
+        ..AttachedContainer::default()
+    }))]);
     world.settle();
 }
 
@@ -303,10 +309,15 @@ fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
     assert!(attached.is_there && attached.places.len() == 1 && attached.places[0].has_way_out);
     world.lose(2);
     world.settle();
-    assert!(!network_map(&world.state, 1).attached_containers[&ContainerId::from_random(1)].is_there);
+    assert!(
+        !network_map(&world.state, 1).attached_containers[&ContainerId::from_random(1)].is_there
+    );
     world.pass(crate::timing::ORPHAN_AFTER);
     world.settle();
-    assert_eq!(world.state.attached_containers().keys().collect::<Vec<_>>(), [&ContainerId::from_random(2)]);
+    assert_eq!(
+        world.state.attached_containers().keys().collect::<Vec<_>>(),
+        [&ContainerId::from_random(2)]
+    );
 }
 
 #[test]
@@ -316,7 +327,12 @@ fn a_full_network_is_reported_to_the_container() {
     for number in 1..=6 {
         attach_container(&mut world, number, 1);
     }
-    let errors: Vec<_> = world.state.attached_containers().values().map(|attached| attached.error.as_str()).collect();
+    let errors: Vec<_> = world
+        .state
+        .attached_containers()
+        .values()
+        .map(|attached| attached.error.as_str())
+        .collect();
     let full = "network shop has no free addresses in 10.9.0.0/29";
     assert_eq!(errors, ["", "", "", "", "", full], "the allocation is not repeated");
 }

@@ -1,8 +1,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{
-    Command, Content, DesiredState, Digest, SecretOrConfigFile, SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec,
-    Image, NodeDescription, Peer, TaskState, Timestamp, Version, format,
+    Command, Content, DesiredState, Digest, Image, NodeDescription, Peer, SecretOrConfigFile,
+    SecretOrConfigId, SecretOrConfigKind, SecretOrConfigSpec, TaskState, Timestamp, Version,
+    format,
 };
 
 use crate::{

@@ -4,7 +4,7 @@ use super::*;
 
 mod ether;
 
-use ether::{SimulatedLan, NetworkConditions};
+use ether::{NetworkConditions, SimulatedLan};
 
 const fn node(number: u128) -> NodeId {
     NodeId::from_random(number)
@@ -47,7 +47,10 @@ fn a_lone_node_bootstraps_at_the_deadline() {
 
 #[test]
 fn the_lowest_id_bootstraps_early_once_discovery_is_quiet() {
-    let neighbours = BTreeMap::from([(node(9_000), discovering_node(200)), (node(8_000), discovering_node(400))]);
+    let neighbours = BTreeMap::from([
+        (node(9_000), discovering_node(200)),
+        (node(8_000), discovering_node(400)),
+    ]);
     let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
     assert_eq!(ask(millis(1_999)), BootstrapStep::Wait { until: DISCOVERY_PERIOD });
     assert_eq!(ask(millis(2_000)), BootstrapStep::Bootstrap);
@@ -65,7 +68,8 @@ fn a_late_peer_delays_bootstrap_up_to_the_deadline() {
 
 #[test]
 fn a_node_waits_for_lower_ids_but_not_for_ever() {
-    let neighbours = BTreeMap::from([(node(1), discovering_node(0)), (node(2), discovering_node(0))]);
+    let neighbours =
+        BTreeMap::from([(node(1), discovering_node(0)), (node(2), discovering_node(0))]);
     let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
     let until = BOOTSTRAP_AFTER + TIMEOUT * 2;
     assert_eq!(ask(millis(4_000)), BootstrapStep::Wait { until });

@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    ClusterState, ContainerSpec, Content, SecretOrConfigFile, SecretOrConfigKind, EndpointSpec, ImageReference,
-    MappedIngress, Mount, MountKind, PortConfig, PortProtocol, Propagation, PublishMode,
-    ServiceMode, ServiceSpec, TaskPrivileges, TaskSpec, UpdateConfig, Version,
+    ClusterState, ContainerSpec, Content, EndpointSpec, ImageReference, MappedIngress, Mount,
+    MountKind, PortConfig, PortProtocol, Propagation, PublishMode, SecretOrConfigFile,
+    SecretOrConfigKind, ServiceMode, ServiceSpec, TaskPrivileges, TaskSpec, UpdateConfig, Version,
     ingress::{PROXY_SECRET, PROXY_SERVICE, PROXY_TARGET_PORTS, proxy_labels, proxy_name},
 };
 

@@ -8,8 +8,8 @@ use bramble_cluster::{
 use super::*;
 use crate::timing::{CUT_OFF_AFTER, CUT_OFF_KILL_AFTER};
 
-mod test_node;
 mod health;
+mod test_node;
 
 const NOW: Timestamp = Timestamp::from_millis(100_000);
 

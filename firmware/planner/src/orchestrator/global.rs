@@ -8,7 +8,7 @@ use super::{restart, slot, update};
 use crate::{
     draft::Draft,
     scheduler::filter,
-    view::{NodeInfo, Group, View},
+    view::{Group, NodeInfo, View},
 };
 
 /// Reconciles the slots of a global service.

@@ -31,7 +31,8 @@ pub(crate) fn improve<'a>(
     if !draft.is_empty() || !is_stable(view, draft) {
         return;
     }
-    let rested: Vec<bool> = view.nodes.iter().map(|node_info| is_ready_long_enough(node_info, draft)).collect();
+    let rested: Vec<bool> =
+        view.nodes.iter().map(|node_info| is_ready_long_enough(node_info, draft)).collect();
     if !rested.contains(&true) {
         return;
     }
@@ -139,8 +140,7 @@ fn best_move<'a>(
 ) -> Option<Move<'a>> {
     let mut best: Option<Move<'a>> = None;
     for task in Group::whole(view.state, service.id).slots().filter_map(settled) {
-        let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.nodes, node))
-        else {
+        let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.nodes, node)) else {
             continue;
         };
         let Some(gain) = gains[from] else { continue };

@@ -10,7 +10,7 @@ use crate::{
     draft::{Draft, Request},
     plan::Subject,
     scheduler::filter,
-    timing::{TIMEOUT, CAPACITY_TIMEOUT},
+    timing::{CAPACITY_TIMEOUT, TIMEOUT},
     view::View,
     volumes::replication::delays_drain,
 };
@@ -162,7 +162,9 @@ pub(super) fn settle<'a>(
             draft.withdraw(newest);
             return;
         }
-        for elder in predecessors.iter().filter(|elder| !is_fit(elder) || !restart::is_retried(newest)) {
+        for elder in
+            predecessors.iter().filter(|elder| !is_fit(elder) || !restart::is_retried(newest))
+        {
             draft.withdraw(elder);
         }
         restart::reconcile(service, newest, draft);

@@ -178,7 +178,9 @@ fn report_wait(
 ) {
     let (reason, wait) = wait.unzip();
     let was_waiting = status.reason().is_some();
-    let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(RESUMED_MESSAGE)) else { return };
+    let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(RESUMED_MESSAGE)) else {
+        return;
+    };
     let message = &message[..message.floor_char_boundary(limits::MESSAGE_BYTES)];
     // The message of a rollback gives its cause.
     if status.state != UpdateState::Updating || message == status.message {

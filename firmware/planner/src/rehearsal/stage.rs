@@ -63,8 +63,10 @@ impl Stage {
             }
             let there = self.heard.contacts.keys();
             let steps = self.state.volumes().replicated().filter_map(|(it, _)| self.take_over(it));
-            let reports: Vec<Command> =
-                there.filter_map(|node| instant_report(&self.state, *node, self.now)).chain(steps).collect();
+            let reports: Vec<Command> = there
+                .filter_map(|node| instant_report(&self.state, *node, self.now))
+                .chain(steps)
+                .collect();
             if reports.is_empty() {
                 return;
             }
@@ -99,7 +101,11 @@ impl Stage {
 }
 
 /// The report of a node that reaches its desired state instantly; `None` if it already has.
-pub(crate) fn instant_report(state: &ClusterState, node: NodeId, now: Timestamp) -> Option<Command> {
+pub(crate) fn instant_report(
+    state: &ClusterState,
+    node: NodeId,
+    now: Timestamp,
+) -> Option<Command> {
     let tasks = state.tasks_on(node).filter(|task| !task.status.state.is_terminal());
     let reports: Vec<TaskReport> = tasks
         .filter_map(|task| match task.desired {

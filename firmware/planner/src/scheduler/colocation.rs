@@ -16,7 +16,7 @@ use crate::{
     heard::SessionView,
     orchestrator::{
         restart,
-        update::{is_in_progress, is_equivalent},
+        update::{is_equivalent, is_in_progress},
     },
     plan::Subject,
     sidecars::{self, Sidecars},

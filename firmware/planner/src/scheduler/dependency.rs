@@ -11,7 +11,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    orchestrator::update::{is_in_progress, is_equivalent},
+    orchestrator::update::{is_equivalent, is_in_progress},
     volumes::location::Wait,
 };
 

@@ -48,8 +48,7 @@ fn explain(
 ) -> Option<String> {
     let (nodes, name) = location.required.as_ref()?;
     let index = index_of(&view.nodes, *nodes.first()?)?;
-    let (host, reason) =
-        (view.nodes[index].name(), demand.objection(&view.nodes, index, counts)?);
+    let (host, reason) = (view.nodes[index].name(), demand.objection(&view.nodes, index, counts)?);
     let remedy = if name.starts_with('/') {
         format!("copy the files and run `bramble volume use {name} --node NODE`")
     } else {

@@ -1,8 +1,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    NodeDevice, Command, Constraint, ConstraintOperator, ENCRYPTED_OPTION, NetworkAttachment,
-    NetworkId, NetworkSpec, NodeDescription, PortConfig, PortProtocol, PublishMode, ServiceId,
+    Command, Constraint, ConstraintOperator, ENCRYPTED_OPTION, NetworkAttachment, NetworkId,
+    NetworkSpec, NodeDescription, NodeDevice, PortConfig, PortProtocol, PublishMode, ServiceId,
     TaskSpec, TaskState, UpdateOrder, UsbDevice,
 };
 

@@ -66,8 +66,7 @@ impl Site {
         for _ in 0..8 {
             self.world.live_for(Duration::from_secs(1));
             let map = network_map(&self.world.state, 1);
-            for (&node, _) in
-                map.nodes.iter().filter(|(_, it)| it.is_ready && map.survey.is_some())
+            for (&node, _) in map.nodes.iter().filter(|(_, it)| it.is_ready && map.survey.is_some())
             {
                 let disk = self
                     .copies(node)

@@ -16,7 +16,7 @@ use crate::{
     health::{self, Kind},
     heard::SessionView,
     ingress::{self, RouteState},
-    view::{NodeInfo, Group, View},
+    view::{Group, NodeInfo, View},
 };
 
 /// The maximum number of tasks that are listed by name for each node.

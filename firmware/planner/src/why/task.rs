@@ -202,9 +202,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {
             format!("has its volume {volume}, so the task stays there")
         }
-        _ if could == 0 && view.nodes.len() > 1 => {
-            "is currently the only eligible node".to_owned()
-        }
+        _ if could == 0 && view.nodes.len() > 1 => "is currently the only eligible node".to_owned(),
         _ if Links::of(state).members().contains_key(&service.id) => {
             "was best for it and its colocated services".to_owned()
         }

@@ -1,7 +1,7 @@
 use axum::{Router, body::Body, http::Request};
 use bramble_api::{
     Client as Asking, Connections,
-    fixture::{TestResponse, FakeNode, World},
+    fixture::{FakeNode, TestResponse, World},
 };
 use bramble_images::{
     FileContent, ImageBuilder, ImageStore, ImageStoreOptions, Proxies, Registries, RegistryOptions,

@@ -21,7 +21,8 @@ async fn ask(server: SocketAddr, request: &str) -> String {
 async fn plain_http_is_accepted_only_from_the_node_itself() {
     let world = World::with_routes(1, &[crate::routes]);
     let credentials = [credential(1, "all", false), credential(2, "look", true)];
-    let credentials = credentials.into_iter().map(|credential| (credential.id, credential)).collect();
+    let credentials =
+        credentials.into_iter().map(|credential| (credential.id, credential)).collect();
     let map = NetworkMap { credentials, ..NetworkMap::default() };
     let (_told, maps) = watch::channel(Arc::new(map));
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))

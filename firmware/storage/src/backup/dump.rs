@@ -99,7 +99,8 @@ impl Backups {
 
     /// A running container that uses the volume, of the labelled service if there is one.
     pub(super) async fn container(&self, source: &Source) -> Option<ContainerId> {
-        let users = self.engine.supervisor().volume_users(&source.name, source.directory.clone()).await;
+        let users =
+            self.engine.supervisor().volume_users(&source.name, source.directory.clone()).await;
         let Some(service) = source.labels.get(SERVICE_KEY) else { return users.first().copied() };
         let tasks = self.cluster.tasks().into_iter().filter(|task| task.service == *service);
         tasks.map(|task| task.container).find(|container| users.contains(container))

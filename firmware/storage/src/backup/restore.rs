@@ -81,7 +81,8 @@ impl Backups {
             if has_shared_options(&volume.options) {
                 return Err(is_share(&name));
             } else if source.is_file_system {
-                visit = Some(supervisor.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
+                visit =
+                    Some(supervisor.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
             }
             directory = source.directory;
         }
@@ -237,8 +238,11 @@ impl StagedVolume {
     }
 
     async fn hold(&self) -> Result<HeldVolume> {
-        let held =
-            self.backups.engine.supervisor().reserve_volume(&self.part.name, self.directory.clone());
+        let held = self
+            .backups
+            .engine
+            .supervisor()
+            .reserve_volume(&self.part.name, self.directory.clone());
         held.await.map_err(|error| match error {
             HoldError::Busy { .. } => BackupError::Unavailable(error.to_string()),
             HoldError::Volume(_) => error.into(),

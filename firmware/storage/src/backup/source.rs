@@ -196,7 +196,9 @@ impl Backups {
     pub(super) async fn hold(&self, source: &Source) -> Result<HeldVolume> {
         let supervisor = self.engine.supervisor();
         Ok(match &source.directory {
-            Some(directory) => supervisor.reserve_volume(&source.name, Some(directory.clone())).await?,
+            Some(directory) => {
+                supervisor.reserve_volume(&source.name, Some(directory.clone())).await?
+            }
             None => supervisor.hold_volume(&source.name).await?,
         })
     }

@@ -127,11 +127,15 @@ impl Backups {
             }
             self.create_target(&name).await?;
         }
-        let (visit, shown) = (self.engine.supervisor().visit_volume(&name).await, target.to_string());
+        let (visit, shown) =
+            (self.engine.supervisor().visit_volume(&name).await, target.to_string());
         let visit = visit.map_err(cannot(format!("open {shown}")))?;
         on_thread(move || {
-            let opened =
-                if may_create { visit.directory(&directory) } else { visit.open_directory(&directory) };
+            let opened = if may_create {
+                visit.directory(&directory)
+            } else {
+                visit.open_directory(&directory)
+            };
             Ok(Repository::new(opened.map_err(|error| not_opened(&shown, error))?, Some(visit)))
         })
         .await

@@ -154,7 +154,8 @@ impl Watcher {
         for (number, _) in self.lost.iter().filter(|(_, at)| at.elapsed() >= EVICTION_TIMEOUT) {
             for container in disks.users_of(|device| device == number) {
                 tracing::warn!(%container, "killing a container whose disk was unplugged");
-                if let Err(error) = disks.supervisor.signal(container, Signal::KILL.as_raw()).await {
+                if let Err(error) = disks.supervisor.signal(container, Signal::KILL.as_raw()).await
+                {
                     tracing::debug!(%error, "failed to kill a container");
                 }
             }

@@ -4,12 +4,12 @@ use std::{fs::File, os::unix::fs::FileExt, path::Path, time::Instant};
 
 use super::expect_output;
 use crate::{
-    rng::fresh_seed,
     faulty_card::Disk,
     replication::{
         cluster::{Cluster, name},
         workload::{UPLOADS, VOLUME},
     },
+    rng::fresh_seed,
 };
 
 const SUPERBLOCK_KIB: u32 = 1;

@@ -141,7 +141,8 @@ async fn the_directory_that_a_task_runs_on_is_adopted() {
     leave_data(&world, 2, unique("laptop/data"));
     assert_plan(&world, &compose, 400, "may have data from an earlier deployment").await;
     world.run_task(service, 1, 2);
-    let location = world.control(2).engine.supervisor().layout().paths().join(unique("laptop/data"));
+    let location =
+        world.control(2).engine.supervisor().layout().paths().join(unique("laptop/data"));
     assert_plan(&world, &compose, 200, &format!("adopts the data in {}", location.display())).await;
     world.cut(2);
     assert_plan(&world, &compose, 400, "that is unavailable").await;

@@ -13,7 +13,7 @@ use bramble_threads::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::{ExitReason, Components};
+use super::{Components, ExitReason};
 
 /// How long the cluster has to start replacement tasks during a clean shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);

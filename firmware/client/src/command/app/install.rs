@@ -90,7 +90,8 @@ impl Install {
         let mut answers = self.choices.answer(questions, digest, prompts)?;
         answers.host.clone_from(&self.hostname);
         let protect = self.protect
-            || (prompts && is_confirmed("Protect it with backups and a second copy?", "--protect")?);
+            || (prompts
+                && is_confirmed("Protect it with backups and a second copy?", "--protect")?);
         ensure!(
             !prompts || is_confirmed(&format!("Install it as stack {stack}?"), "--yes")?,
             "cancelled: nothing was changed"

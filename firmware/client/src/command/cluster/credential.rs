@@ -262,8 +262,10 @@ mod tests {
                 "created_at": "2026-01-01T00:00:00Z", "expires_at": "2027-01-01T00:00:00Z",
             })
         };
-        let credentials: Vec<ListedCredential> =
-            serde_json::from_value(json!([credential("laptop", false), credential("phone", true)]))?;
+        let credentials: Vec<ListedCredential> = serde_json::from_value(json!([
+            credential("laptop", false),
+            credential("phone", true)
+        ]))?;
         let format = Some("{{.Name}} {{.Rights}} {{.Created}} {{.Expires}}".to_owned());
         let format = ListFormat { format, ..ListFormat::default() };
         assert_eq!(

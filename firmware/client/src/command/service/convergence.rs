@@ -35,7 +35,13 @@ enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
     RolledBack { wanted: u64, reason: String },
     /// Still converging, with any task error and whether it is likely to persist.
-    Converging { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool, is_pulling: bool },
+    Converging {
+        running: u64,
+        wanted: u64,
+        trouble: Option<String>,
+        is_failing: bool,
+        is_pulling: bool,
+    },
     /// Every task is running with the current specification.
     There { wanted: u64 },
     /// Needs manual intervention.
@@ -98,7 +104,8 @@ pub(in crate::command) async fn wait_for_all(
         }
     };
     loop {
-        let mut pending: Vec<&mut Convergence> = ways.iter_mut().filter(|way| !way.is_there).collect();
+        let mut pending: Vec<&mut Convergence> =
+            ways.iter_mut().filter(|way| !way.is_there).collect();
         for batch in pending.chunks_mut(BATCH_SIZE) {
             let ids: Vec<String> = batch.iter().map(|way| way.id.clone()).collect();
             let polled = poll(client, &ids).await?;
@@ -420,9 +427,13 @@ fn evaluate_job(
                 service.spec.name
             ),
         },
-        trouble => {
-            Progress::Converging { running: done, wanted: all, trouble, is_failing, is_pulling: false }
-        }
+        trouble => Progress::Converging {
+            running: done,
+            wanted: all,
+            trouble,
+            is_failing,
+            is_pulling: false,
+        },
     }
 }
 

@@ -20,12 +20,13 @@ use crate::{
         registry::RegistryAuth,
         settings,
         values::{
-            secret_or_config::{config, secret},
             environment, environment_file, host, labels,
             mount::mount,
             network,
             port::ports,
-            preference, ulimit,
+            preference,
+            secret_or_config::{config, secret},
+            ulimit,
         },
     },
 };

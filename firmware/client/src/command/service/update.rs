@@ -16,12 +16,13 @@ use crate::{
         output::print,
         registry::RegistryAuth,
         values::{
-            secret_or_config::{config, secret},
             environment, host, labels,
             mount::mount,
             network,
             port::ports,
-            preference, ulimit, words,
+            preference,
+            secret_or_config::{config, secret},
+            ulimit, words,
         },
     },
 };

@@ -2,9 +2,9 @@
 
 use anyhow::{Error, Result};
 use bramble_api_types::{
-    secret_or_config::{Comparison, SecretOrConfig, SecretOrConfigSpec},
     image::Distribution,
     network::Network,
+    secret_or_config::{Comparison, SecretOrConfig, SecretOrConfigSpec},
     service::Service,
     stack::{Accepted, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
@@ -50,7 +50,11 @@ impl Cluster for Client {
         list(self, ObjectKind::Network, label).await
     }
 
-    async fn secrets_and_configs(&self, kind: SecretOrConfigKind, label: &str) -> Result<Vec<SecretOrConfig>> {
+    async fn secrets_and_configs(
+        &self,
+        kind: SecretOrConfigKind,
+        label: &str,
+    ) -> Result<Vec<SecretOrConfig>> {
         list(self, kind.into(), Some(label)).await
     }
 

@@ -1,8 +1,8 @@
 use std::net::IpAddr;
 
 use crate::{
-    Address, Applied, ClusterState, Command, ContainerId, AttachedContainer, OverlayAttachment, NetworkSpec, NodeId,
-    NodeState, Outcome, Rejection, Version,
+    Address, Applied, AttachedContainer, ClusterState, Command, ContainerId, NetworkSpec, NodeId,
+    NodeState, Outcome, OverlayAttachment, Rejection, Version,
     sample::{admission, apply_one, bootstrapped, network_id, node_id, subnet},
 };
 
@@ -34,7 +34,12 @@ fn attached_container(number: u128, network: u128, ips: &[Address]) -> AttachedC
     let names = vec![format!("shop-{number}")];
     let ips = ips.iter().map(|address| address.ip).collect();
     let places = vec![OverlayAttachment { network: network_id(network), names, ips }];
-    AttachedContainer { id: ContainerId::from_random(number), node: node_id(2), places, ..AttachedContainer::default() }
+    AttachedContainer {
+        id: ContainerId::from_random(number),
+        node: node_id(2),
+        places,
+        ..AttachedContainer::default()
+    }
 }
 
 fn put(state: &mut ClusterState, attached: AttachedContainer) -> Outcome {
@@ -66,7 +71,10 @@ fn container_addresses_are_reserved_until_removal() {
     assert_eq!(apply_one(&mut state, 2_000, remove.clone()), Ok(Applied::Done));
     assert_eq!(apply_one(&mut state, 2_000, remove), Ok(Applied::Unchanged));
     assert_eq!(put(&mut state, attached_container(3, 1, &[address(5)])), Ok(Applied::Done));
-    assert!(put(&mut state, attached_container(4, 1, &[address(1)])).is_err(), "the gateway's address");
+    assert!(
+        put(&mut state, attached_container(4, 1, &[address(1)])).is_err(),
+        "the gateway's address"
+    );
 }
 
 #[test]

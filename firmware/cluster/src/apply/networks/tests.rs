@@ -4,7 +4,8 @@ use crate::{
     Address, Applied, ClusterState, Command, Endpoint, NetworkAttachment, NetworkDriver,
     NetworkSpec, Outcome, Rejection, SubnetSpec, TaskReport, TaskState, TaskStatus, Version,
     sample::{
-        apply_one, at, bootstrapped, network_id, new_task, node_id, service_id, spec, subnet, task_id,
+        apply_one, at, bootstrapped, network_id, new_task, node_id, service_id, spec, subnet,
+        task_id,
     },
 };
 

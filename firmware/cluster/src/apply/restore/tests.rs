@@ -1,8 +1,8 @@
 use crate::{
-    ClusterBackup, ClusterId, ClusterState, Command, SecretOrConfigKind, SecretOrConfigSpec, Labels,
-    NetworkSpec, Outcome, RestoreStep, Stack, StackRevision, Version, format, limits,
+    ClusterBackup, ClusterId, ClusterState, Command, Labels, NetworkSpec, Outcome, RestoreStep,
+    SecretOrConfigKind, SecretOrConfigSpec, Stack, StackRevision, Version, format, limits,
     sample::{
-        admission, apply_one, at, cluster, secret_or_config_id, full_state, network_id, node_id,
+        admission, apply_one, at, cluster, full_state, network_id, node_id, secret_or_config_id,
         service_id, spec, subnet,
     },
     snapshot,
@@ -65,7 +65,10 @@ fn a_restore_keeps_the_objects_and_takes_neither_identity_nor_members() {
     let bytes = format::encode(&old.backup(at(3_600)).unwrap());
     let mut new = restored(&format::decode_whole(&bytes).unwrap());
 
-    assert_eq!((new.services(), new.secrets_and_configs()), (old.services(), old.secrets_and_configs()));
+    assert_eq!(
+        (new.services(), new.secrets_and_configs()),
+        (old.services(), old.secrets_and_configs())
+    );
     assert_eq!((new.credentials(), &new.admin_password), (old.credentials(), &old.admin_password));
     assert_eq!(new.cluster().unwrap().id, ClusterId::from_random(43));
     assert_eq!(Vec::from_iter(new.nodes().keys()), [&node_id(11)]);

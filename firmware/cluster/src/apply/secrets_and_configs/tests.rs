@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
 use crate::{
-    Applied, ClusterState, Command, SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigSpec, Kind, Labels,
-    Outcome, Rejection, ServiceSpec, UpdateState, Version, limits,
-    sample::{apply_one, secret_or_config_id, bootstrapped, service_id, spec},
+    Applied, ClusterState, Command, Kind, Labels, Outcome, Rejection, SecretOrConfigFile,
+    SecretOrConfigKind, SecretOrConfigSpec, ServiceSpec, UpdateState, Version, limits,
+    sample::{apply_one, bootstrapped, secret_or_config_id, service_id, spec},
     snapshot,
 };
 
@@ -13,7 +13,11 @@ fn secret_or_config(kind: SecretOrConfigKind, name: &str, content: &[u8]) -> Sec
 }
 
 fn create(state: &mut ClusterState, id: u128, spec: SecretOrConfigSpec) -> Outcome {
-    apply_one(state, 2_000, Command::CreateSecretOrConfig { id: secret_or_config_id(id), spec: Box::new(spec) })
+    apply_one(
+        state,
+        2_000,
+        Command::CreateSecretOrConfig { id: secret_or_config_id(id), spec: Box::new(spec) },
+    )
 }
 
 fn update(state: &mut ClusterState, id: u128, spec: SecretOrConfigSpec) -> Outcome {
@@ -40,7 +44,8 @@ fn user(state: &ClusterState) -> ServiceSpec {
 
 fn with_user() -> ClusterState {
     let mut state = bootstrapped();
-    create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old")).unwrap();
+    create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old"))
+        .unwrap();
     let spec = Box::new(user(&state));
     apply_one(&mut state, 2_500, Command::CreateService { id: service_id(8), spec }).unwrap();
     state
@@ -49,9 +54,16 @@ fn with_user() -> ClusterState {
 #[test]
 fn secrets_and_configs_have_separate_namespaces() {
     let mut state = bootstrapped();
-    assert!(create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "site.conf", b"a")).is_ok());
-    assert!(create(&mut state, 2, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"b")).is_ok());
-    let taken = create(&mut state, 3, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"c"));
+    assert!(
+        create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "site.conf", b"a"))
+            .is_ok()
+    );
+    assert!(
+        create(&mut state, 2, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"b"))
+            .is_ok()
+    );
+    let taken =
+        create(&mut state, 3, secret_or_config(SecretOrConfigKind::Config, "site.conf", b"c"));
     assert!(matches!(taken, Err(Rejection::NameTaken { kind: Kind::Config, .. })), "{taken:?}");
     let found = state.secret_or_config_by_name(SecretOrConfigKind::Config, "site.conf").unwrap();
     assert_eq!((found.id, &*found.spec.content), (secret_or_config_id(2), &b"b"[..]));
@@ -96,7 +108,8 @@ fn new_content_is_rolled_out_and_can_be_rolled_back() {
         state.secrets_and_configs()[&secret_or_config_id(1)].content(revision).to_vec()
     };
     let before = state.service(service_id(8)).unwrap().spec_version;
-    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new")).unwrap();
+    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new"))
+        .unwrap();
     let service = state.service(service_id(8)).unwrap();
     assert!(service.spec_version > before);
     assert_eq!(service.update_status.as_ref().unwrap().state, UpdateState::Updating);
@@ -112,7 +125,8 @@ fn new_content_is_rolled_out_and_can_be_rolled_back() {
 #[test]
 fn secrets_and_their_references_survive_a_snapshot() {
     let mut state = with_user();
-    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new")).unwrap();
+    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new"))
+        .unwrap();
     assert_eq!(snapshot::decode(&snapshot::encode(&state)).unwrap(), state);
 }
 
@@ -125,7 +139,8 @@ fn label_changes_start_no_rollout_and_names_are_immutable() {
     assert_eq!(update(&mut state, 1, labelled.clone()), Ok(Applied::Done));
     assert_eq!(update(&mut state, 1, labelled), Ok(Applied::Unchanged));
     assert_eq!(state.service(service_id(8)).cloned(), before);
-    let renamed = update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "pass", b"old"));
+    let renamed =
+        update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "pass", b"old"));
     assert!(matches!(renamed, Err(Rejection::Invalid { .. })));
 }
 
@@ -142,11 +157,13 @@ fn debug_output_redacts_secret_content() {
 #[test]
 fn a_service_with_a_reload_signal_is_not_updated() {
     let mut state = bootstrapped();
-    create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old")).unwrap();
+    create(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"old"))
+        .unwrap();
     let mut spec = Box::new(user(&state));
     Arc::make_mut(&mut spec.task).reload_signal = Some(1);
     apply_one(&mut state, 2_500, Command::CreateService { id: service_id(8), spec }).unwrap();
     let before = state.service(service_id(8)).cloned();
-    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new")).unwrap();
+    update(&mut state, 1, secret_or_config(SecretOrConfigKind::Secret, "password", b"new"))
+        .unwrap();
     assert_eq!(state.service(service_id(8)).cloned(), before);
 }

@@ -3,7 +3,9 @@ use std::sync::Arc;
 use crate::{
     Applied, ClusterState, Command, DesiredState, NewTask, NodeState, Outcome, Rejection, Restarts,
     ServiceMode, Slot, TaskCause, TaskReport, TaskState, TaskStatus, Version, limits,
-    sample::{MIB, apply, apply_one, at, bootstrapped, new_task, node_id, service_id, spec, task_id},
+    sample::{
+        MIB, apply, apply_one, at, bootstrapped, new_task, node_id, service_id, spec, task_id,
+    },
 };
 
 fn report(state: &mut ClusterState, millis: u64, node: u128, to: TaskState, since: u64) -> Outcome {

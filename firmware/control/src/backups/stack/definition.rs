@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{
     container::write_image,
-    secret_or_config::SecretOrConfig,
     network::{Network, NewNetwork},
+    secret_or_config::SecretOrConfig,
     service::ServiceSpec,
     stack::StackSpec,
     stack_backup::{MANIFEST_FORMAT, StackContents, StackManifest},
 };
-use bramble_cluster::{self as cluster, ClusterState, Digest, SecretOrConfigKind, Labels, STACK_LABEL};
+use bramble_cluster::{
+    self as cluster, ClusterState, Digest, Labels, STACK_LABEL, SecretOrConfigKind,
+};
 
 use crate::lookup;
 

@@ -34,7 +34,8 @@ pub(super) async fn copy(
 
 /// Whether this node has an image, or could copy it from another.
 pub(in crate::operations) async fn obtain(control: &Control, image: Digest) -> bool {
-    control.images.find(image).is_some() || ensure_local(control, &image.to_string()).await.is_some()
+    control.images.find(image).is_some()
+        || ensure_local(control, &image.to_string()).await.is_some()
 }
 
 /// Gets a task's image from another node, or else from its registry.

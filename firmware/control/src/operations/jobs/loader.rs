@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{
     AssignedSecretOrConfig, AssignedTask, BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState,
-    SecretOrConfigRevision, MountKind, operation::RestorePart,
+    MountKind, SecretOrConfigRevision, operation::RestorePart,
 };
 use bramble_planner::{detached_task, operation::dump::command};
 use bramble_storage::backup::Loader;

@@ -164,7 +164,8 @@ async fn on_part(
     if !control.node.network_map().nodes.contains_key(&control.cluster.node) {
         return Err(ControlError::Unavailable("the node is starting".to_owned()));
     }
-    let (backups, key, mut answer) = (local(control), format!("{id}-{index}"), JobResponse::default());
+    let (backups, key, mut answer) =
+        (local(control), format!("{id}-{index}"), JobResponse::default());
     let mut turn = control.backups.restores.take(id, matches!(job, PartJob::Clean { .. })).await;
     let open = || backups.checkpoint(part.clone(), key.clone()).boxed();
     match job {

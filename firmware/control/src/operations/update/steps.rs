@@ -21,7 +21,7 @@ use futures_util::{
 use hyper::StatusCode;
 use tokio::time::{sleep, timeout};
 
-use super::jobs::{JobResponse, Job, PartJob, on_parts};
+use super::jobs::{Job, JobResponse, PartJob, on_parts};
 use crate::{
     Control, ControlError,
     operations::jobs::{JobFailure, JobOutput},

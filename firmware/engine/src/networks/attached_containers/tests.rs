@@ -1,6 +1,8 @@
 use std::sync::Mutex;
 
-use bramble_cluster::{Applied, OverlayAttachment, MappedAttachedContainer, NetworkDriver, Subnet, Version};
+use bramble_cluster::{
+    Applied, MappedAttachedContainer, NetworkDriver, OverlayAttachment, Subnet, Version,
+};
 
 use super::*;
 
@@ -16,8 +18,14 @@ fn subnet() -> Subnet {
 }
 
 fn attached_container(number: u128) -> AttachedContainer {
-    let place = OverlayAttachment { network: SHOP, names: vec![format!("c{number}")], ips: Vec::new() };
-    AttachedContainer { id: run(number), node: ME, places: vec![place], ..AttachedContainer::default() }
+    let place =
+        OverlayAttachment { network: SHOP, names: vec![format!("c{number}")], ips: Vec::new() };
+    AttachedContainer {
+        id: run(number),
+        node: ME,
+        places: vec![place],
+        ..AttachedContainer::default()
+    }
 }
 
 /// A map with one network and these containers, each with the last octet of its address.
@@ -50,12 +58,22 @@ fn only_added_and_removed_containers_are_proposed() {
     let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
     map.attached_containers.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
     let nobody = BTreeMap::new();
-    let expected = [Command::RemoveAttachedContainer { id: run(3) }, Command::PutAttachedContainer(Box::new(attached_container(1)))];
+    let expected = [
+        Command::RemoveAttachedContainer { id: run(3) },
+        Command::PutAttachedContainer(Box::new(attached_container(1))),
+    ];
     assert_eq!(pending_commands(ME, &wanted, &map, &nobody), expected);
     let refused = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
-    assert_eq!(pending_commands(ME, &wanted, &map, &refused), expected[..1], "a rejection is not retried");
+    assert_eq!(
+        pending_commands(ME, &wanted, &map, &refused),
+        expected[..1],
+        "a rejection is not retried"
+    );
     let unheard = NetworkMap { generation: Generation::default(), ..map };
-    assert!(pending_commands(ME, &wanted, &unheard, &nobody).is_empty(), "nothing is proposed without a map");
+    assert!(
+        pending_commands(ME, &wanted, &unheard, &nobody).is_empty(),
+        "nothing is proposed without a map"
+    );
 }
 
 #[test]
@@ -78,7 +96,10 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
 }
 
 /// A stub cluster that accepts or rejects containers immediately.
-async fn with_cluster(attached_containers: &Arc<AttachedContainers>, refuses: bool) -> tokio::task::JoinHandle<Infallible> {
+async fn with_cluster(
+    attached_containers: &Arc<AttachedContainers>,
+    refuses: bool,
+) -> tokio::task::JoinHandle<Infallible> {
     let (sender, maps) = watch::channel(Arc::new(map(&[])));
     let sender = Arc::new(Mutex::new(sender));
     let propose: Propose = Arc::new(move |commands| {
@@ -88,7 +109,9 @@ async fn with_cluster(attached_containers: &Arc<AttachedContainers>, refuses: bo
                 true => Err(Rejection::NotAttachable { network: "shop".to_owned() }),
                 false => {
                     let known = |command: &Command| match command {
-                        Command::PutAttachedContainer(attached_container) => Some((attached.id.bits(), 7)),
+                        Command::PutAttachedContainer(attached_container) => {
+                            Some((attached.id.bits(), 7))
+                        }
                         _ => None,
                     };
                     let known: Vec<_> = commands.iter().filter_map(known).collect();
@@ -110,11 +133,15 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     let cluster = with_cluster(&attached_containers, false).await;
     let places = attached_containers.enter(attached_container(1)).await.expect("it is accepted");
     assert_eq!(places[0].ip.to_string(), "10.0.1.7");
-    assert!(attached_containers.network("shop").await.is_some() && attached_containers.known("other").is_none());
+    assert!(
+        attached_containers.network("shop").await.is_some()
+            && attached_containers.known("other").is_none()
+    );
     cluster.abort();
     let attached_containers = Arc::new(AttachedContainers::new());
     attached_containers.take_over(Wanted::new());
     let _cluster = with_cluster(&attached_containers, true).await;
-    let refused = attached_containers.enter(attached_container(1)).await.expect_err("it is not attachable");
+    let refused =
+        attached_containers.enter(attached_container(1)).await.expect_err("it is not attachable");
     assert!(refused.to_string().contains("not manually attachable"), "{refused}");
 }

@@ -14,7 +14,8 @@ const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 impl Session {
     /// The registry's origin. An insecure registry is probed once per session.
     pub(super) async fn settle(&mut self) -> Result<Origin, RegistryError> {
-        let origin = self.origin.clone().ok_or_else(|| self.protocol_error("has no usable endpoint"))?;
+        let origin =
+            self.origin.clone().ok_or_else(|| self.protocol_error("has no usable endpoint"))?;
         if self.is_settled || origin.is_secure {
             return Ok(origin);
         }

@@ -21,7 +21,7 @@ use crate::consensus::{
         segment,
     },
     snapshot::{Head, SnapshotError},
-    types::{RaftVote, Position, VoterSets},
+    types::{Position, RaftVote, VoterSets},
 };
 
 const FRAME_VERSION: u8 = 1;
@@ -65,7 +65,8 @@ enum ContentHeader {
 
 /// Reads the log, or returns `None` if there is none in format 1.
 pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogError> {
-    let numbers = if directory::is_there(directory)? { segment::list(directory)? } else { Vec::new() };
+    let numbers =
+        if directory::is_there(directory)? { segment::list(directory)? } else { Vec::new() };
     let Some(&first) = numbers.first() else { return Ok(None) };
     let start = read(&segment::path(directory, first), OPENING_BYTES)?;
     let Some((summary, _)) = opening(&start, first) else { return Ok(None) };

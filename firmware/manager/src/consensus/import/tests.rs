@@ -56,7 +56,11 @@ impl Manager {
     }
 
     /// Starts on a directory as the daemon does, and checks that it then holds `expected`.
-    async fn assert_starts_with(&self, directory: &Path, expected: &Converted) -> directory::Opened {
+    async fn assert_starts_with(
+        &self,
+        directory: &Path,
+        expected: &Converted,
+    ) -> directory::Opened {
         run(directory, self.node, &self.key).unwrap();
         assert!(!directory.with_extension(STAGING).exists());
         let opened = directory::open(directory, self.node, &self.key).unwrap();

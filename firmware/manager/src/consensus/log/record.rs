@@ -15,7 +15,7 @@ use bramble_cluster::NodeId;
 use bramble_peering::{DiskKey, SEAL_BYTES};
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::types::{RaftVote, Item, Position};
+use crate::consensus::types::{Item, Position, RaftVote};
 
 /// Bytes before a frame's body.
 pub(crate) const HEAD_BYTES: usize = 8;

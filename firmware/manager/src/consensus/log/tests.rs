@@ -220,9 +220,15 @@ fn a_corrupt_older_segment_or_a_missing_segment_stops_the_node() {
     let end = torn.iter().rposition(|byte| *byte != 0).expect("not empty");
     torn[end - 10..].fill(0);
     fs::write(&middle, &torn).expect("written");
-    assert!(matches!(Log::open(directory.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
+    assert!(matches!(
+        Log::open(directory.path(), NODE, &key()),
+        Err(LogError::Discontinuous { .. })
+    ));
     fs::remove_file(&middle).expect("removed");
-    assert!(matches!(Log::open(directory.path(), NODE, &key()), Err(LogError::Discontinuous { .. })));
+    assert!(matches!(
+        Log::open(directory.path(), NODE, &key()),
+        Err(LogError::Discontinuous { .. })
+    ));
     fs::write(&middle, &bytes).expect("written");
     assert!(Log::open(directory.path(), NODE, &key()).is_ok());
 }

@@ -75,8 +75,16 @@ impl Writer {
             (contents.summary, contents.committed)
         };
         let frame = Frame::default();
-        let writer =
-            Self { directory, segment, contents, summary, committed, failure: None, frame, latency };
+        let writer = Self {
+            directory,
+            segment,
+            contents,
+            summary,
+            committed,
+            failure: None,
+            frame,
+            latency,
+        };
         writer.update_free_space();
         writer
     }

@@ -30,7 +30,8 @@ fn a_snapshot_survives_a_reopen_and_leftovers_are_removed() {
     assert!(found.is_none() && snapshots.current().is_none());
     snapshots.save(&image(5)).expect("saved");
     fs::write(directory.path().join("snapshot.new"), "half").expect("written");
-    let (snapshots, found) = SnapshotDirectory::open(directory.path(), &key()).expect("opened again");
+    let (snapshots, found) =
+        SnapshotDirectory::open(directory.path(), &key()).expect("opened again");
     assert_eq!(found, Some(image(5)));
     assert_eq!(snapshots.current().expect("there is one").0, image(5).head);
     assert!(!directory.path().join("snapshot.new").exists());

@@ -52,7 +52,8 @@ async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
 async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
     let fixture = start_leader(1);
     let (hostname, gateways) = ("new".to_owned(), vec![[10, 0, 0, 1].into()]);
-    let _session = fixture.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
+    let _session =
+        fixture.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
     let has_gateways = |count: usize| {
         move |state: &Arc<ClusterState>| {
             let description = &state.node(id(1)).expect("a node").description;

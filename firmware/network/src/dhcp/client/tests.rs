@@ -7,7 +7,7 @@ use std::{
 
 use proptest::prelude::{any, prop_assert, proptest};
 
-use super::{Client, Action};
+use super::{Action, Client};
 use crate::dhcp::message::tests::{ME, SERVER, reply};
 
 const ADDRESS: [u8; 4] = [10, 0, 0, 9];
@@ -200,7 +200,11 @@ fn unrelated_replies_are_ignored() {
     let mut other = answer(OFFER, exchange, ADDRESS);
     other[33] ^= 1;
     assert_eq!(client.handle_packet(&other, now), []);
-    assert_eq!(client.handle_packet(&answer(ACK, exchange, ADDRESS), now), [], "no request is pending");
+    assert_eq!(
+        client.handle_packet(&answer(ACK, exchange, ADDRESS), now),
+        [],
+        "no request is pending"
+    );
 }
 
 proptest! {
@@ -254,7 +258,9 @@ fn the_previous_address_is_requested_once_before_another_is_accepted() {
         let orders = client.handle_packet(&answer(OFFER, exchange, OTHER), now);
         let [Action::Send { bytes, .. }] = &orders[..] else { panic!("{orders:?}") };
         assert!(bytes.windows(6).any(|option| option == [50, 4, 10, 0, 0, 9]));
-        match response.map(|kind| (kind, client.handle_packet(&answer(kind, exchange, ADDRESS), now))) {
+        match response
+            .map(|kind| (kind, client.handle_packet(&answer(kind, exchange, ADDRESS), now)))
+        {
             Some((ACK, orders)) => {
                 assert_eq!(taken(&orders), Some(ADDRESS.into()));
                 continue;
@@ -265,6 +271,9 @@ fn the_previous_address_is_requested_once_before_another_is_accepted() {
         let now = client.wake_at();
         let (exchange, _) = said(&client.tick(now));
         client.handle_packet(&answer(OFFER, exchange, OTHER), now);
-        assert_eq!(taken(&client.handle_packet(&answer(ACK, exchange, OTHER), now)), Some(OTHER.into()));
+        assert_eq!(
+            taken(&client.handle_packet(&answer(ACK, exchange, OTHER), now)),
+            Some(OTHER.into())
+        );
     }
 }

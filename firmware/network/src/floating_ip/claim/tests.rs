@@ -6,7 +6,7 @@ use std::{
 
 use proptest::prelude::{ProptestConfig, Strategy, prop, prop_assert_eq, prop_oneof, proptest};
 
-use super::{Claim, Candidates, Action};
+use super::{Action, Candidates, Claim};
 use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
 const SHARED: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
@@ -73,7 +73,8 @@ impl Lan {
     }
 
     fn perform(&mut self, index: usize, orders: Vec<Action>) {
-        let mut wire: VecDeque<(usize, Action)> = orders.into_iter().map(|it| (index, it)).collect();
+        let mut wire: VecDeque<(usize, Action)> =
+            orders.into_iter().map(|it| (index, it)).collect();
         let mut messages = 0;
         while let Some((from, order)) = wire.pop_front() {
             messages += 1;
@@ -107,7 +108,9 @@ impl Lan {
                     wire.push_back((other, Action::Send { to: Some(arp.sender), arp: reply }));
                 }
                 if let Some(claim) = &mut machine.claim {
-                    wire.extend(claim.handle_packet(&arp, self.now).into_iter().map(|it| (other, it)));
+                    wire.extend(
+                        claim.handle_packet(&arp, self.now).into_iter().map(|it| (other, it)),
+                    );
                 }
             }
         }

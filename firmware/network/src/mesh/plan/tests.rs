@@ -4,8 +4,8 @@ mod secure;
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, MappedNode, MappedEndpoint, MappedAttachedContainer, MappedNetwork,
-    MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig, PortProtocol,
+    Address, Attachment, ContainerId, MappedAttachedContainer, MappedEndpoint, MappedNetwork,
+    MappedNode, MappedTask, NetworkDriver, NetworkId, NetworkMap, NodeId, PortConfig, PortProtocol,
     PublishMode, ServiceId, Slot, TaskId,
 };
 
@@ -120,7 +120,13 @@ fn remote_standalone_containers_get_routes() {
         has_way_out: true,
     };
     let (places, names) = (vec![place], Default::default());
-    let attached = MappedAttachedContainer { node: node(3), places, names, error: String::new(), is_there: true };
+    let attached = MappedAttachedContainer {
+        node: node(3),
+        places,
+        names,
+        error: String::new(),
+        is_there: true,
+    };
     map.attached_containers.insert(ContainerId::from_random(9), attached);
     assert_eq!(plan(&map, &[]).routes.get(&[10, 0, 5, 1].into()), Some(&3));
 }

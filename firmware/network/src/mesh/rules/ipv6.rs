@@ -53,7 +53,9 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
         .set("themselves6", |set| {
             set.key_type(both).elements(plan.containers.iter().filter_map(pair))
         })
-        .set("kept-in6", |set| set.key_type(key()).elements(plan.without_egress.iter().filter_map(ipv6)))
+        .set("kept-in6", |set| {
+            set.key_type(key()).elements(plan.without_egress.iter().filter_map(ipv6))
+        })
 }
 
 /// See the rules for IPv4.

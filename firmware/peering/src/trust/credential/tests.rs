@@ -75,7 +75,10 @@ impl Fixture {
         credential.key = credentials.key;
         if is_known {
             let client_credentials = BTreeMap::from([(credential.id, credential)]);
-            self.maps.send_replace(Arc::new(NetworkMap { credentials: client_credentials, ..NetworkMap::default() }));
+            self.maps.send_replace(Arc::new(NetworkMap {
+                credentials: client_credentials,
+                ..NetworkMap::default()
+            }));
         }
         Ok(credentials)
     }
@@ -175,7 +178,10 @@ fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
     }
     scene.authority = cluster.authority.clone();
     let shown = Some((&*laptop.certificate, &*laptop.private_key));
-    assert!(scene.handshake("pi-1", shown, &TLS13).is_err(), "the client does not trust the new CA");
+    assert!(
+        scene.handshake("pi-1", shown, &TLS13).is_err(),
+        "the client does not trust the new CA"
+    );
     scene.links = authority::links(&cluster);
     scene.handshake("pi-1", shown, &TLS13)?;
     scene.handshake("pi-1", shown, &TLS12)

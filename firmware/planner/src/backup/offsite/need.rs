@@ -48,7 +48,10 @@ pub fn is_imported(state: &ClusterState, content: &ClusterContent) -> bool {
     let was_installed =
         |it: &Volume| state.volumes().get(it.copy.id).is_some_and(|it| state.awaits_restore(it));
     content.services.iter().any(|it| state.service(it.id).is_some())
-        || content.secrets_and_configs.iter().any(|it| state.secrets_and_configs().contains_key(&it.id))
+        || content
+            .secrets_and_configs
+            .iter()
+            .any(|it| state.secrets_and_configs().contains_key(&it.id))
         || content
             .networks
             .iter()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bramble_cluster::{ClusterId, NodeId, Timestamp};
 
-use super::super::{ClusterFacts, ClusterStatus, BootstrapStep, Neighbour, decide};
+use super::super::{BootstrapStep, ClusterFacts, ClusterStatus, Neighbour, decide};
 
 /// The poll interval, in milliseconds.
 const STEP: u64 = 20;
@@ -157,7 +157,8 @@ impl SimulatedLan {
     }
 
     fn deliver(&mut self) {
-        while let Some(entry) = self.packets.first_entry().filter(|entry| entry.key().0 <= self.now) {
+        while let Some(entry) = self.packets.first_entry().filter(|entry| entry.key().0 <= self.now)
+        {
             let mail = entry.remove();
             let now = self.now;
             let node = self.nodes.get_mut(&mail.to).expect("a node");
@@ -232,8 +233,7 @@ impl SimulatedLan {
             self.change(id, cluster, false);
         } else {
             // The response carries the peer's current state.
-            let (now_cluster, is_manager) =
-                (self.nodes[&via].cluster, self.nodes[&via].is_leader);
+            let (now_cluster, is_manager) = (self.nodes[&via].cluster, self.nodes[&via].is_leader);
             let node = self.nodes.get_mut(&id).expect("a node");
             node.joining = None;
             let neighbour = node.neighbours.get_mut(&via).expect("a known neighbour");

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ColdStartRecord, Content, SecretOrConfigFile, MappedNode, NetworkMap,
-    NodeId, PinnedSlot, SavedTask, TaskStatus, VolumeCopy,
+    AssignedTask, Assignment, ColdStartRecord, Content, MappedNode, NetworkMap, NodeId, PinnedSlot,
+    SavedTask, SecretOrConfigFile, TaskStatus, VolumeCopy,
 };
 
 /// The record that follows `before`. A slot that is between two tasks keeps its last one.
@@ -65,12 +65,15 @@ fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
     let task = assignment.tasks.iter().find(|it| Some(it.id) == slot.task && !it.is_withheld)?;
     let object = |file: &SecretOrConfigFile| {
         let found = match task.spec.reload_signal {
-            Some(_) => assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == file.id),
+            Some(_) => {
+                assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == file.id)
+            }
             None => assignment.secrets_and_configs.get_key_value(&file.source()),
         };
         found.map(|(source, object)| (*source, object.clone()))
     };
-    let secrets_and_configs = task.spec.container.secrets_and_configs.iter().map(object).collect::<Option<_>>()?;
+    let secrets_and_configs =
+        task.spec.container.secrets_and_configs.iter().map(object).collect::<Option<_>>()?;
     let task = AssignedTask {
         status: TaskStatus::default(),
         image_holders: Vec::new(),

@@ -108,7 +108,10 @@ fn a_failure_without_a_restart_is_reported_at_once() {
     assert!(matches!(after_exits("none", 0, &["failed"]), Progress::Stuck { .. }));
     assert!(matches!(after_exits("on-failure", 1, &["failed"; 2]), Progress::Stuck { .. }));
     for limit in [0, 2] {
-        assert!(matches!(after_exits("on-failure", limit, &["failed"; 2]), Progress::Converging { .. }));
+        assert!(matches!(
+            after_exits("on-failure", limit, &["failed"; 2]),
+            Progress::Converging { .. }
+        ));
     }
 }
 

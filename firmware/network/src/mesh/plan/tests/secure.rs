@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use bramble_cluster::{
-    Address, Attachment, ContainerId, MappedNode, MappedNetwork, MappedTask, NetworkDriver,
+    Address, Attachment, ContainerId, MappedNetwork, MappedNode, MappedTask, NetworkDriver,
     NetworkId, NetworkMap, NodeId, ServiceId, Slot, Subnet, TaskId,
 };
 

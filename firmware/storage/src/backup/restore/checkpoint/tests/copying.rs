@@ -12,7 +12,7 @@ use std::{
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{super::space, CLOCK_TICK, Kind, SESSION, Fixture, TREE, tree};
+use super::{super::space, CLOCK_TICK, Fixture, Kind, SESSION, TREE, tree};
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)

@@ -8,7 +8,7 @@ use std::{
 use bramble_containers::Replacement;
 use rustix::mount::mount_bind;
 
-use super::{super::revert::STEPS, Kind, Fixture, Store, staging_key};
+use super::{super::revert::STEPS, Fixture, Kind, Store, staging_key};
 use crate::tree_copy;
 
 const KINDS: [Kind; 4] = [Kind::Named, Kind::Replicated, Kind::Directory, Kind::MountPoint];
