@@ -113,11 +113,8 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         (&["config", "inspect", "--pretty", "shop_site"], "server {{.Node.Hostname}}"),
         (&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop"], "shop_back"),
     ] {
-        let output_text = lab.docker(1, arguments);
-        assert!(
-            output_text.contains(words),
-            "{arguments:?} should print `{words}`:\n{output_text}"
-        );
+        let printed = lab.docker(1, arguments);
+        assert!(printed.contains(words), "{arguments:?} should print `{words}`:\n{printed}");
     }
     let refused = both(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");
@@ -144,10 +141,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
             && containers.iter().all(|root| read(root, "run/secrets/password") == SECOND)
     });
     assert!(is_in_any_process("PATH="), "the search works");
-    assert!(
-        !is_in_any_process(FIRST) && !is_in_any_process(SECOND),
-        "a secret is in argv or environ"
-    );
+    assert!(![FIRST, SECOND].into_iter().any(is_in_any_process), "a secret is in argv or environ");
     for node in 1..=2 {
         let directory = lab.directory().join(node.to_string());
         assert_ne!(with_text(&directory, "hostname = "), "", "the search works");

@@ -123,8 +123,8 @@ impl Agent {
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let surroundings = introduction::surroundings(peering, own_session);
-        let agent = Self::start_in(config, surroundings, supervisor, images)?;
+        let transport = introduction::transport(peering, own_session);
+        let agent = Self::start_in(config, transport, supervisor, images)?;
         if let Some(incoming) = peering.incoming(Protocol::Blob) {
             let images = agent.images().clone();
             agent.spawn(async {
@@ -146,51 +146,45 @@ impl Agent {
     /// Starts the agent with a transport that the caller provides.
     pub fn start_in(
         config: AgentConfig,
-        surroundings: Transport,
+        transport: Transport,
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let (orders, starter) = load(&config, &surroundings)?;
+        let (orders, starter) = load(&config, &transport)?;
         let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
         // Scan before sending the node description: a task whose device is missing is evicted.
         let watched = WatchedDevices::scan(&config.sources);
         let devices = watched.subscribe();
-        let surroundings = extend_description(surroundings, keys.clone(), devices.clone());
-        let described = (surroundings.describe)();
+        let transport = extend_description(transport, keys.clone(), devices.clone());
+        let described = (transport.describe)();
         let node = NodeFacts::of(config.node, &described);
         let (links, map) = (config.links, orders.maps().routing());
         let reloads =
             Reloads::new(orders.subscribe(), supervisor.clone(), node.clone(), map.clone());
-        let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
+        let (dial, platform) = (Arc::clone(&transport.blobs), described.platform.clone());
         let store = images.clone();
         let supply =
             Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
 
-        let tools = Tools::new(
-            supervisor.clone(),
-            supply.clone(),
-            node,
-            links.clone(),
-            devices.clone(),
-            map,
-        );
+        let (runtime, source) = (supervisor.clone(), supply.clone());
+        let tools = Tools::new(runtime, source, node, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(tools);
         let containers = (supervisor.containers(), supervisor.health_statuses());
         let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
-        let (sensor_readings_sender, sensor_readings) = watch::channel(sensors.read());
+        let (readings_sender, sensor_readings) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
         let (listed_sender, listed) = watch::channel(0);
         let (is_leaving, leaving) = watch::channel(false);
-        let managers = watch::Sender::new(surroundings.managers.clone());
+        let managers = watch::Sender::new(transport.managers.clone());
         let session = Session {
-            dial: Arc::clone(&surroundings.sessions),
+            dial: Arc::clone(&transport.sessions),
             instance: config.instance,
             managers: managers.clone(),
             outbox: outbox.clone(),
             orders: orders.clone(),
-            describe: Arc::clone(&surroundings.describe),
+            describe: Arc::clone(&transport.describe),
             images: listing,
             listed: listed_sender,
             sensor_readings: sensor_readings.clone(),
@@ -207,7 +201,7 @@ impl Agent {
         tasks.spawn(keep_session(session, keys.clone()));
         watched.watch_uevents(config.names_devices);
         tasks.spawn(lease::renew(orders.clone(), supervisor.clone()));
-        tasks.spawn(watch_sensors(sensors, sensor_readings_sender));
+        tasks.spawn(watch_sensors(sensors, readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
         tasks.spawn(tidy(images.clone(), orders.map()));
         let (problem, address_problem) = watch::channel(None);
@@ -331,8 +325,8 @@ impl Agent {
         matches!(timeout(LISTING_TIMEOUT, known).await, Ok(Ok(_)))
     }
 
-    /// Drains this node before shutdown. Waits up to `time_limit` until every task that can move runs
-    /// elsewhere and the final reports have arrived. Returns `false` on timeout.
+    /// Drains this node before shutdown. Waits up to `time_limit` until every task that can move
+    /// runs elsewhere and the final reports have arrived. Returns `false` on timeout.
     pub async fn leave(&self, time_limit: Duration) -> bool {
         self.0.is_leaving.send_replace(true);
         let mut current = self.0.orders.subscribe();
@@ -371,23 +365,23 @@ impl Agent {
 }
 
 /// Reads the state left by the previous daemon and the previous boot.
-fn load(config: &AgentConfig, surroundings: &Transport) -> Result<(Orders, Starter), StartError> {
+fn load(config: &AgentConfig, transport: &Transport) -> Result<(Orders, Starter), StartError> {
     let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
     let orders = Orders::load(run_dir, *cluster, NodeClock::load(run_dir)?);
-    let (path, key) = (data_dir.join(COLD_START_FILE), surroundings.disk_key.clone());
+    let (path, key) = (data_dir.join(COLD_START_FILE), transport.disk_key.clone());
     let file = RecordFile { path, key, cluster: *cluster };
     Ok((orders.clone(), Starter::load(*node, run_dir, file, orders)))
 }
 
 /// Adds the public key for encrypted networks and the devices to the node description.
-fn extend_description(surroundings: Transport, keys: TunnelKeys, devices: Devices) -> Transport {
-    let describe = surroundings.describe;
+fn extend_description(transport: Transport, keys: TunnelKeys, devices: Devices) -> Transport {
+    let describe = transport.describe;
     let with_more = move || NodeDescription {
         tunnel_key: keys.public(),
         devices: devices.borrow().to_vec(),
         ..describe()
     };
-    Transport { describe: Arc::new(with_more), ..surroundings }
+    Transport { describe: Arc::new(with_more), ..transport }
 }
 
 async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {

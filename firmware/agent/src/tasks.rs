@@ -208,7 +208,9 @@ impl Reconcile for Tasks {
         tokio::select! {
             changed = self.current.changed() => changed.map_err(|_| AgentError::Ended)?,
             changed = self.containers.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
-            changed = self.health_statuses.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
+            changed = self.health_statuses.changed() => {
+                changed.map_err(|_| AgentError::SupervisorGone)?;
+            }
             changed = self.starter.changed() => changed?,
             done = self.jobs.next() => self.done(done),
         }

@@ -27,7 +27,7 @@ pub struct Transport {
 impl fmt::Debug for Transport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Surroundings")
+            .debug_struct("Transport")
             .field("managers", &self.managers)
             .finish_non_exhaustive()
     }

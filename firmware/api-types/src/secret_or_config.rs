@@ -145,6 +145,9 @@ impl SecretOrConfigSpec {
 
 impl std::fmt::Debug for SecretOrConfigSpec {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("DocumentSpec").field("name", &self.name).finish_non_exhaustive()
+        formatter
+            .debug_struct("SecretOrConfigSpec")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
     }
 }

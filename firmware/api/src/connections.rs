@@ -210,7 +210,9 @@ impl Connections {
                 }
             }
             () = end.cancelled() => tracing::debug!("closed an idle API connection at the connection limit"),
-            () = first_request_timeout(first) => tracing::debug!("an API connection sent no request"),
+            () = first_request_timeout(first) => {
+                tracing::debug!("an API connection sent no request");
+            }
         }
     }
 
@@ -257,7 +259,7 @@ impl ConnectionHandle {
 
 impl fmt::Debug for ConnectionHandle {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Place({:?})", self.number)
+        write!(formatter, "ConnectionHandle({:?})", self.number)
     }
 }
 

@@ -45,8 +45,8 @@ impl std::fmt::Debug for Remote {
 }
 
 impl Remote {
-    /// Takes a configuration from [`bramble_peering::credential::server_config`]. The network map lists
-    /// the valid credentials.
+    /// Takes a configuration from [`bramble_peering::credential::server_config`]. The network map
+    /// lists the valid credentials.
     pub fn new(
         config: Arc<ServerConfig>,
         maps: watch::Receiver<Arc<NetworkMap>>,

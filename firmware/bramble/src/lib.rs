@@ -4,8 +4,8 @@
 //! - `/init`, as PID 1, boots an appliance and becomes the supervisor.
 //! - `modprobe` is called by the kernel and loads a module.
 //! - `oci` is the short-lived helper that starts a process in a container.
-//! - [`Daemon`] runs a node on a Linux host. It becomes the supervisor (`containers::supervisor`) and
-//!   starts the daemon (`daemon::node`) as its child.
+//! - [`Daemon`] runs a node on a Linux host. It becomes the supervisor (`containers::supervisor`)
+//!   and starts the daemon (`daemon::node`) as its child.
 //!
 //! The crate builds two programs. `bramble-init`, for appliances, has only these roles; `bramble`
 //! adds the CLI, the lab and the demo.

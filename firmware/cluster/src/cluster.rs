@@ -118,7 +118,7 @@ pub struct SharedClusterKey(pub [u8; 32]);
 
 impl fmt::Debug for SharedClusterKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("BoardKey(..)")
+        formatter.write_str("SharedClusterKey(..)")
     }
 }
 

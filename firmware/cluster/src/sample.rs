@@ -40,7 +40,7 @@ pub(crate) fn secret_or_config_id(number: u128) -> SecretOrConfigId {
 }
 
 /// A secret or config with every field set.
-fn full_secret_or_config() -> SecretOrConfigSpec {
+fn full_config() -> SecretOrConfigSpec {
     SecretOrConfigSpec {
         kind: SecretOrConfigKind::Config,
         name: "site.conf".to_owned(),
@@ -414,6 +414,7 @@ fn cluster_spec(task_history_limit: u32) -> ClusterSpec {
 /// One of each command, in variant order and with every field set.
 #[expect(clippy::too_many_lines, reason = "one of each")]
 pub(crate) fn every_command() -> Vec<Command> {
+    let config = secret_or_config_id(6);
     let (node, service, task) = (node_id(3), service_id(8), task_id(1));
     let version = Version(300);
     let text = || "why".to_owned();
@@ -467,16 +468,9 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::SetSubnets { id: network_id(4), version, subnets: vec![subnet("10.1.0.0/24")] },
         Command::SetEndpoint { id: service, endpoint: full_endpoint() },
         Command::NumberNode { id: node, number: 3 },
-        Command::CreateSecretOrConfig {
-            id: secret_or_config_id(6),
-            spec: Box::new(full_secret_or_config()),
-        },
-        Command::UpdateSecretOrConfig {
-            id: secret_or_config_id(6),
-            version,
-            spec: Box::new(full_secret_or_config()),
-        },
-        Command::RemoveSecretOrConfig { id: secret_or_config_id(6) },
+        Command::CreateSecretOrConfig { id: config, spec: Box::new(full_config()) },
+        Command::UpdateSecretOrConfig { id: config, version, spec: Box::new(full_config()) },
+        Command::RemoveSecretOrConfig { id: config },
         Command::LetNodeGo { id: node },
         Command::MoveVolumes {
             names: vec![text()],

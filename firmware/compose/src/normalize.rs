@@ -283,7 +283,8 @@ fn move_home(model: &mut Value, home: &str) {
     }
 }
 
-/// The relative sources of bind mounts, normalized, by the absolute form that they get in `directory`.
+/// The relative sources of bind mounts, normalized, by the absolute form that they get in
+/// `directory`.
 pub(crate) fn relative_paths(model: &Value, directory: &Path) -> BTreeMap<String, String> {
     let services = model["services"].as_object().into_iter().flat_map(Map::values);
     let mounts = services.filter_map(|service| service["volumes"].as_array()).flatten();

@@ -29,7 +29,7 @@ impl AdminPassword {
 
 impl fmt::Debug for AdminPassword {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("OwnerPassword(..)")
+        formatter.write_str("AdminPassword(..)")
     }
 }
 

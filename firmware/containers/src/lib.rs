@@ -6,8 +6,8 @@
 //!
 //! # Terms
 //! - **supervisor** (`supervisor` in identifiers): the process that owns the containers
-//!   ([`supervisor::run`]). It is single-threaded and event-driven, and outlives the daemon, which it
-//!   starts and restarts.
+//!   ([`supervisor::run`]). It is single-threaded and event-driven, and outlives the daemon, which
+//!   it starts and restarts.
 //! - **daemon**: the rest of Bramble on this node. It calls the supervisor through [`Supervisor`].
 //! - **helper**: a short-lived run of this binary, `bramble oci …` ([`oci::main`]), that starts a
 //!   process in a container. libcontainer and the exec code clone in ways that are safe only in a

@@ -14,8 +14,8 @@ pub fn shortage(directory: &Path) -> Option<&'static str> {
     measure(directory).and_then(|(free, total)| judge(free, total))
 }
 
-/// Whether the disk that holds `directory` is full. A disk that was full needs twice the minimum free
-/// space, so that the result does not flap.
+/// Whether the disk that holds `directory` is full. A disk that was full needs twice the minimum
+/// free space, so that the result does not flap.
 pub fn is_full(directory: &Path, was_full: bool) -> bool {
     measure(directory).is_some_and(|(free, total)| free < minimum(total) << u8::from(was_full))
 }

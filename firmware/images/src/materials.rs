@@ -183,8 +183,9 @@ impl Workbench {
     /// Removes the build's own directories.
     pub async fn clean(self: &Arc<Self>) {
         self.blocking(|bench| {
-            let directories =
-                std::mem::take(&mut *bench.directories.lock().unwrap_or_else(PoisonError::into_inner));
+            let directories = std::mem::take(
+                &mut *bench.directories.lock().unwrap_or_else(PoisonError::into_inner),
+            );
             for directory in directories {
                 if let Err(error) = bench.store.trash.discard(&directory) {
                     tracing::warn!(%error, "failed to remove a build's files; they will be removed at the next start");

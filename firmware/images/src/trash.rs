@@ -111,7 +111,8 @@ fn remove(tree: &Path) -> io::Result<()> {
     }
 }
 
-/// Empties `directory`: its files are removed, its directories move up into `top` to be emptied later.
+/// Empties `directory`: its files are removed, its directories move up into `top` to be emptied
+/// later.
 fn flatten(top: &OwnedFd, directory: &OwnedFd, moved: &mut u64) -> io::Result<()> {
     let mut entries = Dir::read_from(directory)?;
     while let Some(entry) = entries.read() {

@@ -132,7 +132,8 @@ where
         tokio::select! {
             _ = beat.tick() => {
                 number += 1;
-                if sender.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await.is_err() {
+                let heartbeat = NodeMessage::Heartbeat { number, sensor_readings: None };
+                if sender.send(heartbeat).await.is_err() {
                     return Vec::new();
                 }
             }

@@ -7,8 +7,8 @@
 //!
 //! # Rules
 //! - A node that discovers a member joins it immediately.
-//! - The lowest ID bootstraps after [`BOOTSTRAP_AFTER`], or from [`DISCOVERY_PERIOD`] on if it has discovered
-//!   peers but no new one for [`QUIET_PERIOD`]. A lone node always waits the full time.
+//! - The lowest ID bootstraps after [`BOOTSTRAP_AFTER`], or from [`DISCOVERY_PERIOD`] on if it has
+//!   discovered peers but no new one for [`QUIET_PERIOD`]. A lone node always waits the full time.
 //! - A node waits an extra [`TIMEOUT`] per lower ID, so a hung node cannot block it forever.
 //! - Of two clusters, the used one survives, then the older, then the lower ID
 //!   ([`ClusterFacts::survives`]). Both sides compare the same facts and so agree. A used cluster

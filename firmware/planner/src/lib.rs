@@ -7,9 +7,9 @@
 //! arguments, and decisions are returned as data.
 //!
 //! # The cluster's plan
-//! The leader calls [`plan_cluster`] with the state, its session data ([`SessionView`]) and the time, and
-//! proposes the [`Plan`]'s commands as one entry. It repeats until the plan is empty, then plans
-//! again at [`Plan::wake_at`] or on any change. The steps, in order:
+//! The leader calls [`plan_cluster`] with the state, its session data ([`SessionView`]) and the
+//! time, and proposes the [`Plan`]'s commands as one entry. It repeats until the plan is empty,
+//! then plans again at [`Plan::wake_at`] or on any change. The steps, in order:
 //! - `liveness` determines which nodes are up. Later steps use its results, so the plan that marks
 //!   a node down also replaces its tasks.
 //! - `allocator` allocates node numbers, addresses and ports. [`volumes`] advances migrations.

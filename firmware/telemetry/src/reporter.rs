@@ -111,7 +111,7 @@ impl<'a> Reporter<'a> {
         let mut leadership = self.sources.control.cluster.leadership.clone();
         leadership.mark_changed();
         let mut next_report = self.settled_at;
-        let mut next_cluster_report: Option<Instant> = None;
+        let mut cluster_due: Option<Instant> = None;
         loop {
             if connection.is_up {
                 self.send(&connection);
@@ -127,11 +127,11 @@ impl<'a> Reporter<'a> {
                     }
                 }
                 Ok(()) = warnings.changed() => self.publish_node(),
-                Ok(()) = self.states.changed(), if next_cluster_report.is_none() => {
-                    next_cluster_report = Some(Instant::now() + BATCH_DELAY);
+                Ok(()) = self.states.changed(), if cluster_due.is_none() => {
+                    cluster_due = Some(Instant::now() + BATCH_DELAY);
                 }
-                () = sleep_until(next_cluster_report.unwrap_or(next_report)), if next_cluster_report.is_some() => {
-                    next_cluster_report = None;
+                () = sleep_until(cluster_due.unwrap_or(next_report)), if cluster_due.is_some() => {
+                    cluster_due = None;
                     self.publish_cluster();
                 }
                 Ok(()) = leadership.changed() => {

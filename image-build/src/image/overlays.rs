@@ -58,8 +58,8 @@ pub(super) struct Overlays {
 }
 
 impl Overlays {
-    /// Compiles the sources in `directory` and adds the overlays in `packages`. Each must be listed in
-    /// `overlays.toml`.
+    /// Compiles the sources in `directory` and adds the overlays in `packages`. Each must be listed
+    /// in `overlays.toml`.
     pub(super) fn load(directory: &Path, packages: &Tree) -> Result<Self> {
         let dtc = Dtc::find()?;
         let Manifest { mut overlays } = parse(&directory.join("overlays.toml"))?;

@@ -401,9 +401,11 @@ async fn control(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    Components { supervisor, engine, images, peering, manager, agent, warnings, os, .. }: &Components,
+    parts: &Components,
     membership: NodeMembership,
 ) -> Arc<Control> {
+    let Components { supervisor, engine, images, peering, manager, agent, warnings, os, .. } =
+        parts;
     let node = Arc::new(ThisNode {
         data_dir: daemon.data_dir.clone(),
         config: config.clone(),

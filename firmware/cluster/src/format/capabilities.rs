@@ -44,7 +44,7 @@ impl SchemaCapabilities {
 
 impl fmt::Debug for SchemaCapabilities {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Vocabulary({} types)", self.0.len())
+        write!(formatter, "SchemaCapabilities({} types)", self.0.len())
     }
 }
 

@@ -25,7 +25,8 @@ pub(crate) struct Ring {
 }
 
 impl Ring {
-    /// A log in `directory`, which is created with the first line. Zero `segments` disables logging.
+    /// A log in `directory`, which is created with the first line. Zero `segments` disables
+    /// logging.
     pub(crate) fn new(directory: PathBuf, segment_bytes: u64, segments: u32) -> Self {
         let segments = u64::from(segments);
         Self {
@@ -47,7 +48,10 @@ impl Ring {
         self.number = last;
         // Open a segment now, so that readers do not stop at the previous end marker.
         if let Err(error) = self.open_next() {
-            tracing::warn!(folder = %self.directory.display(), %error, "failed to reopen a container log");
+            tracing::warn!(
+                folder = %self.directory.display(), %error,
+                "failed to reopen a container log"
+            );
         }
     }
 
@@ -69,7 +73,10 @@ impl Ring {
             self.file = None;
             self.remove_segments_before(self.number + 1);
             if let Err(error) = self.write(&buffer) {
-                tracing::warn!(folder = %self.directory.display(), %error, "container log lines were dropped");
+                tracing::warn!(
+                    folder = %self.directory.display(), %error,
+                    "container log lines were dropped"
+                );
                 self.file = None;
             }
         }

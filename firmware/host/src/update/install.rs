@@ -126,8 +126,8 @@ pub fn family(sources: &Sources) -> String {
     }
 }
 
-/// Installs an update into the inactive slot. `on_progress` receives the completed and total bytes, first
-/// for writing and then for verification.
+/// Installs an update into the inactive slot. `on_progress` receives the completed and total bytes,
+/// first for writing and then for verification.
 ///
 /// # Errors
 /// If the update is rejected or the disk fails. The default slot never changes.

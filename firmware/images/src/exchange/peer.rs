@@ -45,7 +45,7 @@ impl<C, S> Display for PeerSource<C, S> {
 
 impl<C, S> fmt::Debug for PeerSource<C, S> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("BoardSource").field(&self.name).finish()
+        formatter.debug_tuple("PeerSource").field(&self.name).finish()
     }
 }
 

@@ -122,8 +122,8 @@ impl Inner {
 
     /// Records that a container uses layers that belong to no image yet.
     pub(crate) fn use_layers(&self, container: &str, layers: &[Digest]) {
-        let standing = (Digest::default(), layers.to_vec());
-        self.state().containers.insert(container.to_owned(), standing);
+        let entry = (Digest::default(), layers.to_vec());
+        self.state().containers.insert(container.to_owned(), entry);
     }
 
     pub(crate) fn image_of(&self, container: &str) -> Option<Digest> {

@@ -11,13 +11,12 @@ use crate::{TASKS, world::places};
 #[tokio::test]
 async fn the_first_container_is_masqueraded_from_its_first_packet() {
     unshare(CloneFlags::CLONE_NEWNET).expect("this test needs root");
-    let directory = tempfile::tempdir().unwrap();
-    let (links, id) =
-        (ContainerLinks::new(directory.path().join("links")), ContainerId::from_random(1));
+    let dir = tempfile::tempdir().unwrap();
+    let (links, id) = (ContainerLinks::new(dir.path().join("links")), ContainerId::from_random(1));
     let container = LinkedContainer { places: places(&TASKS[0]), ..LinkedContainer::default() };
     tokio::select! {
         biased;
-        never = serve_containers_alone(&links, directory.path().join("resolv.conf")) => match never {},
+        never = serve_containers_alone(&links, dir.path().join("resolv.conf")) => match never {},
         linked = links.link(id, container) => drop(linked.unwrap()),
     }
     let rules = Command::new("nft").args(["list", "ruleset"]).output().unwrap();

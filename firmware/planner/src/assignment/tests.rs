@@ -185,25 +185,33 @@ proptest::proptest! {
         contents in proptest::collection::vec(0_u8..3, 1..6),
         reloads: bool,
     ) {
-        let (mut world, secret, kind) = (World::new(2), SecretOrConfigId::from_random(1), SecretOrConfigKind::Secret);
+        let (mut world, secret, kind) =
+            (World::new(2), SecretOrConfigId::from_random(1), SecretOrConfigKind::Secret);
         let name = || "password".to_owned();
         let with = |byte| {
             let (labels, content) = (Default::default(), vec![byte].into());
-            Box::new(SecretOrConfigSpec { kind, name: name(), labels, content, has_templates: false })
+            Box::new(SecretOrConfigSpec {
+                kind, name: name(), labels, content, has_templates: false
+            })
         };
         world.apply(vec![Command::CreateSecretOrConfig { id: secret, spec: with(9) }]);
         let (mut web, revision) = (spec("web", 1), world.state.version());
         let task = Arc::make_mut(&mut web.task);
         task.reload_signal = reloads.then_some(1);
         let (name, target) = (name(), name());
-        task.container.secrets_and_configs = vec![SecretOrConfigFile { kind, id: secret, name, revision, target, user: 0, group: 0, mode: 0 }];
+        task.container.secrets_and_configs = vec![SecretOrConfigFile {
+            kind, id: secret, name, revision, target, user: 0, group: 0, mode: 0
+        }];
         let service = world.create(web);
         world.live();
         let first = world.claims(service)[0].id;
         for byte in contents {
-            world.apply(vec![Command::UpdateSecretOrConfig { id: secret, version: Version(0), spec: with(byte) }]);
+            world.apply(vec![Command::UpdateSecretOrConfig {
+                id: secret, version: Version(0), spec: with(byte)
+            }]);
             world.live();
-            let told = [1, 2].map(|node| assignment(&world.state, id(node), 1).secrets_and_configs.into_values());
+            let told = [1, 2]
+                .map(|node| assignment(&world.state, id(node), 1).secrets_and_configs.into_values());
             let told: Vec<u8> = told.into_iter().flatten().map(|it| it.content[0]).collect();
             assert_eq!(told, if reloads { vec![byte] } else { Vec::new() });
             assert_eq!(world.claims(service)[0].id == first, reloads);

@@ -24,8 +24,8 @@ impl<K: Ord + Copy> Tournament<K> {
     pub(crate) fn new(spread: Spread, keys: Vec<Option<K>>, winning: Ordering) -> Self {
         let half = keys.len().next_power_of_two();
         let mut winners = vec![None; 2 * half];
-        for (winner, node_info) in winners[half..].iter_mut().zip(&spread.grouping.order) {
-            *winner = keys[*node_info].map(|_| *node_info);
+        for (winner, index) in winners[half..].iter_mut().zip(&spread.grouping.order) {
+            *winner = keys[*index].map(|_| *index);
         }
         let mut tournament = Self { spread, keys, winners, winning };
         (1..half).rev().for_each(|pair| tournament.decide(pair));
@@ -34,22 +34,22 @@ impl<K: Ord + Copy> Tournament<K> {
 
     /// The best node and its key.
     pub(crate) fn winner(&self) -> Option<(usize, K)> {
-        let node_info = self.winners[1]?;
-        Some((node_info, self.keys[node_info]?))
+        let index = self.winners[1]?;
+        Some((index, self.keys[index]?))
     }
 
     /// Updates a node's key, or excludes the node.
-    pub(crate) fn set(&mut self, node_info: usize, key: Option<K>) {
-        let (half, position) = (self.winners.len() / 2, self.spread.grouping.positions[node_info]);
-        (self.keys[node_info], self.winners[half + position]) = (key, key.map(|_| node_info));
+    pub(crate) fn set(&mut self, index: usize, key: Option<K>) {
+        let (half, position) = (self.winners.len() / 2, self.spread.grouping.positions[index]);
+        (self.keys[index], self.winners[half + position]) = (key, key.map(|_| index));
         self.decide_above(position);
     }
 
     /// Adds a task to (1) or removes one from (-1) a node's groups.
-    pub(crate) fn count(&mut self, node_info: usize, step: i32) {
-        self.spread.count(node_info, step);
+    pub(crate) fn count(&mut self, index: usize, step: i32) {
+        self.spread.count(index, step);
         let grouping = self.spread.grouping.clone();
-        for position in grouping.of(node_info).iter().flat_map(|group| grouping.ends[*group]) {
+        for position in grouping.of(index).iter().flat_map(|group| grouping.ends[*group]) {
             self.decide_above(position);
         }
     }
@@ -65,7 +65,7 @@ impl<K: Ord + Copy> Tournament<K> {
     fn decide(&mut self, pair: usize) {
         self.winners[pair] = match (self.winners[2 * pair], self.winners[2 * pair + 1]) {
             (Some(one), Some(other)) => {
-                let order = self.spread.compare(one, other, |node_info| &self.keys[node_info]);
+                let order = self.spread.compare(one, other, |index| &self.keys[index]);
                 Some(if order == self.winning { one } else { other })
             }
             (one, other) => one.or(other),
@@ -92,9 +92,9 @@ mod tests {
             is_least: bool,
         ) {
             let mut world = World::new(labels.len() as u128);
-            for (node_info, labels) in (1..).zip(&labels) {
+            for (index, labels) in (1..).zip(&labels) {
                 let labels = labels.iter().enumerate().map(|(at, it)| (at.to_string(), it.to_string()));
-                world.change_node(node_info, |spec| spec.labels.extend(labels));
+                world.change_node(index, |spec| spec.labels.extend(labels));
             }
             let by = |level| SpreadPreference { attribute: format!("node.labels.{level}") };
             let placement = Placement { preferences: (0..levels).map(by).collect(), ..Placement::default() };
@@ -103,24 +103,24 @@ mod tests {
             let winning = if is_least { Ordering::Less } else { Ordering::Greater };
             let spread = rank::spread(&view, &placement, &claims);
             let mut tournament = Tournament::new(spread, keys.clone(), winning);
-            for (node_info, step, key) in changes {
-                let node_info = node_info % labels.len();
-                if let Some(count) = claims[node_info].checked_add_signed(step).filter(|_| step != 0) {
-                    claims[node_info] = count;
-                    tournament.count(node_info, step);
+            for (index, step, key) in changes {
+                let index = index % labels.len();
+                if let Some(count) = claims[index].checked_add_signed(step).filter(|_| step != 0) {
+                    claims[index] = count;
+                    tournament.count(index, step);
                 } else {
-                    keys[node_info] = key;
-                    tournament.set(node_info, key);
+                    keys[index] = key;
+                    tournament.set(index, key);
                 }
-                let tasks = |node_info: usize, level| -> u32 {
+                let tasks = |index: usize, level| -> u32 {
                     let all = labels.iter().zip(&claims);
-                    all.filter(|(it, _)| it[..=level] == labels[node_info][..=level]).map(|it| it.1).sum()
+                    all.filter(|(it, _)| it[..=level] == labels[index][..=level]).map(|it| it.1).sum()
                 };
-                let all = (0..labels.len()).filter_map(|node_info| {
-                    Some((Vec::from_iter((0..levels).map(|it| tasks(node_info, it))), keys[node_info]?, node_info))
+                let all = (0..labels.len()).filter_map(|index| {
+                    Some((Vec::from_iter((0..levels).map(|it| tasks(index, it))), keys[index]?, index))
                 });
                 let first = if is_least { all.min() } else { all.max() };
-                assert_eq!(tournament.winner(), first.map(|(_, key, node_info)| (node_info, key)));
+                assert_eq!(tournament.winner(), first.map(|(_, key, index)| (index, key)));
             }
         }
     }

@@ -164,27 +164,27 @@ fn write(directory: &Path, bundle: &Bundle) -> Result<()> {
 fn instructions(wanted: &NewCredential, directory: &Path, address: &str) -> String {
     let NewCredential { name, is_read_only, days } = wanted;
     let may = if *is_read_only { "read-only access" } else { "full access" };
-    let directory = directory.display();
+    let dir = directory.display();
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
     let connection = set_variables(&[
         ("DOCKER_HOST", &format!("tcp://{host}:2376")),
         ("DOCKER_TLS_VERIFY", "1"),
-        ("DOCKER_CERT_PATH", &directory.to_string()),
+        ("DOCKER_CERT_PATH", &dir.to_string()),
     ]);
     let builder = set_variables(&[("DOCKER_BUILDKIT", "0")]);
     format!(
-        "The credentials in {directory} grant {may} to the cluster for {days} days.\n\nOn this \
+        "The credentials in {dir} grant {may} to the cluster for {days} days.\n\nOn this \
          computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
-         \"host=tcp://{host}:2376,ca={directory}/ca.pem,cert={directory}/cert.pem,key={directory}/key.pem\"\n    \
+         \"host=tcp://{host}:2376,ca={dir}/ca.pem,cert={dir}/cert.pem,key={dir}/key.pem\"\n    \
          docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    \
          {connection}\n\nIn \
          both cases, to make `docker build` and `docker compose build` store images in the \
          cluster:\n\n    {builder}\n\nTo push \
          and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
-         computer's Docker daemon:\n\n    sudo cp -r {directory}/{REGISTRY} \
-         /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {directory}/{REGISTRY}. Clients \
-         without a certificate can log in with any username and the password in {directory}/token.\n"
+         computer's Docker daemon:\n\n    sudo cp -r {dir}/{REGISTRY} \
+         /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {dir}/{REGISTRY}. Clients \
+         without a certificate can log in with any username and the password in {dir}/token.\n"
     )
 }
 
