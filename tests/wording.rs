@@ -1,5 +1,7 @@
 //! Rejects nonstandard phrases in the text that users see: string literals, `--help` and the
-//! dashboard. Comments, identifiers and tests are not checked.
+//! dashboard. Also rejects retired terms in identifiers. Comments are not checked.
+
+use std::collections::BTreeSet;
 
 use super::{for_each_file, for_each_source, relative, root};
 
@@ -40,6 +42,40 @@ const PHRASES: &[(&str, &str)] = &[
 
 /// Standard English that contains a rejected phrase.
 const ALLOWED: &[&str] = &["is no longer", "an access point", "an access token"];
+
+/// Each word that identifiers must not contain, and its replacement.
+const RETIRED_WORDS: &[(&str, &str)] = &[
+    ("anew", "again"),
+    ("applicant", "pending node"),
+    ("ballot", "vote"),
+    ("board", "node"),
+    ("checkup", "health status"),
+    ("dismissal", "removal notice"),
+    ("entrance", "frontend"),
+    ("folder", "directory"),
+    ("founded", "bootstrapped"),
+    ("founder", "bootstrap node"),
+    ("founding", "bootstrap"),
+    ("guest", "attached container"),
+    ("keeper", "supervisor"),
+    ("patience", "timeout"),
+    ("seeking", "discovering"),
+    ("vitals", "sensor readings"),
+    ("vocabulary", "schema capabilities"),
+    ("wish", "request"),
+    ("wishes", "requests"),
+];
+
+/// Paths in which a retired word has its standard meaning, or is the name of a log field.
+const EXEMPT_PATHS: &[(&str, &[&str])] = &[
+    ("board", &["firmware/host/", "image-build/", "tests/appliance/", "tests/updates/"]),
+    ("folder", &["firmware/containers/src/logs/ring.rs"]),
+    ("guest", &["tests/appliance/"]),
+];
+
+/// Identifiers that name hardware, a released key or an MQTT event.
+const EXEMPT_IDENTIFIERS: &[&str] =
+    &["board", "boards", "of_this_board", "BoardConfig", "BoardDown", "BoardReady"];
 
 /// Modules that only tests use.
 const TEST_MODULES: &[&str] =
@@ -146,4 +182,76 @@ fn literals_and_help_are_checked_but_comments_are_not() {
     for text in ["`{text}` is not a port", "{name} is no longer a voter", "in {folder}", "nobody"] {
         assert_eq!(rejected_phrase(text), None, "{text}");
     }
+}
+
+#[test]
+fn identifiers_use_standard_terms() {
+    let mut findings = Vec::new();
+    for_each_source(&root(), &mut |path, source| {
+        let path = relative(path);
+        for name in identifiers(source) {
+            if let Some((word, instead)) = retired_word(&path, name) {
+                findings.push(format!("{path}: replace \"{word}\" ({instead}) in {name}"));
+            }
+        }
+    });
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
+}
+
+/// Finds a retired word, singular or plural, in a snake case or camel case identifier.
+fn retired_word(path: &str, name: &str) -> Option<(&'static str, &'static str)> {
+    if EXEMPT_IDENTIFIERS.contains(&name) {
+        return None;
+    }
+    let (mut snake_case, mut previous) = (String::new(), '_');
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !previous.is_ascii_uppercase() {
+            snake_case.push('_');
+        }
+        snake_case.push(letter.to_ascii_lowercase());
+        previous = letter;
+    }
+    let is_exempt = |word: &str| {
+        let mut paths = EXEMPT_PATHS.iter().filter(|it| it.0 == word).flat_map(|it| it.1);
+        paths.any(|prefix| path.starts_with(prefix))
+    };
+    snake_case.split('_').find_map(|word| {
+        let singular = word.strip_suffix('s').unwrap_or(word);
+        let retired = RETIRED_WORDS.iter().find(|it| it.0 == word || it.0 == singular);
+        retired.copied().filter(|it| !is_exempt(it.0))
+    })
+}
+
+/// The words of a Rust file outside its comments and string literals.
+fn identifiers(source: &str) -> BTreeSet<&str> {
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let (mut names, mut at) = (BTreeSet::new(), 0);
+    while at < source.len() {
+        at += match &source.as_bytes()[at..] {
+            [b'/', b'/', ..] => source[at..].find('\n').unwrap_or(source.len()),
+            [b'\'', b'"', b'\'', ..] => 3,
+            [b'\\', ..] => 2,
+            [b'"', ..] => literal(&source[..at], &source[at + 1..]).len() + 2,
+            rest @ [first, ..] if is_word(first) => {
+                let length = rest.iter().take_while(|byte| is_word(byte)).count();
+                names.insert(&source[at..at + length]);
+                length
+            }
+            _ => 1,
+        };
+    }
+    names
+}
+
+#[test]
+fn retired_words_are_found_only_as_whole_words_of_identifiers() {
+    let source = "a('\"', \"keeper \\\" x\", 'é'); // folder\nb_c";
+    assert_eq!(Vec::from_iter(identifiers(source)), ["a", "b_c"]);
+    for name in ["KeeperError", "DIAL_PATIENCE", "make_folders", "MappedBoard"] {
+        assert!(retired_word("firmware/agent/src/lib.rs", name).is_some(), "{name}");
+    }
+    for name in ["Dashboard", "NotFound", "BoardConfig"] {
+        assert_eq!(retired_word("firmware/agent/src/lib.rs", name), None, "{name}");
+    }
+    assert_eq!(retired_word("firmware/host/src/profile.rs", "board_maker"), None);
 }
