@@ -16,3 +16,8 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }
+
+/// Also encodes `/`, so that the text cannot span path segments and select another route.
+pub fn escape_component(text: &str) -> String {
+    escape(text).replace('/', "%2F")
+}

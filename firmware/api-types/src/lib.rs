@@ -63,6 +63,6 @@ mod escaping;
 mod label_warnings;
 
 pub use error_detail::ErrorDetail;
-pub use escaping::escape;
+pub use escaping::{escape, escape_component};
 pub use json::{Driver, InvalidField, Version};
 pub use label_warnings::{LabelTarget, label_warnings, service_label_warnings};

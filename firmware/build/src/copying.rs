@@ -20,9 +20,7 @@ use rustix::{
 
 use crate::{
     chmod,
-    selection::{
-        Origin, Selected, kept_parents, kind, names, normalize, open_in, path_in, too_deep,
-    },
+    selection::{Origin, Selected, kept_parents, kind, names, open_in, path_in, too_deep},
 };
 
 /// The maximum directory depth.
@@ -258,7 +256,7 @@ impl<'a> Copier<'a> {
 /// Normalizes a destination as Docker does: `..` is resolved lexically and stops at the root. A
 /// path that ends with `/`, `.` or `..` is a directory and gets a trailing slash.
 fn plain(destination: &str) -> String {
-    let path = normalize(destination);
+    let path = bramble_cluster::normalize_path(destination);
     let is_directory = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
     if is_directory && path != "/" { path + "/" } else { path }
 }

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     dockerfile::{CommandLine, Healthcheck, Instruction, Step},
-    selection::normalize,
     substitution::{Substitution, SubstitutionError},
 };
 
@@ -171,7 +170,7 @@ impl RunConfig {
     /// Resolves a path against the working directory.
     pub(crate) fn absolute(&self, path: &str) -> String {
         let start = if path.starts_with('/') { "" } else { &self.working_dir };
-        normalize(&format!("{start}/{path}"))
+        bramble_cluster::normalize_path(&format!("{start}/{path}"))
     }
 
     /// Applies an expanded instruction and returns its history entry. Returns `None`, and changes

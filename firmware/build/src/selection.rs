@@ -324,19 +324,6 @@ fn join(directory: &str, name: &str) -> String {
     if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
 }
 
-/// Makes a path absolute and resolves `.` and `..` lexically. `..` stops at the root.
-pub(crate) fn normalize(path: &str) -> String {
-    let mut names = Vec::new();
-    for name in path.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => drop(names.pop()),
-            name => names.push(name),
-        }
-    }
-    format!("/{}", names.join("/"))
-}
-
 pub(crate) fn too_deep(depth: usize) -> io::Error {
     io::Error::other(format!("directories are nested more than {depth} levels deep"))
 }

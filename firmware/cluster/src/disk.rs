@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ClusterState, Content, Mount, MountKind, Node, NodeId, Rejection, Service, TaskSpec, Version,
     is_within, limits, validate,
-    volume::source::{is_system, normalize},
+    volume::source::{is_system, normalize_path},
 };
 
 /// The engine label with the [`DiskSpec::mount_name`] of each mounted disk, separated by commas.
@@ -93,7 +93,9 @@ impl DiskSpec {
         if self.password.len() > limits::SHARE_PASSWORD_BYTES {
             return Err(Rejection::over("bytes in the password", limits::SHARE_PASSWORD_BYTES));
         }
-        if self.path != normalize(&self.path) || self.path.contains(':') || self.path.contains("{{")
+        if self.path != normalize_path(&self.path)
+            || self.path.contains(':')
+            || self.path.contains("{{")
         {
             return Err(Rejection::invalid(
                 "path",
@@ -112,7 +114,7 @@ impl Mount {
     fn host_path(&self) -> Option<String> {
         let MountKind::Volume { options, .. } = &self.kind else { return self.bound_path() };
         let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
-        options.get("device").filter(|_| is_bind).map(|device| normalize(device))
+        options.get("device").filter(|_| is_bind).map(|device| normalize_path(device))
     }
 }
 

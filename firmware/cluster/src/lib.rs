@@ -213,5 +213,8 @@ pub use volume::{
         integrity::{Integrity, Mismatch},
         options::{MAX_REPLICATED_SIZE, managed_size, plain_options, replicated_size},
     },
-    source::{DataSource, has_shared_options, is_network_file_system, is_within, path_on_node},
+    source::{
+        DataSource, has_shared_options, is_network_file_system, is_within, normalize_path,
+        path_on_node,
+    },
 };

@@ -6,6 +6,7 @@ pub(crate) mod request;
 mod usage;
 
 use bramble_api_types::{
+    escape_component,
     network::{Network, NetworkCreated, NetworksPruned, NewNetwork},
     submitted::Submitted,
 };
@@ -15,11 +16,7 @@ use serde::de::DeserializeOwned;
 
 use self::{local::NetworkRef, request::NetworkRequest};
 use crate::{
-    Control, ControlError,
-    filters::Filters,
-    leader,
-    membership::MembershipState,
-    peer::{Call, escape},
+    Control, ControlError, filters::Filters, leader, membership::MembershipState, peer::Call,
 };
 
 pub use self::local::Connection;
@@ -38,7 +35,7 @@ async fn in_cluster<T: DeserializeOwned>(
 }
 
 fn path(name: &str) -> String {
-    format!("/bramble/networks/{}", escape(name))
+    format!("/bramble/networks/{}", escape_component(name))
 }
 
 /// Lists local and cluster networks.
@@ -88,7 +85,7 @@ async fn inspect_in_cluster(
     scope: &str,
     is_verbose: bool,
 ) -> Result<Network, ControlError> {
-    let query = format!("scope={}&verbose={is_verbose}", escape(scope));
+    let query = format!("scope={}&verbose={is_verbose}", escape_component(scope));
     let call = Call::get(format!("{}?{query}", path(name)));
     in_cluster(control, call, async { cluster::inspect(control, name, scope, is_verbose) }).await
 }

@@ -226,11 +226,6 @@ pub async fn json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T
     serde_json::from_slice(body).map_err(|error| ControlError::internal(&error))
 }
 
-/// Percent-encodes a path segment or the value of a query parameter.
-pub(crate) fn escape(value: &str) -> String {
-    form_urlencoded::byte_serialize(value.as_bytes()).collect()
-}
-
 fn forwarded_headers(headers: &HeaderMap, node: NodeId) -> HeaderMap {
     let mut forwarded = HeaderMap::new();
     for name in [

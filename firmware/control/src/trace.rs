@@ -11,16 +11,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_api_types::trace::Trace;
+use bramble_api_types::{escape_component, trace::Trace};
 use bramble_cluster::{PortConfig, PublishMode};
 use futures_util::{StreamExt, stream};
 
 use self::findings::{Findings, Probe};
 pub use self::route::Route;
-use crate::{
-    Control, ControlError, leader,
-    peer::{Call, escape},
-};
+use crate::{Control, ControlError, leader, peer::Call};
 
 /// Long enough for a lost SYN, which is retransmitted after a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,7 +29,7 @@ const CLOSED_PORT: u16 = 1;
 
 /// Traces requests to a service or a published port, from any node.
 pub async fn trace(control: &Control, target: &str) -> Result<Trace, ControlError> {
-    let call = Call::get(format!("/bramble/network/way?to={}", escape(target)));
+    let call = Call::get(format!("/bramble/network/way?to={}", escape_component(target)));
     let local = async { Route::find(&control.cluster.state(), target) };
     let route = leader::run(control, call, local).await?;
     let probes = probes(&route, &control.cluster.node.to_string());

@@ -39,7 +39,7 @@ pub fn tls_config(roots: Vec<CertificateDer<'static>>) -> Result<ClientConfig, E
 }
 
 /// Accepts any certificate.
-pub(crate) fn unverified_config() -> Result<ClientConfig, Error> {
+pub fn unverified_config() -> Result<ClientConfig, Error> {
     config(Trust::Any)
 }
 

@@ -1,6 +1,6 @@
 //! The persistent files behind a mount, and whether two mounts reach the same files.
 
-use super::source::{expand, is_network_file_system, is_within, normalize};
+use super::source::{expand, is_network_file_system, is_within, normalize_path};
 use crate::{Labels, Mount, MountKind, SUBPATH_LABEL, Service, ServiceId, ServiceSpec, Slot, Task};
 
 /// The service label that lets an old and a new task write to the same data.
@@ -47,7 +47,7 @@ impl<'a> MountedData<'a> {
 
     fn locations(&self) -> impl Iterator<Item = String> {
         let roots = [&self.name].into_iter().chain(&self.device);
-        roots.map(|root| format!("{root}{}", normalize(self.subpath).trim_end_matches('/')))
+        roots.map(|root| format!("{root}{}", normalize_path(self.subpath).trim_end_matches('/')))
     }
 }
 
@@ -55,7 +55,7 @@ impl<'a> MountedData<'a> {
 fn device(options: &Labels) -> Option<String> {
     let mut flags = options.get("o").into_iter().flat_map(|flags| flags.split(','));
     let server = flags.find_map(|flag| flag.strip_prefix("addr=")).unwrap_or_default();
-    Some(format!("{server}{}", normalize(options.get("device")?)))
+    Some(format!("{server}{}", normalize_path(options.get("device")?)))
 }
 
 impl Mount {

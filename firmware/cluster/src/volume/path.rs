@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::source::{is_within, normalize};
+use super::source::{is_within, normalize_path};
 use crate::{
     ClusterState, Labels, Mount, MountKind, NodeId, SUBPATH_LABEL, Service, TaskSpec, Volume,
 };
@@ -73,7 +73,7 @@ impl Mount {
     /// The normalized source of a bind mount, unless it is a system path.
     pub fn bound_path(&self) -> Option<String> {
         let MountKind::Bind { source, .. } = &self.kind else { return None };
-        self.holds_data().then(|| normalize(source))
+        self.holds_data().then(|| normalize_path(source))
     }
 }
 

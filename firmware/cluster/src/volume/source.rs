@@ -122,7 +122,9 @@ impl Mount {
             MountKind::Volume { name, options, .. } => {
                 (!name.is_empty() && !has_shared_options(options)).then(|| name.clone())
             }
-            MountKind::Bind { source, .. } => Some(normalize(source)).filter(|it| !is_system(it)),
+            MountKind::Bind { source, .. } => {
+                Some(normalize_path(source)).filter(|it| !is_system(it))
+            }
             MountKind::Tmpfs { .. } => None,
         }
     }
@@ -163,7 +165,8 @@ pub(crate) fn expand(text: &str, values: &[(&str, &str)]) -> String {
     expanded + rest
 }
 
-pub(crate) fn normalize(path: &str) -> String {
+/// Makes a path absolute and resolves `.` and `..` lexically. `..` stops at the root.
+pub fn normalize_path(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {

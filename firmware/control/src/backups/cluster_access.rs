@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use bramble_api_types::{stack_backup::StackBackupEvent, volume::FinishedBackup};
+use bramble_api_types::{escape_component, stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
     BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, TaskId, VolumeId,
 };
@@ -16,7 +16,7 @@ use hyper::{Request, StatusCode};
 use super::{BARRIER_ROUTE, read_or_default, stack, stored::file_path};
 use crate::{
     Control, ControlError, leader,
-    peer::{self, Call, escape},
+    peer::{self, Call},
     transfers::streamed,
     volumes::catalog::fetch_obstacle,
 };
@@ -113,9 +113,11 @@ async fn scheduled_backup(
     name: &str,
     target: &BackupTarget,
 ) -> Result<Option<StackBackupEvent>, ControlError> {
-    let to = escape(&target.to_string());
-    let call =
-        Call::post(format!("/bramble/stacks/{}/backups?scheduled=1&to={to}", escape(name)), &());
+    let to = escape_component(&target.to_string());
+    let call = Call::post(
+        format!("/bramble/stacks/{}/backups?scheduled=1&to={to}", escape_component(name)),
+        &(),
+    );
     let Some(response) = leader::forward(control, &call).await? else {
         let mut events =
             stack::start(Arc::clone(control), name.to_owned(), Some(target.clone()), true)?;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bramble_api_types::{
+    escape_component,
     json::rfc3339,
     volume::{BackupFile, BackupList},
 };
@@ -19,7 +20,7 @@ use tokio::time::timeout;
 use super::{local, location, read_or_default};
 use crate::{
     Control, ControlError,
-    peer::{self, Call, escape, others},
+    peer::{self, Call, others},
     transfers::reader,
 };
 
@@ -111,7 +112,7 @@ pub(crate) async fn open(
 }
 
 pub(super) fn file_path(name: &BackupName, location: &str) -> String {
-    format!("/bramble/backups/files/{name}?location={}", escape(location))
+    format!("/bramble/backups/files/{name}?location={}", escape_component(location))
 }
 
 pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
@@ -156,7 +157,7 @@ async fn of_node(
         if node == control.cluster.node {
             return Some(list_local(control, wanted).await);
         }
-        let targets = escape(&serde_json::to_string(wanted).ok()?);
+        let targets = escape_component(&serde_json::to_string(wanted).ok()?);
         let path = format!("/bramble/backups/local?targets={targets}");
         peer::call(control, node, &Call::get(path)).await.ok()
     });

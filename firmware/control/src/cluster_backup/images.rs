@@ -5,6 +5,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use bramble_api_types::escape_component;
 use bramble_cluster::{ImageName, Timestamp, chain};
 use bramble_images::StagedBlobs;
 use bramble_planner::references::References;
@@ -71,7 +72,7 @@ pub async fn own_images(control: &Control, state: &[u8]) -> Result<Vec<OwnImage>
 /// Streams an image from [`own_images`] as an OCI archive, from the first holder that responds.
 pub async fn export_image(control: &Control, image: &OwnImage) -> Result<Chunks, ControlError> {
     let contents = save::Contents::from([(image.digest.to_string(), BTreeSet::new())]);
-    let query = peer::escape(&serde_json::json!(contents).to_string());
+    let query = escape_component(&serde_json::json!(contents).to_string());
     let call = Call::get(format!("{NODE_ROUTE}/archive?images={query}"));
     let mut failure =
         ControlError::Unavailable(format!("no running node has image {}", image.label()));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_api_types::task::Task;
+use bramble_api_types::{escape_component, task::Task};
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::future::join_all;
 use hyper::StatusCode;
@@ -85,7 +85,7 @@ async fn of_task_at_leader(control: &Control, map: &NetworkMap, name: &str) -> O
     if !map.services.values().any(|service| name.starts_with(&format!("{service}."))) {
         return None;
     }
-    let call = Call::get(format!("/tasks/{}", peer::escape(name)));
+    let call = Call::get(format!("/tasks/{}", escape_component(name)));
     let local = async {
         let state = control.cluster.state();
         lookup::task(&state, name).map(|task| Task::from_cluster(&state, task))
@@ -96,7 +96,7 @@ async fn of_task_at_leader(control: &Control, map: &NetworkMap, name: &str) -> O
 
 /// Whether another node has a container.
 async fn has(control: &Control, node: NodeId, name: &str) -> bool {
-    let call = Call::get(format!("/containers/{}/json", peer::escape(name)));
+    let call = Call::get(format!("/containers/{}/json", escape_component(name)));
     let response = timeout(SEARCH_TIMEOUT, peer::open(control, node, &call)).await;
     matches!(response, Ok(Ok(response)) if response.status() == StatusCode::OK)
 }

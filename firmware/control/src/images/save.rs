@@ -5,6 +5,7 @@ use std::{
     io::{self, BufWriter},
 };
 
+use bramble_api_types::escape_component;
 use bramble_cluster::{Digest, ImageName, NetworkMap};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -59,7 +60,7 @@ pub async fn save(
     };
     let contents =
         serde_json::to_string(&contents).map_err(|error| ControlError::internal(&error))?;
-    let path = format!("{NODE_ROUTE}/archive?images={}", peer::escape(&contents));
+    let path = format!("{NODE_ROUTE}/archive?images={}", escape_component(&contents));
     path.parse::<Uri>().map_err(|_| ControlError::BadRequest("too many image names".to_owned()))?;
     let response = peer::open(control, *holder, &Call::get(path)).await?;
     Ok(peer::check(response).await?.into_data_stream().map_err(io::Error::other).boxed())

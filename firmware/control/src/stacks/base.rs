@@ -3,15 +3,15 @@
 
 use std::path::Path;
 
-use bramble_api_types::stack::{Base, ListedStack, Revision, StackSources, StackSpec};
+use bramble_api_types::{
+    escape_component,
+    stack::{Base, ListedStack, Revision, StackSources, StackSpec},
+};
 use bramble_compose::{clean_path, deploy::FileTree, stack::Stack};
 use hyper::StatusCode;
 
 use super::{sources::Directory, stored, transaction::require_base};
-use crate::{
-    Control, ControlError, leader,
-    peer::{Call, escape},
-};
+use crate::{Control, ControlError, leader, peer::Call};
 
 /// Checks that `base` is current, and returns its stored content if there is any. Runs from any node.
 pub(super) async fn fetch(
@@ -27,7 +27,8 @@ pub(super) async fn fetch(
     let listed = stacks.into_iter().find(|stack| stack.name == name);
     require_base(name, base, listed.map(|stack| stack.revision.unwrap_or(0)))?;
     let Base::Revision(number @ 1..) = base else { return Ok(None) };
-    let call = Call::get(format!("/bramble/stacks/{}/spec?revision={number}", escape(name)));
+    let call =
+        Call::get(format!("/bramble/stacks/{}/spec?revision={number}", escape_component(name)));
     let local = async { stored::spec(control, name, Some(number)) };
     match leader::run_unlocked(control, call, local).await {
         // The leader lacks the route, or the revision was too large to store.
@@ -45,7 +46,7 @@ pub(super) async fn require_time(
     name: &str,
     time: &str,
 ) -> Result<(), ControlError> {
-    let call = Call::get(format!("/bramble/stacks/{}/history", escape(name)));
+    let call = Call::get(format!("/bramble/stacks/{}/history", escape_component(name)));
     let local = async { stored::history(control, name) };
     let history: Vec<Revision> = leader::run_unlocked(control, call, local).await?;
     if history.last().is_some_and(|current| current.created_at == time) {

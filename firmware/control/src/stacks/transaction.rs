@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::{
     container::write_image,
+    escape_component,
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
@@ -26,7 +27,7 @@ use crate::{
     Control, ControlError,
     images::resolve,
     leader, lookup, networks,
-    peer::{Call, escape},
+    peer::Call,
     random::random,
     services::{data, edit, request},
 };
@@ -41,8 +42,11 @@ pub async fn submit(
     request: &DeployRequest,
     (is_check, credentials): (bool, Option<Credentials>),
 ) -> Result<Accepted, ControlError> {
-    let path =
-        format!("/bramble/stacks/{}/{}", escape(name), if is_check { "check" } else { "apply" });
+    let path = format!(
+        "/bramble/stacks/{}/{}",
+        escape_component(name),
+        if is_check { "check" } else { "apply" }
+    );
     let call = Call { is_read: is_check, ..Call::post(path, request) };
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;

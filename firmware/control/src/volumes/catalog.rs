@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use bramble_api_types::escape_component;
 use bramble_cluster::{
     ClusterState, Command, Feature, NodeId, Version, Volume, VolumeCommand, VolumeId,
 };
@@ -17,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use crate::{
     Control, ControlError, leader,
     membership::MembershipState,
-    peer::{self, Call, escape},
+    peer::{self, Call},
 };
 
 /// The leader's route for [`obstacle`].
@@ -95,7 +96,8 @@ pub(crate) async fn fetch_obstacle(
         return Ok(None);
     }
     let node = control.cluster.node;
-    let call = Call::get(format!("{OBSTACLE_ROUTE}?on={node}&id={id}&name={}", escape(name)));
+    let call =
+        Call::get(format!("{OBSTACLE_ROUTE}?on={node}&id={id}&name={}", escape_component(name)));
     match leader::forward(control, &call).await? {
         // A leader of an earlier release lacks the route.
         Some(response) if response.status() != StatusCode::NOT_FOUND => peer::json(response).await,

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bramble_api_types::volume::MoveProgress;
+use bramble_api_types::{escape_component, volume::MoveProgress};
 use bramble_cluster::{ClusterState, Command, Feature, NodeId, Version, VolumeCommand, VolumeId};
 use bramble_planner::{
     backup::protection::{is_beside, target_of},
@@ -19,7 +19,7 @@ use super::{
     catalog::{self, POLL_INTERVAL},
     find, missing,
 };
-use crate::{Control, ControlError, lookup, peer::escape, transfers::PROGRESS_LINES};
+use crate::{Control, ControlError, lookup, transfers::PROGRESS_LINES};
 
 /// How long the last progress line waits for the source's copies to be deleted.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ pub async fn start(
     find(&control, name).await?;
     let id = catalog::register(&control, name).await?;
     let from = control.cluster.node.to_string();
-    let path = format!("/bramble/volumes/{name}/together?from={from}&to={}", escape(to));
+    let path = format!("/bramble/volumes/{name}/together?from={from}&to={}", escape_component(to));
     let plan =
         catalog::read_from_leader(&control, &path, |state| plan(state, name, &from, to)).await?;
     let users = control.engine.volume_users();

@@ -7,10 +7,8 @@ use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
     rustls::{
-        ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
-        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+        ClientConfig,
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
         sign::{CertifiedKey, SingleCertAndKey},
     },
 };
@@ -36,17 +34,18 @@ fn config(options: &TlsOptions) -> io::Result<ClientConfig> {
         Some(path) => read_pem(path)?,
         None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
     };
-    let mut config = bramble_http::tls_config(roots).map_err(io::Error::other)?;
+    let config = if options.skips_verification {
+        bramble_http::unverified_config()
+    } else {
+        bramble_http::tls_config(roots)
+    };
+    let mut config = config.map_err(io::Error::other)?;
     let provider = Arc::clone(config.crypto_provider());
     if let Some((certificate, key)) = &options.identity {
         let key = read_pem::<PrivateKeyDer<'static>>(key)?.remove(0);
         let key = CertifiedKey::from_der(read_pem(certificate)?, key, &provider)
             .map_err(io::Error::other)?;
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
-    }
-    if options.skips_verification {
-        let verifier = AnyCertificate(provider.signature_verification_algorithms);
-        config.dangerous().set_certificate_verifier(Arc::new(verifier));
     }
     Ok(config)
 }
@@ -60,43 +59,4 @@ fn read_pem<T: PemObject>(path: &Path) -> io::Result<Vec<T>> {
     let bytes = if is_plausible { std::fs::read(path)? } else { Vec::new() };
     let objects = T::pem_slice_iter(&bytes).collect::<Result<Vec<T>, _>>().ok();
     objects.filter(|all| !all.is_empty()).ok_or_else(|| failed("invalid PEM file".to_owned()))
-}
-
-/// Implements `syslog-tls-skip-verify`.
-#[derive(Debug)]
-struct AnyCertificate(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
 }

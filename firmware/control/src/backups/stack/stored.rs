@@ -6,8 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use bramble_api_types::stack_backup::{
-    MANIFEST_FORMAT, StackBackup, StackBackupList, StackContents, StackImage, StackManifest,
+use bramble_api_types::{
+    escape_component,
+    stack_backup::{
+        MANIFEST_FORMAT, StackBackup, StackBackupList, StackContents, StackImage, StackManifest,
+    },
 };
 use bramble_cluster::{BackupTarget, Digest, NodeId};
 use bramble_storage::backup::{Inventory, MANIFEST_BYTES, StackFile};
@@ -24,7 +27,7 @@ use crate::{
         stored::{LIST_TIMEOUT, is_at, parse_all, wanted_targets},
     },
     cluster_backup::OwnImage,
-    peer::{self, Call, escape},
+    peer::{self, Call},
     transfers::{Chunks, async_reader, streamed},
 };
 
@@ -177,7 +180,7 @@ pub(super) fn hostname(control: &Control, node: NodeId) -> String {
 }
 
 pub(super) fn file_path(file: &StackFile, target: &BackupTarget) -> String {
-    format!("{ROUTE}/files/{file}?location={}", escape(&target.to_string()))
+    format!("{ROUTE}/files/{file}?location={}", escape_component(&target.to_string()))
 }
 
 /// Prefers the manifest's node, because other targets may have the same images.
@@ -203,7 +206,7 @@ async fn of_node(
     if node == control.cluster.node {
         return (node, Some(list_local(control, wanted).await));
     }
-    let targets = escape(&serde_json::json!(wanted).to_string());
+    let targets = escape_component(&serde_json::json!(wanted).to_string());
     let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
     (node, timeout(LIST_TIMEOUT, peer::call(control, node, &call)).await.ok().and_then(Result::ok))
 }
