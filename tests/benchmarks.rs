@@ -1,4 +1,5 @@
-//! The catalog in `benchmarks.toml`: compares a run with its targets and renders the manual's tables.
+//! The catalog in `benchmarks.toml`: checks a run against its regression limits, records results
+//! and renders the manual's tables.
 
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,9 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
+use toml_edit::DocumentMut;
 
+const CATALOG: &str = "tests/benchmarks.toml";
 const BEGIN: &str = "<!-- begin generated -->\n";
 const END: &str = "<!-- end generated -->";
 
@@ -32,9 +35,9 @@ struct Benchmark {
     what: String,
     test: Option<String>,
     unit: String,
-    target: Option<f64>,
+    goal: Option<f64>,
+    limit: f64,
     result: Option<f64>,
-    note: Option<String>,
     swarm: Option<String>,
     #[serde(default)]
     cpu_bound: bool,
@@ -42,27 +45,28 @@ struct Benchmark {
     headline: bool,
 }
 
-/// A run compared with the targets.
+/// A run compared with the limits.
 #[derive(Debug, Default)]
 pub struct Report {
     /// One line for each benchmark.
     pub text: String,
-    /// The benchmarks that missed their target or were not measured.
+    /// The benchmarks that exceeded their limit or were not measured.
     pub failed: Vec<String>,
 }
 
 impl Catalog {
     /// The repository's catalog.
     pub fn load() -> Result<Self> {
-        let path = root().join("tests/benchmarks.toml");
+        let path = root().join(CATALOG);
         Self::parse(&read(&path)?).with_context(|| format!("invalid {}", path.display()))
     }
 
     fn parse(text: &str) -> Result<Self> {
         let catalog: Self = toml::from_str(text)?;
         let mut ids = BTreeSet::new();
-        for Benchmark { id, .. } in &catalog.benchmarks {
+        for Benchmark { id, limit, result, .. } in &catalog.benchmarks {
             ensure!(ids.insert(id), "duplicate benchmark `{id}`");
+            ensure!(*result <= Some(*limit), "the recorded result of `{id}` exceeds its limit");
         }
         Ok(catalog)
     }
@@ -81,7 +85,7 @@ impl Catalog {
         Ok(())
     }
 
-    /// Compares lines of `ID|VALUE|UNIT` with the targets. CPU-bound targets are multiplied by `slowdown`.
+    /// Compares lines of `ID|VALUE|UNIT` with the limits. `slowdown` scales the CPU-bound ones.
     pub fn compare(&self, measurements: &str, slowdown: f64) -> Result<Report> {
         ensure!(slowdown.is_finite(), "invalid slowdown `{slowdown}`: expected a finite number");
         let worst = self.worst(measurements)?;
@@ -89,20 +93,51 @@ impl Catalog {
         for benchmark in &self.benchmarks {
             let id = &benchmark.id;
             let scale = if benchmark.cpu_bound { slowdown } else { 1.0 };
-            let limit = benchmark.target.map(|target| (target * scale * 1e3).round() / 1e3);
+            let limit = (benchmark.limit * scale * 1e3).round() / 1e3;
             let value = worst.get(id.as_str()).copied();
             let failure = match value {
                 None => Some("NOT MEASURED"),
-                Some(value) => limit.filter(|limit| value > *limit).map(|_| "MISSED"),
+                Some(value) => (value > limit).then_some("REGRESSION"),
             };
             report.failed.extend(failure.map(|_| id.clone()));
-            let verdict = failure.unwrap_or("ok");
+            let passed = if benchmark.misses_goal(value) { "goal missed" } else { "ok" };
+            let verdict = failure.unwrap_or(passed);
             let [value, limit, last] =
-                [value, limit, benchmark.result].map(|it| benchmark.show(it));
+                [value, Some(limit), benchmark.result].map(|it| benchmark.show(it));
             report.text +=
                 &format!("{verdict:12} {id:32} {value:14} limit {limit:12} last {last}\n");
         }
         Ok(report)
+    }
+
+    /// Replaces all results in the repository's catalog with those of one run.
+    pub fn record(measurements: &str) -> Result<()> {
+        let path = root().join(CATALOG);
+        let text = Self::with_results(&read(&path)?, measurements)?;
+        fs::write(&path, text).with_context(|| format!("failed to write {}", path.display()))
+    }
+
+    /// A benchmark that the run did not measure loses its result, so that builds are never mixed.
+    fn with_results(text: &str, measurements: &str) -> Result<String> {
+        let worst = Self::parse(text)?.worst(measurements)?;
+        let mut file: DocumentMut = text.parse()?;
+        let entries = file["benchmark"].as_array_of_tables_mut();
+        for entry in entries.context("expected [[benchmark]] tables")?.iter_mut() {
+            match entry["id"].as_str().and_then(|id| worst.get(id)) {
+                // Three significant digits.
+                Some(value) => entry["result"] = format!("{value:.2e}").parse::<f64>()?.into(),
+                None => drop(entry.remove("result")),
+            }
+        }
+        let text = file.to_string();
+        Self::parse(&text).map(|_| text)
+    }
+
+    /// Writes the tables of the README and the manual.
+    pub fn publish(&self) -> Result<()> {
+        self.pages()?.into_iter().try_for_each(|(path, text)| {
+            fs::write(&path, text).with_context(|| format!("failed to write {}", path.display()))
+        })
     }
 
     /// The highest value measured for each benchmark.
@@ -122,7 +157,7 @@ impl Catalog {
     }
 
     /// The pages that show benchmarks, each with the content that it should have.
-    pub fn pages(&self) -> Result<Vec<(PathBuf, String)>> {
+    fn pages(&self) -> Result<Vec<(PathBuf, String)>> {
         let mut pages = Vec::new();
         for (name, tables) in
             [("README.md", self.headlines()), ("docs/benchmarks.md", self.tables())]
@@ -149,8 +184,7 @@ impl Catalog {
         let mut text = String::new();
         for section in self.benchmarks.chunk_by(|one, next| one.section == next.section) {
             text += &format!("\n## {}\n\n", section[0].section);
-            text +=
-                "| ID | Measurement | Target | Result | Notes |\n| --- | --- | --- | --- | --- |\n";
+            text += "| Measurement | Result | Goal | Limit |\n| --- | --- | --- | --- |\n";
             text.extend(section.iter().map(Benchmark::row));
         }
         text
@@ -162,15 +196,21 @@ impl Benchmark {
         value.map_or_else(|| "-".to_owned(), |value| format!("{value} {}", self.unit))
     }
 
+    fn misses_goal(&self, value: Option<f64>) -> bool {
+        self.goal.is_some() && value > self.goal
+    }
+
     fn row(&self) -> String {
-        let result = match self.result {
+        let mut result = match self.result {
             Some(_) => self.show(self.result),
             None => "**not measured**".to_owned(),
         };
-        let swarm = self.swarm.as_ref().map(|swarm| format!("Swarm: {swarm}"));
-        let notes = Vec::from_iter(self.note.clone().into_iter().chain(swarm)).join(". ");
-        let (id, what, target) = (&self.id, &self.what, self.show(self.target));
-        format!("| `{id}` | {what} | {target} | {result} | {notes} |\n")
+        result.extend(self.swarm.iter().map(|swarm| format!(" (Swarm: {swarm})")));
+        let mut goal = self.goal.map_or_else(|| "-".to_owned(), |goal| goal.to_string());
+        if self.misses_goal(self.result) {
+            goal += ", **missed**";
+        }
+        format!("| {} | {result} | {goal} | {} |\n", self.what, self.limit)
     }
 }
 

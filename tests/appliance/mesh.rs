@@ -9,10 +9,7 @@ use std::{
 };
 
 use bramble_planner::timing::REBALANCE_AFTER;
-use bramble_tests::{
-    figures,
-    traffic::{FIRST_TRY, Requester, fetch, on, page},
-};
+use bramble_tests::traffic::{FIRST_TRY, Requester, fetch, on, page};
 
 use crate::{
     busybox,
@@ -126,8 +123,10 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
         segment.set_cable(board, false);
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
-        println!("without board {board}, {:.0} % of requests failed", share * 100.0);
-        figures::tell("appliance-mesh-failover", seconds, "s");
+        println!(
+            "without board {board}, {:.0} % of requests failed for {seconds:.2} s",
+            share * 100.0
+        );
         observer
             .wait("five tasks respond without it", || answers(&computer, fetch, other).len() == 5);
         segment.set_cable(board, true);

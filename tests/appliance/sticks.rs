@@ -1,9 +1,5 @@
 //! A service follows its USB device between nodes.
 
-use std::time::Instant;
-
-use bramble_tests::figures;
-
 use crate::{
     machine::{Machine, Settings, USB},
     observer::Observer,
@@ -28,20 +24,15 @@ fn a_service_follows_its_usb_device_between_two_boards() {
     let stick = ["--label", "bramble.devices=usb:0403:6001:/dev/zigbee"];
     observer.serve("zigbee", &[stick, stop].concat(), "test -c /dev/zigbee && exec sleep 100000");
     // Each node has to fetch the image when it first runs the service.
-    for (is_known, place) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+    for place in [0, 1, 0, 1] {
         let board = &mut boards[place];
         assert_eq!(observer.running("zigbee"), Vec::<String>::new(), "there is no device");
         let here = nodes.iter().find(|node| node.address == board.address());
         let here = here.expect("the machine is a node").id.clone();
-        let plugged_in = Instant::now();
         board.set_stick(true);
         observer.wait("the service runs on its device's node", || {
             observer.running("zigbee") == [here.as_str()]
         });
-        let what = "usb-hotplug";
-        if is_known {
-            figures::tell(what, plugged_in.elapsed().as_secs_f64(), "s");
-        }
         board.set_stick(false);
         observer.wait("the service waits for its device", || observer.running("zigbee").is_empty());
     }

@@ -1,8 +1,6 @@
 //! Three nodes with the same image form a cluster, and lose nothing when one loses power.
 
-use std::time::{Duration, Instant};
-
-use bramble_tests::figures;
+use std::time::Duration;
 
 use crate::{
     command::wait_for,
@@ -67,14 +65,11 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
 
         let board = boards.iter_mut().find(|board| board.address() == victim.address);
         let board = board.expect("the node is one of the machines");
-        let cut = Instant::now();
         board.cut_power();
         observer.wait("six tasks run elsewhere", || {
             let running = observer.running("web");
             running.len() == 6 && !running.contains(&victim.id)
         });
-        let what = "appliance-failover";
-        figures::tell(what, cut.elapsed().as_secs_f64(), "s");
 
         board.boot();
         let after = observer.wait_for_machines(3);
@@ -132,7 +127,6 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
             board.cut_power();
             board.set_clock(if number < knowing { later.trim() } else { "1970-01-01" });
         }
-        let began = Instant::now();
         for console in boards.iter_mut().map(Machine::start).collect::<Vec<_>>() {
             // Ready is not enough: a new leader initially assumes that all nodes are up.
             console.wait_for(LED, BOOT * 3);
@@ -147,7 +141,6 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
             ]);
         }
         assert_eq!(ids(), before);
-        figures::tell("cold-start", began.elapsed().as_secs_f64(), "s");
     }
     observer.load_busybox();
     let node = observer.machine_at(&boards[2].address());

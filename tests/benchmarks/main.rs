@@ -1,6 +1,9 @@
 //! `cargo benchmarks`: the command line of the benchmark catalog.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result, ensure};
 use bramble_tests::benchmarks::Catalog;
@@ -11,13 +14,18 @@ use clap::Parser;
 enum Command {
     /// Regenerate the tables in README.md and docs/benchmarks.md
     Write,
+    /// Replace all results with those of one run, and regenerate the tables
+    Record {
+        /// File with one ID|VALUE|UNIT per line
+        measurements: PathBuf,
+    },
     /// Print the nextest filter that selects the measuring tests
     Filter,
-    /// Compare a run with the targets; fail if one is missed or not measured
+    /// Compare a run with the regression limits; fail if one is exceeded or not measured
     Check {
         /// File with one ID|VALUE|UNIT per line
         measurements: PathBuf,
-        /// Factor applied to CPU-bound targets on a slower machine
+        /// Factor applied to CPU-bound limits on a slower machine
         #[arg(long, default_value_t = 1.0)]
         slowdown: f64,
     },
@@ -26,24 +34,28 @@ enum Command {
 fn main() -> Result<()> {
     let (command, catalog) = (Command::parse(), Catalog::load()?);
     match command {
-        Command::Write => {
-            for (path, text) in catalog.pages()? {
-                fs::write(&path, text)
-                    .with_context(|| format!("failed to write {}", path.display()))?;
-            }
+        Command::Write => catalog.publish()?,
+        Command::Record { measurements } => {
+            Catalog::record(&read(&measurements)?)?;
+            Catalog::load()?.publish()?;
         }
         Command::Filter => {
             let tests: Vec<_> =
                 catalog.tests().iter().map(|test| format!("test(={test})")).collect();
-            println!("package(bramble-tests) & ({})", tests.join(" | "));
+            println!(
+                "package(bramble-tests) & (binary(fleet) | binary(appliance)) & ({})",
+                tests.join(" | ")
+            );
         }
         Command::Check { measurements, slowdown } => {
-            let text = fs::read_to_string(&measurements)
-                .with_context(|| format!("failed to read {}", measurements.display()))?;
-            let report = catalog.compare(&text, slowdown)?;
-            print!("CPU-bound targets are multiplied by {slowdown}.\n{}", report.text);
+            let report = catalog.compare(&read(&measurements)?, slowdown)?;
+            print!("CPU-bound limits are multiplied by {slowdown}.\n{}", report.text);
             ensure!(report.failed.is_empty(), "benchmarks failed: {}", report.failed.join(", "));
         }
     }
     Ok(())
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))
 }

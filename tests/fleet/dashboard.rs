@@ -2,8 +2,6 @@
 
 use std::{env, fs, process::Command};
 
-use bramble_tests::figures;
-
 use crate::{
     lab::{Lab, binary, both},
     network_faults::load_busybox,
@@ -37,8 +35,6 @@ fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard(
     lab.docker(1, &["tag", "busybox", "busybox:newer"]);
     let output = browse(&lab, "dashboard.py", &[]);
     print!("{output}");
-    let delay = output.lines().find_map(|line| line.strip_prefix("latency: ")?.parse().ok());
-    figures::tell("dashboard-latency", delay.expect("the latency is printed"), "ms");
 }
 
 mod extended {

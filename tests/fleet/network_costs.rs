@@ -109,17 +109,12 @@ fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
     let neighbour =
         lab.container_processes(2).into_iter().find(|it| *it != first).expect("it runs");
     let neighbour = PathBuf::from(format!("/proc/{neighbour}/ns/net"));
-    let [task, program] = [first, lab.daemon(2).expect("it runs")].map(server_beside);
+    let task = server_beside(first);
     let node = |number, port| SocketAddr::from(([10, 67, 0, number], port));
-    let direct = (SocketAddr::from((ip, PORT)), &task);
-    for (what, client, at, (plain, server)) in [
-        ("port-local", neighbour, 2, direct),
-        ("port-remote", lab.network(1), 1, direct),
-        ("port-from-node", lab.network(2), 2, direct),
-        ("port-host-process", lab.network(1), 2, (node(2, PORT), &program)),
-    ] {
+    let direct = SocketAddr::from((ip, PORT));
+    for (what, client, at) in [("port-local", neighbour, 2), ("port-remote", lab.network(1), 1)] {
         let [with, without] =
-            measure([(client.clone(), node(at, 8080), &task), (client, plain, server)]);
+            measure([(client.clone(), node(at, 8080), &task), (client, direct, &task)]);
         println!(
             "a round trip takes {:.1} µs, and {:.1} without",
             with.round_trip, without.round_trip

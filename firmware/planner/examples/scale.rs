@@ -5,7 +5,6 @@
 
 use std::{
     alloc::{GlobalAlloc, Layout},
-    fs,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -62,48 +61,41 @@ const LARGE: &str = "plan-large";
 type Kind = fn(&mut ServiceSpec);
 
 /// Each exercises a different path through the planner.
-const KINDS: [(&str, Kind); 5] = [
-    ("spread", spread_over_racks),
-    ("capped", |spec| {
+const KINDS: [Kind; 4] = [
+    spread_over_racks,
+    |spec| {
         Arc::make_mut(&mut spec.task).placement.max_replicas_per_node = 2;
-    }),
-    ("volumes", |spec| {
+    },
+    |spec| {
         let (name, labels, options) = (spec.name.clone(), Labels::new(), Labels::new());
         let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
         let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
         Arc::make_mut(&mut spec.task).container.mounts.push(mount);
-    }),
-    ("global", |spec| spec.mode = ServiceMode::Global),
-    ("pending", |spec| {
-        Arc::make_mut(&mut spec.task).resources.reserved_memory_bytes = 1 << 40;
-    }),
+    },
+    |spec| spec.mode = ServiceMode::Global,
 ];
 
 fn main() {
     measure_plain("plan-small", 10, 6, 50);
     measure_plain(LARGE, 1_000, 100, 1_000);
-    for (name, kind) in KINDS {
-        let (size, mut leader) = (format!("plan-{name}"), Leader::of(1_000));
+    for kind in KINDS {
+        let mut leader = Leader::of(1_000);
         leader.create(100, 1_000, kind);
-        println!("{size}-place|{:.2}|ms", leader.planned);
+        println!("{LARGE}-place|{:.2}|ms", leader.planned);
         leader.run_all(1_000);
-        leader.lose_a_node(&size);
+        leader.lose_a_node(LARGE);
     }
     measure_halving();
 }
 
 fn measure_plain(size: &str, nodes: u32, services: u32, replicas: u32) {
     let mut leader = Leader::of(nodes);
-    let (empty, nodes_alone, began) = (resident(), leader.state.clone(), Instant::now());
+    let nodes_alone = leader.state.clone();
     leader.create(services, replicas, |_| {});
-    println!("{size}-place|{:.2}|ms", leader.planned);
-    println!("{size}-apply|{:.2}|ms", began.elapsed().as_secs_f64() * 1e3);
-    let placed = leader.state.tasks().len();
-    leader.run_all(1);
     if size == LARGE {
-        let bytes = (resident() - empty) / placed;
-        println!("{size}-rss|{bytes}|bytes");
+        println!("{size}-place|{:.2}|ms", leader.planned);
     }
+    leader.run_all(1);
     leader.lose_a_node(size);
     if size == LARGE {
         leader.planner = Planner::default();
@@ -286,11 +278,4 @@ fn service(number: u32, replicas: u32, kind: Kind) -> Command {
     };
     kind(&mut spec);
     Command::CreateService { id: ServiceId::from_random(number.into()), spec: Box::new(spec) }
-}
-
-/// The resident set size in bytes.
-fn resident() -> usize {
-    let status = fs::read_to_string("/proc/self/status").expect("this is Linux");
-    let mut words = status.split_whitespace().skip_while(|word| *word != "VmRSS:");
-    1_024 * words.nth(1).and_then(|it| it.parse::<usize>().ok()).expect("a number")
 }

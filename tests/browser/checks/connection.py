@@ -13,14 +13,6 @@ services:
     stop_grace_period: 0s
     deploy: {replicas: 3}
 """
-# Measures the time from the log entry that moves a task until the page says so. A lab has one clock.
-WATCH = """async () => {
-  const { tasks } = await import('/lib/live.js');
-  new MutationObserver(() => {
-    if (!document.body.textContent.includes('is unreachable')) return;
-    window.delay ??= Date.now() - Math.max(...tasks().map((task) => task.created_at));
-  }).observe(document.body, { childList: true, characterData: true, subtree: true });
-}"""
 GREEN_ELEMENTS = """[...document.querySelectorAll('body *')].filter((element) => {
   const [red, green, blue] = getComputedStyle(element).color.match(/[\\d.]+/g).map(Number);
   return green > Math.max(red, blue) + 20;
@@ -50,12 +42,10 @@ def lose_other_nodes(ui: Dashboard) -> None:
     page, nodes = ui.page, ui.page.locator(".overview-nodes li")
     followers = nodes.filter(has_not_text=re.compile("Leader|board1| 0 tasks"))
     name = followers.first.get_by_role("link").inner_text()
-    page.evaluate(WATCH)
     ui.lab("cut", name.removeprefix("board"))
     expect(nodes.filter(has_text=name)).to_contain_text("Down")
     expect(page.get_by_text(re.compile(f"moved from {name} to board.: {name} is unreachable")).first).to_be_visible()
     expect(page.locator(".application", has_text="connection")).to_contain_text("Running")
-    print(f"latency: {page.evaluate('delay')}")
     ui.check("node-down")
 
     ui.lab("cut", "3" if name == "board2" else "2")

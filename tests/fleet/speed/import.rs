@@ -38,6 +38,5 @@ fn an_import_keeps_up_with_tar_over_ssh() {
         computer.bundle("old").display()
     ));
     host.run(&format!("diff -r data {}/1/data/volumes/shop.data/data", lab.directory().display()));
-    figures::tell("import", ours, "s");
     figures::tell("import-ratio", ours / reference, "times");
 }

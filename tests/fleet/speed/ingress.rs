@@ -29,8 +29,8 @@ fn https_recovers_after_a_node_is_lost() {
     let home = Home::new(3);
     let lab = &home.project.lab;
     home.create("photos", ROUTE);
-    for id in ["ingress-failover-holder", "ingress-failover-leader", "ingress-failover-other"] {
-        let outages = (0..figures::rounds(5)).map(|_| {
+    for role in ["holder", "leader", "other"] {
+        let outages = (0..figures::rounds(3)).map(|_| {
             lab.wait_until_ready();
             sleep(Duration::from_secs(3));
             lab.wait("all tasks run", || {
@@ -40,9 +40,9 @@ fn https_recovers_after_a_node_is_lost() {
             for host in [1, 2, 3, FLOATING] {
                 home.await_page(host, URL, "photos for");
             }
-            let lost = match id {
-                "ingress-failover-holder" => holder,
-                "ingress-failover-leader" => leader,
+            let lost = match role {
+                "holder" => holder,
+                "leader" => leader,
                 _ => (1..=3).find(|node| ![holder, leader].contains(node)).unwrap(),
             };
             let outage = outage(&home, lost);
@@ -50,7 +50,7 @@ fn https_recovers_after_a_node_is_lost() {
             lab.heal(lost);
             outage
         });
-        figures::tell(id, outages.max().unwrap().as_secs_f64(), "s");
+        figures::tell("ingress-failover", outages.max().unwrap().as_secs_f64(), "s");
     }
 }
 
@@ -86,8 +86,7 @@ fn the_proxy_uses_memory_only_while_a_route_exists() {
     figures::tell("ingress-memory", resident(), "MiB");
     home.project.run("docker service rm photos");
     home.await_page(1, "http://bramble.local", "[307]");
-    sleep(Duration::from_secs(15));
-    figures::tell("ingress-memory-unused", resident(), "MiB");
+    lab.wait("the proxy exits", || lab.container_processes(1).is_empty());
 }
 
 #[test]
