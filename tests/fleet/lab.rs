@@ -322,7 +322,7 @@ pub fn binary() -> PathBuf {
 }
 
 /// Writes an image archive like that of `bramble image whoami`.
-fn write_small_whoami(archive: &str) {
+pub(crate) fn write_small_whoami(archive: &str) {
     let program = FileContent::Copy(env!("CARGO_BIN_EXE_small-whoami").into());
     let mut image = ImageBuilder::new().file("/bramble", program, 0o755).expose("8000/tcp");
     image = image.entrypoint(["/bramble"]).command(["whoami"]);

@@ -11,7 +11,7 @@ use std::{
 use bramble_tests::registry;
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, both, write_small_whoami},
     project::Project,
 };
 
@@ -45,7 +45,7 @@ impl Registry {
     /// Pushes the built-in service's image.
     fn fill(&self, lab: &Lab, name: &str) {
         let archive = self.directory.join("whoami.tar");
-        lab.bramble(&["image", "whoami", "--output", archive.to_str().expect("a path")]);
+        write_small_whoami(archive.to_str().expect("a path"));
         lab.wait("the registry responds", || {
             let mut copy: Command = lab.on_node(1, "skopeo");
             copy.args(["--insecure-policy", "copy", "--dest-tls-verify=false"]);
