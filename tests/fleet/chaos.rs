@@ -28,7 +28,7 @@ use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_bus
 
 /// The size of each node's disk.
 const MEBIBYTES: u64 = 160;
-/// The duration in CI; `tests/run chaos` runs longer.
+/// The duration in `fleet-extra`; `tests/run chaos` runs longer.
 const MINUTES: f64 = 2.0;
 /// Rounds of faults between convergence checks.
 const FAULT_ROUNDS: u64 = 4;

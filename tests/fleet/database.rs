@@ -23,7 +23,7 @@ use crate::lab::{Lab, binary, both};
 
 /// Debian's Redis is a multi-call binary that acts as the server when invoked under that name.
 const REDIS: &str = "/usr/bin/redis-check-rdb";
-/// The number of faults in CI; `tests/run database` injects more.
+/// The number of faults in `fleet-extra`; `tests/run database` injects more.
 const FAULTS: usize = 8;
 /// Rows that must be written after each fault before the next.
 const ROWS: u64 = 20;
