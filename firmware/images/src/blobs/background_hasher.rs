@@ -2,7 +2,7 @@
 
 use std::{
     io, mem,
-    sync::mpsc::{SyncSender, sync_channel},
+    sync::mpsc::{Receiver, SyncSender, sync_channel},
     thread::{self, JoinHandle},
 };
 
@@ -14,7 +14,12 @@ use super::Hasher;
 const BATCH_BYTES: usize = 128 << 10;
 const QUEUED_BATCHES_MAX: usize = 4;
 
-type Worker = (SyncSender<Vec<u8>>, JoinHandle<Hasher>);
+struct Worker {
+    queue: SyncSender<Vec<u8>>,
+    /// Emptied batches for reuse. Mapping and faulting in a new one costs more than hashing it.
+    spare: Receiver<Vec<u8>>,
+    thread: JoinHandle<Hasher>,
+}
 
 /// A [`Hasher`] for long streams. Dropping it ends its thread.
 pub(crate) struct BackgroundHasher {
@@ -35,18 +40,20 @@ impl BackgroundHasher {
         if self.batch.len() < BATCH_BYTES {
             return;
         }
-        let batch = mem::replace(&mut self.batch, Vec::with_capacity(BATCH_BYTES));
         if self.worker.is_none() {
             self.worker = spawn(self.local.clone()).ok();
         }
-        match &self.worker {
-            Some((queue, _)) => queue.send(batch).expect("the thread outlives its queue"),
-            None => self.local.update(&batch),
+        if let Some(Worker { queue, spare, .. }) = &self.worker {
+            queue.send(mem::take(&mut self.batch)).expect("the thread outlives its queue");
+            self.batch = spare.try_recv().unwrap_or_else(|_| Vec::with_capacity(BATCH_BYTES));
+        } else {
+            self.local.update(&self.batch);
+            self.batch.clear();
         }
     }
 
     pub(crate) fn finish(mut self) -> Digest {
-        if let Some((queue, thread)) = self.worker {
+        if let Some(Worker { queue, thread, .. }) = self.worker {
             drop(queue);
             self.local = thread.join().expect("hashing does not panic");
         }
@@ -57,11 +64,17 @@ impl BackgroundHasher {
 
 fn spawn(mut hasher: Hasher) -> io::Result<Worker> {
     let (queue, batches) = sync_channel::<Vec<u8>>(QUEUED_BATCHES_MAX);
+    // Room for the queued batches, the one being hashed and the one being filled.
+    let (emptied, spare) = sync_channel(QUEUED_BATCHES_MAX + 2);
     let thread = thread::Builder::new().name("sha256".to_owned()).spawn(move || {
-        batches.iter().for_each(|batch| hasher.update(&batch));
+        for mut batch in batches {
+            hasher.update(&batch);
+            batch.clear();
+            drop(emptied.try_send(batch));
+        }
         hasher
     })?;
-    Ok((queue, thread))
+    Ok(Worker { queue, spare, thread })
 }
 
 #[cfg(test)]
