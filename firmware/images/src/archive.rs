@@ -179,6 +179,12 @@ impl<'a> Files<'a> {
             return Err(OverLimit { what: "archive size in bytes", limit }.into());
         }
         let mut writer = self.store.blobs.writer()?;
+        // The name is only a hint. The digest is computed from the content.
+        let named =
+            path.strip_prefix(BLOBS_DIRECTORY).and_then(|hex| format!("sha256:{hex}").parse().ok());
+        if named.is_some_and(|digest| self.store.blobs.size(digest).is_none()) {
+            writer.enable_writeback();
+        }
         let mut chunk = vec![0; CHUNK_BYTES];
         loop {
             let count = super::unpack::fill(data, &mut chunk)

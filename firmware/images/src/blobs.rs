@@ -22,6 +22,7 @@ use super::{
     content_digest::LongHasher,
     limits::OverLimit,
     space::{DiskFull, SpaceWatch, disk_full},
+    writeback::Writeback,
 };
 
 mod background_hasher;
@@ -204,7 +205,14 @@ impl BlobStore {
             .map_err(failed("create", &path))?;
         let space = SpaceWatch::new(&path, self.limits.reserve_bytes);
         let spool = Spool { path, directory: self.directory() };
-        Ok(BlobWriter { spool, file, hasher: BackgroundHasher::new(), size: 0, space })
+        Ok(BlobWriter {
+            spool,
+            file,
+            hasher: BackgroundHasher::new(),
+            size: 0,
+            space,
+            writeback: None,
+        })
     }
 
     /// Writes a blob that is in memory.
@@ -262,13 +270,23 @@ pub(super) struct BlobWriter {
     hasher: BackgroundHasher,
     size: u64,
     space: SpaceWatch,
+    writeback: Option<Writeback>,
 }
 
 impl BlobWriter {
+    /// Sends the data to disk as it arrives. Call it before the first write, and only for a blob
+    /// that is likely to be committed: a duplicate is otherwise often deleted before it is flushed.
+    pub(super) fn enable_writeback(&mut self) {
+        self.writeback = Some(Writeback::default());
+    }
+
     pub(super) fn append(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
         write_sparse(&mut self.file, bytes, &mut self.space)
             .map_err(failed("write", &self.spool.path))?;
         self.hasher.update(bytes);
+        if let Some(writeback) = &mut self.writeback {
+            writeback.after_write(&self.file, bytes.len());
+        }
         self.size += bytes.len() as u64;
         Ok(())
     }

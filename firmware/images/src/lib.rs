@@ -87,6 +87,7 @@ mod unpack;
 mod upload;
 mod usage;
 mod workbench;
+mod writeback;
 
 pub use archive::archive_directory;
 pub use blobs::{BlobError, digest_of};

@@ -20,6 +20,7 @@ use super::{
     limits::OverLimit,
     space::{DiskFull, SpaceWatch, disk_full},
     tar_stream::{Entry, EntryKind, TarError, TarReader},
+    writeback::Writeback,
 };
 
 mod lower;
@@ -315,6 +316,7 @@ impl<'a> Unpacker<'a> {
         mut file: Option<&mut File>,
         chunk: &mut [u8],
     ) -> Result<(), UnpackError> {
+        let mut writeback = Writeback::default();
         loop {
             let count =
                 fill(archive, chunk).map_err(|error| self.unreadable(TarError::Read(error)))?;
@@ -325,6 +327,10 @@ impl<'a> Unpacker<'a> {
             if let Some(file) = file.as_deref_mut() {
                 write_sparse(file, &chunk[..count], &mut self.space)
                     .map_err(|source| self.failed(entry, source))?;
+                // Only layers are synced.
+                if self.is_layer {
+                    writeback.after_write(file, count);
+                }
             }
         }
     }
