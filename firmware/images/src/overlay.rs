@@ -64,11 +64,13 @@ pub(super) fn mount_one_by_one(
 ) -> rustix::io::Result<()> {
     let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     let mut held = Vec::new();
+    // These values appear in the mount table, which libcontainer parses on every container start.
+    // Descriptors keep it short. `upperdir` stays a path, because it identifies the container.
     for layer in layers {
-        fsconfig_set_string(&context, "lowerdir+", short(layer, &mut held)?)?;
+        fsconfig_set_string(&context, "lowerdir+", by_descriptor(layer, &mut held)?)?;
     }
     fsconfig_set_string(&context, "upperdir", short(upper, &mut held)?)?;
-    fsconfig_set_string(&context, "workdir", short(work, &mut held)?)?;
+    fsconfig_set_string(&context, "workdir", by_descriptor(work, &mut held)?)?;
     for (name, value) in OPTIONS {
         fsconfig_set_string(&context, name, value)?;
     }
