@@ -177,7 +177,11 @@ impl State {
     pub(super) fn read_helper_reports(&mut self, token: u64) {
         let mut packet = vec![0; MESSAGE_BYTES];
         while let Some(helper) = self.helpers.get_mut(&token) {
-            let Ok((length @ 1.., files)) = receive(&helper.control, &mut packet) else { return };
+            let Ok((length, files)) = receive(&helper.control, &mut packet) else { return };
+            if length == 0 {
+                // End of file stays readable, so the event loop would spin until the helper exits.
+                return self.poller.pause(helper.control.as_fd());
+            }
             let subject = helper.subject;
             let bytes = packet.get(..length).unwrap_or_default();
             match postcard::from_bytes(bytes) {
