@@ -59,7 +59,7 @@ pub(super) fn mqtt_url<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::
 
 pub(super) fn registries<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     let rule = "invalid registry: expected a host and port, such as nas.home:5000";
-    texts(from, is_place, rule)
+    texts(from, is_host_and_port, rule)
 }
 
 pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {

@@ -15,7 +15,7 @@ pub(crate) fn prune(view: &View<'_>, draft: &mut Draft<'_>) {
         .map_or(limits::TASK_HISTORY_DEFAULT, |cluster| cluster.spec.task_history_limit);
     for group in &view.groups {
         // A rollout counts failures from the failed tasks, so keep one per slot.
-        let limit = if group.service.is_some_and(is_going_on) { limit.max(1) } else { limit };
+        let limit = if group.service.is_some_and(is_in_progress) { limit.max(1) } else { limit };
         draft.plan_service(group.id, |draft| {
             group.slots().for_each(|it| prune_slot(it, limit, draft))
         });

@@ -108,7 +108,7 @@ fn an_unknown_variant_is_distinguished_from_corruption() {
 }
 
 #[test]
-fn a_capabilities_detects_unsupported_fields() {
+fn capabilities_detect_unsupported_fields() {
     let (old, new) = (survey::<old::Lamp>(), survey::<new::Lamp>());
     assert_eq!(old.lacks(&used(&new_lamp())), None);
     let shaded = new::Lamp { colour: new::Colour::Shade { red: 0, green: 1 }, ..new_lamp() };

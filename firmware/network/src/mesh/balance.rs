@@ -92,7 +92,7 @@ mod tests {
             after in prop::collection::btree_set(0_u8..90, 1..80),
             has_affinity: bool,
         ) {
-            let share = if has_affinity { share::<u8> } else { in_turn };
+            let share = if has_affinity { share::<u8> } else { round_robin };
             let (before, after): (Vec<u8>, Vec<u8>) =
                 (before.into_iter().collect(), after.into_iter().collect());
             let old = share(&[], &before, 3);

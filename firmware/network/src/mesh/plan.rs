@@ -385,7 +385,7 @@ fn frontends(
         for (frontend, mut targets) in all {
             targets.sort_unstable();
             let old = before.frontends.get(&frontend).map(|slots| slots.targets.as_slice());
-            let spread = if endpoint.has_affinity { share } else { in_turn };
+            let spread = if endpoint.has_affinity { share } else { round_robin };
             let targets = spread(old.unwrap_or_default(), &targets, turn);
             let (count, has_affinity) = (slot_count(targets.len()), endpoint.has_affinity);
             frontends.insert(frontend, Slots { count, targets, has_affinity });

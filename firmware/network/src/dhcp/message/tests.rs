@@ -96,7 +96,7 @@ fn a_domain_cannot_inject_lines_into_a_file() {
 
 fn is_bounded(reply: &Reply) -> bool {
     let lists = [&reply.routers, &reply.dns, &reply.time_servers];
-    lists.iter().all(|list| list.len() <= 8 && list.iter().all(is_of_a_host))
+    lists.iter().all(|list| list.len() <= 8 && list.iter().all(is_unicast_host))
         && reply.routes.len() <= 16
         && reply.domain.as_ref().is_none_or(|domain| domain.len() <= 253)
 }
