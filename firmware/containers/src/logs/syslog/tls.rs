@@ -8,7 +8,7 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{
         ClientConfig,
-        pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
+        pki_types::{PrivateKeyDer, ServerName, pem::PemObject},
         sign::{CertifiedKey, SingleCertAndKey},
     },
 };
