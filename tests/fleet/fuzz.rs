@@ -240,7 +240,7 @@ impl Fuzzer {
                 ];
                 let count =
                     self.random.pick(&[usize::from(length) + 4, usize::from(length) + 4, 1, 3_000]);
-                bytes.extend((0..count).map(|_| self.random.draw().to_le_bytes()[0]));
+                bytes.extend((0..count).map(|_| self.random.next_u64().to_le_bytes()[0]));
                 // The node may have closed the connection.
                 drop(stream.write_all(&bytes));
             }

@@ -132,7 +132,7 @@ fn a_container_gets_its_network_within_milliseconds() {
         network: NetworkId::from_random(network.into()),
         ip: [10, 200, network, number].into(),
         subnet: format!("10.200.{network}.0/24").parse().expect("a subnet"),
-        has_way_out: true,
+        has_egress: true,
     };
     let making = on(&lab.directory().join("net/1"), move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

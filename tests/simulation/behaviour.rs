@@ -9,12 +9,12 @@ use super::random::Random;
 /// How the containers of a service behave. Times are means, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Behaviour {
-    pub(super) preparing: u64,
-    pub(super) stopping: u64,
+    pub(super) prepare_time: u64,
+    pub(super) stop_time: u64,
     /// Whether they ignore the stop signal.
     pub(super) ignores_stop_signal: bool,
     /// The probability that preparing or starting a container fails.
-    pub(super) refusals_percent: u64,
+    pub(super) failure_percent: u64,
     /// The time until a container crashes, if it does.
     pub(super) crashes_after: Option<u64>,
     /// The time until a container completes, if it does.
@@ -24,10 +24,10 @@ pub(super) struct Behaviour {
 impl Default for Behaviour {
     fn default() -> Self {
         Self {
-            preparing: 50,
-            stopping: 50,
+            prepare_time: 50,
+            stop_time: 50,
             ignores_stop_signal: false,
-            refusals_percent: 0,
+            failure_percent: 0,
             crashes_after: None,
             finishes_after: None,
         }
@@ -35,12 +35,12 @@ impl Default for Behaviour {
 }
 
 impl Behaviour {
-    pub(super) fn drawn(random: &mut Random) -> Self {
+    pub(super) fn random(random: &mut Random) -> Self {
         Self {
-            preparing: random.pick(&[10, 100, 1_000]),
-            stopping: random.pick(&[5, 50, 500]),
+            prepare_time: random.pick(&[10, 100, 1_000]),
+            stop_time: random.pick(&[5, 50, 500]),
             ignores_stop_signal: random.percent(10),
-            refusals_percent: random.pick(&[0, 0, 0, 2, 20]),
+            failure_percent: random.pick(&[0, 0, 0, 2, 20]),
             crashes_after: random.pick(&[None, None, None, Some(300), Some(20_000), Some(200_000)]),
             finishes_after: None,
         }
@@ -48,7 +48,7 @@ impl Behaviour {
 
     /// The same behaviour without faults.
     pub(super) const fn healed(self) -> Self {
-        Self { refusals_percent: 0, crashes_after: None, ..self }
+        Self { failure_percent: 0, crashes_after: None, ..self }
     }
 }
 

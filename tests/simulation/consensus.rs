@@ -11,7 +11,7 @@ use std::{
 
 use bramble_cluster::{Command, Entry, NodeId, TaskId, TaskState, Timestamp, Version};
 
-use super::node::Place;
+use super::node::NodeIndex;
 
 /// The log and the leadership state.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub(super) struct Consensus {
     /// The entries that have not been compacted.
     pub(super) log: Vec<Arc<Entry>>,
     /// The number of compacted entries.
-    pub(super) forgotten: usize,
+    pub(super) compacted: usize,
     /// When the last entry was proposed.
     pub(super) last_at: Timestamp,
     pub(super) voters: BTreeSet<NodeId>,
@@ -28,25 +28,25 @@ pub(super) struct Consensus {
     /// The current and stale leaders, by term.
     pub(super) leaderships: BTreeMap<u64, Leadership>,
     /// The most recent leader.
-    pub(super) former: Option<NodeId>,
+    pub(super) former_leader: Option<NodeId>,
     /// The uncommitted proposals.
     pub(super) proposals: BTreeMap<u64, Proposal>,
     pub(super) is_electing: bool,
     /// The last number given to a proposal or session.
-    pub(super) numbers: u64,
+    pub(super) last_number: u64,
 }
 
 /// A current or stale leader.
 #[derive(Debug)]
 pub(super) struct Leadership {
-    pub(super) place: Place,
+    pub(super) node_index: NodeIndex,
     pub(super) since: Timestamp,
     /// The cluster clock's offset from simulated time under this leader.
-    pub(super) ahead: u64,
-    pub(super) former: Option<NodeId>,
-    pub(super) contacts: BTreeMap<Place, Contact>,
+    pub(super) clock_offset: u64,
+    pub(super) former_leader: Option<NodeId>,
+    pub(super) contacts: BTreeMap<NodeIndex, Contact>,
     /// The ticket and deadline of its pending proposal.
-    pub(super) waits_for: Option<(u64, u64)>,
+    pub(super) pending_proposal: Option<(u64, u64)>,
     pub(super) wake_at: Option<u64>,
     pub(super) planner: bramble_planner::Planner,
 }
@@ -58,7 +58,7 @@ pub(super) struct Contact {
     pub(super) number: u64,
     pub(super) opened_at: u64,
     /// Since when the node has been unreachable, if it is.
-    pub(super) silent_since: Option<u64>,
+    pub(super) unreachable_since: Option<u64>,
     pub(super) is_connected: bool,
     pub(super) is_leaving: bool,
     /// The fingerprint of the last assignment sent.
@@ -94,25 +94,25 @@ pub(super) enum Origin {
     /// shutdown to this leader, which the next may not know.
     Plan { voters: Option<BTreeSet<NodeId>>, planned_at: Version, leaving: BTreeSet<NodeId> },
     /// A node's reports.
-    Reports { place: Place, session: u64, states: Vec<(TaskId, TaskState)> },
+    Reports { node_index: NodeIndex, session: u64, states: Vec<(TaskId, TaskState)> },
     /// An operator's request.
     Operator,
 }
 
 impl Consensus {
     pub(super) fn next_number(&mut self) -> u64 {
-        self.numbers += 1;
-        self.numbers
+        self.last_number += 1;
+        self.last_number
     }
 
     /// The entries after the first `version` ones.
     pub(super) fn after(&self, version: u64) -> &[Arc<Entry>] {
         let version = usize::try_from(version).expect("a log fits into memory");
-        &self.log[version - self.forgotten..]
+        &self.log[version - self.compacted..]
     }
 
     /// The term in which a node leads or believes that it does.
-    pub(super) fn term_of(&self, place: Place) -> Option<u64> {
-        self.leaderships.iter().find(|(_, it)| it.place == place).map(|(term, _)| *term)
+    pub(super) fn term_of(&self, node_index: NodeIndex) -> Option<u64> {
+        self.leaderships.iter().find(|(_, it)| it.node_index == node_index).map(|(term, _)| *term)
     }
 }

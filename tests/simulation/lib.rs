@@ -22,7 +22,7 @@ mod chaos;
 mod consensus;
 mod disk;
 mod invariants;
-mod leading;
+mod leadership;
 mod node;
 mod operator;
 mod random;
@@ -37,7 +37,7 @@ use bramble_cluster::{ClusterState, Entry, Timestamp};
 pub use self::{invariants::Violation, random::Random, storage::MIGRATION_FAULTS};
 use self::{
     invariants::{
-        Verdict, converged_plan_is_empty, drained_node_becomes_empty, healed_cluster_converges,
+        CheckResult, converged_plan_is_empty, drained_node_becomes_empty, healed_cluster_converges,
         replicas_agree,
     },
     node::Replica,
@@ -84,7 +84,7 @@ pub struct Summary {
     /// The number of invariant checks.
     pub checks: u64,
     /// The number of times that the cluster converged.
-    pub rests: u64,
+    pub convergences: u64,
     /// One bit for each of the [`MIGRATION_FAULTS`] that was injected.
     pub migration_faults: u32,
     /// Containers that started without a quorum.
@@ -98,7 +98,7 @@ impl Summary {
         self.events += other.events;
         self.entries += other.entries;
         self.checks += other.checks;
-        self.rests += other.rests;
+        self.convergences += other.convergences;
         self.cold_starts += other.cold_starts;
         self.migration_faults |= other.migration_faults;
     }
@@ -106,12 +106,12 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { simulated, events, entries, checks, rests, .. } = self;
+        let Self { simulated, events, entries, checks, convergences, .. } = self;
         let hours = *simulated / HOUR;
         write!(
             formatter,
             "{hours} cluster-hours: {events} events, {entries} entries, {checks} checks, \
-             converged {rests} times"
+             converged {convergences} times"
         )
     }
 }
@@ -161,7 +161,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
             let chaos = world.random.between(3, 15) * MINUTE;
             inject_faults(&mut world, chaos)?;
             heal_and_converge(&mut world)?;
-            summary.rests += 1;
+            summary.convergences += 1;
         }
         Ok(())
     });
@@ -180,7 +180,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
 }
 
 /// The first node bootstraps the cluster; the others start and join.
-fn bootstrap(world: &mut World) -> Verdict {
+fn bootstrap(world: &mut World) -> CheckResult {
     let command = world.bootstrap_command();
     let mut state = ClusterState::default();
     let entry = Arc::new(Entry { at: Timestamp::from_millis(world.now), commands: vec![command] });
@@ -190,44 +190,45 @@ fn bootstrap(world: &mut World) -> Verdict {
     world.consensus.voters = BTreeSet::from([world.nodes[0].id]);
     world.nodes[0].replica = Some(Replica { state, is_applying: false });
     world.nodes[0].is_powered = true;
-    let daemon_life = world.nodes[0].daemon_life;
-    world.daemon_up(0, daemon_life);
-    for place in 1..world.nodes.len() {
+    let daemon_epoch = world.nodes[0].daemon_epoch;
+    world.daemon_up(0, daemon_epoch);
+    for node_index in 1..world.nodes.len() {
         let delay = world.random.between(0, 10_000);
-        world.schedule_in(delay, Event::PowerOn(place));
+        world.schedule_in(delay, Event::PowerOn(node_index));
     }
     if world.options.tracks_volumes {
-        (0..world.nodes.len()).for_each(|place| world.schedule_in(1, Event::TendDisk(place)));
+        (0..world.nodes.len())
+            .for_each(|node_index| world.schedule_in(1, Event::ReconcileDisk(node_index)));
     }
     world.run_until(world.now + 5_000)
 }
 
 /// Injects faults and operator requests for a duration.
-fn inject_faults(world: &mut World, milliseconds: u64) -> Verdict {
+fn inject_faults(world: &mut World, milliseconds: u64) -> CheckResult {
     world.is_healing = false;
     world.schedule_in(100, Event::Operate);
-    let delay = world.random.wait(world.conditions.disturbance);
-    world.schedule_in(delay, Event::Disturb);
+    let delay = world.random.wait(world.conditions.fault_interval);
+    world.schedule_in(delay, Event::InjectFault);
     world.run_until(world.now + milliseconds)
 }
 
 /// Heals all faults and checks that the cluster converges.
-fn heal_and_converge(world: &mut World) -> Verdict {
+fn heal_and_converge(world: &mut World) -> CheckResult {
     world.heal();
     let healed_at = world.now;
     world.run_until(world.now + 20_000)?;
     let mut quiet_since = world.now;
     let mut version = None;
     while world.now < quiet_since + STABLE_FOR
-        || !world.is_still()
+        || !world.is_quiescent()
         || converged_plan_is_empty::is_pause_ending(world)
     {
         if world.now > healed_at + CONVERGENCE_TIMEOUT {
             return healed_cluster_converges::not_converged(CONVERGENCE_TIMEOUT / MINUTE);
         }
-        world.tidy_up();
+        world.remove_dead_nodes();
         if world.options.tracks_volumes {
-            world.tidy_volumes();
+            world.clean_up_volumes();
         }
         world.run_until(world.now + 1_000)?;
         let current = world.leader().map(|(_, _, state)| state.version());
@@ -248,7 +249,7 @@ fn heal_and_converge(world: &mut World) -> Verdict {
         replicas_agree::check_bytes(&replica.state, state)?;
     }
     // Compact the log.
-    world.consensus.forgotten += world.consensus.log.len();
+    world.consensus.compacted += world.consensus.log.len();
     world.consensus.log.clear();
     Ok(())
 }

@@ -21,7 +21,7 @@ use super::{
 const WRITE_TIME: u64 = 50;
 
 /// A node's index.
-pub(super) type Place = usize;
+pub(super) type NodeIndex = usize;
 
 /// A simulated node. Its ID changes if its SD card is replaced.
 #[derive(Debug)]
@@ -34,11 +34,11 @@ pub(super) struct SimulatedNode {
     /// Whether its daemon is running, which requires power.
     pub(super) is_up: bool,
     /// Its network partition. Only nodes in the same one can communicate.
-    pub(super) side: u32,
+    pub(super) partition: u32,
     /// Counts power failures: no process survives one.
-    pub(super) power_life: u64,
+    pub(super) boot_count: u64,
     /// Counts daemon restarts. Only work done by the supervisor survives one.
-    pub(super) daemon_life: u64,
+    pub(super) daemon_epoch: u64,
     pub(super) agent: Agent,
     pub(super) disk: Disk,
     /// The cold start record on its disk.
@@ -132,7 +132,7 @@ impl SimulatedNode {
     }
 
     pub(super) fn can_reach(&self, other: &Self) -> bool {
-        self.is_up && other.is_up && self.side == other.side
+        self.is_up && other.is_up && self.partition == other.partition
     }
 
     pub(super) fn is_live(&self, task: TaskId) -> bool {
@@ -146,9 +146,9 @@ impl SimulatedNode {
         if is_accepted {
             self.agent.assignment = Arc::clone(offered);
             // Drop unassigned tasks that have no local state.
-            let is_named = |id: &TaskId| offered.tasks.iter().any(|task| task.id == *id);
+            let is_assigned = |id: &TaskId| offered.tasks.iter().any(|task| task.id == *id);
             let tasks = &mut self.agent.observed.tasks;
-            tasks.retain(|id, task| task.phase != Phase::Nothing || is_named(id));
+            tasks.retain(|id, task| task.phase != Phase::Nothing || is_assigned(id));
         }
         is_accepted
     }
@@ -167,8 +167,8 @@ impl SimulatedNode {
             let refused = old.observed.tasks.into_iter().filter(|(_, task)| {
                 matches!(task.phase, Phase::Refused { .. } | Phase::Failed { .. })
             });
-            let untold = |(id, task)| (id, ObservedTask { reported: None, ..task });
-            self.agent.observed.tasks.extend(refused.map(untold));
+            let unreported = |(id, task)| (id, ObservedTask { reported: None, ..task });
+            self.agent.observed.tasks.extend(refused.map(unreported));
         }
         let skew = self.skew;
         let clock = |at: u64| Timestamp::from_millis(at + skew);
@@ -255,38 +255,38 @@ impl SimulatedNode {
             self.containers.get(&id).map(|container| container.behaviour).unwrap_or_default();
         match action {
             NodeAction::Prepare(_) => {
-                let order = assignment.tasks.iter().find(|task| task.id == id);
-                let order = order.expect("only assigned tasks are prepared");
-                task.spec = Some(Arc::clone(&order.spec));
+                let assigned = assignment.tasks.iter().find(|task| task.id == id);
+                let assigned = assigned.expect("only assigned tasks are prepared");
+                task.spec = Some(Arc::clone(&assigned.spec));
                 task.phase = Phase::Preparing { since: clock };
-                let behaviour = behaviours.of(order.service);
-                let is_refused = random.percent(behaviour.refusals_percent)
-                    || !order.volumes.iter().all(|it| self.disk.holds(it));
-                let delay = random.wait(behaviour.preparing);
+                let behaviour = behaviours.of(assigned.service);
+                let is_refused = random.percent(behaviour.failure_percent)
+                    || !assigned.volumes.iter().all(|it| self.disk.holds(it));
+                let delay = random.wait(behaviour.prepare_time);
                 effects.push((now + delay, id, Effect::Prepared { is_refused }));
             }
             NodeAction::Start(_) => {
                 task.phase = Phase::Starting { since: clock };
-                let order = assignment.tasks.iter().find(|task| task.id == id);
-                let order = order.expect("only assigned tasks are started");
-                let behaviour = behaviours.of(order.service);
+                let assigned = assignment.tasks.iter().find(|task| task.id == id);
+                let assigned = assigned.expect("only assigned tasks are started");
+                let behaviour = behaviours.of(assigned.service);
                 let container = Container {
-                    service: order.service,
-                    slot: order.slot,
-                    spec: Arc::clone(&order.spec),
+                    service: assigned.service,
+                    slot: assigned.slot,
+                    spec: Arc::clone(&assigned.spec),
                     behaviour,
                     process: Process::Starting { since: now },
                     is_cold: saved.is_some(),
                 };
                 self.containers.insert(id, container);
-                let is_failed = random.percent(behaviour.refusals_percent);
+                let is_failed = random.percent(behaviour.failure_percent);
                 effects.push((now + random.between(5, 120), id, Effect::Started { is_failed }));
             }
             NodeAction::Signal { reason, .. } => {
                 task.phase = stopping(&task.phase, clock, None, *reason);
                 if !behaviour.ignores_stop_signal {
                     let exit_code = random.pick(&[0, 143]);
-                    let delay = random.wait(behaviour.stopping);
+                    let delay = random.wait(behaviour.stop_time);
                     effects.push((now + delay, id, Effect::Ended { exit_code }));
                 }
             }
@@ -316,7 +316,7 @@ impl SimulatedNode {
             }
             Effect::Started { is_failed } => self.finish_start(id, is_failed, now),
             Effect::Ended { exit_code } | Effect::Crashed { exit_code } => {
-                self.end(id, exit_code, now);
+                self.record_exit(id, exit_code, now);
             }
             Effect::Removed => {
                 self.containers.remove(&id);
@@ -346,7 +346,7 @@ impl SimulatedNode {
     }
 
     /// Records a process exit in the supervisor, and in the agent if it is running.
-    fn end(&mut self, id: TaskId, exit_code: i32, now: u64) {
+    fn record_exit(&mut self, id: TaskId, exit_code: i32, now: u64) {
         let at = self.clock(now);
         let Some(container) = self.containers.get_mut(&id) else { return };
         if !matches!(container.process, Process::Starting { .. } | Process::Live { .. }) {
@@ -362,8 +362,8 @@ impl SimulatedNode {
     }
 
     /// Records the leader's acknowledgement of reports.
-    pub(super) fn acknowledge(&mut self, taken: &[(TaskId, TaskState)]) {
-        for (id, state) in taken {
+    pub(super) fn acknowledge(&mut self, states: &[(TaskId, TaskState)]) {
+        for (id, state) in states {
             let task = self.agent.observed.tasks.get_mut(id);
             let reported = task.and_then(|task| task.reported.as_mut());
             if let Some(reported) = reported.filter(|reported| reported.state == *state) {

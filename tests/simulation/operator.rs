@@ -51,7 +51,7 @@ impl World {
         self.operator_commands += 1;
         let number = self.operator_commands;
         // A separate generator avoids a conflict with the borrow of the leader's state.
-        let mut random = Random::new(self.random.draw());
+        let mut random = Random::new(self.random.next_u64());
         let (_, _, state) = self.leader()?;
         if let Some(command) = network_command(state, number) {
             return Some(command);
@@ -62,7 +62,7 @@ impl World {
             let (mut spec, behaviour) = service(&mut random, number);
             attach(&mut spec, state, number);
             if self.conditions.has_volumes && number.is_multiple_of(2) {
-                give_volume(&mut spec);
+                add_volume(&mut spec);
             }
             self.behaviours.insert(id, behaviour);
             return Some(Command::CreateService { id, spec: Box::new(spec) });
@@ -116,17 +116,17 @@ impl World {
     }
 
     /// Removes the members that no longer exist, as an operator would.
-    pub(super) fn tidy_up(&mut self) {
+    pub(super) fn remove_dead_nodes(&mut self) {
         let Some((term, _, state)) = self.leader() else { return };
         let is_gone = |id| self.nodes.iter().all(|node| node.id != id);
-        let gone: Vec<Command> = state
+        let removed: Vec<Command> = state
             .nodes()
             .keys()
             .filter(|id| is_gone(**id))
             .map(|id| Command::RemoveNode { id: *id, is_forced: true })
             .collect();
-        if !gone.is_empty() {
-            self.propose(term, gone, Origin::Operator);
+        if !removed.is_empty() {
+            self.propose(term, removed, Origin::Operator);
         }
     }
 }
@@ -156,15 +156,15 @@ fn attachment_command(state: &ClusterState, number: u64) -> Option<Command> {
             .next()
             .map(|id| Command::RemoveAttachedContainer { id: *id });
     }
-    let place = usize::try_from(number).ok()? % state.nodes().len().max(1);
-    let node = *state.nodes().keys().nth(place)?;
+    let node_index = usize::try_from(number).ok()? % state.nodes().len().max(1);
+    let node = *state.nodes().keys().nth(node_index)?;
     let names = vec![format!("guest-{number}")];
-    let places = vec![OverlayAttachment { network: network.id, names, ips: Vec::new() }];
+    let attachments = vec![OverlayAttachment { network: network.id, names, ips: Vec::new() }];
     let id = ContainerId::from_random(number.into());
     Some(Command::PutAttachedContainer(Box::new(AttachedContainer {
         id,
         node,
-        places,
+        attachments,
         ..AttachedContainer::default()
     })))
 }
@@ -242,7 +242,7 @@ fn service(random: &mut Random, number: u64) -> (ServiceSpec, Behaviour) {
             ServiceMode::Replicated { replicas }
         }
     };
-    let mut behaviour = Behaviour::drawn(random);
+    let mut behaviour = Behaviour::random(random);
     let restart = restart(random);
     if restart.condition != RestartCondition::Any && random.percent(30) {
         behaviour.finishes_after = Some(20_000);
@@ -275,11 +275,11 @@ fn service(random: &mut Random, number: u64) -> (ServiceSpec, Behaviour) {
 }
 
 /// Adds a local volume, and makes updates stop-first so that no two tasks use it at once.
-fn give_volume(spec: &mut ServiceSpec) {
+fn add_volume(spec: &mut ServiceSpec) {
     let kind = MountKind::Volume {
         name: "data".to_owned(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };

@@ -67,7 +67,7 @@ pub fn simulate(
         site.counts = counts;
         let result = site.recover().and_then(|()| {
             (0..ROUNDS).try_for_each(|_| {
-                site.disturb()?;
+                site.inject_faults()?;
                 site.recover()
             })
         });

@@ -15,8 +15,8 @@ use bramble_planner::{
 use super::{
     consensus::Origin,
     disk::Stored,
-    invariants::Verdict,
-    node::Place,
+    invariants::CheckResult,
+    node::NodeIndex,
     world::{Event, World},
 };
 
@@ -42,52 +42,58 @@ pub const MIGRATION_FAULTS: u32 = (Point::Aborted as u32 + 1) * VICTIMS as u32;
 
 impl World {
     /// One round on a node: its tasks write, and its reconciler plans, acts and reports.
-    pub(super) fn tend_disk(&mut self, place: Place) -> Verdict {
+    pub(super) fn reconcile_disk(&mut self, node_index: NodeIndex) -> CheckResult {
         let delay = self.random.between(20, 900);
-        self.schedule_in(delay, Event::TendDisk(place));
-        for (_, task) in self.live().filter(|(at, _)| *at == place).collect::<Vec<_>>() {
-            self.checkers.ledger.access(&mut self.nodes[place], task)?;
+        self.schedule_in(delay, Event::ReconcileDisk(node_index));
+        for (_, task) in
+            self.live_containers().filter(|(at, _)| *at == node_index).collect::<Vec<_>>()
+        {
+            self.checkers.history.access(&mut self.nodes[node_index], task)?;
         }
-        if !self.nodes[place].is_up {
+        if !self.nodes[node_index].is_up {
             return Ok(());
         }
         if self.random.percent(70) {
-            self.refresh_map(place);
+            self.refresh_map(node_index);
         }
-        self.nodes[place].update_record(self.now);
-        if !self.nodes[place].agent.cold_start.is_settled() {
-            self.look(place, 10);
+        self.nodes[node_index].update_record(self.now);
+        if !self.nodes[node_index].agent.cold_start.is_settled() {
+            self.wake_agent(node_index, 10);
             return Ok(());
         }
-        let node = &self.nodes[place];
+        let node = &self.nodes[node_index];
         for step in plan_storage(node.id, &node.agent.storage.map, &node.disk.inventory()) {
-            if self.nodes[place].is_up {
-                self.take_step(place, step)?;
+            if self.nodes[node_index].is_up {
+                self.take_step(node_index, step)?;
             }
         }
-        self.report_disk(place);
+        self.report_disk(node_index);
         Ok(())
     }
 
     /// The map comes from the node's own leader, which may have been deposed.
-    fn refresh_map(&mut self, place: Place) {
-        let Some(term) = self.session_term(place) else { return };
-        let leader = &self.nodes[self.consensus.leaderships[&term].place];
+    fn refresh_map(&mut self, node_index: NodeIndex) {
+        let Some(term) = self.session_term(node_index) else { return };
+        let leader = &self.nodes[self.consensus.leaderships[&term].node_index];
         if let Some(replica) = &leader.replica
-            && replica.state.version() > self.nodes[place].agent.storage.map.generation.version
+            && replica.state.version() > self.nodes[node_index].agent.storage.map.generation.version
         {
-            self.nodes[place].agent.storage.map = Arc::new(network_map(&replica.state, term));
+            self.nodes[node_index].agent.storage.map = Arc::new(network_map(&replica.state, term));
         }
     }
 
-    fn session_term(&self, place: Place) -> Option<u64> {
-        self.nodes[place].agent.session.filter(|_| self.has_live_session(place)).map(|it| it.term)
+    fn session_term(&self, node_index: NodeIndex) -> Option<u64> {
+        self.nodes[node_index]
+            .agent
+            .session
+            .filter(|_| self.has_live_session(node_index))
+            .map(|it| it.term)
     }
 
-    fn take_step(&mut self, place: Place, step: StorageStep) -> Verdict {
-        self.trace(|| format!("node {place}: {step:?}"));
+    fn take_step(&mut self, node_index: NodeIndex, step: StorageStep) -> CheckResult {
+        self.trace(|| format!("node {node_index}: {step:?}"));
         let (id, now) = (VolumeId::from_random(self.random.id()), self.now);
-        let node = &mut self.nodes[place];
+        let node = &mut self.nodes[node_index];
         match &step {
             StorageStep::Create { copy, .. } => node.disk.create(&copy.name, id),
             StorageStep::Reidentify(copy) => {
@@ -97,7 +103,7 @@ impl World {
             }
             StorageStep::Delete(copy) => {
                 let stored = node.disk.0.remove(&copy.name).expect("it was listed");
-                return self.checkers.ledger.deleted(&self.nodes, stored.lineage, stored.writes);
+                return self.checkers.history.deleted(&self.nodes, stored.lineage, stored.writes);
             }
             StorageStep::Send { copy, to, epoch, started } => {
                 let sending = &mut node.agent.storage.sending;
@@ -108,7 +114,7 @@ impl World {
                     (stored.local.copy.epoch, stored.local.is_untouched) = (*epoch, true);
                     let (nodes, delay) = ([node.id, *to], self.random.wait(800));
                     self.schedule_in(delay, Event::Deliver { nodes, started: *started, stored });
-                    self.strike(Point::Sent, nodes);
+                    self.inject_fault_at(Point::Sent, nodes);
                 }
             }
         }
@@ -117,10 +123,10 @@ impl World {
 
     /// A transfer ends, possibly long after its source has failed or its migration has ended.
     pub(super) fn deliver(&mut self, nodes: [NodeId; 2], started: Version, stored: Stored) {
-        let Some(place) = self.place_of(nodes[1]).filter(|it| self.nodes[*it].is_up) else {
+        let Some(node_index) = self.index_of(nodes[1]).filter(|it| self.nodes[*it].is_up) else {
             return;
         };
-        let (disk, new) = (&mut self.nodes[place].disk.0, &stored.local.copy);
+        let (disk, new) = (&mut self.nodes[node_index].disk.0, &stored.local.copy);
         match disk.get(&new.name).map(|old| &old.local.copy) {
             Some(old) if old.holds(new) => {}
             Some(old) if old.id != new.id || old.epoch > new.epoch => {
@@ -129,14 +135,14 @@ impl World {
             }
             _ => {
                 disk.insert(new.name.clone(), stored);
-                self.strike(Point::Stored, nodes);
+                self.inject_fault_at(Point::Stored, nodes);
             }
         }
     }
 
-    fn report_disk(&mut self, place: Place) {
-        let Some(term) = self.session_term(place) else { return };
-        let member = &self.nodes[place];
+    fn report_disk(&mut self, node_index: NodeIndex) {
+        let Some(term) = self.session_term(node_index) else { return };
+        let member = &self.nodes[node_index];
         let (memory, disk) = (&member.agent.storage, member.disk.inventory());
         let basis = ReportBasis::new(member.id, &memory.map, &disk);
         let is_waiting = memory.pending.as_ref().is_some_and(|(_, until, _)| self.now < *until);
@@ -148,7 +154,7 @@ impl World {
         let report =
             VolumeCommand::Report(VolumeReport { node, seen, copies, failures: [].into() });
         let ticket = self.propose(term, vec![Command::Volume(report)], Origin::Operator);
-        let memory = &mut self.nodes[place].agent.storage;
+        let memory = &mut self.nodes[node_index].agent.storage;
         memory.reported = ReportBasis::default();
         memory.pending = Some((ticket, self.now + TIMEOUT, basis));
     }
@@ -178,33 +184,35 @@ impl World {
                 None => Point::Committed,
             };
             let migration = new.migration.or(old.migration).expect("they differ");
-            self.strike(point, [old.node, migration.to]);
+            self.inject_fault_at(point, [old.node, migration.to]);
         }
     }
 
-    fn strike(&mut self, point: Point, [source, destination]: [NodeId; 2]) {
+    fn inject_fault_at(&mut self, point: Point, [source, destination]: [NodeId; 2]) {
         if self.is_healing || !self.random.percent(15) {
             return;
         }
-        let leader = self.leader().map(|(_, place, _)| place);
+        let leader = self.leader().map(|(_, node_index, _)| node_index);
         let victim = self.random.index(VICTIMS);
-        if let Some(place) = [self.place_of(source), self.place_of(destination), leader][victim] {
+        if let Some(node_index) =
+            [self.index_of(source), self.index_of(destination), leader][victim]
+        {
             self.migration_faults |= 1 << (point as usize * VICTIMS + victim);
-            self.schedule_in(0, Event::Fail(place));
+            self.schedule_in(0, Event::Fail(node_index));
         }
     }
 
     /// A node's daemon crashes, or it loses power and sometimes a volume with it.
-    pub(super) fn fail(&mut self, place: Place) {
+    pub(super) fn fail(&mut self, node_index: NodeIndex) {
         if self.random.percent(50) {
-            return self.crash(place);
+            return self.crash(node_index);
         }
-        self.power_off(place);
+        self.power_off(node_index);
         let delay = self.random.between(100, 8_000);
-        self.schedule_in(delay, Event::PowerOn(place));
+        self.schedule_in(delay, Event::PowerOn(node_index));
         if self.random.percent(5) {
-            let lost = self.nodes[place].disk.0.pop_last();
-            self.checkers.ledger.destroyed.extend(lost.map(|(_, stored)| stored.lineage));
+            let lost = self.nodes[node_index].disk.0.pop_last();
+            self.checkers.history.destroyed.extend(lost.map(|(_, stored)| stored.lineage));
         }
     }
 

@@ -24,7 +24,7 @@ const FRESH_HOURS: usize = 10;
 /// samples.
 #[test]
 fn regression_seeds_pass() {
-    let worlds: Vec<(u64, u64)> = seed_files().iter().map(|path| world_of(path)).collect();
+    let worlds: Vec<(u64, u64)> = seed_files().iter().map(|path| read_seed(path)).collect();
     assert!(worlds.len() >= 10, "the committed seeds are gone");
     let total = run(&worlds);
     assert!(total.cold_starts > 0, "no global task started without a quorum");
@@ -127,9 +127,9 @@ fn each_weakening_of_the_replication_protocol_is_detected() {
 #[test]
 fn runs_with_one_seed_are_identical() {
     for seed in [5, 36] {
-        let stories = [(); 2]
+        let summaries = [(); 2]
             .map(|()| simulate(seed, 1, Options::default()).expect("the run passes").to_string());
-        assert_eq!(stories[0], stories[1]);
+        assert_eq!(summaries[0], summaries[1]);
     }
 }
 
@@ -159,7 +159,7 @@ fn seed_files() -> Vec<PathBuf> {
     paths
 }
 
-fn world_of(path: &Path) -> (u64, u64) {
+fn read_seed(path: &Path) -> (u64, u64) {
     let text = fs::read_to_string(path).expect("a seed file is text");
     let mut numbers = text.split_whitespace().map(|word| word.parse().expect("two numbers"));
     let (seed, hours) = (numbers.next(), numbers.next());

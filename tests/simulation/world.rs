@@ -9,8 +9,8 @@ use super::{
     behaviour::{Behaviour, Behaviours},
     consensus::Consensus,
     disk::{Disk, Stored},
-    invariants::{Checkers, Verdict},
-    node::{Agent, Effect, Place, Process, Round, SimulatedNode},
+    invariants::{CheckResult, Checkers},
+    node::{Agent, Effect, NodeIndex, Process, Round, SimulatedNode},
     random::Random,
 };
 
@@ -24,19 +24,19 @@ const VOLUMES: u64 = 2_962;
 #[derive(Debug, Clone)]
 pub(super) enum Event {
     /// A fault is injected.
-    Disturb,
+    InjectFault,
     /// An operator makes a request.
     Operate,
     /// A node loses power, unless its daemon has restarted since.
-    PowerOff { place: Place, daemon_life: u64 },
+    PowerOff { node_index: NodeIndex, daemon_epoch: u64 },
     /// A node's power returns.
-    PowerOn(Place),
+    PowerOn(NodeIndex),
     /// The daemon starts.
-    DaemonUp { place: Place, daemon_life: u64 },
+    DaemonUp { node_index: NodeIndex, daemon_epoch: u64 },
     /// The supervisor's lease for `on_partition: stop` tasks expires.
-    LeaseEnd { place: Place, power_life: u64 },
+    LeaseEnd { node_index: NodeIndex, boot_count: u64 },
     /// A node moves to another network partition.
-    Move { place: Place, side: u32 },
+    Move { node_index: NodeIndex, partition: u32 },
     /// The voters elect a leader, if they need one.
     Elect,
     /// A deposed leader steps down.
@@ -44,29 +44,50 @@ pub(super) enum Event {
     /// A proposal commits or is lost.
     Commit(u64),
     /// A voter applies new log entries.
-    Apply(Place),
+    Apply(NodeIndex),
     /// A leader plans.
-    Lead(u64),
+    RunLeader(u64),
     /// A leader sends a node its assignment.
-    Dispatch { term: u64, place: Place },
+    Dispatch { term: u64, node_index: NodeIndex },
     /// A node tries to connect to a leader.
-    Connect(Place),
+    Connect(NodeIndex),
     /// An assignment arrives.
-    Assigned { place: Place, session: u64, assignment: Arc<Assignment>, is_copy: bool },
+    Assigned {
+        node_index: NodeIndex,
+        session: u64,
+        assignment: Arc<Assignment>,
+        is_duplicate: bool,
+    },
     /// Reports arrive at the leader.
-    Reported { place: Place, node: NodeId, term: u64, session: u64, reports: Vec<TaskReport> },
+    Reported {
+        node_index: NodeIndex,
+        node: NodeId,
+        term: u64,
+        session: u64,
+        reports: Vec<TaskReport>,
+    },
     /// The leader's acknowledgement arrives.
-    Acknowledged { place: Place, session: u64, states: Vec<(TaskId, bramble_cluster::TaskState)> },
+    Acknowledged {
+        node_index: NodeIndex,
+        session: u64,
+        states: Vec<(TaskId, bramble_cluster::TaskState)>,
+    },
     /// A node's storage reconciler runs.
-    TendDisk(Place),
+    ReconcileDisk(NodeIndex),
     /// A volume arrives at the second node.
     Deliver { nodes: [NodeId; 2], started: bramble_cluster::Version, stored: Box<Stored> },
     /// A node fails during a migration.
-    Fail(Place),
+    Fail(NodeIndex),
     /// The agent runs an iteration.
-    Round(Place),
+    Round(NodeIndex),
     /// A pending action completes.
-    Effect { place: Place, power_life: u64, daemon_life: u64, task: TaskId, effect: Effect },
+    Effect {
+        node_index: NodeIndex,
+        boot_count: u64,
+        daemon_epoch: u64,
+        task: TaskId,
+        effect: Effect,
+    },
 }
 
 /// The parameters that vary between simulated worlds.
@@ -75,11 +96,11 @@ pub(super) struct Conditions {
     /// The number of nodes.
     pub(super) nodes: usize,
     /// The mean time between faults, in milliseconds.
-    pub(super) disturbance: u64,
+    pub(super) fault_interval: u64,
     /// The mean time between operator requests, in milliseconds.
     pub(super) operation: u64,
     /// The percentage of messages that are lost, duplicated or delayed.
-    pub(super) trouble_percent: u64,
+    pub(super) message_fault_percent: u64,
     /// Whether some of the services have local volumes.
     pub(super) has_volumes: bool,
 }
@@ -110,9 +131,9 @@ impl World {
         let mut random = Random::new(seed);
         let conditions = Conditions {
             nodes: random.pick(&[1, 2, 3, 3, 3, 4, 5, 7]),
-            disturbance: random.pick(&[5_000, 20_000, 60_000]),
+            fault_interval: random.pick(&[5_000, 20_000, 60_000]),
             operation: random.pick(&[3_000, 15_000, 60_000]),
-            trouble_percent: random.pick(&[0, 1, 5]),
+            message_fault_percent: random.pick(&[0, 1, 5]),
             has_volumes: Random::new(seed ^ VOLUMES).percent(40),
         };
         let nodes = (0..conditions.nodes).map(|_| node(&mut random)).collect();
@@ -144,7 +165,7 @@ impl World {
     }
 
     /// Processes events until `end`.
-    pub(super) fn run_until(&mut self, end: u64) -> Verdict {
+    pub(super) fn run_until(&mut self, end: u64) -> CheckResult {
         while let Some(entry) = self.queue.first_entry() {
             if entry.key().0 > end {
                 break;
@@ -152,106 +173,110 @@ impl World {
             self.now = entry.key().0;
             let event = entry.remove();
             self.events += 1;
-            self.happen(event)?;
+            self.handle_event(event)?;
         }
         self.now = end;
         Ok(())
     }
 
-    fn happen(&mut self, event: Event) -> Verdict {
+    fn handle_event(&mut self, event: Event) -> CheckResult {
         if self.options.is_traced {
             self.trace_event(&event);
         }
         match event {
-            Event::Disturb => return self.disturb(),
+            Event::InjectFault => return self.inject_fault(),
             Event::Operate => self.operate(),
-            Event::PowerOff { place, daemon_life } => {
-                if self.nodes[place].daemon_life == daemon_life && !self.is_healing {
-                    self.power_off(place);
+            Event::PowerOff { node_index, daemon_epoch } => {
+                if self.nodes[node_index].daemon_epoch == daemon_epoch && !self.is_healing {
+                    self.power_off(node_index);
                 }
             }
-            Event::PowerOn(place) => self.power_on(place),
-            Event::DaemonUp { place, daemon_life } => self.daemon_up(place, daemon_life),
-            Event::LeaseEnd { place, power_life } => self.end_lease(place, power_life),
-            Event::Move { place, side } => self.move_to(place, side),
+            Event::PowerOn(node_index) => self.power_on(node_index),
+            Event::DaemonUp { node_index, daemon_epoch } => {
+                self.daemon_up(node_index, daemon_epoch)
+            }
+            Event::LeaseEnd { node_index, boot_count } => self.expire_lease(node_index, boot_count),
+            Event::Move { node_index, partition } => self.move_to(node_index, partition),
             Event::Elect => return self.elect(),
             Event::Resign(term) => self.resign(term),
-            Event::Commit(ticket) => return self.commit_or_lose(ticket),
-            Event::Apply(place) => return self.follow(place),
-            Event::Lead(term) => return self.lead(term),
-            Event::Dispatch { term, place } => self.dispatch(term, place),
-            Event::Connect(place) => self.connect(place),
-            Event::Assigned { place, session, assignment, is_copy } => {
-                return self.assigned(place, session, &assignment, is_copy);
+            Event::Commit(ticket) => return self.commit_or_drop(ticket),
+            Event::Apply(node_index) => return self.run_follower(node_index),
+            Event::RunLeader(term) => return self.run_leader(term),
+            Event::Dispatch { term, node_index } => self.dispatch(term, node_index),
+            Event::Connect(node_index) => self.connect(node_index),
+            Event::Assigned { node_index, session, assignment, is_duplicate } => {
+                return self.receive_assignment(node_index, session, &assignment, is_duplicate);
             }
-            Event::Reported { place, node, term, session, reports } => {
-                self.reported(place, node, (term, session), reports);
+            Event::Reported { node_index, node, term, session, reports } => {
+                self.receive_reports(node_index, node, (term, session), reports);
             }
-            Event::Acknowledged { place, session, states } => {
-                let agent = &self.nodes[place].agent;
+            Event::Acknowledged { node_index, session, states } => {
+                let agent = &self.nodes[node_index].agent;
                 if agent.session.is_some_and(|current| current.number == session) {
-                    self.nodes[place].acknowledge(&states);
-                    self.look(place, 5);
+                    self.nodes[node_index].acknowledge(&states);
+                    self.wake_agent(node_index, 5);
                 }
             }
-            Event::Round(place) => self.round(place),
-            Event::TendDisk(place) => return self.tend_disk(place),
+            Event::Round(node_index) => self.round(node_index),
+            Event::ReconcileDisk(node_index) => return self.reconcile_disk(node_index),
             Event::Deliver { nodes, started, stored } => self.deliver(nodes, started, *stored),
-            Event::Fail(place) => self.fail(place),
-            Event::Effect { place, power_life, daemon_life, task, effect } => {
-                return self.finish(place, (power_life, daemon_life), task, effect);
+            Event::Fail(node_index) => self.fail(node_index),
+            Event::Effect { node_index, boot_count, daemon_epoch, task, effect } => {
+                return self.finish(node_index, (boot_count, daemon_epoch), task, effect);
             }
         }
         Ok(())
     }
 
     /// Wakes a node's agent within the given number of milliseconds.
-    pub(super) fn look(&mut self, place: Place, within: u64) {
+    pub(super) fn wake_agent(&mut self, node_index: NodeIndex, within: u64) {
         let at = self.now + self.random.between(1, within);
-        let node = &mut self.nodes[place];
+        let node = &mut self.nodes[node_index];
         if node.is_up && node.wake_at.is_none_or(|planned| at < planned) {
             node.wake_at = Some(at);
-            self.schedule(at, Event::Round(place));
+            self.schedule(at, Event::Round(node_index));
         }
     }
 
-    fn round(&mut self, place: Place) {
-        if self.nodes[place].wake_at != Some(self.now) || !self.nodes[place].is_up {
+    fn round(&mut self, node_index: NodeIndex) {
+        if self.nodes[node_index].wake_at != Some(self.now) || !self.nodes[node_index].is_up {
             return;
         }
-        self.nodes[place].wake_at = None;
-        self.nodes[place].agent.confirmed_at = self.confirmed_at(place);
-        let node = &mut self.nodes[place];
+        self.nodes[node_index].wake_at = None;
+        self.nodes[node_index].agent.confirmed_at = self.confirmed_at(node_index);
+        let node = &mut self.nodes[node_index];
         let behaviours = Behaviours { behaviours: &self.behaviours, is_healing: self.is_healing };
         let Round { reports, effects, wake_at } =
             node.round(self.now, &mut self.random, behaviours);
-        let (power_life, daemon_life) = (node.power_life, node.daemon_life);
+        let (boot_count, daemon_epoch) = (node.boot_count, node.daemon_epoch);
         for (at, task, effect) in effects {
-            self.schedule(at, Event::Effect { place, power_life, daemon_life, task, effect });
+            self.schedule(at, Event::Effect { node_index, boot_count, daemon_epoch, task, effect });
         }
-        let confirmed_at = self.nodes[place].agent.confirmed_at;
+        let confirmed_at = self.nodes[node_index].agent.confirmed_at;
         let is_cut_off = confirmed_at.is_none_or(|at| self.now >= at + CUT_OFF_AFTER);
         // A partitioned agent wakes on the next heartbeat response.
-        let answer_at = (is_cut_off && self.has_live_session(place)).then_some(self.now + 200);
-        if let Some(wake_at) = [wake_at, answer_at].into_iter().flatten().min() {
+        let response_at =
+            (is_cut_off && self.has_live_session(node_index)).then_some(self.now + 200);
+        if let Some(wake_at) = [wake_at, response_at].into_iter().flatten().min() {
             // The agent's timers have a few milliseconds of jitter.
             let at = wake_at.max(self.now + 1) + self.random.between(0, 10);
-            self.nodes[place].wake_at = Some(at);
-            self.schedule(at, Event::Round(place));
+            self.nodes[node_index].wake_at = Some(at);
+            self.schedule(at, Event::Round(node_index));
         }
-        self.report(place, reports);
+        self.report(node_index, reports);
     }
 
     fn finish(
         &mut self,
-        place: Place,
-        (power_life, daemon_life): (u64, u64),
+        node_index: NodeIndex,
+        (boot_count, daemon_epoch): (u64, u64),
         task: TaskId,
         effect: Effect,
-    ) -> Verdict {
-        let node = &mut self.nodes[place];
+    ) -> CheckResult {
+        let node = &mut self.nodes[node_index];
         let is_from_supervisor = !matches!(effect, Effect::Prepared { .. } | Effect::Removed);
-        if node.power_life != power_life || (!is_from_supervisor && node.daemon_life != daemon_life)
+        if node.boot_count != boot_count
+            || (!is_from_supervisor && node.daemon_epoch != daemon_epoch)
         {
             return Ok(());
         }
@@ -260,13 +285,13 @@ impl World {
         }
         node.finish(task, effect, self.now);
         if node.is_live(task) && matches!(effect, Effect::Started { .. }) {
-            self.schedule_exit(place, task);
-            self.checkers.started(&self.nodes, place, task)?;
+            self.schedule_exit(node_index, task);
+            self.checkers.check_start(&self.nodes, node_index, task)?;
             if self.options.tracks_volumes {
-                self.checkers.ledger.access(&mut self.nodes[place], task)?;
+                self.checkers.history.access(&mut self.nodes[node_index], task)?;
             }
         }
-        self.look(place, 10);
+        self.wake_agent(node_index, 10);
         Ok(())
     }
 
@@ -276,14 +301,15 @@ impl World {
     }
 
     /// Schedules a started container's crash or completion, if any.
-    fn schedule_exit(&mut self, place: Place, task: TaskId) {
-        let node = &self.nodes[place];
-        let (power_life, daemon_life) = (node.power_life, node.daemon_life);
+    fn schedule_exit(&mut self, node_index: NodeIndex, task: TaskId) {
+        let node = &self.nodes[node_index];
+        let (boot_count, daemon_epoch) = (node.boot_count, node.daemon_epoch);
         let container = &node.containers[&task];
         let behaviour = self.behaviour(container.service);
         let end = |world: &mut Self, mean: u64, effect| {
             let at = world.now + world.random.wait(mean);
-            world.schedule(at, Event::Effect { place, power_life, daemon_life, task, effect });
+            world
+                .schedule(at, Event::Effect { node_index, boot_count, daemon_epoch, task, effect });
         };
         if let Some(mean) = behaviour.crashes_after {
             let exit_code = self.random.pick(&[0, 1, 2, 139]);
@@ -294,25 +320,26 @@ impl World {
         }
     }
 
-    pub(super) fn place_of(&self, node: NodeId) -> Option<Place> {
+    pub(super) fn index_of(&self, node: NodeId) -> Option<NodeIndex> {
         self.nodes.iter().position(|member| member.id == node)
     }
 
     /// The leader that a quorum follows, if there is one, and its state.
-    pub(super) fn leader(&self) -> Option<(u64, Place, &ClusterState)> {
+    pub(super) fn leader(&self) -> Option<(u64, NodeIndex, &ClusterState)> {
         let (term, leadership) = self.consensus.leaderships.last_key_value()?;
-        let place = leadership.place;
-        if *term != self.consensus.term || !self.has_quorum(place) {
+        let node_index = leadership.node_index;
+        if *term != self.consensus.term || !self.has_quorum(node_index) {
             return None;
         }
-        Some((*term, place, &self.nodes[place].replica.as_ref()?.state))
+        Some((*term, node_index, &self.nodes[node_index].replica.as_ref()?.state))
     }
 
     /// Whether a node can reach a majority of the voters.
-    pub(super) fn has_quorum(&self, place: Place) -> bool {
-        let (voters, me) = (&self.consensus.voters, &self.nodes[place]);
-        let heard = self.nodes.iter().filter(|it| it.can_reach(me) && voters.contains(&it.id));
-        voters.contains(&me.id) && heard.count() * 2 > voters.len()
+    pub(super) fn has_quorum(&self, node_index: NodeIndex) -> bool {
+        let (voters, node) = (&self.consensus.voters, &self.nodes[node_index]);
+        let reachable =
+            self.nodes.iter().filter(|it| it.can_reach(node) && voters.contains(&it.id));
+        voters.contains(&node.id) && reachable.count() * 2 > voters.len()
     }
 
     pub(super) fn trace(&self, text: impl FnOnce() -> String) {
@@ -324,50 +351,50 @@ impl World {
     fn trace_event(&self, event: &Event) {
         match event {
             Event::Round(_)
-            | Event::TendDisk(_)
-            | Event::Lead(_)
+            | Event::ReconcileDisk(_)
+            | Event::RunLeader(_)
             | Event::Apply(_)
             | Event::Commit(_) => {}
             Event::Dispatch { .. } | Event::Acknowledged { .. } | Event::Connect(_) => {}
-            Event::Assigned { place, assignment, .. } => self.trace(|| {
+            Event::Assigned { node_index, assignment, .. } => self.trace(|| {
                 format!(
-                    "node {place}: assigned {:?}, {} tasks",
+                    "node {node_index}: assigned {:?}, {} tasks",
                     assignment.generation,
                     assignment.tasks.len()
                 )
             }),
-            Event::Reported { place, reports, .. } => self.trace(|| {
+            Event::Reported { node_index, reports, .. } => self.trace(|| {
                 let states: Vec<_> =
                     reports.iter().map(|report| (report.id, report.status.state)).collect();
-                format!("node {place}: reports {states:?}")
+                format!("node {node_index}: reports {states:?}")
             }),
             other => self.trace(|| format!("{other:?}")),
         }
     }
 
     /// Whether no container started or exited recently, so that the leader's view is current.
-    pub(super) fn is_still(&self) -> bool {
-        let just_now = self.now.saturating_sub(5_000);
+    pub(super) fn is_quiescent(&self) -> bool {
+        let cutoff = self.now.saturating_sub(5_000);
         let mut containers = self.nodes.iter().flat_map(|node| node.containers.values());
         containers.all(|container| match container.process {
             Process::Starting { .. } => false,
-            Process::Live { since } => since < just_now,
-            Process::Ended { at, .. } => at < just_now,
+            Process::Live { since } => since < cutoff,
+            Process::Ended { at, .. } => at < cutoff,
         })
     }
 
     /// The live containers on all nodes.
-    pub(super) fn live(&self) -> impl Iterator<Item = (Place, TaskId)> {
-        self.nodes.iter().enumerate().flat_map(|(place, node)| {
+    pub(super) fn live_containers(&self) -> impl Iterator<Item = (NodeIndex, TaskId)> {
+        self.nodes.iter().enumerate().flat_map(|(node_index, node)| {
             let live = |process| matches!(process, Process::Live { .. });
             let containers = node.containers.iter();
-            containers.filter(move |it| live(it.1.process)).map(move |(id, _)| (place, *id))
+            containers.filter(move |it| live(it.1.process)).map(move |(id, _)| (node_index, *id))
         })
     }
 }
 
 /// The most up-to-date replica.
-pub(super) fn newest(nodes: &[SimulatedNode]) -> &ClusterState {
+pub(super) fn newest_state(nodes: &[SimulatedNode]) -> &ClusterState {
     let replicas = nodes.iter().filter_map(|node| node.replica.as_ref());
     let newest = replicas.max_by_key(|replica| replica.state.version());
     &newest.expect("there is a voter").state
@@ -385,9 +412,9 @@ pub(super) fn node(random: &mut Random) -> SimulatedNode {
         skew: random.between(0, 2_000),
         is_powered: false,
         is_up: false,
-        side: 0,
-        power_life: 0,
-        daemon_life: 0,
+        partition: 0,
+        boot_count: 0,
+        daemon_epoch: 0,
         agent: Agent::default(),
         disk: Disk::default(),
         record: Default::default(),

@@ -119,7 +119,7 @@ impl RecordFile {
             return ColdStartRecord::default();
         };
         let bytes = sealed.ok().and_then(|it| self.key.open(&self.context(), &it));
-        bytes.and_then(|it| format::decode_whole(&it).ok()).unwrap_or_else(|| {
+        bytes.and_then(|it| format::decode_strict(&it).ok()).unwrap_or_else(|| {
             tracing::warn!(path = %self.path.display(), "discarding an unreadable cold start record");
             self.remove();
             ColdStartRecord::default()

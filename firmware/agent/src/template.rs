@@ -119,7 +119,7 @@ mod tests {
         let volume = MountKind::Volume {
             name,
             labels: Labels::new(),
-            is_not_filled: false,
+            no_copy: false,
             options: Labels::new(),
         };
         let bind = |source: &str| MountKind::Bind {

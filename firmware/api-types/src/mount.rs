@@ -96,7 +96,7 @@ impl Mount {
                     ..base
                 }
             }
-            MountKind::Volume { name, labels, is_not_filled, options } => {
+            MountKind::Volume { name, labels, no_copy: is_not_filled, options } => {
                 let (no_copy, labels) = (*is_not_filled, labels.clone());
                 let driver = Driver { name: "local".to_owned(), options: options.clone() };
                 let driver_config = (!options.is_empty()).then_some(driver);
@@ -171,7 +171,7 @@ impl Mount {
                 MountKind::Volume {
                     name: self.source,
                     labels: options.labels,
-                    is_not_filled: options.no_copy,
+                    no_copy: options.no_copy,
                     options: driver.options,
                 }
             }

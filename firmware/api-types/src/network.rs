@@ -257,9 +257,9 @@ impl IpamConfig {
     /// The subnets that a network has.
     pub fn of(network: &ClusterNetwork) -> Vec<Self> {
         let subnets = network.subnets.iter().map(|subnet| {
-            let range = network.asked(*subnet).and_then(|requested| requested.range);
+            let range = network.subnet_spec(*subnet).and_then(|requested| requested.range);
             let gateway = network.gateway(*subnet);
-            let reserved = network.asked(*subnet).into_iter().flat_map(|it| &it.reserved);
+            let reserved = network.subnet_spec(*subnet).into_iter().flat_map(|it| &it.reserved);
             Self {
                 subnet: subnet.to_string(),
                 ip_range: range.map(|range| range.to_string()).unwrap_or_default(),

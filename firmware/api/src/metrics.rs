@@ -12,7 +12,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 use bramble_control::{Control, metrics};
 use serde_json::{Value, json};
 
@@ -73,7 +73,7 @@ async fn of_containers(control: &Control) -> Vec<Metric> {
         "Containers on this node by state.",
     );
     for (state, count) in [("running", running), ("paused", paused), ("stopped", stopped)] {
-        states.add(&[("state", state)], whole(count as u64));
+        states.add(&[("state", state)], to_f64(count as u64));
     }
     let mut metrics = containers::metrics::metrics(control).await;
     metrics.push(states);

@@ -10,7 +10,7 @@ use crate::{ClusterState, Timestamp};
 pub const DASHBOARD_PORT: u16 = 7_443;
 
 /// How long after bootstrap or a boot a visitor may set the first admin password.
-pub const FIRST_VISIT: Duration = Duration::from_secs(3_600);
+pub const FIRST_VISIT_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// A password hash: PBKDF2 with HMAC-SHA-256.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +62,7 @@ impl ClusterState {
         let bootstrapped_at = self.cluster().map(|cluster| cluster.created_at);
         self.admin_password.is_none()
             && bootstrapped_at
-                .is_some_and(|bootstrapped_at| now.since(bootstrapped_at) < FIRST_VISIT)
+                .is_some_and(|bootstrapped_at| now.since(bootstrapped_at) < FIRST_VISIT_WINDOW)
     }
 }
 

@@ -53,7 +53,7 @@ impl ClusterState {
             if index < limits::COMMANDS {
                 self.apply_command(command, stamp)
             } else {
-                Err(Rejection::over("commands in one log entry", limits::COMMANDS))
+                Err(Rejection::over_limit("commands in one log entry", limits::COMMANDS))
             }
         });
         outcomes.collect()
@@ -114,8 +114,8 @@ impl ClusterState {
             Command::ActivateAfterUpdate { id } => self.activate_after_update(*id, stamp),
             Command::AddCredential(credential) => self.add_credential(credential, stamp),
             Command::RemoveCredential { id } => self.remove_credential(*id),
-            Command::SetAdminPassword { password, is_visitors } => {
-                self.set_admin_password(password, *is_visitors, stamp)
+            Command::SetAdminPassword { password, is_unauthenticated } => {
+                self.set_admin_password(password, *is_unauthenticated, stamp)
             }
             Command::SwapAdminPassword(expected, password) => {
                 if self.admin_password() != expected.as_deref() {
@@ -140,7 +140,7 @@ impl ClusterState {
                 self.update_secret_or_config(*id, *version, spec, stamp)
             }
             Command::RemoveSecretOrConfig { id } => self.remove_secret_or_config(*id),
-            Command::LetNodeGo { id } => self.mark_node_left(*id, stamp),
+            Command::MarkNodeLeft { id } => self.mark_node_left(*id, stamp),
             Command::MoveVolumes { names, from, to, planned_at } => {
                 self.move_volumes(names, (*from, *to), *planned_at, stamp)
             }
@@ -226,13 +226,13 @@ impl ClusterState {
     fn set_admin_password(
         &mut self,
         password: &PasswordHash,
-        is_visitors: bool,
+        is_unauthenticated: bool,
         stamp: Stamp,
     ) -> Outcome {
         if self.cluster.is_none() {
             return Err(no_cluster());
         }
-        if is_visitors && !self.is_first_visit(stamp.at) {
+        if is_unauthenticated && !self.is_first_visit(stamp.at) {
             let reason = match self.admin_password {
                 Some(_) => "a password is already set",
                 None => "it can be set without signing in only during the cluster's first hour",

@@ -55,7 +55,8 @@ pub struct AssignmentChange {
     /// Added and changed tasks, each with an empty spec.
     pub tasks: Vec<ChangedTask>,
     /// Removed tasks.
-    pub gone: BTreeSet<TaskId>,
+    #[serde(rename = "gone")]
+    pub removed: BTreeSet<TaskId>,
     /// Changes to secrets and configs.
     #[serde(rename = "documents")]
     pub secrets_and_configs: Delta<SecretOrConfigRevision, AssignedSecretOrConfig>,
@@ -89,24 +90,24 @@ impl Assignment {
         };
         let mut old: BTreeMap<TaskId, &AssignedTask> =
             before.into_iter().flat_map(|it| &it.tasks).map(|task| (task.id, task)).collect();
-        let nothing = Arc::<TaskSpec>::default();
+        let empty = Arc::<TaskSpec>::default();
         for task in &self.tasks {
             let old = old.remove(&task.id);
             if old == Some(task) {
                 continue;
             }
-            let has_same = old.is_some_and(|old| old.spec == task.spec);
-            let spec = (!has_same).then(|| {
+            let has_same_spec = old.is_some_and(|old| old.spec == task.spec);
+            let spec = (!has_same_spec).then(|| {
                 let known = change.specs.iter().position(|spec| *spec == task.spec);
                 known.unwrap_or_else(|| {
                     change.specs.push(Arc::clone(&task.spec));
                     change.specs.len() - 1
                 })
             });
-            let task = AssignedTask { spec: Arc::clone(&nothing), ..task.clone() };
+            let task = AssignedTask { spec: Arc::clone(&empty), ..task.clone() };
             change.tasks.push(ChangedTask { task, spec });
         }
-        change.gone = old.into_keys().collect();
+        change.removed = old.into_keys().collect();
         change
     }
 
@@ -118,13 +119,13 @@ impl Assignment {
             to,
             specs,
             tasks,
-            gone,
-            secrets_and_configs: news,
+            removed,
+            secrets_and_configs: secret_changes,
             pinned: pins,
         } = change;
         let mut secrets_and_configs =
             if from.is_some() { self.secrets_and_configs.clone() } else { BTreeMap::new() };
-        news.apply(&mut secrets_and_configs);
+        secret_changes.apply(&mut secrets_and_configs);
         let mut pinned = if from.is_some() { self.pinned.clone() } else { BTreeMap::new() };
         pins.apply(&mut pinned);
         let mut known: BTreeMap<TaskId, AssignedTask> = match from {
@@ -134,10 +135,10 @@ impl Assignment {
             }
             Some(_) => return None,
         };
-        known.retain(|id, _| !gone.contains(id));
+        known.retain(|id, _| !removed.contains(id));
         for ChangedTask { task, spec } in tasks {
             let spec = match spec {
-                Some(place) => specs.get(place),
+                Some(index) => specs.get(index),
                 None => known.get(&task.id).map(|old| &old.spec),
             };
             let spec = Arc::clone(spec?);
@@ -226,7 +227,8 @@ pub struct Attachment {
     /// The network's subnet.
     pub subnet: Subnet,
     /// Whether egress traffic uses this network.
-    pub has_way_out: bool,
+    #[serde(rename = "has_way_out")]
+    pub has_egress: bool,
 }
 
 /// A container's interface on a macvlan or ipvlan network.

@@ -20,7 +20,8 @@ pub struct AttachedContainer {
     /// The Docker container ID.
     pub container: String,
     /// The requested network attachments.
-    pub places: Vec<OverlayAttachment>,
+    #[serde(rename = "places")]
+    pub attachments: Vec<OverlayAttachment>,
     /// All its allocated addresses.
     pub addresses: Vec<Address>,
     /// The address allocation error, or empty.
@@ -42,6 +43,9 @@ pub struct OverlayAttachment {
 impl AttachedContainer {
     /// The container's name.
     pub fn name(&self) -> &str {
-        self.places.iter().find_map(|place| place.names.first()).map_or("", String::as_str)
+        self.attachments
+            .iter()
+            .find_map(|attachment| attachment.names.first())
+            .map_or("", String::as_str)
     }
 }

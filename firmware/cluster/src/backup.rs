@@ -33,7 +33,7 @@ pub const BACKUP_TIMEOUT_LABEL: &str = "bramble.backup.timeout";
 pub const RESTORED_FROM_LABEL: &str = "bramble.restored-from";
 
 /// The default number of backups to keep.
-const KEEP: usize = 7;
+const KEEP_DEFAULT: usize = 7;
 /// The maximum number of backups to keep.
 const KEEP_MAX: usize = 1_000;
 
@@ -105,7 +105,7 @@ impl BackupRule {
                 format!("`{target}` is not a backup target: expected /DIR or [NODE/]VOLUME:[DIR]");
             Rejection::invalid(BACKUP_TARGET_LABEL, reason)
         })?;
-        let keep = labels.get(BACKUP_KEEP_LABEL).map_or(Ok(KEEP), |text| {
+        let keep = labels.get(BACKUP_KEEP_LABEL).map_or(Ok(KEEP_DEFAULT), |text| {
             let keep = text.parse().ok().filter(|keep| (1..=KEEP_MAX).contains(keep));
             let reason = || format!("`{text}` is not a number from 1 to {KEEP_MAX}");
             keep.ok_or_else(|| Rejection::invalid(BACKUP_KEEP_LABEL, reason()))
@@ -138,10 +138,10 @@ impl BackupTarget {
         if text.starts_with('/') {
             return is_inside(text).then(|| Self::Directory(text.to_owned()));
         }
-        let (place, directory) = text.split_once(':')?;
-        let (node, name) = match place.split_once('/') {
+        let (volume, directory) = text.split_once(':')?;
+        let (node, name) = match volume.split_once('/') {
             Some((node, name)) => (Some(node), name),
-            None => (None, place),
+            None => (None, volume),
         };
         let is_named = !name.is_empty() && !name.contains('/') && node != Some("");
         (is_named && is_inside(directory)).then(|| Self::Volume {
@@ -179,10 +179,10 @@ mod tests {
         let daily = (BACKUP_LABEL, "@daily");
         for target in ["/mnt/usb", "usb:", "nas:home/db", "pi-2/backups:"] {
             let rule = rule(&[daily, (BACKUP_TARGET_LABEL, target)]).unwrap().unwrap();
-            assert_eq!((rule.target.to_string().as_str(), rule.keep), (target, KEEP));
+            assert_eq!((rule.target.to_string().as_str(), rule.keep), (target, KEEP_DEFAULT));
         }
-        let kept = rule(&[daily, (BACKUP_TARGET_LABEL, "/b"), (BACKUP_KEEP_LABEL, "30")]);
-        assert_eq!(kept.unwrap().unwrap().keep, 30);
+        let with_limit = rule(&[daily, (BACKUP_TARGET_LABEL, "/b"), (BACKUP_KEEP_LABEL, "30")]);
+        assert_eq!(with_limit.unwrap().unwrap().keep, 30);
     }
 
     #[test]

@@ -49,7 +49,9 @@ impl<'state, T> Change<'state, T> {
     pub fn became<P: PartialEq>(&self, part: impl Fn(&T) -> P) -> Option<P> {
         match self {
             Self::Created(object) => Some(part(object)),
-            Self::Updated { before, after } => Some(part(after)).filter(|now| *now != part(before)),
+            Self::Updated { before, after } => {
+                Some(part(after)).filter(|value| *value != part(before))
+            }
             Self::Removed(_) => None,
         }
     }
@@ -84,18 +86,18 @@ fn compare<'state, Id: Ord, T: Eq>(
     before: &'state Objects<Id, T>,
     after: &'state Objects<Id, T>,
 ) -> Vec<Change<'state, T>> {
-    let (mut there, mut gone) = (Vec::new(), Vec::new());
+    let (mut changes, mut removed) = (Vec::new(), Vec::new());
     for difference in before.diff(after) {
         match difference {
-            DiffItem::Add(_, after) => there.push(Change::Created(&**after)),
+            DiffItem::Add(_, after) => changes.push(Change::Created(&**after)),
             DiffItem::Update { old: (_, before), new: (_, after) } => {
-                there.push(Change::Updated { before, after });
+                changes.push(Change::Updated { before, after });
             }
-            DiffItem::Remove(_, before) => gone.push(Change::Removed(&**before)),
+            DiffItem::Remove(_, before) => removed.push(Change::Removed(&**before)),
         }
     }
-    there.append(&mut gone);
-    there
+    changes.append(&mut removed);
+    changes
 }
 
 #[cfg(test)]
@@ -118,9 +120,9 @@ mod tests {
                     None => after.remove(&id),
                 };
             }
-            let mut told: Vec<u16> = compare(&before, &after).iter().map(|it| it.object().0).collect();
-            told.sort_unstable();
-            assert!(told.into_iter().eq((0..2_000).filter(|id| before.get(id) != after.get(id))));
+            let mut changed: Vec<u16> = compare(&before, &after).iter().map(|it| it.object().0).collect();
+            changed.sort_unstable();
+            assert!(changed.into_iter().eq((0..2_000).filter(|id| before.get(id) != after.get(id))));
         }
     }
 

@@ -47,7 +47,8 @@ pub struct ClusterSpec {
     #[serde(rename = "shared_address")]
     pub floating_ip: Option<IpAddr>,
     /// Whether `docker swarm init` created the cluster. It then counts as in use even while empty.
-    pub is_by_hand: bool,
+    #[serde(rename = "is_by_hand")]
+    pub is_manually_initialized: bool,
     /// The lifetime of node certificates; `None` means 30 days.
     pub certificate_lifetime: Option<Duration>,
     /// Docker-specific settings, by their path in the swarm object. Bramble only echoes them back.
@@ -72,7 +73,7 @@ impl Default for ClusterSpec {
             address_pools: Vec::new(),
             subnet_prefix: 0,
             floating_ip: None,
-            is_by_hand: false,
+            is_manually_initialized: false,
             certificate_lifetime: None,
             docker_settings: Labels::new(),
             key: None,

@@ -211,7 +211,8 @@ pub enum Command {
         password: PasswordHash,
         /// Whether an unauthenticated visitor set it, which only a new cluster without a password
         /// allows.
-        is_visitors: bool,
+        #[serde(rename = "is_visitors")]
+        is_unauthenticated: bool,
     },
     /// Creates a network.
     CreateNetwork {
@@ -274,7 +275,8 @@ pub enum Command {
         id: SecretOrConfigId,
     },
     /// Records that a node left the cluster. It stays listed as down until it is removed.
-    LetNodeGo {
+    #[serde(rename = "LetNodeGo")]
+    MarkNodeLeft {
         /// The node's ID.
         id: NodeId,
     },

@@ -10,12 +10,13 @@ pub struct Delta<K: Ord, V> {
     /// Added and changed entries.
     pub put: BTreeMap<K, V>,
     /// Removed keys.
-    pub gone: BTreeSet<K>,
+    #[serde(rename = "gone")]
+    pub removed: BTreeSet<K>,
 }
 
 impl<K: Ord, V> Default for Delta<K, V> {
     fn default() -> Self {
-        Self { put: BTreeMap::new(), gone: BTreeSet::new() }
+        Self { put: BTreeMap::new(), removed: BTreeSet::new() }
     }
 }
 
@@ -23,16 +24,16 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Delta<K, V> {
     /// Computes the delta between two maps.
     pub fn between(before: &BTreeMap<K, V>, after: &BTreeMap<K, V>) -> Self {
         let put = after.iter().filter(|(key, value)| before.get(key) != Some(value));
-        let gone = before.keys().filter(|key| !after.contains_key(key));
+        let removed = before.keys().filter(|key| !after.contains_key(key));
         Self {
             put: put.map(|(key, value)| (key.clone(), value.clone())).collect(),
-            gone: gone.cloned().collect(),
+            removed: removed.cloned().collect(),
         }
     }
 
     /// Applies the delta in place.
     pub fn apply(&self, list: &mut BTreeMap<K, V>) {
-        list.retain(|key, _| !self.gone.contains(key));
+        list.retain(|key, _| !self.removed.contains(key));
         list.extend(self.put.iter().map(|(key, value)| (key.clone(), value.clone())));
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub const DEVICES_LABEL: &str = "bramble.devices";
 
 /// The default device permissions: read, write and `mknod`.
-const ACCESS: &str = "rwm";
+const DEFAULT_ACCESS: &str = "rwm";
 
 /// Name prefixes under `/dev` that exist on every node. They are not reported and do not constrain
 /// placement.
@@ -103,7 +103,7 @@ impl NodeDevice {
 
 impl UsbDevice {
     /// Whether a device matches this selector.
-    fn is_met_by(&self, device: &Self) -> bool {
+    fn matches(&self, device: &Self) -> bool {
         (self.vendor, self.product) == (device.vendor, device.product)
             && (self.serial.is_empty() || self.serial == device.serial)
     }
@@ -114,35 +114,35 @@ impl DeviceSource {
     pub fn find<'a>(&'a self, devices: &'a [NodeDevice]) -> Option<&'a str> {
         match self {
             Self::Path(path) => {
-                let is_it = |device: &&NodeDevice| {
-                    let is_below = |whole: &str| {
-                        whole.strip_prefix(path.as_str()).is_some_and(|rest| {
+                let is_match = |device: &&NodeDevice| {
+                    let is_below = |full_path: &str| {
+                        full_path.strip_prefix(path.as_str()).is_some_and(|rest| {
                             rest.is_empty() || rest.starts_with('/') || path.ends_with('/')
                         })
                     };
                     is_below(&device.path) || device.names.iter().any(|name| is_below(name))
                 };
-                let device = devices.iter().find(is_it);
+                let device = devices.iter().find(is_match);
                 let known = device.map(|device| {
                     let is_name = device.names.iter().any(|name| name == path);
                     if is_name { device.path.as_str() } else { path.as_str() }
                 });
                 known.or_else(|| NodeDevice::is_standard_device(path).then_some(path.as_str()))
             }
-            Self::Usb(wanted) => {
-                let is_it = |device: &&NodeDevice| {
-                    device.usb.as_ref().is_some_and(|usb| wanted.is_met_by(usb))
+            Self::Usb(selector) => {
+                let is_match = |device: &&NodeDevice| {
+                    device.usb.as_ref().is_some_and(|usb| selector.matches(usb))
                 };
                 // Prefer the class device to the raw bus device that every USB device also has.
                 let is_bus = |device: &&NodeDevice| device.path.starts_with("/dev/bus/");
-                let found = devices.iter().filter(is_it);
+                let found = devices.iter().filter(is_match);
                 found.min_by_key(|device| (is_bus(device), &device.path)).map(|it| it.path.as_str())
             }
         }
     }
 
     /// Whether it is available on a node with these devices.
-    pub fn is_at(&self, devices: &[NodeDevice]) -> bool {
+    pub fn is_present_in(&self, devices: &[NodeDevice]) -> bool {
         self.find(devices).is_some()
     }
 }
@@ -173,9 +173,9 @@ impl FromStr for DeviceSource {
             let is_number = digits.len() == 4 && digits.bytes().all(|it| it.is_ascii_hexdigit());
             is_number.then(|| u16::from_str_radix(digits, 16).ok()).flatten()
         };
-        let both =
+        let ids =
             numbers.split_once(':').map(|(vendor, product)| (number(vendor), number(product)));
-        let Some((Some(vendor), Some(product))) = both else { return Err(error()) };
+        let Some((Some(vendor), Some(product))) = ids else { return Err(error()) };
         Ok(Self::Usb(UsbDevice { vendor, product, serial: serial.to_owned() }))
     }
 }
@@ -188,9 +188,9 @@ impl FromStr for DeviceUse {
     fn from_str(text: &str) -> Result<Self, ParseDeviceError> {
         let error = || ParseDeviceError(text.to_owned());
         let is_access =
-            |word: &&str| !word.is_empty() && word.bytes().all(|it| b"rwm".contains(&it));
-        let last = text.rsplit_once(':').filter(|(_, word)| is_access(word));
-        let (named, access) = last.unwrap_or((text, ACCESS));
+            |suffix: &&str| !suffix.is_empty() && suffix.bytes().all(|it| b"rwm".contains(&it));
+        let last = text.rsplit_once(':').filter(|(_, suffix)| is_access(suffix));
+        let (named, access) = last.unwrap_or((text, DEFAULT_ACCESS));
         let (source, target) = match named.rfind(":/") {
             Some(colon) => (&named[..colon], &named[colon + 1..]),
             None => (named, ""),
@@ -213,7 +213,7 @@ mod tests {
         text.parse()
     }
 
-    fn stick(path: &str, serial: &str) -> NodeDevice {
+    fn usb_device(path: &str, serial: &str) -> NodeDevice {
         let usb = UsbDevice { vendor: 0x10c4, product: 0xea60, serial: serial.to_owned() };
         let names = vec![format!("/dev/serial/by-id/usb-Silicon:Labs_{serial}-if00-port0")];
         NodeDevice { path: path.to_owned(), names, usb: Some(usb) }
@@ -221,22 +221,22 @@ mod tests {
 
     #[test]
     fn devices_parse_as_docker_paths_or_usb_ids() {
-        let it = read("/dev/ttyUSB0").expect("a device");
+        let device = read("/dev/ttyUSB0").expect("a device");
         assert_eq!(
-            (it.source.to_string().as_str(), &*it.target, &*it.access),
+            (device.source.to_string().as_str(), &*device.target, &*device.access),
             ("/dev/ttyUSB0", "", "rwm")
         );
-        let it = read("/dev/a:/dev/b:r").expect("a device");
+        let device = read("/dev/a:/dev/b:r").expect("a device");
         assert_eq!(
-            (it.source.to_string().as_str(), &*it.target, &*it.access),
+            (device.source.to_string().as_str(), &*device.target, &*device.access),
             ("/dev/a", "/dev/b", "r")
         );
-        let it = read("usb:10C4:ea60/0001:/dev/zigbee:rw").expect("a device");
-        assert_eq!(it.source.to_string(), "usb:10c4:ea60/0001");
-        assert_eq!((&*it.target, &*it.access), ("/dev/zigbee", "rw"));
-        let it = read("/dev/serial/by-id/usb-Silicon:Labs_1-if00:/dev/tty9").expect("a device");
-        assert_eq!(it.source.to_string(), "/dev/serial/by-id/usb-Silicon:Labs_1-if00");
-        for wrong in [
+        let device = read("usb:10C4:ea60/0001:/dev/zigbee:rw").expect("a device");
+        assert_eq!(device.source.to_string(), "usb:10c4:ea60/0001");
+        assert_eq!((&*device.target, &*device.access), ("/dev/zigbee", "rw"));
+        let device = read("/dev/serial/by-id/usb-Silicon:Labs_1-if00:/dev/tty9").expect("a device");
+        assert_eq!(device.source.to_string(), "/dev/serial/by-id/usb-Silicon:Labs_1-if00");
+        for invalid in [
             "",
             "ttyUSB0",
             "/etc/passwd",
@@ -247,14 +247,14 @@ mod tests {
             "/dev/a:/etc/b",
             "/dev/a:/dev/../b",
         ] {
-            assert!(read(wrong).is_err(), "{wrong}");
+            assert!(read(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn a_usb_device_is_found_by_id_at_any_path() {
-        let bus = NodeDevice { path: "/dev/bus/usb/001/004".to_owned(), ..stick("", "7") };
-        let devices = [bus, stick("/dev/ttyUSB1", "7"), stick("/dev/ttyUSB0", "8")];
+        let bus = NodeDevice { path: "/dev/bus/usb/001/004".to_owned(), ..usb_device("", "7") };
+        let devices = [bus, usb_device("/dev/ttyUSB1", "7"), usb_device("/dev/ttyUSB0", "8")];
         let find = |text: &str| {
             let source: DeviceSource = text.parse().expect("a device");
             source.find(&devices).map(str::to_owned)

@@ -84,14 +84,20 @@ impl DiskSpec {
         let texts = [("path", &self.path), ("source", &self.source), ("options", &self.options)];
         for (field, text) in texts {
             if text.len() > limits::LABEL_BYTES {
-                return Err(Rejection::over(format!("bytes in the {field}"), limits::LABEL_BYTES));
+                return Err(Rejection::over_limit(
+                    format!("bytes in the {field}"),
+                    limits::LABEL_BYTES,
+                ));
             }
             if text.contains(char::is_control) {
                 return Err(Rejection::invalid(field, "must not contain control characters"));
             }
         }
         if self.password.len() > limits::SHARE_PASSWORD_BYTES {
-            return Err(Rejection::over("bytes in the password", limits::SHARE_PASSWORD_BYTES));
+            return Err(Rejection::over_limit(
+                "bytes in the password",
+                limits::SHARE_PASSWORD_BYTES,
+            ));
         }
         if self.path != normalize_path(&self.path)
             || self.path.contains(':')
@@ -121,9 +127,9 @@ impl Mount {
 impl Node {
     /// Whether it has reported this version of a disk as mounted.
     pub fn has_mounted(&self, name: &str, disk: &DiskSpec) -> bool {
-        let (label, wanted) =
+        let (label, desired) =
             (self.description.engine_labels.get(DISKS_LABEL), disk.mount_name(name));
-        label.is_some_and(|label| label.split(',').any(|mounted| mounted == wanted))
+        label.is_some_and(|label| label.split(',').any(|mounted| mounted == desired))
     }
 }
 

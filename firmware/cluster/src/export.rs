@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     ClusterBackup, ClusterContent, ClusterSpec, ClusterState, Command, DRAINED_LABEL, Entry,
     Labels, Objects, Protection, Service, ServiceMode, Task, Timestamp, Volume, VolumeCommand,
-    VolumeState, snapshot::written_task::WrittenTask,
+    VolumeState, snapshot::stored_task::StoredTask,
 };
 
 impl ClusterState {
@@ -142,11 +142,11 @@ impl ClusterState {
         all
     }
 
-    fn finished_job_tasks(&self) -> Vec<WrittenTask> {
+    fn finished_job_tasks(&self) -> Vec<StoredTask> {
         let is_job = |it: &&Arc<Service>| matches!(it.spec.mode, ServiceMode::ReplicatedJob { .. });
         let tasks = self.services().values().filter(is_job).flat_map(|job| self.tasks_of(job.id));
         let finished = tasks.filter(|task| task.status.state.is_terminal());
-        finished.map(|task: &Arc<Task>| WrittenTask::of(task, Arc::clone(&task.spec))).collect()
+        finished.map(|task: &Arc<Task>| StoredTask::of(task, Arc::clone(&task.spec))).collect()
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     ClusterState, Command, Node, NodeId, OffsiteCommand, OsRolloutCommand, PrefetchCommand,
     ReplicationCommand, ReplicationStep, ServiceId, StackOwner, StatusReason, VolumeCommand,
     VolumeId,
-    format::{self, Used},
+    format::{self, SchemaUsage},
     ingress::IngressCommand,
     notifications::NotificationCommand,
     operation::OperationCommand,
@@ -221,7 +221,7 @@ impl ClusterState {
     }
 
     /// The members whose release does not support `used`, or that have announced no vocabulary.
-    pub fn members_lacking<'a>(&'a self, used: &Used) -> impl Iterator<Item = &'a Node> {
+    pub fn members_lacking<'a>(&'a self, used: &SchemaUsage) -> impl Iterator<Item = &'a Node> {
         let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
         members.filter(|node| node.description.capabilities.lacks(used).is_some())
     }

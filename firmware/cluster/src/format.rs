@@ -16,7 +16,7 @@
 //!   is used.
 //! - Fields and variants are append-only; a test pins the existing encodings.
 //!
-//! [`decode`] skips unknown fields, which suits node descriptions. [`decode_whole`] rejects them,
+//! [`decode`] skips unknown fields, which suits node descriptions. [`decode_strict`] rejects them,
 //! which suits replicated state. [`SchemaCapabilities`] predicts which nodes would reject a value.
 
 mod capabilities;
@@ -27,7 +27,7 @@ mod survey;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    capabilities::{SchemaCapabilities, Unknown, Used},
+    capabilities::{SchemaCapabilities, SchemaUsage, Unknown},
     survey::survey,
 };
 use self::{decoder::Decoder, encoder::Encoder};
@@ -77,8 +77,8 @@ fn try_encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, FormatError> 
 ///
 /// # Panics
 /// As [`encode`].
-pub fn used<T: Serialize + ?Sized>(value: &T) -> Used {
-    let mut encoder = Encoder { used: Some(Used::default()), ..Encoder::default() };
+pub fn used<T: Serialize + ?Sized>(value: &T) -> SchemaUsage {
+    let mut encoder = Encoder { used: Some(SchemaUsage::default()), ..Encoder::default() };
     value.serialize(&mut encoder).expect("plain data can be encoded");
     encoder.used.unwrap_or_default()
 }
@@ -88,15 +88,15 @@ pub fn used<T: Serialize + ?Sized>(value: &T) -> Used {
 /// # Errors
 /// If the input is corrupt or has an unknown variant.
 pub fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FormatError> {
-    Decoder::new(bytes, false).whole()
+    Decoder::new(bytes, false).decode_all()
 }
 
 /// Decodes a value strictly.
 ///
 /// # Errors
 /// If the input is corrupt or has an unknown field or variant.
-pub fn decode_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FormatError> {
-    Decoder::new(bytes, true).whole()
+pub fn decode_strict<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, FormatError> {
+    Decoder::new(bytes, true).decode_all()
 }
 
 /// Decodes a value from the start of postcard bytes, and returns it with the remaining bytes.
@@ -142,9 +142,9 @@ macro_rules! embedded {
 }
 
 embedded!(
-    /// Rejects unknown fields; see [`decode_whole`].
+    /// Rejects unknown fields; see [`decode_strict`].
     embedded_whole,
-    super::decode_whole
+    super::decode_strict
 );
 embedded!(
     /// Skips the fields that this firmware does not know; see [`decode`].

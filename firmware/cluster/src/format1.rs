@@ -54,7 +54,7 @@ impl State {
             let mut task = Task::clone(task);
             use_host_network(&mut Arc::make_mut(&mut task.origin).spec);
             state.put_task(task);
-            state.remember_volumes(*id);
+            state.record_volume_location(*id);
         }
         state
     }

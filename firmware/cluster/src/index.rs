@@ -54,7 +54,7 @@ impl Index {
     }
 
     /// Updates the indexes for an added, changed or removed task. Unchanged parts stay shared.
-    pub(crate) fn follow(&mut self, before: Option<&Task>, after: Option<&Task>) {
+    pub(crate) fn update_task(&mut self, before: Option<&Task>, after: Option<&Task>) {
         let slot = |task: &Task| {
             let (first, number) = split_slot(task.slot);
             ((task.service, first), (number, task.id))
@@ -63,7 +63,7 @@ impl Index {
         let node = |task: Option<&Task>| Some((task?.node?, task?.id));
         self.by_node.replace(node(before).into_iter(), node(after).into_iter());
         let [before, after] = [before, after].map(|task| task.filter(|task| task.is_alive()));
-        self.readdress(
+        self.replace_addresses(
             before.map_or(&[], |it| &it.addresses),
             after.map_or(&[], |it| &it.addresses),
         );
@@ -74,7 +74,7 @@ impl Index {
     }
 
     /// Replaces an object's addresses in the index.
-    pub(crate) fn readdress(&mut self, before: &[Address], after: &[Address]) {
+    pub(crate) fn replace_addresses(&mut self, before: &[Address], after: &[Address]) {
         self.addresses.replace(before.iter().map(split_address), after.iter().map(split_address));
     }
 

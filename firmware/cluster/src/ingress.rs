@@ -175,8 +175,8 @@ impl ClusterState {
 
     /// The nodes on which the proxy is serving.
     pub fn proxy_nodes(&self) -> BTreeSet<NodeId> {
-        let wanted = self.tasks_of(PROXY_SERVICE).filter(|it| it.desired == DesiredState::Running);
-        wanted.filter(|task| self.runs(task)).filter_map(|task| task.node).collect()
+        let desired = self.tasks_of(PROXY_SERVICE).filter(|it| it.desired == DesiredState::Running);
+        desired.filter(|task| self.runs(task)).filter_map(|task| task.node).collect()
     }
 
     /// Whether the proxy's service or configuration may differ between two states. It takes time

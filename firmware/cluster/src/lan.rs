@@ -43,7 +43,7 @@ impl Lan {
         for node in nodes.into_iter().filter(|node| !node.is_witness) {
             subnets.extend(node.networks.iter().copied().filter(|subnet| {
                 let is_site = !subnet.is_ipv4() && subnet.prefix() >= SITE_PREFIX;
-                is_site && !private.iter().any(|range| range.holds(*subnet))
+                is_site && !private.iter().any(|range| range.contains_subnet(*subnet))
             }));
             routers.extend(node.gateways.iter().copied());
         }

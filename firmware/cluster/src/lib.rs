@@ -110,7 +110,7 @@ mod volume;
 mod volume_queries;
 mod witness;
 
-pub use admin::{DASHBOARD_PORT, FIRST_VISIT, PasswordHash};
+pub use admin::{DASHBOARD_PORT, FIRST_VISIT_WINDOW, PasswordHash};
 pub use assignment::{
     AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Gate, Generation,
     LanInterface, Peer, PinnedSlot, PinnedSlots, TaskReport,
@@ -146,9 +146,9 @@ pub use ids::{
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
 pub use lan::Lan;
-pub use local_volume::{VOLUME_LABEL, VolumePlace};
+pub use local_volume::{VOLUME_LABEL, VolumeLocation};
 pub use mapped_ingress::MappedIngress;
-pub use metric::{Metric, MetricKind, Sample, whole};
+pub use metric::{Metric, MetricKind, Sample, to_f64};
 pub use network::{
     Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
 };
@@ -165,7 +165,7 @@ pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, Off
 pub use os_rollout::{
     AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
-pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
+pub use own_registry::{REGISTRY_PORT, RESERVED_REGISTRY_PORT};
 pub use prefetch::{
     Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
 };

@@ -124,6 +124,6 @@ pub const TASK_HISTORY_DEFAULT: u32 = 5;
 pub const TASK_HISTORY: u32 = 100;
 
 /// Truncates a message to the limit at a character boundary.
-pub(crate) fn bounded(text: &str) -> &str {
+pub(crate) fn truncated(text: &str) -> &str {
     &text[..text.floor_char_boundary(MESSAGE_BYTES)]
 }

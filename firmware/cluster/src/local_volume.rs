@@ -18,7 +18,8 @@ pub const VOLUME_LABEL: &str = "bramble.volume";
 
 /// The location of a replica's local volumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VolumePlace {
+#[serde(rename = "VolumePlace")]
+pub struct VolumeLocation {
     /// The node on which its container last ran.
     pub node: NodeId,
     /// The entry that created that task.
@@ -69,25 +70,25 @@ impl Service {
         self.spec.task.local_volume()?;
         match slot {
             Slot::Node(node) => Some(node),
-            Slot::Replica(_) => self.volumes.get(&slot).map(|place| place.node),
+            Slot::Replica(_) => self.volumes.get(&slot).map(|location| location.node),
         }
     }
 }
 
 impl ClusterState {
     /// Records the location of a slot's local volumes once its task's container has run.
-    pub(crate) fn remember_volumes(&mut self, id: TaskId) {
+    pub(crate) fn record_volume_location(&mut self, id: TaskId) {
         let Some(task) = self.task(id).filter(|_| !self.volumes.is_tracked()) else { return };
         let has_run = task.started_at.is_some() || task.status.exit_code.is_some();
         let (Slot::Replica(_), Some(node)) = (task.slot, task.node) else { return };
         let Some(service) = self.service(task.service) else { return };
-        let place = VolumePlace { node, created: task.created };
+        let location = VolumeLocation { node, created: task.created };
         // A returning node's report may predate a task that has since run elsewhere.
-        let is_news =
-            service.volumes.get(&task.slot).is_none_or(|known| known.created < place.created);
-        if has_run && is_news && task.spec.local_volume().is_some() {
+        let is_newer =
+            service.volumes.get(&task.slot).is_none_or(|known| known.created < location.created);
+        if has_run && is_newer && task.spec.local_volume().is_some() {
             let mut service = service.clone();
-            service.volumes.insert(task.slot, place);
+            service.volumes.insert(task.slot, location);
             self.services.put(service);
         }
     }
@@ -103,7 +104,7 @@ mod tests {
         let is_local = |kind: &str| {
             let (name, labels) = ("films".to_owned(), Labels::new());
             let options = Labels::from([("type".to_owned(), kind.to_owned())]);
-            let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+            let kind = MountKind::Volume { name, labels, no_copy: false, options };
             let mut spec = TaskSpec::default();
             let mount = Mount { kind, target: "/data".to_owned(), is_read_only: true };
             spec.container.mounts.push(mount);

@@ -73,6 +73,6 @@ impl Metric {
 
 /// Converts an integer to a sample value.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-pub const fn whole(number: u64) -> f64 {
+pub const fn to_f64(number: u64) -> f64 {
     number as f64
 }

@@ -117,13 +117,15 @@ impl Network {
     }
 
     /// The requested configuration of a subnet.
-    pub fn asked(&self, subnet: Subnet) -> Option<&SubnetSpec> {
-        self.spec.subnets.iter().find(|asked| asked.subnet == subnet)
+    pub fn subnet_spec(&self, subnet: Subnet) -> Option<&SubnetSpec> {
+        self.spec.subnets.iter().find(|requested| requested.subnet == subnet)
     }
 
     /// The gateway address, which is never allocated.
     pub fn gateway(&self, subnet: Subnet) -> Option<IpAddr> {
-        self.asked(subnet).and_then(|asked| asked.gateway).or_else(|| subnet.address(1))
+        self.subnet_spec(subnet)
+            .and_then(|requested| requested.gateway)
+            .or_else(|| subnet.address(1))
     }
 }
 

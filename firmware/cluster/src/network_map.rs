@@ -156,13 +156,15 @@ pub struct MappedAttachedContainer {
     /// Its node.
     pub node: NodeId,
     /// Its network attachments.
-    pub places: Vec<Attachment>,
+    #[serde(rename = "places")]
+    pub attachments: Vec<Attachment>,
     /// Its DNS names on each network.
     pub names: BTreeMap<NetworkId, Vec<String>>,
     /// The address allocation error, or empty.
     pub error: String,
     /// Whether its node is up.
-    pub is_there: bool,
+    #[serde(rename = "is_there")]
+    pub is_node_up: bool,
 }
 
 /// A delta between two network maps.
@@ -221,9 +223,9 @@ impl NetworkMap {
 
     /// Computes the delta from `before`, or a full map if it is `None`.
     pub fn change_from(&self, before: Option<&Self>) -> NetworkMapChange {
-        let nothing = Self::default();
+        let empty = Self::default();
         let from = before.map(|before| before.generation);
-        let before = before.unwrap_or(&nothing);
+        let before = before.unwrap_or(&empty);
         NetworkMapChange {
             from,
             to: self.generation,
@@ -280,7 +282,7 @@ impl NetworkMap {
     }
 
     /// The map without macvlan and ipvlan networks, from which the mesh is configured.
-    pub fn of_mesh(&self) -> Cow<'_, Self> {
+    pub fn mesh_only(&self) -> Cow<'_, Self> {
         let is_lan = |id: &NetworkId| self.networks.get(id).is_some_and(|it| it.driver.is_lan());
         if !self.networks.keys().any(is_lan) {
             return Cow::Borrowed(self);
@@ -300,8 +302,11 @@ impl NetworkMap {
             .values()
             .flat_map(|task| task.addresses.iter().map(|address| (task.node, *address)));
         let attached_containers = self.attached_containers.values().flat_map(|attached| {
-            let address = |place: &Attachment| Address { network: place.network, ip: place.ip };
-            attached.places.iter().map(move |place| (attached.node, address(place)))
+            let address = |attachment: &Attachment| Address {
+                network: attachment.network,
+                ip: attachment.ip,
+            };
+            attached.attachments.iter().map(move |attachment| (attached.node, address(attachment)))
         });
         tasks.chain(attached_containers)
     }
@@ -321,9 +326,9 @@ mod tests {
 
     #[test]
     fn deltas_set_and_clear_the_floating_ip() {
-        let map = |version, shared: Option<[u8; 4]>| NetworkMap {
+        let map = |version, floating_ip: Option<[u8; 4]>| NetworkMap {
             generation: Generation { term: 1, version: crate::Version(version) },
-            floating_ip: shared.map(IpAddr::from),
+            floating_ip: floating_ip.map(IpAddr::from),
             ..NetworkMap::default()
         };
         let maps = [
@@ -337,8 +342,8 @@ mod tests {
             let change = pair[1].change_from(Some(&pair[0]));
             let is_same = pair[0].floating_ip == pair[1].floating_ip;
             assert_eq!(change.is_empty(), is_same, "{pair:?}");
-            let told: NetworkMapChange = format::decode(&format::encode(&change)).unwrap();
-            assert_eq!(pair[0].changed(&told).as_ref(), Some(&pair[1]));
+            let decoded: NetworkMapChange = format::decode(&format::encode(&change)).unwrap();
+            assert_eq!(pair[0].changed(&decoded).as_ref(), Some(&pair[1]));
         }
     }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Digest, NodeDevice, NodeId, Subnet, Timestamp, Version,
-    format::{SchemaCapabilities, Unknown, Used},
+    format::{SchemaCapabilities, SchemaUsage, Unknown},
 };
 
 /// Key-value metadata.
@@ -41,7 +41,8 @@ pub struct Node {
     /// Whether it has left the cluster. It is listed as down until it is removed.
     pub has_left: bool,
     /// The entry that last changed its spec. Other changes do not make a spec update stale.
-    pub wanted_since: Version,
+    #[serde(rename = "wanted_since")]
+    pub spec_changed: Version,
     /// The host name that it reports, if the cluster has given it another; otherwise empty.
     pub configured_name: String,
 }
@@ -91,10 +92,10 @@ impl Node {
 
     /// A used field or variant that the node does not support, which blocks the proposal. Only
     /// ready nodes count.
-    pub fn lacks(&self, used: &Used) -> Option<Unknown> {
+    pub fn lacks(&self, used: &SchemaUsage) -> Option<Unknown> {
         let capabilities = &self.description.capabilities;
-        let is_asked = self.status.state == NodeState::Ready && !capabilities.is_empty();
-        is_asked.then(|| capabilities.lacks(used)).flatten()
+        let must_check = self.status.state == NodeState::Ready && !capabilities.is_empty();
+        must_check.then(|| capabilities.lacks(used)).flatten()
     }
 }
 

@@ -185,13 +185,13 @@ impl OsRollout {
         }
         self.nodes.extend(nodes);
         if self.nodes.len() > limits::NODES {
-            return Err(Rejection::over("nodes in an OS rollout", limits::NODES));
+            return Err(Rejection::over_limit("nodes in an OS rollout", limits::NODES));
         }
         Ok(self)
     }
 
     fn add_message(&mut self, entry: Version, message: &str) {
-        let message = limits::bounded(message);
+        let message = limits::truncated(message);
         if self.message() != message {
             self.messages.push((entry, message.to_owned()));
         }

@@ -8,32 +8,32 @@ use crate::{ClusterState, ImageName, NetworkMap, ParseImageNameError};
 /// The registry's port on every node, unless a service publishes it.
 pub const REGISTRY_PORT: u16 = 5000;
 /// The registry's reserved port, which is always available.
-pub const REGISTRY_PORT_ALWAYS: u16 = 7500;
+pub const RESERVED_REGISTRY_PORT: u16 = 7500;
 /// The canonical prefix of its image names.
-const OWN: &str = "localhost:5000";
+const CANONICAL_HOST: &str = "localhost:5000";
 /// Host names that are valid for any node.
 const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "bramble.local"];
 
 impl ImageName {
     /// The name of an image with this path and tag in the built-in registry.
     pub fn own(path: &str, tag: &str) -> Result<Self, ParseImageNameError> {
-        format!("{OWN}/{path}:{tag}").parse()
+        format!("{CANONICAL_HOST}/{path}:{tag}").parse()
     }
 
     /// Its path in the built-in registry; `None` for any other registry.
     pub fn own_path(&self) -> Option<&str> {
-        self.repository().strip_prefix(OWN)?.strip_prefix('/')
+        self.repository().strip_prefix(CANONICAL_HOST)?.strip_prefix('/')
     }
 }
 
 impl ClusterState {
     /// The canonical name in the built-in registry, if the name's registry is a node.
     pub fn own_image_name(&self, name: &ImageName) -> Option<ImageName> {
-        let shared = self.cluster().and_then(|cluster| cluster.spec.floating_ip);
+        let floating_ip = self.cluster().and_then(|cluster| cluster.spec.floating_ip);
         let endpoints = self.services().values().map(|service| &service.endpoint);
         let is_taken = endpoints.flat_map(|it| &it.ports).any(|it| it.published == REGISTRY_PORT);
         own_name(name, is_taken, |host| {
-            shared.is_some_and(|shared| is_address(host, shared))
+            floating_ip.is_some_and(|floating_ip| is_address(host, floating_ip))
                 || self.nodes().values().any(|node| {
                     let description = &node.description;
                     let mut addresses = description.addresses.iter().map(|it| it.ip());
@@ -50,7 +50,7 @@ impl NetworkMap {
         let mut ports = self.endpoints.values().flat_map(|endpoint| &endpoint.ports);
         let is_taken = ports.any(|port| port.published == REGISTRY_PORT);
         own_name(name, is_taken, |host| {
-            self.floating_ip.is_some_and(|shared| is_address(host, shared))
+            self.floating_ip.is_some_and(|floating_ip| is_address(host, floating_ip))
                 || self.nodes.values().any(|node| {
                     node.names().any(|name| is_hostname(host, name))
                         || node.addresses.iter().any(|it| is_address(host, it.ip()))
@@ -63,17 +63,17 @@ impl NetworkMap {
 fn own_name(name: &ImageName, is_taken: bool, is_node: impl Fn(&str) -> bool) -> Option<ImageName> {
     let (registry, path) = name.repository().split_once('/')?;
     let (host, port) = registry.rsplit_once(':')?;
-    let is_ours = match port.parse().ok()? {
+    let is_registry_port = match port.parse().ok()? {
         REGISTRY_PORT => !is_taken,
-        port => port == REGISTRY_PORT_ALWAYS,
+        port => port == RESERVED_REGISTRY_PORT,
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    if !is_ours || !(LOCAL_NAMES.contains(&host) || is_node(host)) {
+    if !is_registry_port || !(LOCAL_NAMES.contains(&host) || is_node(host)) {
         return None;
     }
     let digest = name.digest().map(|digest| format!("@{digest}")).unwrap_or_default();
     let tag = name.tag().map(|tag| format!(":{tag}")).unwrap_or_default();
-    format!("{OWN}/{path}{tag}{digest}").parse().ok()
+    format!("{CANONICAL_HOST}/{path}{tag}{digest}").parse().ok()
 }
 
 fn is_hostname(host: &str, hostname: &str) -> bool {

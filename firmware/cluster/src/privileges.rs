@@ -32,17 +32,18 @@ impl TaskPrivileges {
     /// Reads devices and privileges from service labels, because Swarm's spec has no fields for
     /// them.
     pub fn read_labels(&mut self, labels: &Labels) -> Result<(), Rejection> {
-        let is_said = |label: &str, yes: &str, no: &str| match labels.get(label) {
+        let parse_flag = |label: &str, enabled: &str, disabled: &str| match labels.get(label) {
             None => Ok(false),
-            Some(word) if word == yes => Ok(true),
-            Some(word) if word == no || word.is_empty() => Ok(false),
-            Some(word) => {
-                Err(Rejection::invalid(label, format!("unknown value `{word}`: expected {yes}")))
-            }
+            Some(value) if value == enabled => Ok(true),
+            Some(value) if value == disabled || value.is_empty() => Ok(false),
+            Some(value) => Err(Rejection::invalid(
+                label,
+                format!("unknown value `{value}`: expected {enabled}"),
+            )),
         };
-        self.is_privileged = is_said(PRIVILEGED_LABEL, "true", "false")?;
-        self.shares_processes = is_said(PID_MODE_LABEL, "host", "private")?;
-        self.shares_memory = is_said(IPC_MODE_LABEL, "host", "private")?;
+        self.is_privileged = parse_flag(PRIVILEGED_LABEL, "true", "false")?;
+        self.shares_processes = parse_flag(PID_MODE_LABEL, "host", "private")?;
+        self.shares_memory = parse_flag(IPC_MODE_LABEL, "host", "private")?;
         let devices = labels.get(DEVICES_LABEL).map(String::as_str).unwrap_or_default();
         let devices = devices.split_ascii_whitespace().map(str::parse::<DeviceUse>);
         let devices = devices.collect::<Result<_, _>>();
@@ -76,9 +77,9 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_label() {
-        let wrong = read(PID_MODE_LABEL, "service:web").expect_err("invalid mode").to_string();
-        assert!(wrong.contains("bramble.pid") && wrong.contains("host"), "{wrong}");
-        let wrong = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();
-        assert!(wrong.contains("bramble.devices") && wrong.contains("ttyUSB0"), "{wrong}");
+        let error = read(PID_MODE_LABEL, "service:web").expect_err("invalid mode").to_string();
+        assert!(error.contains("bramble.pid") && error.contains("host"), "{error}");
+        let error = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();
+        assert!(error.contains("bramble.devices") && error.contains("ttyUSB0"), "{error}");
     }
 }

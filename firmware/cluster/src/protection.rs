@@ -185,12 +185,12 @@ impl ClusterState {
         }
         let (name, users) = (&volume.copy.name, self.services_using(volume));
         let policies = || users.iter().filter_map(|user| self.policy_of(&user.spec));
-        let is_wanted = policies().any(|policy| policy.replicates)
+        let is_desired = policies().any(|policy| policy.replicates)
             && !policies().any(|policy| policy.leaves_out(name))
             && volume.replication.is_none()
             && volume.is_usable()
             && self.volume_outage(volume).is_none();
-        is_wanted && self.protection_obstacle(volume).is_none()
+        is_desired && self.protection_obstacle(volume).is_none()
     }
 
     /// Why a policy leaves a plain volume or bind mount on one node.

@@ -193,7 +193,8 @@ pub enum Rejection {
     },
     /// The node cannot satisfy the task's reservations.
     #[error("insufficient resources on node {node}: {what}")]
-    NoRoom {
+    #[serde(rename = "NoRoom")]
+    InsufficientResources {
         /// The node's ID.
         node: NodeId,
         /// The insufficient resource.
@@ -201,7 +202,8 @@ pub enum Rejection {
     },
     /// A task's desired state only moves forward.
     #[error("task {id} cannot return to an earlier state")]
-    Backwards {
+    #[serde(rename = "Backwards")]
+    StateRegression {
         /// The task's ID.
         id: TaskId,
     },
@@ -277,7 +279,7 @@ impl Rejection {
         Self::Invalid { field: field.into(), reason: reason.into() }
     }
 
-    pub(crate) fn over(what: impl Into<String>, limit: usize) -> Self {
+    pub(crate) fn over_limit(what: impl Into<String>, limit: usize) -> Self {
         Self::OverLimit { what: what.into(), limit: u64::try_from(limit).unwrap_or(u64::MAX) }
     }
 }

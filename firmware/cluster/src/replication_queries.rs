@@ -100,12 +100,12 @@ impl ClusterState {
     /// A volume with a copy on a node that is not redundant or is changing its primary, so that the
     /// node should not be rebooted.
     pub fn volume_depending_on(&self, node: NodeId) -> Option<&Volume> {
-        let mut here = self
+        let mut on_node = self
             .volumes
             .replicated()
             .filter(|(volume, it)| !volume.is_superseded && it.copies.contains_key(&node));
         let found =
-            here.find(|(volume, it)| !it.is_serving() || self.redundancy_gap(volume).is_some());
+            on_node.find(|(volume, it)| !it.is_serving() || self.redundancy_gap(volume).is_some());
         found.map(|(volume, _)| volume)
     }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ClientCredential, ClusterId, ClusterSpec, Image, Labels, Network, NodeId, PasswordHash,
     SecretOrConfig, Service, Stack, Timestamp, Version, Volume, acme::Acme,
-    ingress::IngressSettings, snapshot::written_task::WrittenTask,
+    ingress::IngressSettings, snapshot::stored_task::StoredTask,
     state::registry_login::RegistryLogin,
 };
 
@@ -58,7 +58,7 @@ pub struct ClusterContent {
     /// Node labels, by hostname.
     pub node_labels: BTreeMap<String, Labels>,
     /// The finished tasks of jobs, which keep them from running again.
-    pub(crate) finished_tasks: Vec<WrittenTask>,
+    pub(crate) finished_tasks: Vec<StoredTask>,
     /// The ingress settings.
     pub(crate) ingress_settings: Option<Arc<IngressSettings>>,
     /// The ACME settings, account and certificates.

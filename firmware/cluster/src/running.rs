@@ -36,14 +36,14 @@ impl ClusterState {
         let (mut tasks, mut unfinished) = (0, BTreeSet::new());
         let mut replicas = Replicas::default();
         for task in self.tasks_of(service.id).filter(|it| it.desired == DesiredState::Running) {
-            let is_of_this_run = task.spec_version == service.spec_version;
+            let is_current_run = task.spec_version == service.spec_version;
             tasks += 1;
             // During a failover, a task and its replacement share a slot.
             if service.spec.mode.is_job() && !task.status.state.is_terminal() {
                 unfinished.insert(task.slot);
             }
             replicas.running += usize::from(self.runs(task));
-            if task.status.state == TaskState::Complete && is_of_this_run {
+            if task.status.state == TaskState::Complete && is_current_run {
                 replicas.completed += 1;
             }
         }
@@ -99,8 +99,8 @@ mod tests {
             "one never started"
         );
         assert_eq!((state.running_on(node_id(1)), state.running_on(node_id(2))), (1, 1));
-        let ends = Command::SetDesiredState { id: task_id(1), desired: DesiredState::Shutdown };
-        assert!(apply(&mut state, 2_000, vec![ends]).iter().all(Result::is_ok));
+        let shutdown = Command::SetDesiredState { id: task_id(1), desired: DesiredState::Shutdown };
+        assert!(apply(&mut state, 2_000, vec![shutdown]).iter().all(Result::is_ok));
         assert_eq!(replicas(&state).running, 1);
         assert_eq!(state.running_on(node_id(1)), 1, "it counts until it exits");
         let lost = Command::SetNodeState {

@@ -77,14 +77,17 @@ fn full_network() -> NetworkSpec {
 /// A standalone container with every field set.
 fn attached_container() -> AttachedContainer {
     let ip = IpAddr::from([10, 9, 1, 6]);
-    let place =
-        OverlayAttachment { network: network_id(4), names: texts(&["shop", "db"]), ips: vec![ip] };
+    let attachment = OverlayAttachment {
+        network: network_id(4),
+        names: strings(&["shop", "db"]),
+        ips: vec![ip],
+    };
     AttachedContainer {
         id: ContainerId::from_random(70),
         version: Version(300),
         node: node_id(3),
         container: "c0ffee".to_owned(),
-        places: vec![place],
+        attachments: vec![attachment],
         addresses: vec![Address { network: network_id(4), ip }],
         error: "why".to_owned(),
     }
@@ -122,8 +125,8 @@ fn labels(pairs: &[(&str, &str)]) -> Labels {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn texts(words: &[&str]) -> Vec<String> {
-    words.iter().map(|word| (*word).to_owned()).collect()
+fn strings(values: &[&str]) -> Vec<String> {
+    values.iter().map(|value| (*value).to_owned()).collect()
 }
 
 pub(crate) fn admission(number: u128) -> NodeAdmission {
@@ -274,7 +277,10 @@ fn full_task() -> TaskSpec {
             max_replicas_per_node: 1,
             platforms: vec![Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() }],
         },
-        networks: vec![NetworkAttachment { target: "host".to_owned(), aliases: texts(&["alias"]) }],
+        networks: vec![NetworkAttachment {
+            target: "host".to_owned(),
+            aliases: strings(&["alias"]),
+        }],
         log_driver: Some(LogDriver { name: "ring".to_owned(), options: labels(&[("size", "1m")]) }),
         on_partition: OnPartition::Stop,
         force_update: 4,
@@ -292,13 +298,13 @@ fn full_container() -> ContainerSpec {
             digest: Some(Digest::from_bytes([9; 32])),
         },
         labels: labels(&[("a", "b")]),
-        entrypoint: texts(&["/bin/sh"]),
-        arguments: texts(&["-c", "true"]),
+        entrypoint: strings(&["/bin/sh"]),
+        arguments: strings(&["-c", "true"]),
         hostname: "{{.Task.Slot}}".to_owned(),
-        environment: texts(&["A=1", "B="]),
+        environment: strings(&["A=1", "B="]),
         directory: "/srv".to_owned(),
         user: "1000:1000".to_owned(),
-        groups: texts(&["audio"]),
+        groups: strings(&["audio"]),
         has_terminal: true,
         has_open_stdin: true,
         is_read_only: true,
@@ -314,7 +320,7 @@ fn full_container() -> ContainerSpec {
                 MountKind::Volume {
                     name: "data".to_owned(),
                     labels: labels(&[("v", "w")]),
-                    is_not_filled: true,
+                    no_copy: true,
                     options: Labels::new(),
                 },
                 "/volume",
@@ -324,21 +330,21 @@ fn full_container() -> ContainerSpec {
         stop_signal: "SIGINT".to_owned(),
         stop_grace_period: Some(Duration::from_secs(5)),
         healthcheck: Some(Healthcheck {
-            test: texts(&["CMD", "true"]),
+            test: strings(&["CMD", "true"]),
             interval: Some(Duration::from_secs(1)),
             timeout: Some(Duration::from_secs(2)),
             retries: 3,
             start_period: Some(Duration::from_secs(4)),
             start_interval: Some(Duration::from_secs(5)),
         }),
-        hosts: texts(&["10.0.0.1 one"]),
-        dns_servers: texts(&["10.0.0.2"]),
-        dns_search: texts(&["example.org"]),
-        dns_options: texts(&["ndots:1"]),
+        hosts: strings(&["10.0.0.1 one"]),
+        dns_servers: strings(&["10.0.0.2"]),
+        dns_search: strings(&["example.org"]),
+        dns_options: strings(&["ndots:1"]),
         has_init: Some(true),
         sysctls: labels(&[("net.core.somaxconn", "128")]),
-        capabilities_added: texts(&["CAP_NET_ADMIN"]),
-        capabilities_dropped: texts(&["ALL"]),
+        capabilities_added: strings(&["CAP_NET_ADMIN"]),
+        capabilities_dropped: strings(&["ALL"]),
         ulimits: vec![Ulimit { name: "nofile".to_owned(), soft: 100, hard: -1 }],
         oom_score_adjustment: -500,
         shared_memory_bytes: 0,
@@ -400,7 +406,7 @@ pub(crate) fn full_state() -> ClusterState {
             Command::ReportImages { node: node_id(3), images: vec![image(8, "web", 2_500)] },
             Command::RemoveNode { id: node_id(2), is_forced: true },
             Command::AddCredential(Box::new(credential("laptop", 9_000))),
-            Command::SetAdminPassword { password: admin_password(), is_visitors: false },
+            Command::SetAdminPassword { password: admin_password(), is_unauthenticated: false },
         ],
     );
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
@@ -462,7 +468,7 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::ActivateAfterUpdate { id: node },
         Command::AddCredential(Box::new(credential("laptop", 9_000))),
         Command::RemoveCredential { id: credential_id(5) },
-        Command::SetAdminPassword { password: admin_password(), is_visitors: true },
+        Command::SetAdminPassword { password: admin_password(), is_unauthenticated: true },
         Command::CreateNetwork { id: network_id(4), spec: Box::new(full_network()) },
         Command::RemoveNetwork { id: network_id(4) },
         Command::SetSubnets { id: network_id(4), version, subnets: vec![subnet("10.1.0.0/24")] },
@@ -471,7 +477,7 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::CreateSecretOrConfig { id: config, spec: Box::new(full_config()) },
         Command::UpdateSecretOrConfig { id: config, version, spec: Box::new(full_config()) },
         Command::RemoveSecretOrConfig { id: config },
-        Command::LetNodeGo { id: node },
+        Command::MarkNodeLeft { id: node },
         Command::MoveVolumes {
             names: vec![text()],
             from: node,

@@ -17,7 +17,7 @@ pub const TIME_ZONE_LABEL: &str = "bramble.time-zone";
 pub const CLUSTER_ZONE_KEY: &str = "bramble.cluster-time-zone";
 
 /// The search horizon in days, long enough to reach any 29 February.
-const DAYS: usize = 366 * 9;
+const SEARCH_DAYS: usize = 366 * 9;
 const MONTHS: [&str; 12] =
     ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
@@ -31,7 +31,7 @@ pub struct Schedule {
     months: u64,
     weekdays: u64,
     /// Whether either the day or the weekday may match, as in cron when both are restricted.
-    is_either: bool,
+    matches_either_day: bool,
     zone: TimeZone,
     /// The cluster's earlier zones and when each was replaced, newest first.
     former_zones: Vec<(TimeZone, Instant)>,
@@ -106,15 +106,15 @@ impl Schedule {
         };
         let parts: Vec<&str> = text.split_whitespace().collect();
         let [minutes, hours, days, months, weekdays] = parts[..] else { return None };
-        let all_weekdays = set(weekdays, 0, 7, &WEEKDAYS)?;
+        let all_weekdays = parse_field(weekdays, 0, 7, &WEEKDAYS)?;
         let schedule = Self {
-            minutes: set(minutes, 0, 59, &[])?,
-            hours: set(hours, 0, 23, &[])?,
-            days: set(days, 1, 31, &[])?,
-            months: set(months, 1, 12, &MONTHS)?,
+            minutes: parse_field(minutes, 0, 59, &[])?,
+            hours: parse_field(hours, 0, 23, &[])?,
+            days: parse_field(days, 1, 31, &[])?,
+            months: parse_field(months, 1, 12, &MONTHS)?,
             // Sunday is 0 and 7.
             weekdays: all_weekdays | all_weekdays >> 7 & 1,
-            is_either: !days.starts_with('*') && !weekdays.starts_with('*'),
+            matches_either_day: !days.starts_with('*') && !weekdays.starts_with('*'),
             zone,
             former_zones: Vec::new(),
         };
@@ -127,9 +127,9 @@ impl Schedule {
         let after = Instant::from_millisecond(i64::try_from(after.as_millis()).ok()?).ok()?;
         let after = self.same_local_time(after).map_or(after, |time| time.max(after));
         let mut day = after.to_zoned(self.zone.clone()).date();
-        for _ in 0..DAYS {
-            if self.has(day)
-                && let Some(time) = self.first_of(day, after)
+        for _ in 0..SEARCH_DAYS {
+            if self.matches_day(day)
+                && let Some(time) = self.first_run_on(day, after)
             {
                 return u64::try_from(time.as_millisecond()).ok().map(Timestamp::from_millis);
             }
@@ -145,21 +145,23 @@ impl Schedule {
         self.zone.to_timestamp(zone.to_datetime(time)).ok().filter(|_| self.hours.count_ones() < 24)
     }
 
-    fn has(&self, day: Date) -> bool {
+    fn matches_day(&self, day: Date) -> bool {
         let is_in = |set: u64, number: i8| set >> number & 1 == 1;
         let by_number = is_in(self.days, day.day());
         let by_weekday = is_in(self.weekdays, day.weekday().to_sunday_zero_offset());
-        let is_day = if self.is_either { by_number || by_weekday } else { by_number && by_weekday };
+        let is_day =
+            if self.matches_either_day { by_number || by_weekday } else { by_number && by_weekday };
         is_day && is_in(self.months, day.month())
     }
 
     /// The first run of a day after an instant. As in cron, a skipped time runs later, and a
     /// repeated time runs twice only if the job runs every hour.
-    fn first_of(&self, day: Date, after: Instant) -> Option<Instant> {
-        let fitting = |set: u64, below: i8| (0..below).filter(move |number| set >> number & 1 == 1);
+    fn first_run_on(&self, day: Date, after: Instant) -> Option<Instant> {
+        let set_bits =
+            |set: u64, below: i8| (0..below).filter(move |number| set >> number & 1 == 1);
         let minutes = self.minutes;
-        let times = fitting(self.hours, 24).flat_map(move |hour| {
-            fitting(minutes, 60).map(move |minute| day.at(hour, minute, 0, 0))
+        let times = set_bits(self.hours, 24).flat_map(move |hour| {
+            set_bits(minutes, 60).map(move |minute| day.at(hour, minute, 0, 0))
         });
         let mut times = times.map(|time| self.zone.to_ambiguous_timestamp(time));
         let is_ahead = |time: &Instant| *time > after;
@@ -186,7 +188,7 @@ fn former_zone(entry: &str) -> Option<(TimeZone, Instant)> {
 }
 
 /// Parses a cron field, such as `*`, `*/5`, `1-5`, `mon,wed` or `10-50/10`.
-fn set(text: &str, first: u32, last: u32, names: &[&str]) -> Option<u64> {
+fn parse_field(text: &str, first: u32, last: u32, names: &[&str]) -> Option<u64> {
     let number = |text: &str| {
         let named = names.iter().position(|name| name.eq_ignore_ascii_case(text));
         // Months are counted from 1, weekdays from 0.

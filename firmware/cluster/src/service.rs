@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Address, Content, Kind, Labels, Named, NodeId, Prefetch, ServiceId, Slot, StatusReason,
-    TaskSpec, Timestamp, Version, VolumePlace, limits,
+    TaskSpec, Timestamp, Version, VolumeLocation, limits,
 };
 
 /// A service's virtual IPs and ports, as allocated by the leader.
@@ -39,7 +39,7 @@ pub struct Service {
     pub update_status: Option<UpdateStatus>,
     /// Where each replica last ran with local volumes; empty once the cluster tracks volumes. It does not
     /// count as a change of the service.
-    pub volumes: BTreeMap<Slot, VolumePlace>,
+    pub volumes: BTreeMap<Slot, VolumeLocation>,
     /// Its allocated virtual IPs and ports. Changing them does not count as a change of the
     /// service.
     pub endpoint: Endpoint,

@@ -2,7 +2,7 @@
 //!
 //! Task specs are deduplicated in a table, because most tasks of a service have the same one.
 
-pub(crate) mod written_task;
+pub(crate) mod stored_task;
 
 use std::{
     collections::BTreeMap,
@@ -11,12 +11,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use self::written_task::{Origins, WrittenTask};
+use self::stored_task::{Origins, StoredTask};
 use crate::{
     AttachedContainer, ClientCredential, Cluster, ClusterState, Command, Image, Network, Node,
     NodeId, OsRollout, PasswordHash, SecretOrConfig, Service, ServiceId, Stack, Task, TaskId,
     TaskSpec, Timestamp, Version, Volumes,
-    format::{self, FormatError, SchemaCapabilities, Used},
+    format::{self, FormatError, SchemaCapabilities, SchemaUsage},
     index::Index,
     restore::RestoreState,
     state::registry_login::RegistryLogin,
@@ -46,7 +46,7 @@ struct Snapshot {
     services: Table<Service>,
     specs: Vec<Arc<TaskSpec>>,
     /// Each task has an empty spec and an index into the spec table.
-    tasks: Vec<(WrittenTask, usize)>,
+    tasks: Vec<(StoredTask, usize)>,
     images: Vec<Arc<Image>>,
     removed_nodes: Vec<(NodeId, Timestamp)>,
     #[serde(rename = "accesses")]
@@ -89,7 +89,7 @@ pub fn encode(state: &ClusterState) -> Vec<u8> {
 }
 
 /// The fields and variants that a node must support to install a snapshot of this state.
-pub fn used(state: &ClusterState) -> Used {
+pub fn used(state: &ClusterState) -> SchemaUsage {
     format::used(&snapshot(state))
 }
 
@@ -125,9 +125,9 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         last_origin: _,
     } = state;
     let mut table = SpecTable::default();
-    let nothing = Arc::<TaskSpec>::default();
+    let empty = Arc::<TaskSpec>::default();
     let tasks =
-        tasks.values().map(|task| (WrittenTask::of(task, Arc::clone(&nothing)), table.place(task)));
+        tasks.values().map(|task| (StoredTask::of(task, Arc::clone(&empty)), table.index_of(task)));
     Snapshot {
         version: *version,
         cluster: cluster.clone(),
@@ -191,7 +191,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         registry_logins,
         clock_steps,
         notifications,
-    } = format::decode_whole(bytes)?;
+    } = format::decode_strict(bytes)?;
     let mut state = ClusterState {
         version,
         cluster,
@@ -224,13 +224,13 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
     };
     install_services(&mut state, &services, &mut specs);
     let mut origins = Origins::new();
-    for (task, place) in tasks {
-        let spec = specs.get(place).cloned();
+    for (task, index) in tasks {
+        let spec = specs.get(index).cloned();
         let spec = spec.ok_or(DecodeError::MissingSpec { id: task.id })?;
-        state.put_task(WrittenTask { spec, ..task }.read(&mut origins));
+        state.put_task(StoredTask { spec, ..task }.read(&mut origins));
     }
     for attached in attached_containers {
-        state.enter_attached_container(Arc::unwrap_or_clone(attached));
+        state.insert_attached_container(Arc::unwrap_or_clone(attached));
     }
     Ok(state)
 }
@@ -247,7 +247,7 @@ fn install_services(
             Some(spec) => service.spec.task = Arc::clone(spec),
             None => specs.push(Arc::clone(&service.spec.task)),
         }
-        state.index.readdress(&[], &service.endpoint.addresses);
+        state.index.replace_addresses(&[], &service.endpoint.addresses);
         state.services.put(service);
     }
 }
@@ -260,7 +260,7 @@ struct SpecTable {
 }
 
 impl SpecTable {
-    fn place(&mut self, task: &Task) -> usize {
+    fn index_of(&mut self, task: &Task) -> usize {
         let specs = &mut self.specs;
         *self.known.entry((task.service, task.spec_version)).or_insert_with(|| {
             let known = specs.iter().position(|spec| *spec == task.spec);

@@ -151,7 +151,8 @@ pub enum MountKind {
         /// The labels to set if the volume is created.
         labels: Labels,
         /// Whether the image's files at the target are left out of a new volume.
-        is_not_filled: bool,
+        #[serde(rename = "is_not_filled")]
+        no_copy: bool,
         /// The options of Docker's `local` driver, used if the volume is created.
         options: Labels,
     },

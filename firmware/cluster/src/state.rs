@@ -207,8 +207,8 @@ impl ClusterState {
 
     /// Whether the cluster has been used, so that dissolving it would lose something.
     pub fn is_used(&self) -> bool {
-        let is_by_hand = self.cluster().is_some_and(|cluster| cluster.spec.is_by_hand);
-        is_by_hand || !self.services().is_empty() || !self.tasks.is_empty()
+        let is_manual = self.cluster().is_some_and(|cluster| cluster.spec.is_manually_initialized);
+        is_manual || !self.services().is_empty() || !self.tasks.is_empty()
     }
 
     /// A node by ID.
@@ -280,20 +280,20 @@ impl ClusterState {
     pub(crate) fn put_task(&mut self, task: Task) {
         let task = Arc::new(task);
         let before = self.tasks.insert(task.id, Arc::clone(&task));
-        self.index.follow(before.as_deref(), Some(&task));
+        self.index.update_task(before.as_deref(), Some(&task));
     }
 
     /// Removes a task.
     pub(crate) fn take_task(&mut self, id: TaskId) -> Option<Arc<Task>> {
         let task = self.tasks.remove(&id)?;
-        self.index.follow(Some(&task), None);
+        self.index.update_task(Some(&task), None);
         Some(task)
     }
 
     /// Inserts or replaces a standalone container.
-    pub(crate) fn enter_attached_container(&mut self, attached: AttachedContainer) {
+    pub(crate) fn insert_attached_container(&mut self, attached: AttachedContainer) {
         self.take_attached_container(attached.id);
-        self.index.readdress(&[], &attached.addresses);
+        self.index.replace_addresses(&[], &attached.addresses);
         self.attached_containers.insert(attached.id, Arc::new(attached));
     }
 
@@ -303,7 +303,7 @@ impl ClusterState {
         id: ContainerId,
     ) -> Option<Arc<AttachedContainer>> {
         let attached = self.attached_containers.remove(&id)?;
-        self.index.readdress(&attached.addresses, &[]);
+        self.index.replace_addresses(&attached.addresses, &[]);
         Some(attached)
     }
 }

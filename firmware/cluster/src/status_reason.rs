@@ -87,7 +87,7 @@ mod tests {
             let explain = Command::ExplainTask { id, version: Version(0), error, reason };
             apply_one(&mut state, 3_000, explain).unwrap();
             let bytes = format::encode(&state.task(id).unwrap().status);
-            assert_eq!(format::decode_whole::<TaskStatus>(&bytes).unwrap().reason(), reason);
+            assert_eq!(format::decode_strict::<TaskStatus>(&bytes).unwrap().reason(), reason);
             assert_eq!(StatusReason::from_api(reason.map(StatusReason::name), ""), reason);
         }
     }

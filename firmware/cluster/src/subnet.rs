@@ -58,20 +58,20 @@ impl Subnet {
     }
 
     /// The address at an offset; `None` if out of range.
-    pub fn address(self, place: u64) -> Option<IpAddr> {
-        if place >= self.size() {
+    pub fn address(self, offset: u64) -> Option<IpAddr> {
+        if offset >= self.size() {
             return None;
         }
         Some(match self.first {
             IpAddr::V4(first) => {
-                Ipv4Addr::from_bits(first.to_bits() | u32::try_from(place).ok()?).into()
+                Ipv4Addr::from_bits(first.to_bits() | u32::try_from(offset).ok()?).into()
             }
-            IpAddr::V6(first) => Ipv6Addr::from_bits(first.to_bits() | u128::from(place)).into(),
+            IpAddr::V6(first) => Ipv6Addr::from_bits(first.to_bits() | u128::from(offset)).into(),
         })
     }
 
     /// The offset of an address; `None` if out of range.
-    pub fn place(self, address: IpAddr) -> Option<u64> {
+    pub fn offset_of(self, address: IpAddr) -> Option<u64> {
         match (self.first, address) {
             _ if !self.contains(address) => None,
             (IpAddr::V4(first), IpAddr::V4(address)) => {
@@ -96,20 +96,20 @@ impl Subnet {
 
     /// The first subnet of length `prefix` within it that overlaps none of `taken`.
     pub fn free_subnet(self, prefix: u8, taken: &[Self]) -> Option<Self> {
-        let mut place = 0;
+        let mut offset = 0;
         loop {
-            let candidate = Self::new(self.address(place)?, prefix);
+            let candidate = Self::new(self.address(offset)?, prefix);
             let Some(other) = taken.iter().find(|other| other.overlaps(candidate)) else {
-                return Some(candidate).filter(|candidate| self.holds(*candidate));
+                return Some(candidate).filter(|candidate| self.contains_subnet(*candidate));
             };
             // Skip past the larger of the two.
-            let larger = if other.holds(candidate) { *other } else { candidate };
-            place = (place / larger.size() + 1) * larger.size();
+            let larger = if other.contains_subnet(candidate) { *other } else { candidate };
+            offset = (offset / larger.size() + 1) * larger.size();
         }
     }
 
     /// Whether it contains all of another subnet.
-    pub fn holds(self, other: Self) -> bool {
+    pub fn contains_subnet(self, other: Self) -> bool {
         self.prefix <= other.prefix && self.contains(other.first)
     }
 }
@@ -153,8 +153,8 @@ mod tests {
             let last = subnet.address(subnet.size() - 1);
             prop_assert_eq!(last.map(|last| subnet.contains(last)), Some(true));
             prop_assert_eq!(subnet.address(subnet.size()), None);
-            let place = subnet.place(address);
-            prop_assert_eq!(place.and_then(|place| subnet.address(place)), Some(address));
+            let offset = subnet.offset_of(address);
+            prop_assert_eq!(offset.and_then(|offset| subnet.address(offset)), Some(address));
         }
     }
 
@@ -162,7 +162,7 @@ mod tests {
     fn subnets_overlap_if_one_is_in_the_other() {
         let (wide, narrow) = (subnet("10.0.0.0/16"), subnet("10.0.7.0/24"));
         assert!(wide.overlaps(narrow) && narrow.overlaps(wide));
-        assert!(wide.holds(narrow) && !narrow.holds(wide));
+        assert!(wide.contains_subnet(narrow) && !narrow.contains_subnet(wide));
         assert!(!narrow.overlaps(subnet("10.0.8.0/24")));
         assert!(!narrow.overlaps(subnet("fd00::/64")));
         assert_eq!(subnet("10.0.7.9/24"), narrow);

@@ -85,13 +85,13 @@ impl<T: Named> Table<T> {
             return Err(Rejection::NameTaken { kind, name, id });
         }
         if self.objects.len() >= T::LIMIT {
-            return Err(Rejection::over(T::KIND.plural(), T::LIMIT));
+            return Err(Rejection::over_limit(T::KIND.plural(), T::LIMIT));
         }
         Ok(())
     }
 
     /// Returns a copy to modify, unless `version` is stale.
-    pub(crate) fn to_change(&self, id: T::Id, version: Version) -> Result<T, Rejection> {
+    pub(crate) fn clone_for_update(&self, id: T::Id, version: Version) -> Result<T, Rejection> {
         let object = self.objects.get(&id).ok_or_else(|| Rejection::not_found(T::KIND, id))?;
         check_version(T::KIND, id, version, object.version())?;
         Ok(T::clone(object))

@@ -58,10 +58,10 @@ pub struct Origin {
 }
 
 impl Origin {
-    /// Reuses `known` if it is equal; otherwise caches this origin there.
-    pub(crate) fn shared(self, known: &mut Option<Arc<Self>>) -> Arc<Self> {
-        let same = known.take().filter(|known| **known == self);
-        Arc::clone(known.insert(same.unwrap_or_else(|| Arc::new(self))))
+    /// Reuses `cached` if it is equal; otherwise caches this origin there.
+    pub(crate) fn shared(self, cached: &mut Option<Arc<Self>>) -> Arc<Self> {
+        let same = cached.take().filter(|cached| **cached == self);
+        Arc::clone(cached.insert(same.unwrap_or_else(|| Arc::new(self))))
     }
 }
 
@@ -207,14 +207,14 @@ impl TaskStatus {
     }
 
     pub(crate) fn set_error(&mut self, error: &str) {
-        (self.error, self.reason) = (words(error), None);
+        (self.error, self.reason) = (intern_message(error), None);
     }
 }
 
 /// Truncates a task message to the limit. Common messages are interned.
-pub(crate) fn words(text: &str) -> ArcStr {
+pub(crate) fn intern_message(text: &str) -> ArcStr {
     static COMMON_MESSAGES: [ArcStr; 4] =
         [literal!("started"), literal!("shutdown"), literal!("finished"), literal!("failed")];
-    let usual = COMMON_MESSAGES.iter().find(|usual| *usual == text).cloned();
-    usual.unwrap_or_else(|| limits::bounded(text).into())
+    let interned = COMMON_MESSAGES.iter().find(|interned| *interned == text).cloned();
+    interned.unwrap_or_else(|| limits::truncated(text).into())
 }

@@ -21,7 +21,7 @@ const BUILTIN_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 
 /// The ports that nodes listen on, with their purposes. Publishing one would shadow it on every
 /// node.
-const OWN_PORTS: [(u16, &str); 4] = [
+const RESERVED_PORTS: [(u16, &str); 4] = [
     (2_376, "the remote API"),
     (7_420, "cluster traffic"),
     (crate::DASHBOARD_PORT, "the HTTPS dashboard"),
@@ -42,7 +42,7 @@ pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
     | ServiceMode::ReplicatedJob { completions: slots, .. } = spec.mode
         && slots > limits::REPLICAS
     {
-        return Err(Rejection::over("replicas", limits::REPLICAS as usize));
+        return Err(Rejection::over_limit("replicas", limits::REPLICAS as usize));
     }
     if spec.mode.is_job() && spec.task.restart.condition == RestartCondition::Any {
         let reason = "a job cannot restart completed tasks: use on-failure or none";
@@ -59,24 +59,27 @@ pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
     update_config("rollback", &spec.rollback)?;
     endpoint(&spec.endpoint)?;
     if spec.registry_login.len() > limits::LOGIN_BYTES {
-        return Err(Rejection::over("registry credentials size in bytes", limits::LOGIN_BYTES));
+        return Err(Rejection::over_limit(
+            "registry credentials size in bytes",
+            limits::LOGIN_BYTES,
+        ));
     }
     let size = format::encode(spec).len();
     if size > limits::SPEC_BYTES {
-        return Err(Rejection::over("service spec size in bytes", limits::SPEC_BYTES));
+        return Err(Rejection::over_limit("service spec size in bytes", limits::SPEC_BYTES));
     }
     Ok(())
 }
 
 /// Checks the spec of a node.
 pub fn node_spec(spec: &NodeSpec) -> Result<(), Rejection> {
-    text::at_most("name", &spec.name, limits::LABEL_BYTES)?;
+    text::max_length("name", &spec.name, limits::LABEL_BYTES)?;
     labels("node labels", &spec.labels)
 }
 
 /// Checks a node's description.
 pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> {
-    let short = |field: &str, value: &str| text::at_most(field, value, 253);
+    let short = |field: &str, value: &str| text::max_length(field, value, 253);
     short("hostname", &description.hostname)?;
     short("platform", &description.platform.os)?;
     short("platform", &description.platform.architecture)?;
@@ -89,7 +92,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
         list("device names", device.names.len(), limits::DEVICES)?;
         let usb = device.usb.iter().map(|usb| &usb.serial);
         let mut texts = device.names.iter().chain([&device.path]).chain(usb);
-        texts.try_for_each(|it| text::at_most("device", it, limits::LABEL_BYTES))?;
+        texts.try_for_each(|it| text::max_length("device", it, limits::LABEL_BYTES))?;
     }
     list("addresses", description.addresses.len(), limits::NODE_ADDRESSES)
 }
@@ -98,7 +101,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
 pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
     list("rejected nodes", spec.rejected_nodes.len(), limits::REJECTED_NODES)?;
     if spec.task_history_limit > limits::TASK_HISTORY {
-        return Err(Rejection::over("task history", limits::TASK_HISTORY as usize));
+        return Err(Rejection::over_limit("task history", limits::TASK_HISTORY as usize));
     }
     list("address pools", spec.address_pools.len(), limits::NODE_ADDRESSES)?;
     if !matches!(spec.subnet_prefix, 0 | 16..=29) {
@@ -118,14 +121,14 @@ pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
 
 /// Checks that an address can be the floating IP.
 fn floating_ip(ip: IpAddr) -> Result<(), Rejection> {
-    let is_a_hosts = match ip {
+    let is_host_address = match ip {
         IpAddr::V4(ip) => {
             let is_special = ip.is_unspecified() || ip.is_loopback() || ip.is_link_local();
             !is_special && (1..224).contains(&ip.octets()[0])
         }
         IpAddr::V6(_) => false,
     };
-    if is_a_hosts {
+    if is_host_address {
         return Ok(());
     }
     let reason = format!("{ip} is not a usable IPv4 host address");
@@ -165,7 +168,7 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
                 "{subnet} is too small for the ingress network: use a /22 or larger"
             ));
         }
-        if range.is_some_and(|range| !subnet.holds(range)) {
+        if range.is_some_and(|range| !subnet.contains_subnet(range)) {
             return invalid(format!("the range is not in {subnet}"));
         }
         list("auxiliary addresses", reserved.len(), limits::LIST)?;
@@ -196,7 +199,7 @@ fn lan_network(spec: &NetworkSpec) -> Result<(), Rejection> {
 /// Checks an image as a node reports it.
 pub fn image(image: &Image) -> Result<(), Rejection> {
     list("image names", image.names.len(), limits::IMAGE_NAMES)?;
-    image.names.iter().try_for_each(|name| text::at_most("image name", name, 512))
+    image.names.iter().try_for_each(|name| text::max_length("image name", name, 512))
 }
 
 /// Checks a name that is used in host names: letters and digits, with `-` and `_` only in between.
@@ -206,7 +209,10 @@ pub fn name(field: &str, name: &str) -> Result<(), Rejection> {
         return invalid("must not be empty");
     }
     if name.len() > limits::NAME_BYTES {
-        return Err(Rejection::over(format!("characters in the {field}"), limits::NAME_BYTES));
+        return Err(Rejection::over_limit(
+            format!("characters in the {field}"),
+            limits::NAME_BYTES,
+        ));
     }
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
     let is_outer = |byte: Option<char>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric());
@@ -335,8 +341,10 @@ fn endpoint(endpoint: &EndpointSpec) -> Result<(), Rejection> {
         if port.target == 0 {
             return Err(Rejection::invalid("target port", "must be between 1 and 65535"));
         }
-        if let Some((own, whom)) = OWN_PORTS.iter().find(|(own, _)| *own == port.published) {
-            let reason = format!("port {own} is reserved for {whom}: choose another port");
+        if let Some((reserved, purpose)) =
+            RESERVED_PORTS.iter().find(|(reserved, _)| *reserved == port.published)
+        {
+            let reason = format!("port {reserved} is reserved for {purpose}: choose another port");
             return Err(Rejection::invalid("published port", reason));
         }
         if port.published != 0 && !published.insert((port.published, port.protocol)) {

@@ -15,7 +15,7 @@ fn times(schedule: String, zone: String, after: u64) -> Vec<Timestamp> {
     times.take(4).collect()
 }
 
-fn rise(times: &[Timestamp]) -> bool {
+fn is_increasing(times: &[Timestamp]) -> bool {
     times.windows(2).all(|pair| pair[0] < pair[1])
 }
 
@@ -24,7 +24,7 @@ proptest! {
     fn any_schedule_is_parsed_or_rejected(
         text in "\\PC{0,30}", zone in "\\PC{0,20}", after in any::<u64>(),
     ) {
-        prop_assert!(rise(&times(text, zone, after)));
+        prop_assert!(is_increasing(&times(text, zone, after)));
     }
 
     #[test]
@@ -33,6 +33,6 @@ proptest! {
         zone in "UTC|[A-Z]{3}[+-]?[0-9]{1,2}(CEST,M[0-9]{1,2}.[0-6].[0-7],M1?[0-9].[1-5].0/3)?",
         after in 0..4_102_444_800_000_u64,
     ) {
-        prop_assert!(rise(&times(text, zone, after)));
+        prop_assert!(is_increasing(&times(text, zone, after)));
     }
 }

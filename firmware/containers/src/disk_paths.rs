@@ -59,7 +59,7 @@ impl Layout {
     pub fn known_disks(&self) -> DiskSpecs {
         let path = self.data_dir().join(FILE);
         let Ok(bytes) = fs::read(&path) else { return DiskSpecs::new() };
-        format::decode_whole(&bytes).unwrap_or_else(|_| {
+        format::decode_strict(&bytes).unwrap_or_else(|_| {
             let consequence = "disks and shares are not mounted until the node reaches its cluster";
             bramble_durable::corruption::report(&path, consequence);
             DiskSpecs::new()

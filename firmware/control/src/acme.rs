@@ -13,7 +13,7 @@ use bramble_cluster::{
     ClusterState, Command, Feature, Metric, Timestamp,
     acme::{Acme, AcmeChange, AcmeCommand, AcmeEntry},
     ingress::Route,
-    whole,
+    to_f64,
 };
 use bramble_planner::{
     certificates::{self, Condition, WEEKLY_BUDGET},
@@ -160,13 +160,13 @@ pub(crate) fn metrics(state: &ClusterState) -> Vec<Metric> {
     for name in certificates::names(acme, &state.certificate_hosts()) {
         let labels = [("name", name.as_str())];
         if let Some(certificate) = acme.certificate_for(&name) {
-            expiry.add(&labels, whole(certificate.not_after.as_millis() / 1_000));
+            expiry.add(&labels, to_f64(certificate.not_after.as_millis() / 1_000));
         }
         let failure = certificates::failure(acme, &name, wall_clock());
         failures.add(&labels, f64::from(failure.map_or(0, |it| it.count.max(1))));
     }
     for (name, (_, certificate)) in acme.local_ca.iter().flat_map(|ca| &ca.certificates) {
-        expiry.add(&[("name", name.as_str())], whole(certificate.not_after.as_millis() / 1_000));
+        expiry.add(&[("name", name.as_str())], to_f64(certificate.not_after.as_millis() / 1_000));
     }
     vec![expiry, failures]
 }

@@ -111,7 +111,7 @@ pub async fn choose_on_leader(control: &Control, attempt: Attempt) -> Result<(),
     require_claimable(control)?;
     // The log decides between concurrent visitors. Earlier releases know only the first command.
     let command = if control.cluster.state().is_first_visit((control.cluster.now)()) {
-        Command::SetAdminPassword { password, is_visitors: true }
+        Command::SetAdminPassword { password, is_unauthenticated: true }
     } else {
         Command::SwapAdminPassword(None, Box::new(password))
     };
@@ -171,7 +171,10 @@ pub async fn set_on_leader(control: &Control, text: String) -> Result<String, Co
         }
     };
     let text = hash::to_text(&password);
-    control.cluster.change(Command::SetAdminPassword { password, is_visitors: false }).await?;
+    control
+        .cluster
+        .change(Command::SetAdminPassword { password, is_unauthenticated: false })
+        .await?;
     tracing::info!("the admin password was set from bramble.toml");
     Ok(text)
 }
@@ -199,7 +202,7 @@ pub async fn change_on_leader(
     check_on_leader(control, &change.current).await?;
     let password = control.passwords.hash(change.new_password.clone()).await?;
     // One log entry, so that a leader change cannot leave the other sessions signed in.
-    let mut commands = vec![Command::SetAdminPassword { password, is_visitors: false }];
+    let mut commands = vec![Command::SetAdminPassword { password, is_unauthenticated: false }];
     if let Some(kept) = &change.sign_out_except {
         let state = control.cluster.state();
         let others = state.credentials().values().filter(|credential| {

@@ -118,7 +118,7 @@ pub async fn add(control: &Control, request: AddRequest) -> Result<(), ControlEr
 
 /// This node's part of [`add`].
 pub async fn test(control: &Control, trial: &Trial) -> Result<(), ControlError> {
-    let disk: DiskSpec = bramble_cluster::format::decode_whole(&trial.disk)
+    let disk: DiskSpec = bramble_cluster::format::decode_strict(&trial.disk)
         .map_err(|error| ControlError::BadRequest(error.to_string()))?;
     disk.validate(&trial.name)?;
     control.disks.test(trial.name.clone(), disk, trial.force).await.map_err(|error| match error {

@@ -1,7 +1,7 @@
 //! Presents the planner's health model to the front ends.
 
 use bramble_api_types::{live::Problem, problem as json};
-use bramble_cluster::{ClusterState, Metric, Timestamp, whole};
+use bramble_cluster::{ClusterState, Metric, Timestamp, to_f64};
 pub use bramble_planner::waits::of_tasks as waits;
 use bramble_planner::{
     health::{self, Object},
@@ -82,7 +82,7 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
 pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
     let problems = problems(state, now);
     let total = Metric::gauge("bramble_problems", "Number of problems in the cluster.")
-        .with(&[], whole(problems.len() as u64));
+        .with(&[], to_f64(problems.len() as u64));
     let mut active =
         Metric::gauge("bramble_problem", "An active problem of a node, service or volume.");
     for Problem { kind, object, id, name, .. } in &problems {
@@ -95,7 +95,7 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
     for service in state.services().values() {
         let Some(worst) = health::longest_crash_loop(state, now, service) else { continue };
         let labels = [("service_name", &*service.spec.name)];
-        exits.add(&labels, whole(worst.exits as u64));
+        exits.add(&labels, to_f64(worst.exits as u64));
         if let Some(code) = worst.exit_code {
             codes.add(&labels, f64::from(code));
         }

@@ -172,13 +172,13 @@ fn describe(
     }
     let replicated = replicated(state, &rehearsed.replicated, statuses, &mut volumes);
     let moves = rehearsed.moves.into_iter().map(|it| Move {
-        task: it.place.task,
-        from: name(it.place.node),
+        task: it.origin.task,
+        from: name(it.origin.node),
         to: name(it.to),
         without: it.without,
     });
     let waits =
-        rehearsed.waits.into_iter().map(|it| Wait { task: it.place.task, reason: it.reason });
+        rehearsed.waits.into_iter().map(|it| Wait { task: it.origin.task, reason: it.reason });
     let mut rehearsal = Rehearsal {
         lost: lost.iter().map(|node| name(*node)).collect(),
         managers: rehearsed.managers,

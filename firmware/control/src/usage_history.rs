@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{SensorReadings, ServiceId, whole};
+use bramble_cluster::{SensorReadings, ServiceId, to_f64};
 use serde::{Deserialize, Serialize};
 
 /// The time between two ticks.
@@ -76,8 +76,8 @@ type Column<T> = (&'static str, fn(&T) -> Option<f64>);
 
 const NODE_COLUMNS: [Column<SensorReadings>; 4] = [
     ("cpu_percent", |it| Some(f64::from(it.cpu_permille) / 10.0)),
-    ("memory_used_bytes", |it| Some(whole(it.memory_used_bytes))),
-    ("disk_used_bytes", |it| Some(whole(it.disk_used_bytes))),
+    ("memory_used_bytes", |it| Some(to_f64(it.memory_used_bytes))),
+    ("disk_used_bytes", |it| Some(to_f64(it.disk_used_bytes))),
     ("temperature_celsius", |it| Some(f64::from(it.temperature_millicelsius?) / 1_000.0)),
 ];
 const SERVICE_COLUMNS: [Column<ServiceSample>; 2] = [

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{ContainerId, Digest, Labels, Mount, MountKind, Propagation, Timestamp};
 use bramble_containers::ANONYMOUS_LABEL;
-use bramble_planner::restart::RestartRule;
+use bramble_planner::restart::RestartPolicy;
 use bramble_workload::{Config, HostConfig};
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +58,8 @@ pub struct MountPoint {
     /// Whether this is an anonymous volume.
     pub is_anonymous: bool,
     /// Whether the image's files at the target are left out of a new volume.
-    pub is_not_filled: bool,
+    #[serde(rename = "is_not_filled")]
+    pub no_copy: bool,
     /// The labels for a newly created volume.
     pub labels: BTreeMap<String, String>,
     /// The size of a tmpfs; 0 means half of the node's memory.
@@ -152,7 +153,7 @@ impl MountPoint {
             MountType::Volume => MountKind::Volume {
                 name: self.source.clone(),
                 labels: self.volume_labels(),
-                is_not_filled: self.is_not_filled,
+                no_copy: self.no_copy,
                 options: self.options.clone(),
             },
             MountType::Tmpfs => MountKind::Tmpfs {
@@ -180,13 +181,13 @@ impl Container {
     }
 
     /// The restart policy. Invalid policies were rejected at creation.
-    pub(crate) fn restart_rule(&self) -> RestartRule {
+    pub(crate) fn restart_rule(&self) -> RestartPolicy {
         let policy = &self.host.restart_policy;
         match policy.name.as_str() {
-            "always" => RestartRule::Always,
-            "unless-stopped" => RestartRule::UnlessStopped,
-            "on-failure" => RestartRule::OnFailure(policy.maximum_retry_count),
-            _ => RestartRule::No,
+            "always" => RestartPolicy::Always,
+            "unless-stopped" => RestartPolicy::UnlessStopped,
+            "on-failure" => RestartPolicy::OnFailure(policy.maximum_retry_count),
+            _ => RestartPolicy::No,
         }
     }
 }

@@ -52,7 +52,7 @@ impl Engine {
                         made.map_err(|error| EngineError::Invalid(chain(&error)))?.path
                     }
                     None => {
-                        let target = (!mount.is_not_filled).then(|| mount.target.clone().into());
+                        let target = (!mount.no_copy).then(|| mount.target.clone().into());
                         let (labels, rootfs) = (mount.volume_labels(), rootfs.to_owned());
                         let volumes = self.volumes();
                         let made = volumes.make(&mount.source, labels, rootfs, target).await;

@@ -86,7 +86,7 @@ fn bind(text: &str) -> Result<MountPoint, EngineError> {
     for word in mode.split(',').filter(|word| !word.is_empty() && !IGNORED.contains(word)) {
         match word {
             "ro" => mount.is_read_only = true,
-            "nocopy" => mount.is_not_filled = true,
+            "nocopy" => mount.no_copy = true,
             word if propagation(word).is_some() => {
                 mount.propagation = propagation(word).unwrap_or_default();
             }
@@ -144,7 +144,7 @@ fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint
             } else {
                 mount.source = volume_name(&asked.source)?;
             }
-            (mount.is_not_filled, mount.labels) = (options.no_copy, options.labels);
+            (mount.no_copy, mount.labels) = (options.no_copy, options.labels);
             mount.options = options.driver_config.and_then(|it| it.options).unwrap_or_default();
             if ["replicas", "size"].iter().any(|key| mount.options.contains_key(*key)) {
                 let reason = "`replicas` and `size` work only in a service or `volume create`: \
@@ -153,7 +153,7 @@ fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint
             }
             if let Some(path) = options.subpath.filter(|path| !path.is_empty()) {
                 mount.labels.insert(SUBPATH_LABEL.to_owned(), subpath(path)?);
-                mount.is_not_filled = true;
+                mount.no_copy = true;
             }
         }
         "tmpfs" => {
@@ -262,7 +262,7 @@ mod tests {
         .unwrap();
         let [volume, memory, other] = &mounts[..] else { panic!("{mounts:?}") };
         assert_eq!((volume.kind, volume.source.as_str()), (MountType::Volume, "cache"));
-        assert!(volume.is_not_filled && other.is_read_only);
+        assert!(volume.no_copy && other.is_read_only);
         assert_eq!((memory.size_bytes, memory.permissions), (64 << 20, 0o755));
     }
 

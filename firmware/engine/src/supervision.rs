@@ -9,7 +9,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{ContainerExit, ContainerState, Health, now};
-use bramble_planner::restart::{EndedRun, restart_after, starts_with_node};
+use bramble_planner::restart::{FinishedRun, restart_after, starts_with_node};
 use bramble_threads::JoinSet;
 use tokio::time::sleep;
 
@@ -137,11 +137,11 @@ impl Engine {
             if ran {
                 self.end(container, unobserved_exit(container), None).await?;
             }
-            let run = EndedRun {
+            let run = FinishedRun {
                 code: container.state.exit_code,
                 was_stopped: container.state.was_stopped,
                 restarts: container.state.restarts,
-                ..EndedRun::default()
+                ..FinishedRun::default()
             };
             let was_started = container.state.phase != Phase::Created;
             if !was_started || !starts_with_node(container.restart_rule(), &run, ran) {
@@ -190,7 +190,7 @@ impl Engine {
                 _ => unobserved_exit(&container),
             };
             let state = &container.state;
-            let ended = EndedRun {
+            let ended = FinishedRun {
                 code: exit.code,
                 length: exit.at.since(exit.started_at),
                 was_stopped: state.was_stopped,

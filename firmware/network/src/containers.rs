@@ -157,7 +157,7 @@ fn dns_clients(containers: &LinkMap) -> DnsClients {
             container: *id,
             networks: mesh.chain(lan).collect(),
             resolvers: resolvers.collect(),
-            has_way_out: container.places.iter().any(|place| place.has_way_out)
+            has_egress: container.places.iter().any(|place| place.has_egress)
                 || container.lan_interfaces.iter().any(|place| place.gateway.is_some()),
             own_names: Arc::clone(&own_names),
             links: container.links.clone(),

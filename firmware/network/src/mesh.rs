@@ -100,7 +100,8 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
         let silent = inputs.silent.borrow_and_update().clone();
         let plan = {
             let containers = Arc::clone(&inputs.containers.borrow_and_update());
-            Plan::new(&map.of_mesh(), node, &containers, &silent, &applied).without_ports(&occupied)
+            Plan::new(&map.mesh_only(), node, &containers, &silent, &applied)
+                .without_ports(&occupied)
         };
         pools.suspend(&plan, &applied, silent);
         let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;

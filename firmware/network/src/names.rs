@@ -60,7 +60,7 @@ pub struct DnsClient {
     pub resolvers: Vec<SocketAddr>,
     /// Whether the container has egress. Without it, queries are not forwarded, because they could
     /// leak data.
-    pub has_way_out: bool,
+    pub has_egress: bool,
     /// The names on this node's local networks.
     pub own_names: Arc<OwnNames>,
     /// The container's links, as pairs of alias and target name.
@@ -242,7 +242,7 @@ impl Sources {
             // Not a name lookup: leave it to the upstream resolvers.
             None => true,
         };
-        if !client.has_way_out {
+        if !client.has_egress {
             return ours(Rcode::SERVFAIL, &[]);
         }
         Some(Step::Relay(Relay { query, client, is_certain }))

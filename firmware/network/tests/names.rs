@@ -71,14 +71,14 @@ impl TestNode {
             container: ContainerId::from_random(number),
             networks: vec![BACKEND],
             resolvers: resolvers.to_vec(),
-            has_way_out: true,
+            has_egress: true,
             own_names: Arc::default(),
             links: Vec::new(),
         };
         let askers = DnsClients::from([
             (CONTAINER.into(), asker(1, &[])),
             (WITH_RESOLVERS.into(), asker(2, own)),
-            (WITHOUT_EGRESS.into(), DnsClient { has_way_out: false, ..asker(3, own) }),
+            (WITHOUT_EGRESS.into(), DnsClient { has_egress: false, ..asker(3, own) }),
         ]);
         let (askers, for_askers) = watch::channel(Arc::new(askers));
         let (map, for_map) = watch::channel(Arc::new(map(2)));

@@ -24,23 +24,23 @@ use bramble_cluster::{
 use bramble_planner::{Contact, Planner, SessionView};
 
 #[global_allocator]
-static HEAP: Counting = Counting(AtomicUsize::new(0));
+static HEAP: CountingAllocator = CountingAllocator(AtomicUsize::new(0));
 
 /// Wraps the firmware's allocator and counts the allocated bytes.
-struct Counting(AtomicUsize);
+struct CountingAllocator(AtomicUsize);
 
 // SAFETY: every call is forwarded unchanged.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.0.fetch_add(layout.size(), Relaxed);
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { Allocator.alloc(layout) }
     }
 
-    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         self.0.fetch_sub(layout.size(), Relaxed);
         // SAFETY: the caller upholds the `GlobalAlloc` contract.
-        unsafe { Allocator.dealloc(at, layout) }
+        unsafe { Allocator.dealloc(pointer, layout) }
     }
 }
 
@@ -48,27 +48,27 @@ unsafe impl GlobalAlloc for Counting {
 #[derive(Default)]
 struct Leader {
     state: ClusterState,
-    heard: SessionView,
+    sessions: SessionView,
     now: Timestamp,
     planner: Planner,
     /// The total planning time, in milliseconds.
-    planned: f64,
+    planning_millis: f64,
 }
 
 const LARGE: &str = "plan-large";
 
 /// Turns a plain service spec into a benchmark variant.
-type Kind = fn(&mut ServiceSpec);
+type Variant = fn(&mut ServiceSpec);
 
 /// Each exercises a different path through the planner.
-const KINDS: [Kind; 4] = [
+const VARIANTS: [Variant; 4] = [
     spread_over_racks,
     |spec| {
         Arc::make_mut(&mut spec.task).placement.max_replicas_per_node = 2;
     },
     |spec| {
         let (name, labels, options) = (spec.name.clone(), Labels::new(), Labels::new());
-        let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+        let kind = MountKind::Volume { name, labels, no_copy: false, options };
         let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
         Arc::make_mut(&mut spec.task).container.mounts.push(mount);
     },
@@ -78,29 +78,29 @@ const KINDS: [Kind; 4] = [
 fn main() {
     measure_plain("plan-small", 10, 6, 50);
     measure_plain(LARGE, 1_000, 100, 1_000);
-    for kind in KINDS {
+    for kind in VARIANTS {
         let mut leader = Leader::of(1_000);
         leader.create(100, 1_000, kind);
-        println!("{LARGE}-place|{:.2}|ms", leader.planned);
+        println!("{LARGE}-place|{:.2}|ms", leader.planning_millis);
         leader.run_all(1_000);
-        leader.lose_a_node(LARGE);
+        leader.fail_node(LARGE);
     }
     measure_halving();
 }
 
 fn measure_plain(size: &str, nodes: u32, services: u32, replicas: u32) {
     let mut leader = Leader::of(nodes);
-    let nodes_alone = leader.state.clone();
+    let without_tasks = leader.state.clone();
     leader.create(services, replicas, |_| {});
     if size == LARGE {
-        println!("{size}-place|{:.2}|ms", leader.planned);
+        println!("{size}-place|{:.2}|ms", leader.planning_millis);
     }
     leader.run_all(1);
-    leader.lose_a_node(size);
+    leader.fail_node(size);
     if size == LARGE {
         leader.planner = Planner::default();
         let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
-        leader.state = nodes_alone;
+        leader.state = without_tasks;
         let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
         println!("{size}-state|{bytes}|bytes");
     }
@@ -114,9 +114,9 @@ fn measure_halving() {
     let mode = ServiceMode::Replicated { replicas: 500 };
     let spec = Box::new(ServiceSpec { mode, ..service.spec.clone() });
     leader.apply(vec![Command::UpdateService { id: service.id, version: service.version, spec }]);
-    leader.planned = 0.0;
+    leader.planning_millis = 0.0;
     assert!(leader.step(), "tasks are ended");
-    println!("plan-scale-down|{:.2}|ms", leader.planned);
+    println!("plan-scale-down|{:.2}|ms", leader.planning_millis);
 }
 
 fn spread_over_racks(spec: &mut ServiceSpec) {
@@ -127,7 +127,7 @@ fn spread_over_racks(spec: &mut ServiceSpec) {
 impl Leader {
     fn of(nodes: u32) -> Self {
         let (mut leader, first) = (Self::default(), node(1));
-        (leader.heard.leader, leader.heard.voters) = (first.id, [first.id].into());
+        (leader.sessions.leader, leader.sessions.voters) = (first.id, [first.id].into());
         let cluster = Cluster {
             id: ClusterId::from_random(1),
             bootstrap_node: first.id,
@@ -158,8 +158,8 @@ impl Leader {
             Command::CreateNetwork { id: NetworkId::from_random(1), spec: Box::new(ingress) },
         ]);
         leader.apply((2..=nodes).map(node).map(Command::AdmitNode).collect());
-        leader.pass_a_minute();
-        leader.pass_a_minute();
+        leader.advance_one_minute();
+        leader.advance_one_minute();
         leader
     }
 
@@ -171,11 +171,11 @@ impl Leader {
 
     /// Plans once. Returns whether the plan was non-empty.
     fn step(&mut self) -> bool {
-        let began = Instant::now();
-        let plan = self.planner.plan(&self.state, &self.heard, self.now);
-        self.planned += began.elapsed().as_secs_f64() * 1e3;
+        let started_at = Instant::now();
+        let plan = self.planner.plan(&self.state, &self.sessions, self.now);
+        self.planning_millis += started_at.elapsed().as_secs_f64() * 1e3;
         let has_work = !plan.is_empty();
-        self.heard.voters = plan.voters.unwrap_or_else(|| self.heard.voters.clone());
+        self.sessions.voters = plan.voters.unwrap_or_else(|| self.sessions.voters.clone());
         self.apply(plan.commands);
         has_work
     }
@@ -184,22 +184,22 @@ impl Leader {
         while self.step() {}
     }
 
-    fn pass_a_minute(&mut self) {
+    fn advance_one_minute(&mut self) {
         self.now = self.now + Duration::from_secs(60);
         let contact = Contact { last_contact: self.now, is_connected: true, is_leaving: false };
-        self.heard.contacts = self.state.nodes().keys().map(|node| (*node, contact)).collect();
+        self.sessions.contacts = self.state.nodes().keys().map(|node| (*node, contact)).collect();
         self.settle();
     }
 
     /// Creates services, and plans until all their tasks have nodes, or wait because they are too
     /// large.
-    fn create(&mut self, services: u32, replicas: u32, kind: Kind) {
+    fn create(&mut self, services: u32, replicas: u32, kind: Variant) {
         self.apply((0..services).map(|number| service(number, replicas, kind)).collect());
         if self.state.services().values().any(|service| service.spec.task.writes_data()) {
             self.apply(vec![Command::Volume(VolumeCommand::Track)]);
         }
         self.report_volumes();
-        self.planned = 0.0;
+        self.planning_millis = 0.0;
         self.settle();
         self.report_volumes();
         assert_eq!(u32::try_from(self.state.tasks().len()), Ok(services * replicas));
@@ -222,10 +222,10 @@ impl Leader {
         self.apply(reports.collect());
     }
 
-    /// Reports all tasks as running, with `together` nodes per entry.
-    fn run_all(&mut self, together: usize) {
+    /// Reports all tasks as running, with `batch_size` nodes per entry.
+    fn run_all(&mut self, batch_size: usize) {
         let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
-        for nodes in Vec::from_iter(self.state.nodes().keys().copied()).chunks(together) {
+        for nodes in Vec::from_iter(self.state.nodes().keys().copied()).chunks(batch_size) {
             let report = |&node| {
                 let tasks = self.state.tasks_on(node);
                 let reports = tasks.map(|it| TaskReport { id: it.id, status: status.clone() });
@@ -234,14 +234,14 @@ impl Leader {
             self.apply(nodes.iter().map(report).collect());
             self.settle();
         }
-        self.pass_a_minute();
+        self.advance_one_minute();
     }
 
-    fn lose_a_node(&mut self, size: &str) {
-        self.heard.contacts.pop_last();
-        self.planned = 0.0;
+    fn fail_node(&mut self, size: &str) {
+        self.sessions.contacts.pop_last();
+        self.planning_millis = 0.0;
         assert!(self.step(), "the failure is detected");
-        println!("{size}-failover|{:.2}|ms", self.planned);
+        println!("{size}-failover|{:.2}|ms", self.planning_millis);
     }
 }
 
@@ -263,7 +263,7 @@ fn node(number: u32) -> Box<NodeAdmission> {
     })
 }
 
-fn service(number: u32, replicas: u32, kind: Kind) -> Command {
+fn service(number: u32, replicas: u32, kind: Variant) -> Command {
     let mut task = TaskSpec::default();
     "whoami".clone_into(&mut task.container.image.name);
     let mut spec = ServiceSpec {

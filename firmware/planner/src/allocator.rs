@@ -22,7 +22,7 @@ use crate::{draft::Draft, plan::Subject, view::View};
 const POOLS: [([u8; 4], u8); 4] =
     [([10, 228, 0, 0], 14), ([10, 128, 0, 0], 9), ([10, 0, 0, 0], 8), ([172, 26, 0, 0], 15)];
 /// The default subnet prefix length.
-const PREFIX: u8 = 24;
+const DEFAULT_PREFIX: u8 = 24;
 /// The prefix length of the ingress network, on which every task has an address.
 const INGRESS_PREFIX: u8 = 16;
 /// The prefix length of IPv6 subnets.
@@ -38,15 +38,15 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
         return;
     }
     number_nodes(state, draft);
-    settle_networks(state, draft);
+    allocate_subnets(state, draft);
     state.removable_networks().for_each(|id| draft.command(Command::RemoveNetwork { id }));
-    settle_endpoints(view, draft);
-    settle_attached_containers(state, &mut view.addresses, draft);
+    allocate_endpoints(view, draft);
+    allocate_container_addresses(state, &mut view.addresses, draft);
 }
 
 /// Whether all live nodes support networks. None are created until then.
 fn supports_networks(state: &ClusterState) -> bool {
-    static USED: LazyLock<format::Used> =
+    static USED: LazyLock<format::SchemaUsage> =
         LazyLock::new(|| format::used(&Command::NumberNode { id: NodeId::default(), number: 1 }));
     state.nodes().values().all(|node| node.lacks(&USED).is_none())
 }
@@ -63,7 +63,7 @@ fn number_nodes(state: &ClusterState, draft: &mut Draft<'_>) {
     }
 }
 
-fn settle_networks(state: &ClusterState, draft: &mut Draft<'_>) {
+fn allocate_subnets(state: &ClusterState, draft: &mut Draft<'_>) {
     let Some(cluster) = state.cluster() else { return };
     if state.ingress().is_none() {
         let spec =
@@ -102,7 +102,7 @@ fn taken_subnets(state: &ClusterState) -> Vec<Subnet> {
 }
 
 /// The requested subnet of an address family.
-fn asked(network: &Network, is_ipv4: bool) -> Option<Subnet> {
+fn requested_subnet(network: &Network, is_ipv4: bool) -> Option<Subnet> {
     network.spec.subnets.iter().map(|spec| spec.subnet).find(|it| it.is_ipv4() == is_ipv4)
 }
 
@@ -112,25 +112,25 @@ fn choose_ipv6(cluster: ClusterId, network: &Network, taken: &[Subnet]) -> Optio
     if !network.spec.has_ipv6 {
         return None;
     }
-    let own = (0xfd << 120) | ((cluster.bits() >> 88) << 80);
-    let parts = (0..=u128::from(u16::MAX))
-        .map(|part| Subnet::new(Ipv6Addr::from_bits(own | (part << 64)).into(), IPV6_PREFIX));
+    let prefix = (0xfd << 120) | ((cluster.bits() >> 88) << 80);
+    let subnets = (0..=u128::from(u16::MAX))
+        .map(|part| Subnet::new(Ipv6Addr::from_bits(prefix | (part << 64)).into(), IPV6_PREFIX));
     let is_free = |part: &Subnet| !taken.iter().any(|other| other.overlaps(*part));
-    asked(network, false).or_else(|| parts.into_iter().find(is_free))
+    requested_subnet(network, false).or_else(|| subnets.into_iter().find(is_free))
 }
 
 /// The requested subnet, or the first free one in the pools.
 fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> Option<Subnet> {
-    if let Some(wanted) = asked(network, true) {
-        return Some(wanted);
+    if let Some(requested) = requested_subnet(network, true) {
+        return Some(requested);
     }
     let spec = state.cluster().map(|cluster| &cluster.spec)?;
-    let usual = default_pools(state);
-    let own = (!spec.address_pools.is_empty()).then_some(spec.address_pools.as_slice());
-    own.unwrap_or(&usual).iter().find_map(|pool| {
+    let defaults = default_pools(state);
+    let configured = (!spec.address_pools.is_empty()).then_some(spec.address_pools.as_slice());
+    configured.unwrap_or(&defaults).iter().find_map(|pool| {
         let prefix = match (network.spec.is_ingress, spec.subnet_prefix) {
             (true, _) => (pool.prefix() + 1).clamp(INGRESS_PREFIX, limits::INGRESS_PREFIX),
-            (false, 0) => PREFIX,
+            (false, 0) => DEFAULT_PREFIX,
             (false, prefix) => prefix,
         };
         pool.free_subnet(prefix, taken)
@@ -141,12 +141,13 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
 fn default_pools(state: &ClusterState) -> [Subnet; POOLS.len()] {
     let mut pools = POOLS.map(|(first, prefix)| Subnet::new(first.into(), prefix));
     let ingress = state.ingress().and_then(|network| network.subnets.first());
-    let current = ingress.and_then(|subnet| pools.iter().position(|pool| pool.holds(*subnet)));
+    let current =
+        ingress.and_then(|subnet| pools.iter().position(|pool| pool.contains_subnet(*subnet)));
     pools.rotate_left(current.unwrap_or(0));
     pools
 }
 
-fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
+fn allocate_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
     let mut ports = None;
     let mut services: Vec<_> = view.groups.iter().filter_map(|group| group.service).collect();
     // Names that hash to the same address get their addresses in the same order each time.
@@ -165,7 +166,7 @@ fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
 }
 
 /// Allocates missing addresses to standalone containers, or records the error.
-fn settle_attached_containers(
+fn allocate_container_addresses(
     state: &ClusterState,
     addresses: &mut Addresses<'_>,
     draft: &mut Draft<'_>,
@@ -174,17 +175,20 @@ fn settle_attached_containers(
         state.attached_containers().values().filter(|attached| attached.error.is_empty())
     {
         let (mut chosen, mut error) = (attached.addresses.clone(), String::new());
-        let networks =
-            attached.places.iter().filter_map(|place| state.networks().get(&place.network));
+        let networks = attached
+            .attachments
+            .iter()
+            .filter_map(|attachment| state.networks().get(&attachment.network));
         for network in networks {
             for subnet in &network.subnets {
-                let is_its = |it: &Address| it.network == network.id && subnet.contains(it.ip);
-                if chosen.iter().any(is_its) {
+                let is_in_subnet =
+                    |it: &Address| it.network == network.id && subnet.contains(it.ip);
+                if chosen.iter().any(is_in_subnet) {
                     continue;
                 }
                 match addresses.choose(network, *subnet, Seed::Container(attached.id.bits())) {
                     Some(address) => chosen.push(address),
-                    None => error = addresses::full(network),
+                    None => error = addresses::exhausted_message(network),
                 }
             }
         }
@@ -217,12 +221,12 @@ fn virtual_addresses(
             continue;
         }
         for subnet in &network.subnets {
-            let has = |it: &&Address| it.network == network.id && subnet.contains(it.ip);
-            let known = service.endpoint.addresses.iter().find(has).copied();
+            let is_in_subnet = |it: &&Address| it.network == network.id && subnet.contains(it.ip);
+            let known = service.endpoint.addresses.iter().find(is_in_subnet).copied();
             match known.or_else(|| addresses.choose(network, *subnet, Seed::Service(&spec.name))) {
                 Some(address) => chosen.push(address),
                 None => {
-                    let text = format!("{}: {}", spec.name, addresses::full(network));
+                    let text = format!("{}: {}", spec.name, addresses::exhausted_message(network));
                     draft.reason(Subject::Service(service.id), text);
                 }
             }

@@ -27,7 +27,7 @@ use crate::{
 /// leader may be about to replace them. They are still listed: a node removes unlisted tasks, and
 /// one may have started without the leader knowing yet.
 pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
-    let mut images = Images { state, node, known: BTreeMap::new() };
+    let mut images = ImageCache { state, node, lookups: BTreeMap::new() };
     let pinned = pinned::slots(state, node);
     let secrets_and_configs = secrets_and_configs(state, node, &pinned);
     let has_compose_tasks = !state.stacks().is_empty() && state.supports(Feature::ComposeTasks);
@@ -189,12 +189,16 @@ fn node_spec(state: &ClusterState, task: &Task) -> Arc<TaskSpec> {
     spec
 }
 
-fn assigned<'a>(task: &'a Task, images: &mut Images<'a>, has_compose_tasks: bool) -> AssignedTask {
+fn assigned<'a>(
+    task: &'a Task,
+    images: &mut ImageCache<'a>,
+    has_compose_tasks: bool,
+) -> AssignedTask {
     let (state, is_withheld) = (images.state, is_withheld(images.state, task));
-    let Found { image, holders, is_to_pull } = images.find(&task.spec.container.image);
+    let ImageLookup { image, holders, must_pull } = images.find(&task.spec.container.image);
     // Holders only matter to a node that has yet to fetch the image.
     let is_fetching = task.status.state < TaskState::Starting;
-    let service = state.service(task.service).filter(|_| is_fetching && *is_to_pull);
+    let service = state.service(task.service).filter(|_| is_fetching && *must_pull);
     let volumes = if is_fetching { volumes(state, task) } else { Some(Vec::new()) };
     let needs_owner = is_fetching && !task.spec.network_of.is_empty();
     let owner = state.joinable_tasks(&task.spec).find(|it| needs_owner && it.node == task.node);
@@ -242,9 +246,9 @@ fn gate(state: &ClusterState, task: &Task) -> Option<Gate> {
         return None;
     }
     let tasks = services.iter().flat_map(|service| state.tasks_of(service.id));
-    let wanted = tasks.filter(|it| it.desired == DesiredState::Running && it.is_alive());
+    let desired = tasks.filter(|it| it.desired == DesiredState::Running && it.is_alive());
     let ingress = state.ingress().map(|network| network.id);
-    let addresses = wanted.flat_map(|it| &it.addresses).filter(|it| Some(it.network) != ingress);
+    let addresses = desired.flat_map(|it| &it.addresses).filter(|it| Some(it.network) != ingress);
     Some(Gate { peers: addresses.map(|address| address.ip).collect() })
 }
 
@@ -261,31 +265,31 @@ fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Label
 }
 
 /// The result of an image lookup.
-struct Found {
+struct ImageLookup {
     image: Option<Digest>,
     /// Other nodes that have it or are pulling it.
     holders: Vec<Peer>,
     /// Whether the node must pull from the registry, because no peer can supply its platform.
-    is_to_pull: bool,
+    must_pull: bool,
 }
 
 /// Caches an assignment's image lookups, because a node's tasks share few images.
-struct Images<'a> {
+struct ImageCache<'a> {
     state: &'a ClusterState,
     node: NodeId,
-    known: BTreeMap<(&'a str, Option<Digest>), Found>,
+    lookups: BTreeMap<(&'a str, Option<Digest>), ImageLookup>,
 }
 
-impl<'a> Images<'a> {
-    fn find(&mut self, reference: &'a ImageReference) -> &Found {
+impl<'a> ImageCache<'a> {
+    fn find(&mut self, reference: &'a ImageReference) -> &ImageLookup {
         let (state, node) = (self.state, self.node);
-        self.known
+        self.lookups
             .entry((&reference.name, reference.digest))
             .or_insert_with(|| look_up(state, node, reference))
     }
 }
 
-fn look_up(state: &ClusterState, node: NodeId, reference: &ImageReference) -> Found {
+fn look_up(state: &ClusterState, node: NodeId, reference: &ImageReference) -> ImageLookup {
     let image = state.image(reference);
     let holders = image.into_iter().flat_map(|image| &image.holders);
     let holders = holders.filter(|holder| **holder != node).filter_map(|it| state.node(*it));
@@ -298,11 +302,11 @@ fn look_up(state: &ClusterState, node: NodeId, reference: &ImageReference) -> Fo
     }
     let platform = |node: &Node| node.description.platform.clone();
     let own = state.node(node).map(platform);
-    let is_to_pull = !is_held && !holders.iter().any(|holder| Some(platform(holder)) == own);
-    Found {
+    let must_pull = !is_held && !holders.iter().any(|holder| Some(platform(holder)) == own);
+    ImageLookup {
         image: reference.digest.or_else(|| image.map(|image| image.digest)),
         holders: holders.into_iter().map(peer).collect(),
-        is_to_pull,
+        must_pull,
     }
 }
 

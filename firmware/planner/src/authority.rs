@@ -33,7 +33,7 @@ mod tests {
         world.state.cluster().is_some_and(Cluster::is_authority_changing)
     }
 
-    fn certify(world: &mut World, number: u128, digest: Digest) {
+    fn issue_certificate(world: &mut World, number: u128, digest: Digest) {
         let description = &world.state.node(id(number)).expect("a node").description;
         let description =
             NodeDescription { authority: Some(digest), ..NodeDescription::clone(description) };
@@ -53,11 +53,11 @@ mod tests {
             world.apply(vec![Command::ReplaceAuthority { version, authority, digest, successor }]);
             world.settle();
         }
-        certify(&mut world, 1, new(2));
-        certify(&mut world, 2, new(1));
+        issue_certificate(&mut world, 1, new(2));
+        issue_certificate(&mut world, 2, new(1));
         assert!(is_changing(&world), "a node still has a certificate from the previous CA");
-        certify(&mut world, 2, new(2));
-        world.lose(3);
+        issue_certificate(&mut world, 2, new(2));
+        world.fail_node(3);
         world.settle();
         assert!(is_changing(&world), "an unreachable node blocks the rotation");
         world.apply(vec![Command::RemoveNode { id: id(3), is_forced: true }]);

@@ -9,7 +9,7 @@
 //! - A node that discovers a member joins it immediately.
 //! - The lowest ID bootstraps after [`BOOTSTRAP_AFTER`], or from [`DISCOVERY_PERIOD`] on if it has
 //!   discovered peers but no new one for [`QUIET_PERIOD`]. A lone node always waits the full time.
-//! - A node waits an extra [`TIMEOUT`] per lower ID, so a hung node cannot block it forever.
+//! - A node waits an extra [`LOWER_ID_DELAY`] per lower ID, so a hung node cannot block it forever.
 //! - Of two clusters, the used one survives, then the older, then the lower ID
 //!   ([`ClusterFacts::survives`]). Both sides compare the same facts and so agree. A used cluster
 //!   never dissolves.
@@ -35,7 +35,7 @@ pub const QUIET_PERIOD: Duration = Duration::from_secs(1);
 pub const BOOTSTRAP_AFTER: Duration = Duration::from_secs(3);
 
 /// The extra wait for each discovering node with a lower ID.
-pub const TIMEOUT: Duration = Duration::from_secs(4);
+pub const LOWER_ID_DELAY: Duration = Duration::from_secs(4);
 
 /// The range of the ID-based jitter that keeps nodes from acting simultaneously.
 pub const JITTER: Duration = Duration::from_millis(250);
@@ -126,72 +126,74 @@ impl ClusterFacts {
     }
 }
 
-/// The next step of node `me`, `elapsed` after discovery began.
+/// The next step of node `own_id`, `elapsed` after discovery began.
 pub fn decide(
-    me: NodeId,
+    own_id: NodeId,
     status: &ClusterStatus,
     elapsed: Duration,
     neighbours: &BTreeMap<NodeId, Neighbour>,
 ) -> BootstrapStep {
     match status {
-        ClusterStatus::Discovering => discover(me, elapsed, neighbours),
+        ClusterStatus::Discovering => discover(own_id, elapsed, neighbours),
         ClusterStatus::Member { cluster, is_leader, leaderless_for } => {
             let may_decide =
                 *is_leader || leaderless_for.is_some_and(|since| since >= LEADERLESS_AFTER);
-            meet(cluster, may_decide, neighbours)
+            decide_as_member(cluster, may_decide, neighbours)
         }
     }
 }
 
 fn discover(
-    me: NodeId,
+    own_id: NodeId,
     elapsed: Duration,
     neighbours: &BTreeMap<NodeId, Neighbour>,
 ) -> BootstrapStep {
     if let Some((via, cluster)) = best_member(neighbours.iter()) {
         return BootstrapStep::Join { via, cluster: cluster.id };
     }
-    let until = bootstrap_at(me, neighbours);
+    let until = bootstrap_at(own_id, neighbours);
     if elapsed >= until { BootstrapStep::Bootstrap } else { BootstrapStep::Wait { until } }
 }
 
 /// When a node that has discovered no member bootstraps.
-fn bootstrap_at(me: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
-    let lower = u32::try_from(neighbours.range(..me).count()).unwrap_or(u32::MAX);
+fn bootstrap_at(own_id: NodeId, neighbours: &BTreeMap<NodeId, Neighbour>) -> Duration {
+    let lower = u32::try_from(neighbours.range(..own_id).count()).unwrap_or(u32::MAX);
     if lower > 0 {
-        return BOOTSTRAP_AFTER.saturating_add(TIMEOUT.saturating_mul(lower)) + jitter(me);
+        return BOOTSTRAP_AFTER.saturating_add(LOWER_ID_DELAY.saturating_mul(lower))
+            + jitter(own_id);
     }
     match neighbours.values().map(|neighbour| neighbour.first_seen).max() {
-        Some(last) => (DISCOVERY_PERIOD + jitter(me))
+        Some(last) => (DISCOVERY_PERIOD + jitter(own_id))
             .max(last.saturating_add(QUIET_PERIOD))
             .min(BOOTSTRAP_AFTER),
-        None => BOOTSTRAP_AFTER + jitter(me),
+        None => BOOTSTRAP_AFTER + jitter(own_id),
     }
 }
 
-fn jitter(me: NodeId) -> Duration {
-    let share = u32::try_from(me.bits() % 1_000).unwrap_or(0);
+fn jitter(own_id: NodeId) -> Duration {
+    let share = u32::try_from(own_id.bits() % 1_000).unwrap_or(0);
     JITTER * share / 1_000
 }
 
 /// Decides for a member that may have discovered other clusters.
-fn meet(
-    mine: &ClusterFacts,
+fn decide_as_member(
+    own_cluster: &ClusterFacts,
     may_decide: bool,
     neighbours: &BTreeMap<NodeId, Neighbour>,
 ) -> BootstrapStep {
     let others = neighbours
         .iter()
-        .filter(|(_, neighbour)| neighbour.cluster.is_some_and(|other| other.id != mine.id));
-    if mine.is_used {
+        .filter(|(_, neighbour)| neighbour.cluster.is_some_and(|other| other.id != own_cluster.id));
+    if own_cluster.is_used {
         let used = others.filter_map(|(_, neighbour)| neighbour.cluster).filter(|it| it.is_used);
         let mut rivals: Vec<ClusterId> = used.map(|cluster| cluster.id).collect();
         rivals.sort_unstable();
         rivals.dedup();
         return BootstrapStep::Stay { rivals };
     }
-    let survivors =
-        others.filter(|(_, neighbour)| neighbour.cluster.is_some_and(|other| other.survives(mine)));
+    let survivors = others.filter(|(_, neighbour)| {
+        neighbour.cluster.is_some_and(|other| other.survives(own_cluster))
+    });
     match best_member(survivors) {
         Some((via, other)) if may_decide => BootstrapStep::Dissolve { via, into: other.id },
         _ => BootstrapStep::Stay { rivals: Vec::new() },

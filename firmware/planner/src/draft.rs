@@ -88,12 +88,12 @@ impl<'a> Draft<'a> {
     }
 
     /// How many of a service's missing tasks fit in this plan. The next plan creates the rest.
-    pub(crate) fn room_for(&mut self, missing: usize, service: ServiceId) -> usize {
-        let room = limits::COMMANDS.saturating_sub(self.requests.len());
-        if missing > room {
+    pub(crate) fn capacity_for(&mut self, missing: usize, service: ServiceId) -> usize {
+        let capacity = limits::COMMANDS.saturating_sub(self.requests.len());
+        if missing > capacity {
             self.unconverged.insert(service);
         }
-        missing.min(room)
+        missing.min(capacity)
     }
 
     pub(crate) fn command(&mut self, command: Command) {
@@ -131,28 +131,28 @@ impl<'a> Draft<'a> {
 
     /// Stops a task and keeps it as history, or removes it if it was never assigned.
     pub(crate) fn withdraw(&mut self, task: &Task) {
-        self.end(task, DesiredState::Shutdown);
+        self.set_desired(task, DesiredState::Shutdown);
     }
 
     /// Stops and removes a task.
     pub(crate) fn discard(&mut self, task: &Task) {
         if task.status.state.is_terminal() {
-            self.forget(task);
+            self.remove_task(task);
         } else {
-            self.end(task, DesiredState::Remove);
+            self.set_desired(task, DesiredState::Remove);
         }
     }
 
     /// Removes a terminal or unassigned task.
-    pub(crate) fn forget(&mut self, task: &Task) {
+    pub(crate) fn remove_task(&mut self, task: &Task) {
         if self.withdrawn.insert(task.id) {
             self.command(Command::RemoveTask { id: task.id });
         }
     }
 
-    fn end(&mut self, task: &Task, desired: DesiredState) {
+    fn set_desired(&mut self, task: &Task, desired: DesiredState) {
         if task.node.is_none() {
-            return self.forget(task);
+            return self.remove_task(task);
         }
         if task.desired < desired && self.withdrawn.insert(task.id) {
             self.command(Command::SetDesiredState { id: task.id, desired });

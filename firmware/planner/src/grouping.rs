@@ -11,7 +11,7 @@ pub(crate) struct Grouping {
     /// Each node's position in `order`.
     pub(crate) positions: Vec<usize>,
     /// Each group's first and last position in `order`.
-    pub(crate) ends: Vec<[usize; 2]>,
+    pub(crate) bounds: Vec<[usize; 2]>,
     /// Each node's groups, one per preference.
     groups: Vec<usize>,
     preferences: usize,
@@ -28,33 +28,33 @@ impl Grouping {
         let mut sorted: Vec<_> = nodes.map(labels_of).zip(0..).collect();
         sorted.sort_unstable();
         let mut grouping = Self {
-            order: sorted.iter().map(|(_, node_info)| *node_info).collect(),
+            order: sorted.iter().map(|(_, index)| *index).collect(),
             positions: vec![0; sorted.len()],
-            ends: Vec::new(),
+            bounds: Vec::new(),
             groups: vec![0; sorted.len() * preferences.len()],
             preferences: preferences.len(),
         };
         let (mut groups, mut before) = (Vec::new(), &Vec::new());
-        for (position, (labels, node_info)) in sorted.iter().enumerate() {
+        for (position, (labels, index)) in sorted.iter().enumerate() {
             groups.truncate(
                 labels.iter().zip(before).take_while(|(one, other)| one == other).count(),
             );
             groups.resize_with(labels.len(), || {
-                grouping.ends.push([position; 2]);
-                grouping.ends.len() - 1
+                grouping.bounds.push([position; 2]);
+                grouping.bounds.len() - 1
             });
             for (level, group) in groups.iter().enumerate() {
-                grouping.ends[*group][1] = position;
-                grouping.groups[node_info * preferences.len() + level] = *group;
+                grouping.bounds[*group][1] = position;
+                grouping.groups[index * preferences.len() + level] = *group;
             }
-            (grouping.positions[*node_info], before) = (position, labels);
+            (grouping.positions[*index], before) = (position, labels);
         }
         grouping
     }
 
     /// A node's groups, in preference order.
-    pub(crate) fn of(&self, node_info: usize) -> &[usize] {
-        &self.groups[node_info * self.preferences..][..self.preferences]
+    pub(crate) fn of(&self, index: usize) -> &[usize] {
+        &self.groups[index * self.preferences..][..self.preferences]
     }
 }
 

@@ -19,9 +19,9 @@ pub(crate) use self::crash_loop::{CRASHES_MIN, crash_loop, has_crashed, run_time
 pub use self::{crash_loop::CrashLoop, volume::Condition};
 use crate::{
     orchestrator::restart,
-    timing::GOOD_RUN,
+    timing::BACKOFF_RESET_AFTER,
     volumes::{handover, options},
-    why::words::because,
+    why::text::cause_suffix,
 };
 
 pub(crate) const CLEAN_EXIT: &str = "exited with status 0 and is restarted only after a failure: \
@@ -108,7 +108,9 @@ pub fn of_cluster(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
 pub fn of_node(node: &Node) -> Option<Problem> {
     let (kind, text) = match node.status.state {
         _ if node.has_left => return None,
-        NodeState::Down => (Kind::NodeDown, format!("is down{}", because(&node.status.message))),
+        NodeState::Down => {
+            (Kind::NodeDown, format!("is down{}", cause_suffix(&node.status.message)))
+        }
         NodeState::Unknown => (Kind::NodeDown, "has not sent a heartbeat yet".to_owned()),
         NodeState::Ready => (Kind::NodeWarning, warnings(node)?),
     };
@@ -135,7 +137,7 @@ pub(crate) fn of_volume(state: &ClusterState, volume: &Volume) -> Option<Problem
 /// Describes the health warnings that a node last reported.
 pub(crate) fn warnings(node: &Node) -> Option<String> {
     let warnings = node.description.engine_labels.get(PROBLEMS_LABEL)?;
-    Some(format!("has a health warning{}", because(warnings)))
+    Some(format!("has a health warning{}", cause_suffix(warnings)))
 }
 
 /// The problems of a service, most urgent first.
@@ -161,15 +163,17 @@ pub fn of_service(state: &ClusterState, now: Timestamp, service: &Service) -> Ve
     if let Some(update) = &service.update_status
         && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
     {
-        found
-            .push((Kind::UpdatePaused, format!("has a paused update{}", because(&update.message))));
+        found.push((
+            Kind::UpdatePaused,
+            format!("has a paused update{}", cause_suffix(&update.message)),
+        ));
     }
     let replicas = state.replicas(service);
     if !service.spec.mode.is_job() && replicas.running + accounted_for < replicas.desired {
         let (running, desired) = (replicas.running, counted(replicas.desired, "task"));
         found.push((
             Kind::Degraded,
-            format!("has {running} of {desired} running{}", because(&error)),
+            format!("has {running} of {desired} running{}", cause_suffix(&error)),
         ));
     }
     let misplaced =
@@ -211,7 +215,7 @@ pub fn is_failed_job(state: &ClusterState, service: &Service) -> bool {
 
 /// The problem of a task that ended and is not replaced, unless it completed its work.
 fn final_failure(task: &Task) -> Option<(Kind, String)> {
-    let (policy, error) = (&task.spec.restart, because(&task.status.error));
+    let (policy, error) = (&task.spec.restart, cause_suffix(&task.status.error));
     if task.status.state == TaskState::Complete && policy.condition != RestartCondition::Any {
         return None;
     }
@@ -228,7 +232,7 @@ fn final_failure(task: &Task) -> Option<(Kind, String)> {
 fn exited_server(service: &Service, task: &Task) -> Option<(Kind, String)> {
     let is_server = !service.spec.mode.is_job()
         && task.spec.restart.condition == RestartCondition::OnFailure
-        && task.status.since.since(task.started_at?) >= GOOD_RUN
+        && task.status.since.since(task.started_at?) >= BACKOFF_RESET_AFTER
         && (task.written_data().next().is_some() || !service.spec.endpoint.ports.is_empty());
     is_server.then(|| (Kind::TaskFailed, CLEAN_EXIT.to_owned()))
 }

@@ -26,22 +26,22 @@ fn prune_slot(tasks: &[&Task], limit: u32, draft: &mut Draft<'_>) {
     let has_claim = tasks.iter().any(|task| task.desired == DesiredState::Running);
     let mut kept = 0;
     for (age, task) in tasks.iter().rev().enumerate() {
-        let is_over = task.node.is_none() || task.status.state.is_terminal();
-        if !is_over || task.desired == DesiredState::Running {
+        let is_finished = task.node.is_none() || task.status.state.is_terminal();
+        if !is_finished || task.desired == DesiredState::Running {
             continue;
         }
-        let is_wanted = task.desired == DesiredState::Shutdown && task.node.is_some();
+        let is_history = task.desired == DesiredState::Shutdown && task.node.is_some();
         // A slot exists only while it has a task, so keep the last one even if none should run now.
         let is_last = age == 0 && !has_claim;
         // The rebalance cooldown counts from this task.
-        let mut is_cooling = || {
+        let mut is_in_cooldown = || {
             task.cause == TaskCause::Balanced
                 && !draft.is_due(task.created_at + REBALANCE_COOL_DOWN)
         };
-        if is_wanted && (kept < limit || is_last || is_cooling()) {
+        if is_history && (kept < limit || is_last || is_in_cooldown()) {
             kept += 1;
         } else {
-            draft.forget(task);
+            draft.remove_task(task);
         }
     }
 }

@@ -21,7 +21,7 @@
 //! - `membership` chooses the Raft voters.
 //!
 //! A leader keeps a [`Planner`], which produces the same plans incrementally from task counts
-//! (`tally`) and a dirty set of services (`agenda`).
+//! (`tally`) and a dirty set of services (`dirty_set`).
 //!
 //! [`assignment()`] builds a node's desired state, and [`network_map()`] the network map.
 //!
@@ -75,14 +75,13 @@ pub mod volumes;
 pub mod waits;
 pub mod why;
 
-mod agenda;
 mod allocator;
 mod assignment;
 mod authority;
 mod cluster;
+mod dirty_set;
 mod draft;
 mod grouping;
-mod heard;
 mod history;
 mod liveness;
 mod membership;
@@ -90,6 +89,7 @@ mod network_map;
 mod orchestrator;
 mod plan;
 mod scheduler;
+mod session_view;
 mod sidecars;
 mod tally;
 mod view;
@@ -98,7 +98,6 @@ mod world;
 
 pub use assignment::{assignment, detached_task, may_alter_assignment};
 pub use cluster::{Planner, plan_cluster};
-pub use heard::{Contact, SessionView};
 pub use membership::standby;
 pub use network_map::{may_alter_map, network_map};
 pub use node::plan_node;
@@ -107,3 +106,4 @@ pub use scheduler::{
     colocation::separations,
     filter::{meets, unplaceable},
 };
+pub use session_view::{Contact, SessionView};

@@ -38,7 +38,7 @@ pub fn standby(
     learners: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
     // Releases without witnesses can neither lock a learner's log nor recover from it.
-    static USED: LazyLock<format::Used> = LazyLock::new(|| {
+    static USED: LazyLock<format::SchemaUsage> = LazyLock::new(|| {
         format::used(&NodeDescription { is_witness: true, ..NodeDescription::default() })
     });
     if voters.len() != 1 {
@@ -58,12 +58,12 @@ pub fn standby(
 
 /// Updates the nodes' roles to match the current voters.
 pub(crate) fn set_roles(view: &View<'_>, draft: &mut Draft<'_>) {
-    if view.heard.voters.is_empty() {
+    if view.sessions.voters.is_empty() {
         return;
     }
     for node_info in &view.nodes {
         let id = node_info.node.id;
-        let role = if view.heard.voters.contains(&id) { Role::Manager } else { Role::Worker };
+        let role = if view.sessions.voters.contains(&id) { Role::Manager } else { Role::Worker };
         if node_info.node.role != role {
             draft.last_command(Command::SetNodeRole { id, role });
         }
@@ -72,7 +72,7 @@ pub(crate) fn set_roles(view: &View<'_>, draft: &mut Draft<'_>) {
 
 /// The new voter set, if it should change.
 pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BTreeSet<NodeId>> {
-    let current = &view.heard.voters;
+    let current = &view.sessions.voters;
     if current.is_empty() {
         return None;
     }
@@ -99,7 +99,7 @@ pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BT
 }
 
 fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
-    let current = &view.heard.voters;
+    let current = &view.sessions.voters;
     let (mut witnesses, mut candidates): (Vec<_>, Vec<_>) =
         view.nodes.iter().partition(|node_info| node_info.node.description.is_witness);
     witnesses.retain(|node_info| is_eligible(node_info, current.contains(&node_info.id)));
@@ -111,13 +111,14 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
             .extend(witnesses.into_iter().min_by_key(|node_info| preference(view, node_info)));
     }
     let managers = candidates.iter().filter(|node_info| is_pinned_manager(node_info)).count();
-    let could = candidates.iter().filter(|node_info| may_vote(node_info.node));
-    let (could, alive) = (could.clone().count(), could.filter(|it| !is_dead(it, draft)).count());
+    let eligible = candidates.iter().filter(|node_info| may_vote(node_info.node));
+    let (eligible, alive) =
+        (eligible.clone().count(), eligible.filter(|it| !is_dead(it, draft)).count());
     candidates.retain(|node_info| is_eligible(node_info, current.contains(&node_info.node.id)));
     candidates.sort_by_cached_key(|node_info| preference(view, node_info));
-    let wanted = target(alive).max(target(could).min(3)).max(managers);
-    let wanted = if wanted % 2 == 0 { wanted + 1 } else { wanted };
-    let mut count = wanted.min(candidates.len());
+    let desired = target(alive).max(target(eligible).min(3)).max(managers);
+    let desired = if desired % 2 == 0 { desired + 1 } else { desired };
+    let mut count = desired.min(candidates.len());
     // Four voters tolerate one failure, as three do, so the fourth only adds a point of failure.
     if count % 2 == 0 && count > managers {
         count = count.saturating_sub(1);
@@ -155,9 +156,9 @@ fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
     let node: &Node = node_info.node;
     (
         !is_pinned_manager(node_info),
-        node.id != view.heard.leader,
+        node.id != view.sessions.leader,
         node_info.state != NodeState::Ready,
-        !view.heard.voters.contains(&node.id),
+        !view.sessions.voters.contains(&node.id),
         node.spec.availability != bramble_cluster::Availability::Active,
         node.created_at,
         node.id,
@@ -167,14 +168,14 @@ fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
 /// Whether live nodes form a majority of both the old and new voter sets, so that the change
 /// commits and quorum survives it.
 fn is_safe(view: &View<'_>, current: &BTreeSet<NodeId>, chosen: &BTreeSet<NodeId>) -> bool {
-    let is_there = |id: &&NodeId| {
-        **id == view.heard.leader
+    let is_live = |id: &&NodeId| {
+        **id == view.sessions.leader
             || view.node(**id).is_some_and(|node_info| node_info.state == NodeState::Ready)
             // A departing node still votes on its own removal.
-            || view.heard.contacts.get(*id).is_some_and(|contact| contact.is_connected)
+            || view.sessions.contacts.get(*id).is_some_and(|contact| contact.is_connected)
     };
     let has_majority =
-        |voters: &BTreeSet<NodeId>| voters.iter().filter(is_there).count() > voters.len() / 2;
+        |voters: &BTreeSet<NodeId>| voters.iter().filter(is_live).count() > voters.len() / 2;
     !chosen.is_empty() && has_majority(current) && has_majority(chosen)
 }
 

@@ -10,7 +10,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    allocator::addresses::{overlay_attachments, places_of_nodes},
+    allocator::addresses::{node_address_count, overlay_attachments},
     ingress,
     references::References,
 };
@@ -21,7 +21,8 @@ const AFFINITY_LABEL: &str = "bramble.affinity";
 /// Builds the network map from the state and the leader's term.
 pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     let services = state.services().values();
-    let tasks = state.tasks().values().filter_map(|task| Some((task.id, place(state, task)?)));
+    let tasks =
+        state.tasks().values().filter_map(|task| Some((task.id, mapped_task(state, task)?)));
     let credentials = state
         .credentials()
         .iter()
@@ -85,8 +86,8 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || (after.is_ingress_enabled() && before.may_alter_proxy(after))
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {
-            let [was, is] = change.sides().map(|task| place(after, task?));
-            was != is || change.sides().into_iter().flatten().any(|it| it.status.is_slow_start())
+            let [old, new] = change.sides().map(|task| mapped_task(after, task?));
+            old != new || change.sides().into_iter().flatten().any(|it| it.status.is_slow_start())
         })
 }
 
@@ -97,7 +98,7 @@ fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
 
 fn mapped_node(state: &ClusterState, node: &Node) -> MappedNode {
     let ingress = state.ingress().and_then(|network| network.subnets.first());
-    let ip = ingress.filter(|it| (1..=places_of_nodes(**it)).contains(&node.number.into()));
+    let ip = ingress.filter(|it| (1..=node_address_count(**it)).contains(&node.number.into()));
     MappedNode {
         hostname: node.description.hostname.clone(),
         addresses: node.description.addresses.clone(),
@@ -110,15 +111,15 @@ fn mapped_node(state: &ClusterState, node: &Node) -> MappedNode {
 }
 
 /// A task's map entry, if it is running.
-fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
+fn mapped_task(state: &ClusterState, task: &Task) -> Option<MappedTask> {
     let node = state.node(task.node?)?;
     // The task status on a down node is stale.
-    let is_there = node.status.state != NodeState::Down;
+    let is_node_up = node.status.state != NodeState::Down;
     let is_up = task.status.state == TaskState::Running || serves_unhealthy(state, task);
     // A task on the host network has no gate of its own, so routes must not lead to it.
     let is_closed =
         task.addresses.is_empty() && state.service(task.service).is_some_and(|it| it.is_gated);
-    (is_up && is_there).then(|| MappedTask {
+    (is_up && is_node_up).then(|| MappedTask {
         service: task.service,
         slot: task.slot,
         node: node.id,
@@ -158,10 +159,14 @@ fn mapped_attached_container(
     let node = state.node(attached.node);
     MappedAttachedContainer {
         node: attached.node,
-        places: overlay_attachments(state, attached),
-        names: attached.places.iter().map(|place| (place.network, place.names.clone())).collect(),
+        attachments: overlay_attachments(state, attached),
+        names: attached
+            .attachments
+            .iter()
+            .map(|attachment| (attachment.network, attachment.names.clone()))
+            .collect(),
         error: attached.error.clone(),
-        is_there: node.is_some_and(|node| node.status.state != NodeState::Down),
+        is_node_up: node.is_some_and(|node| node.status.state != NodeState::Down),
     }
 }
 

@@ -120,32 +120,33 @@ pub fn is_newer(offered: Generation, current: Generation) -> bool {
 /// Plans a node's next actions and reports, by the rules in the module documentation.
 pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -> NodePlan {
     let is_assigned = assignment.generation != Generation::default();
-    let orders: BTreeMap<_, _> = assignment.tasks.iter().map(|task| (task.id, task)).collect();
+    let assigned_tasks: BTreeMap<_, _> =
+        assignment.tasks.iter().map(|task| (task.id, task)).collect();
     let has_stray_writer = observed.tasks.iter().any(|(id, task)| {
         task.phase.is_live()
-            && orders.get(id).is_none_or(|order| order.status.state.is_terminal())
+            && assigned_tasks.get(id).is_none_or(|assigned| assigned.status.state.is_terminal())
             && task.spec.as_ref().is_none_or(|spec| spec.writes_data())
     });
-    let mut planning = Planning { observed, now, has_stray_writer, plan: NodePlan::default() };
-    let nothing = ObservedTask::default();
+    let mut builder = PlanBuilder { observed, now, has_stray_writer, plan: NodePlan::default() };
+    let empty = ObservedTask::default();
 
-    for id in orders.keys().chain(observed.tasks.keys()).copied().collect::<BTreeSet<_>>() {
-        let task = observed.tasks.get(&id).unwrap_or(&nothing);
-        let order = orders.get(&id).copied();
+    for id in assigned_tasks.keys().chain(observed.tasks.keys()).copied().collect::<BTreeSet<_>>() {
+        let task = observed.tasks.get(&id).unwrap_or(&empty);
+        let assigned = assigned_tasks.get(&id).copied();
         if is_assigned {
-            planning.step(id, order, task);
+            builder.step(id, assigned, task);
         } else {
-            planning.stop_if_cut_off(id, task.spec.as_deref(), &task.phase);
+            builder.stop_if_cut_off(id, task.spec.as_deref(), &task.phase);
         }
-        if let Some(order) = order {
-            planning.report(order, task);
+        if let Some(assigned) = assigned {
+            builder.report(assigned, task);
         }
     }
-    planning.plan
+    builder.plan
 }
 
 /// A plan under construction.
-struct Planning<'a> {
+struct PlanBuilder<'a> {
     observed: &'a Observed,
     now: Timestamp,
     /// Whether a container that may have data runs although the leader counts it as gone.
@@ -153,18 +154,18 @@ struct Planning<'a> {
     plan: NodePlan,
 }
 
-impl Planning<'_> {
+impl PlanBuilder<'_> {
     fn act(&mut self, action: NodeAction) {
         self.plan.actions.push(action);
     }
 
     /// Whether `instant` has been reached. If not, schedules a wake-up for it.
     fn is_reached(&mut self, instant: Timestamp) -> bool {
-        let has_come = self.now >= instant;
-        if !has_come {
+        let is_reached = self.now >= instant;
+        if !is_reached {
             self.wake_at(instant);
         }
-        has_come
+        is_reached
     }
 
     fn wake_at(&mut self, instant: Timestamp) {

@@ -14,12 +14,12 @@ pub fn rename_obstacle(state: &ClusterState, node: &Node, name: &str) -> Option<
     if old == name {
         return None;
     }
-    let is_here = |service: &Service| {
+    let is_on_node = |service: &Service| {
         let mut users = held_by(state, node.id).flat_map(|volume| &volume.users);
         users.any(|user| user.service == service.spec.name)
             || state.tasks_of(service.id).any(|it| it.node == Some(node.id) && it.is_alive())
     };
-    state.services().values().filter(|service| is_here(service)).find_map(|service| {
+    state.services().values().filter(|service| is_on_node(service)).find_map(|service| {
         let (task, service) = (&service.spec.task, &service.spec.name);
         let is_in_path = task.container.mounts.iter().any(|mount| match &mount.kind {
             MountKind::Bind { source: text, .. } | MountKind::Volume { name: text, .. } => {
@@ -185,7 +185,7 @@ mod tests {
         ] {
             assert_eq!(join(&mut world, node), expected);
         }
-        world.apply(vec![Command::LetNodeGo { id: id(2) }]);
+        world.apply(vec![Command::MarkNodeLeft { id: id(2) }]);
         assert_eq!(join(&mut world, card(9, "bramble", 9)), "bramble-4");
     }
 

@@ -71,8 +71,8 @@ impl Announcer {
         // Updates that ended before the first channel was added are not announced.
         let is_first = before.revision == 0;
         ledger.results = results.iter().map(|result| result.key.clone()).collect();
-        let is_news = |result: &Message| !is_first && !before.results.contains(&result.key);
-        messages.extend(results.into_iter().filter(is_news));
+        let is_changed = |result: &Message| !is_first && !before.results.contains(&result.key);
+        messages.extend(results.into_iter().filter(is_changed));
         if messages.is_empty() && !is_first {
             return None;
         }

@@ -76,15 +76,15 @@ fn reconcile<'a>(
         return;
     }
     sidecars.reconcile(view, service, group, draft);
-    if service.spec.mode.is_job() && !job::has_begun(view, service, group, draft) {
+    if service.spec.mode.is_job() && !job::start_run_if_due(view, service, group, draft) {
         return;
     }
     for task in group.tasks.iter().filter(|task| volumes::must_stop(view, task)) {
         draft.withdraw(task);
     }
     match service.spec.mode {
-        ServiceMode::Replicated { .. } if group.only.is_some() => {
-            group.kept_slots().for_each(|tasks| slot::reconcile(view, service, tasks, draft));
+        ServiceMode::Replicated { .. } if group.selected_slots.is_some() => {
+            group.active_slots().for_each(|tasks| slot::reconcile(view, service, tasks, draft));
         }
         ServiceMode::Replicated { replicas } => {
             replicated::reconcile(view, service, group, replicas, draft);

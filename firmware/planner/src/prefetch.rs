@@ -29,14 +29,14 @@ pub(crate) fn reconcile(
     updating: &BTreeSet<NodeId>,
     draft: &mut Draft<'_>,
 ) {
-    let wanted = if updating.is_empty() {
+    let desired = if updating.is_empty() {
         spares(view, service, draft)
     } else {
         updating.iter().map(|node| (*node, PrefetchPurpose::Update)).collect()
     };
-    let obsolete = service.prefetches.keys().filter(|node| !wanted.contains_key(node));
+    let obsolete = service.prefetches.keys().filter(|node| !desired.contains_key(node));
     let mut changes: Vec<_> = obsolete.map(|node| (*node, None)).collect();
-    for (node, purpose) in wanted {
+    for (node, purpose) in desired {
         if current(service, node).is_none_or(|known| known.purpose != purpose) {
             let (planned_at, state) = (view.state.version(), PrefetchState::Pending);
             changes.push((node, Some(Prefetch { planned_at, purpose, state })));
@@ -106,7 +106,7 @@ fn spares(
 /// Whether a node could run a task, regardless of what else it runs.
 fn is_eligible(node: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
     let total = node.node.description.resources;
-    node.is_open()
+    node.accepts_tasks()
         && filter::can_host(node, spec)
         && !filter::lacks_encryption(node, spec)
         && spec.resources.reserved_memory_bytes <= total.memory_bytes

@@ -103,7 +103,7 @@ fn target_changes(
     protection: &Protection,
     draft: &mut Draft<'_>,
 ) -> Vec<ProtectionCommand> {
-    let mut wanted = BTreeMap::new();
+    let mut desired = BTreeMap::new();
     for (application, volumes) in applications(state) {
         let needs_target = members(state, application).next().is_some_and(|service| {
             state.backup_policy(&service.spec).is_some_and(|policy| policy.target.is_none())
@@ -113,14 +113,15 @@ fn target_changes(
             let is_lost = |down_since: Timestamp| draft.has_elapsed(down_since, REBUILD_AFTER);
             let target =
                 choose_target(state, &volumes, protection.targets.get(application), is_lost);
-            wanted.extend(target.map(|target| (application, target)));
+            desired.extend(target.map(|target| (application, target)));
         }
     }
-    let names = protection.targets.keys().map(String::as_str).chain(wanted.keys().copied());
-    let changed =
-        BTreeSet::from_iter(names.filter(|name| protection.targets.get(*name) != wanted.get(name)));
+    let names = protection.targets.keys().map(String::as_str).chain(desired.keys().copied());
+    let changed = BTreeSet::from_iter(
+        names.filter(|name| protection.targets.get(*name) != desired.get(name)),
+    );
     let command =
-        |name: &str| ProtectionCommand::SetTarget(name.to_owned(), wanted.get(name).cloned());
+        |name: &str| ProtectionCommand::SetTarget(name.to_owned(), desired.get(name).cloned());
     changed.into_iter().map(command).collect()
 }
 

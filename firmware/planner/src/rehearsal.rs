@@ -3,7 +3,7 @@
 
 pub mod drain;
 mod replicated;
-pub(crate) mod stage;
+pub(crate) mod sandbox;
 pub mod survival;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use bramble_cluster::{
 };
 
 pub use self::replicated::VolumeOutcome;
-use self::stage::Stage;
+use self::sandbox::Sandbox;
 use crate::{
     prefetch::{has_source_for, sources},
     volumes::data_name,
@@ -36,7 +36,7 @@ pub struct Rehearsal {
     /// The tasks that cannot be rescheduled.
     pub waits: Vec<Wait>,
     /// Global tasks, which end with their node.
-    pub ends: Vec<Place>,
+    pub ends: Vec<TaskLocation>,
     /// The services' local volumes that become unavailable.
     pub volumes: Vec<LostVolume>,
     /// The images of moved tasks that no surviving node has, as named in their specs.
@@ -47,7 +47,7 @@ pub struct Rehearsal {
 
 /// A task and its original node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct TaskLocation {
     /// The service's ID.
     pub service: ServiceId,
     /// The task's display name, such as `web.2`.
@@ -60,7 +60,7 @@ pub struct Place {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Move {
     /// The task and its previous node.
-    pub place: Place,
+    pub origin: TaskLocation,
     /// Its new node.
     pub to: NodeId,
     /// The volume whose data it leaves behind.
@@ -71,7 +71,7 @@ pub struct Move {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wait {
     /// The task and its previous node.
-    pub place: Place,
+    pub origin: TaskLocation,
     /// A human-readable reason.
     pub reason: String,
 }
@@ -96,34 +96,35 @@ pub fn rehearse(
     lost: &BTreeSet<NodeId>,
 ) -> Rehearsal {
     // Nodes that are already down do not count either.
-    let is_there = |id: &NodeId| {
+    let survives = |id: &NodeId| {
         !lost.contains(id) && state.node(*id).is_some_and(|it| it.status.state != NodeState::Down)
     };
-    let left: BTreeSet<NodeId> = voters.iter().copied().filter(is_there).collect();
+    let survivors: BTreeSet<NodeId> = voters.iter().copied().filter(survives).collect();
     let mut rehearsal = Rehearsal {
         managers: voters.len(),
-        managers_left: left.len(),
-        has_quorum: left.len() > voters.len() / 2,
+        managers_left: survivors.len(),
+        has_quorum: survivors.len() > voters.len() / 2,
         volumes: lost_volumes(state, lost),
         ..Rehearsal::default()
     };
-    let leader = if left.contains(&leader) { Some(leader) } else { left.first().copied() };
+    let leader =
+        if survivors.contains(&leader) { Some(leader) } else { survivors.first().copied() };
     let Some(leader) = leader.filter(|_| rehearsal.has_quorum) else {
         let affected = state.tasks().values().filter(|task| is_on(task, lost));
         let reason = "it cannot be rescheduled without a quorum";
         let wait = |task: &std::sync::Arc<Task>| {
-            Some(Wait { place: place(state, task)?, reason: reason.to_owned() })
+            Some(Wait { origin: task_location(state, task)?, reason: reason.to_owned() })
         };
         rehearsal.waits = affected.filter_map(wait).collect();
         rehearsal.replicated = replicated::outcomes(state, None, lost);
         return rehearsal;
     };
-    let mut stage = Stage::new(state, voters, leader, now, lost);
-    stage.play();
-    let voters = stage.heard.voters.len();
+    let mut sandbox = Sandbox::new(state, voters, leader, now, lost);
+    sandbox.converge();
+    let voters = sandbox.sessions.voters.len();
     rehearsal.spare_managers = voters.saturating_sub(1) / 2;
-    rehearsal.compare(state, &stage.state, lost);
-    rehearsal.replicated = replicated::outcomes(state, Some(&stage.state), lost);
+    rehearsal.compare(state, &sandbox.state, lost);
+    rehearsal.replicated = replicated::outcomes(state, Some(&sandbox.state), lost);
     rehearsal
 }
 
@@ -131,16 +132,18 @@ impl Rehearsal {
     /// Records the outcome of each previously running task.
     fn compare(&mut self, before: &ClusterState, after: &ClusterState, lost: &BTreeSet<NodeId>) {
         let (newest, claims) = (claims(before), claims(after));
-        let ran = before.tasks().values().filter(|task| is_current(task));
+        let current = before.tasks().values().filter(|task| is_current(task));
         // A task that is already failing over is represented by its replacement.
-        let ran = ran.filter(|it| before.runs(it) || newest[&(it.service, it.slot)].id == it.id);
-        for (task, place) in ran.filter_map(|task| Some((task, place(before, task)?))) {
+        let current =
+            current.filter(|it| before.runs(it) || newest[&(it.service, it.slot)].id == it.id);
+        for (task, origin) in current.filter_map(|task| Some((task, task_location(before, task)?)))
+        {
             let claim = claims.get(&(task.service, task.slot)).copied();
-            let was_lost = lost.contains(&place.node);
+            let was_lost = lost.contains(&origin.node);
             match (claim.and_then(|claim| claim.node), claim) {
-                (Some(node), _) if node == place.node && !was_lost => {}
-                (Some(node), Some(_)) if node == place.node => match task.slot {
-                    Slot::Node(_) => self.ends.push(place),
+                (Some(node), _) if node == origin.node && !was_lost => {}
+                (Some(node), Some(_)) if node == origin.node => match task.slot {
+                    Slot::Node(_) => self.ends.push(origin),
                     Slot::Replica(_) => {
                         let mut volumes = after.volumes().of_task(task).filter_map(|(_, it)| it);
                         let reason =
@@ -148,24 +151,24 @@ impl Rehearsal {
                                 let volume = data_name(before, task).unwrap_or_default();
                                 format!("volume {volume} exists only on its node")
                             });
-                        self.waits.push(Wait { place, reason });
+                        self.waits.push(Wait { origin, reason });
                     }
                 },
                 (Some(to), Some(claim)) if was_lost || claim.cause != TaskCause::Balanced => {
                     let without = left_behind(before, task);
-                    self.moves.push(Move { place, to, without });
+                    self.moves.push(Move { origin, to, without });
                     self.images.extend(missing_image(after, task, claim));
                 }
                 (None, Some(claim)) => {
                     let reason = claim.status.error.to_string();
-                    self.waits.push(Wait { place, reason });
+                    self.waits.push(Wait { origin, reason });
                 }
-                (_, None) if was_lost => self.ends.push(place),
+                (_, None) if was_lost => self.ends.push(origin),
                 _ => {}
             }
         }
-        self.moves.sort_by(|one, other| one.place.task.cmp(&other.place.task));
-        self.waits.sort_by(|one, other| one.place.task.cmp(&other.place.task));
+        self.moves.sort_by(|one, other| one.origin.task.cmp(&other.origin.task));
+        self.waits.sort_by(|one, other| one.origin.task.cmp(&other.origin.task));
         self.ends.sort_by(|one, other| one.task.cmp(&other.task));
         self.images.sort();
         self.images.dedup();
@@ -206,7 +209,7 @@ fn is_on(task: &Task, lost: &BTreeSet<NodeId>) -> bool {
     is_current(task) && task.node.is_some_and(|node| lost.contains(&node))
 }
 
-fn place(state: &ClusterState, task: &Task) -> Option<Place> {
+fn task_location(state: &ClusterState, task: &Task) -> Option<TaskLocation> {
     let node = task.node?;
     let name = match task.slot {
         Slot::Replica(number) => format!("{}.{number}", task.service_name),
@@ -217,7 +220,7 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
             None => task.service_name.clone(),
         },
     };
-    Some(Place { service: task.service, task: name, node })
+    Some(TaskLocation { service: task.service, task: name, node })
 }
 
 /// The services' local volumes on the lost nodes.
@@ -234,7 +237,7 @@ fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume
         }));
     }
     for service in state.services().values().filter(|_| !state.volumes().is_tracked()) {
-        let replicas = service.volumes.values().map(|place| place.node);
+        let replicas = service.volumes.values().map(|location| location.node);
         let global = state.tasks_of(service.id).filter(|task| matches!(task.slot, Slot::Node(_)));
         let nodes = replicas.chain(global.filter_map(|task| task.node));
         for node in nodes.filter(|node| lost.contains(node)) {

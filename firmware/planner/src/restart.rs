@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 /// The initial restart delay, which doubles with each restart.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
-const LONGEST_DELAY: Duration = Duration::from_secs(60);
+const INITIAL_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(60);
 /// A run of this length resets the backoff.
-const GOOD_RUN: Duration = Duration::from_secs(10);
+const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
 /// A container's restart policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum RestartRule {
+pub enum RestartPolicy {
     /// Never restart automatically.
     #[default]
     No,
@@ -26,7 +26,7 @@ pub enum RestartRule {
 
 /// The outcome of a container run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct EndedRun {
+pub struct FinishedRun {
     /// Its exit code.
     pub code: i32,
     /// Its duration.
@@ -40,28 +40,32 @@ pub struct EndedRun {
 }
 
 /// The delay before a container restarts; `None` if it does not restart.
-pub fn restart_after(rule: RestartRule, run: &EndedRun) -> Option<Duration> {
-    let is_wanted = match rule {
-        RestartRule::No => false,
-        RestartRule::Always | RestartRule::UnlessStopped => true,
-        RestartRule::OnFailure(most) => run.code != 0 && (most == 0 || run.restarts < most),
+pub fn restart_after(policy: RestartPolicy, run: &FinishedRun) -> Option<Duration> {
+    let should_restart = match policy {
+        RestartPolicy::No => false,
+        RestartPolicy::Always | RestartPolicy::UnlessStopped => true,
+        RestartPolicy::OnFailure(max_retries) => {
+            run.code != 0 && (max_retries == 0 || run.restarts < max_retries)
+        }
     };
-    let delay = match run.length >= GOOD_RUN || run.delay.is_zero() {
-        true => FIRST_DELAY,
-        false => (run.delay * 2).min(LONGEST_DELAY),
+    let delay = match run.length >= BACKOFF_RESET_AFTER || run.delay.is_zero() {
+        true => INITIAL_DELAY,
+        false => (run.delay * 2).min(MAX_DELAY),
     };
-    (is_wanted && !run.was_stopped).then_some(delay)
+    (should_restart && !run.was_stopped).then_some(delay)
 }
 
-/// Whether a container starts at boot. `ran` is whether it was running when the node went down.
-pub fn starts_with_node(rule: RestartRule, run: &EndedRun, ran: bool) -> bool {
-    match rule {
-        RestartRule::No => false,
-        RestartRule::Always => true,
-        RestartRule::UnlessStopped => !run.was_stopped,
+/// Whether a container starts at boot. `was_running` is whether it was running when the node went down.
+pub fn starts_with_node(policy: RestartPolicy, run: &FinishedRun, was_running: bool) -> bool {
+    match policy {
+        RestartPolicy::No => false,
+        RestartPolicy::Always => true,
+        RestartPolicy::UnlessStopped => !run.was_stopped,
         // A container that went down with its node did not exit successfully.
-        RestartRule::OnFailure(most) => {
-            !run.was_stopped && (ran || run.code != 0) && (most == 0 || run.restarts < most)
+        RestartPolicy::OnFailure(max_retries) => {
+            !run.was_stopped
+                && (was_running || run.code != 0)
+                && (max_retries == 0 || run.restarts < max_retries)
         }
     }
 }
@@ -70,7 +74,7 @@ pub fn starts_with_node(rule: RestartRule, run: &EndedRun, ran: bool) -> bool {
 mod tests {
     use super::*;
 
-    const FAILED: EndedRun = EndedRun {
+    const FAILED: FinishedRun = FinishedRun {
         code: 1,
         length: Duration::from_secs(1),
         was_stopped: false,
@@ -80,19 +84,19 @@ mod tests {
 
     #[test]
     fn each_policy_restarts_the_expected_exits() {
-        let wants = |rule, run: EndedRun| restart_after(rule, &run).is_some();
-        let well = EndedRun { code: 0, ..FAILED };
-        let stopped = EndedRun { was_stopped: true, ..FAILED };
-        let third = EndedRun { restarts: 2, ..FAILED };
-        for (rule, expected) in [
-            (RestartRule::No, [false, false, false, false]),
-            (RestartRule::OnFailure(0), [true, false, false, true]),
-            (RestartRule::OnFailure(2), [true, false, false, false]),
-            (RestartRule::Always, [true, true, false, true]),
-            (RestartRule::UnlessStopped, [true, true, false, true]),
+        let restarts = |policy, run: FinishedRun| restart_after(policy, &run).is_some();
+        let succeeded = FinishedRun { code: 0, ..FAILED };
+        let stopped = FinishedRun { was_stopped: true, ..FAILED };
+        let third = FinishedRun { restarts: 2, ..FAILED };
+        for (policy, expected) in [
+            (RestartPolicy::No, [false, false, false, false]),
+            (RestartPolicy::OnFailure(0), [true, false, false, true]),
+            (RestartPolicy::OnFailure(2), [true, false, false, false]),
+            (RestartPolicy::Always, [true, true, false, true]),
+            (RestartPolicy::UnlessStopped, [true, true, false, true]),
         ] {
-            let wanted = [FAILED, well, stopped, third].map(|run| wants(rule, run));
-            assert_eq!(wanted, expected, "{rule:?}");
+            let actual = [FAILED, succeeded, stopped, third].map(|run| restarts(policy, run));
+            assert_eq!(actual, expected, "{policy:?}");
         }
     }
 
@@ -101,28 +105,30 @@ mod tests {
         let mut run = FAILED;
         let mut waits = Vec::new();
         for _ in 0..12 {
-            run.delay = restart_after(RestartRule::Always, &run).unwrap();
+            run.delay = restart_after(RestartPolicy::Always, &run).unwrap();
             waits.push(run.delay.as_millis());
         }
         assert_eq!(waits[..4], [100, 200, 400, 800]);
         assert_eq!(waits[10..], [60_000, 60_000]);
-        run.length = GOOD_RUN;
-        assert_eq!(restart_after(RestartRule::Always, &run), Some(FIRST_DELAY));
+        run.length = BACKOFF_RESET_AFTER;
+        assert_eq!(restart_after(RestartPolicy::Always, &run), Some(INITIAL_DELAY));
     }
 
     #[test]
     fn containers_start_at_boot_according_to_policy() {
-        let stopped = EndedRun { was_stopped: true, code: 0, ..FAILED };
-        let ran = EndedRun { code: 0, ..FAILED };
-        for (rule, expected) in [
-            (RestartRule::No, [false, false]),
-            (RestartRule::OnFailure(3), [true, false]),
-            (RestartRule::Always, [true, true]),
-            (RestartRule::UnlessStopped, [true, false]),
+        let stopped = FinishedRun { was_stopped: true, code: 0, ..FAILED };
+        let was_running = FinishedRun { code: 0, ..FAILED };
+        for (policy, expected) in [
+            (RestartPolicy::No, [false, false]),
+            (RestartPolicy::OnFailure(3), [true, false]),
+            (RestartPolicy::Always, [true, true]),
+            (RestartPolicy::UnlessStopped, [true, false]),
         ] {
-            let starts =
-                [starts_with_node(rule, &ran, true), starts_with_node(rule, &stopped, false)];
-            assert_eq!(starts, expected, "{rule:?}");
+            let starts = [
+                starts_with_node(policy, &was_running, true),
+                starts_with_node(policy, &stopped, false),
+            ];
+            assert_eq!(starts, expected, "{policy:?}");
         }
     }
 }

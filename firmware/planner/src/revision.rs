@@ -15,10 +15,10 @@ use crate::{
     draft::Draft,
     health::crash_loop,
     orchestrator::{restart, update::is_in_progress},
-    timing::GOOD_RUN,
+    timing::BACKOFF_RESET_AFTER,
     volumes::handover,
     waits::{self, TaskWait},
-    why::words::because,
+    why::text::cause_suffix,
 };
 
 /// How long a task must run before it counts.
@@ -114,13 +114,13 @@ impl<'a> Judge<'a> {
             if service.is_reverted_since(self.deployed.0) {
                 return Verdict::Failed(format!(
                     "service {name} was rolled back{}",
-                    because(&update.message)
+                    cause_suffix(&update.message)
                 ));
             }
             if matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) {
                 return Verdict::Failed(format!(
                     "service {name} is paused{}",
-                    because(&update.message)
+                    cause_suffix(&update.message)
                 ));
             }
         }
@@ -135,7 +135,7 @@ impl<'a> Judge<'a> {
         let waits = waits::of_tasks(state, self.now, state.tasks_of(service.id).map(AsRef::as_ref));
         let mut verdicts: Vec<_> =
             claims.map(|task| self.task(service, task, waits.get(&task.id).copied())).collect();
-        let wanted = match service.spec.mode {
+        let desired = match service.spec.mode {
             ServiceMode::Replicated { replicas: count }
             | ServiceMode::ReplicatedJob { completions: count, .. } => count,
             ServiceMode::GlobalJob => 1,
@@ -143,7 +143,7 @@ impl<'a> Judge<'a> {
         };
         if let Some(update) = service.update_status.as_ref().filter(|_| is_in_progress(service)) {
             verdicts.push(Verdict::Waiting(format!("service {name}: {}", update.message)));
-        } else if verdicts.len() < wanted as usize {
+        } else if verdicts.len() < desired as usize {
             verdicts.push(Verdict::Waiting(String::new()));
         }
         verdicts.into_iter().fold(Verdict::Converged, Ord::max)
@@ -151,13 +151,14 @@ impl<'a> Judge<'a> {
 
     fn task(&mut self, service: &Service, task: &Task, wait: Option<TaskWait>) -> Verdict {
         let (name, status) = (&service.spec.name, &task.status);
-        let failure = || format!("service {name} failed to converge{}", because(&status.error));
+        let failure =
+            || format!("service {name} failed to converge{}", cause_suffix(&status.error));
         let waiting = |reason: &str| match reason {
             "" => Verdict::Waiting(String::new()),
             _ => Verdict::Waiting(format!("service {name}: {reason}")),
         };
         let node = task.node.and_then(|node| self.state.node(node));
-        let is_periodic = task.spec.restart.delay.is_some_and(|delay| delay >= GOOD_RUN);
+        let is_periodic = task.spec.restart.delay.is_some_and(|delay| delay >= BACKOFF_RESET_AFTER);
         match status.state {
             TaskState::Complete if is_periodic || restart::next_at(task).is_none() => {
                 Verdict::Converged
@@ -178,9 +179,9 @@ impl<'a> Judge<'a> {
             TaskState::Running if !service.spec.mode.is_job() => {
                 let monitor =
                     if self.monitors { service.spec.update.monitor } else { Duration::ZERO };
-                let steady = if task.restarts.in_a_row > 0 { GOOD_RUN } else { STEADY };
+                let steady = if task.restarts.in_a_row > 0 { BACKOFF_RESET_AFTER } else { STEADY };
                 if crash_loop(self.state, self.now, task).is_some() {
-                    return self.after(self.now, GOOD_RUN);
+                    return self.after(self.now, BACKOFF_RESET_AFTER);
                 }
                 self.after(task.started_at.unwrap_or(status.since), steady.max(monitor))
             }

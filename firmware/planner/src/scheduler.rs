@@ -86,7 +86,7 @@ pub(crate) fn schedule<'a>(
     colocation: &Colocation<'_>,
     draft: &mut Draft<'a>,
 ) {
-    let mut counted = BTreeMap::new();
+    let mut searches = BTreeMap::new();
     let mut waiting: Vec<(&'a Service, &'a Task)> = Vec::new();
     for group in &view.groups {
         let Some(service) = group.service else { continue };
@@ -99,14 +99,14 @@ pub(crate) fn schedule<'a>(
         if draft.is_full() {
             return;
         }
-        let search = counted
+        let search = searches
             .entry(service.id)
             .or_insert_with(|| Search::new(view, sidecars, colocation, service, draft));
-        draft.plan_service(service.id, |draft| give(view, service, task, search, draft));
+        draft.plan_service(service.id, |draft| assign(view, service, task, search, draft));
     }
     for requests in requests.chunk_by(|one, other| one.service.id == other.service.id) {
         let service = requests[0].service;
-        let mut search = counted
+        let mut search = searches
             .remove(&service.id)
             .unwrap_or_else(|| Search::new(view, sidecars, colocation, service, draft));
         for request in requests {
@@ -126,7 +126,7 @@ fn is_waiting(task: &Task, draft: &Draft<'_>) -> bool {
 }
 
 /// Assigns a pending task, or records why no node is suitable.
-fn give<'a>(
+fn assign<'a>(
     view: &mut View<'a>,
     service: &'a Service,
     task: &'a Task,
@@ -141,9 +141,9 @@ fn give<'a>(
         }
         Err(wait) => explanation(wait, task.created_at, draft),
     };
-    let is_news = !error.is_empty() && task.status.error != error;
+    let is_changed = !error.is_empty() && task.status.error != error;
     let is_first = task.status.error.is_empty();
-    if is_news && (is_first || draft.is_due(task.updated_at + EXPLAIN_INTERVAL)) {
+    if is_changed && (is_first || draft.is_due(task.updated_at + EXPLAIN_INTERVAL)) {
         let name = slot_name(view, &task.service_name, task.slot);
         draft.reason(Subject::Task(task.id), format!("{name}: {error}"));
         let reason = view.state.storable_reason(reason);
@@ -162,14 +162,15 @@ fn create<'a>(
     let spec = &service.spec.task;
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
     let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
-    let (place, addresses, (error, reason)) = match search.place(view, &demand, id, request.cause) {
+    let (chosen, addresses, (error, reason)) = match search.place(view, &demand, id, request.cause)
+    {
         Ok((index, addresses)) => (Some(index), addresses, (String::new(), None)),
         Err(wait) => (None, Vec::new(), explanation(wait, view.now, draft)),
     };
-    if (place.is_none() && request.is_optional) || !draft.may_create(service.id) {
+    if (chosen.is_none() && request.is_optional) || !draft.may_create(service.id) {
         return;
     }
-    let node = place.map(|index| search.take(view, &demand, index));
+    let node = chosen.map(|index| search.take(view, &demand, index));
     draft.command(Command::CreateTask(Box::new(NewTask {
         id,
         service: service.id,
@@ -182,20 +183,20 @@ fn create<'a>(
         addresses,
     })));
     let name = slot_name(view, &service.spec.name, request.slot);
-    if let Some(index) = place {
-        let what = match request.cause {
+    if let Some(index) = chosen {
+        let verb = match request.cause {
             TaskCause::Created => " starts on ",
             TaskCause::Restarted => " restarts on ",
             TaskCause::Updated => " is recreated on ",
             TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
         let node_info = &view.nodes[index];
-        let is_left =
+        let leaves_data =
             view.state.data_node(service, request.slot).is_some_and(|it| it != node_info.id);
-        let source = is_left.then(|| view.volumes.sources(service, spec, request.slot).pop());
+        let source = leaves_data.then(|| view.volumes.sources(service, spec, request.slot).pop());
         let without =
             source.flatten().map(|it| format!(" without the data of its volume {}", it.name));
-        let text = [&name, what, node_info.name(), &without.unwrap_or_default()].concat();
+        let text = [&name, verb, node_info.name(), &without.unwrap_or_default()].concat();
         draft.reason(Subject::Task(id), text);
         return;
     }
@@ -271,7 +272,8 @@ impl<'a> Search<'a> {
         let refusal = if is_pinned { Wait::Outage } else { Wait::Blocked };
         let mut index = self.find(view, demand, &location).map_err(refusal)?;
         if !matches!(cause, TaskCause::Created | TaskCause::Balanced)
-            && let Some(holders) = rank::holders_as_good(view, spec, &self.task_counts, index)
+            && let Some(holders) =
+                rank::equally_ranked_holders(view, spec, &self.task_counts, index)
         {
             location.preferred.push(holders);
             index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
@@ -293,7 +295,7 @@ impl<'a> Search<'a> {
     ) -> String {
         let objections =
             nodes.iter().filter_map(|node| index_of(&view.nodes, *node)).map(|index| {
-                let reason = demand.objection(&view.nodes, index, &self.task_counts);
+                let reason = demand.rejection_reason(&view.nodes, index, &self.task_counts);
                 let reason = reason.as_deref().unwrap_or("its data is on another node");
                 format!("{} ({reason})", view.nodes[index].name())
             });
@@ -322,7 +324,7 @@ impl<'a> Search<'a> {
                 return Ok(best);
             }
         }
-        self.candidates.take_if(|known| !known.are_for(demand.spec));
+        self.candidates.take_if(|known| !known.matches_spec(demand.spec));
         let candidates =
             self.candidates.get_or_insert_with(|| Candidates::new(demand.spec, view, counts));
         candidates

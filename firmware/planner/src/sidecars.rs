@@ -117,7 +117,7 @@ fn owner_nodes(
     let mut nodes = suitable_nodes(view, owner)?;
     for sidecar in sidecars.iter().filter(|it| !it.is_suspended() && !it.spec.mode.is_global()) {
         match suitable_nodes(view, sidecar) {
-            Ok(theirs) if !theirs.is_disjoint(&nodes) => nodes = &nodes & &theirs,
+            Ok(others) if !others.is_disjoint(&nodes) => nodes = &nodes & &others,
             Ok(_) | Err(Wait::Blocked(_) | Wait::Address(_) | Wait::Outage(_) | Wait::Step(_)) => {}
             Err(brief) => return Err(brief),
         }

@@ -67,9 +67,9 @@ mod tests {
         });
         let deployment = StackDeployment { name: "shop".into(), ..StackDeployment::default() };
         world.apply(vec![Command::DeployStack(Box::new(deployment))]);
-        world.live();
+        world.converge();
         world.report(&world.alive(ids[2])[0], TaskState::Complete);
-        world.live_for(Duration::from_secs(2));
+        world.run_for(Duration::from_secs(2));
         (world, ids)
     }
 
@@ -91,9 +91,9 @@ mod tests {
                         name: "shop".into(),
                         is_stopped: true,
                     }]),
-                    _ => world.pass(Duration::from_secs(6)),
+                    _ => world.advance_clock(Duration::from_secs(6)),
                 }
-                world.live();
+                world.converge();
             }
             world.apply(commands(&world.state, "shop").unwrap());
             let version = world.state.service(db).unwrap().spec_version;
@@ -107,7 +107,7 @@ mod tests {
             loop {
                 world.settle();
                 assert!(new(&world, web).is_none() || runs(&world, db), "{events:?}");
-                if !world.work() {
+                if !world.run_agents() {
                     break;
                 }
             }

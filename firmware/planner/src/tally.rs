@@ -29,7 +29,7 @@ pub(crate) struct ServiceTally {
     /// Non-terminal tasks that should be running, by node.
     pub(crate) claims: Counts<NodeId>,
     /// Non-terminal tasks that should stop, by node.
-    pub(crate) ending: Counts<NodeId>,
+    pub(crate) stopping: Counts<NodeId>,
     pub(crate) failed: Counts<TaskId>,
 }
 
@@ -42,7 +42,7 @@ impl Tally {
 
     pub(crate) fn service(&self, id: ServiceId) -> &ServiceTally {
         static NONE: ServiceTally =
-            ServiceTally { claims: Counts::new(), ending: Counts::new(), failed: Counts::new() };
+            ServiceTally { claims: Counts::new(), stopping: Counts::new(), failed: Counts::new() };
         self.services.get(&id).unwrap_or(&NONE)
     }
 
@@ -64,7 +64,7 @@ impl Tally {
                 add(&mut service.claims, node, step);
                 add(&mut self.claims, node, step);
             }
-            _ => add(&mut service.ending, node, step),
+            _ => add(&mut service.stopping, node, step),
         }
         if *service == ServiceTally::default() {
             self.services.remove(&task.service);

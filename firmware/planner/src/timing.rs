@@ -64,19 +64,19 @@ pub const LEADER_GRACE: Duration = Duration::from_secs(3);
 pub const SUSPECT_AFTER: Duration = Duration::from_millis(400);
 
 /// The initial restart delay, doubled after each early exit.
-pub const RESTART_FIRST: Duration = Duration::from_millis(100);
+pub const RESTART_MIN: Duration = Duration::from_millis(100);
 
 /// The maximum restart delay.
 pub const RESTART_MAX: Duration = Duration::from_secs(30);
 
 /// A run of this length resets the restart backoff.
-pub const GOOD_RUN: Duration = Duration::from_secs(10);
+pub const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
 
 /// A failure after a run of this length is not part of a crash loop.
 pub const STABLE_RUN: Duration = Duration::from_secs(300);
 
 /// How long a task that should leave its node waits for its successor to run.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+pub const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a start-first successor waits for resources before its predecessor is stopped.
 pub const CAPACITY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -88,7 +88,7 @@ pub const REBALANCE_AFTER: Duration = Duration::from_secs(10);
 pub const REBALANCE_COOL_DOWN: Duration = Duration::from_secs(5);
 
 /// How long a failed task lowers its node's rank for the same service.
-pub const FAILURE_MEMORY: Duration = Duration::from_secs(300);
+pub const FAILURE_WINDOW: Duration = Duration::from_secs(300);
 
 /// The minimum interval between updates of a pending task's reason.
 pub const EXPLAIN_INTERVAL: Duration = Duration::from_secs(1);

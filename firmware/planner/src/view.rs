@@ -16,7 +16,7 @@ use bramble_cluster::{
 };
 
 use crate::{
-    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::SessionView,
+    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, session_view::SessionView,
     tally::Tally, timing::DOWN_AFTER,
 };
 
@@ -27,7 +27,7 @@ const GROUPINGS: usize = 8;
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) state: &'a ClusterState,
-    pub(crate) heard: &'a SessionView,
+    pub(crate) sessions: &'a SessionView,
     pub(crate) now: Timestamp,
     /// The nodes, sorted by ID.
     pub(crate) nodes: Vec<NodeInfo<'a>>,
@@ -69,7 +69,7 @@ pub(crate) struct NodeInfo<'a> {
 pub(crate) struct Group<'a> {
     pub(crate) id: ServiceId,
     /// The slots being planned, if not all. The rest have converged, and the slot count is correct.
-    pub(crate) only: Option<BTreeSet<Slot>>,
+    pub(crate) selected_slots: Option<BTreeSet<Slot>>,
     /// `None` if the service was removed but still has tasks.
     pub(crate) service: Option<&'a Service>,
     pub(crate) tasks: Vec<&'a Task>,
@@ -79,25 +79,25 @@ impl<'a> View<'a> {
     /// A view for inspecting nodes without planning.
     pub(crate) fn new(
         state: &'a ClusterState,
-        heard: &'a SessionView,
-        verdicts: &BTreeMap<NodeId, NodeState>,
+        sessions: &'a SessionView,
+        node_states: &BTreeMap<NodeId, NodeState>,
         now: Timestamp,
     ) -> Self {
-        Self::with(state, heard, verdicts, now, (Cow::Owned(Tally::of(state)), Vec::new()))
+        Self::with(state, sessions, node_states, now, (Cow::Owned(Tally::of(state)), Vec::new()))
     }
 
     pub(crate) fn with(
         state: &'a ClusterState,
-        heard: &'a SessionView,
-        verdicts: &BTreeMap<NodeId, NodeState>,
+        sessions: &'a SessionView,
+        node_states: &BTreeMap<NodeId, NodeState>,
         now: Timestamp,
         (tally, groups): (Cow<'a, Tally>, Vec<Group<'a>>),
     ) -> Self {
         let node_info = |node: &'a Node| NodeInfo {
             id: node.id,
             node,
-            state: verdicts.get(&node.id).copied().unwrap_or(node.status.state),
-            is_leaving: heard.contacts.get(&node.id).is_some_and(|contact| contact.is_leaving),
+            state: node_states.get(&node.id).copied().unwrap_or(node.status.state),
+            is_leaving: sessions.contacts.get(&node.id).is_some_and(|contact| contact.is_leaving),
             used: state.reserved_on(node.id),
             tasks: tally.claims.get(&node.id).copied().unwrap_or_default(),
             ports: BTreeSet::new(),
@@ -107,7 +107,7 @@ impl<'a> View<'a> {
             state.nodes().values().map(|node| node_info(node)).collect();
         for service in state.services().values().filter(|it| host_ports(it).next().is_some()) {
             let tasks = tally.service(service.id);
-            for node in tasks.claims.keys().chain(tasks.ending.keys()) {
+            for node in tasks.claims.keys().chain(tasks.stopping.keys()) {
                 if let Some(index) = index_of(&nodes, *node) {
                     nodes[index].ports.extend(host_ports(service));
                 }
@@ -115,18 +115,29 @@ impl<'a> View<'a> {
         }
         let (addresses, groupings) = (Addresses::new(state), RefCell::default());
         let volumes = state.volumes().clone();
-        Self { state, heard, now, nodes, tally, groups, addresses, placed: 0, volumes, groupings }
+        Self {
+            state,
+            sessions,
+            now,
+            nodes,
+            tally,
+            groups,
+            addresses,
+            placed: 0,
+            volumes,
+            groupings,
+        }
     }
 
     /// Groups the nodes by spread preferences.
     pub(crate) fn grouping(&self, preferences: &[SpreadPreference]) -> Rc<Grouping> {
-        let mut known = self.groupings.borrow_mut();
-        if let Some((_, grouping)) = known.iter().find(|(other, _)| other == preferences) {
+        let mut cache = self.groupings.borrow_mut();
+        if let Some((_, grouping)) = cache.iter().find(|(other, _)| other == preferences) {
             return Rc::clone(grouping);
         }
         let grouping = Rc::new(Grouping::new(self.nodes.iter().map(|it| it.node), preferences));
-        known.truncate(GROUPINGS - 1);
-        known.insert(0, (preferences.to_vec(), Rc::clone(&grouping)));
+        cache.truncate(GROUPINGS - 1);
+        cache.insert(0, (preferences.to_vec(), Rc::clone(&grouping)));
         grouping
     }
 
@@ -163,8 +174,8 @@ impl<'a> View<'a> {
         if task.spec.on_partition != OnPartition::Stop {
             return true;
         }
-        let is_agreed = node_info.node.status.state == NodeState::Down;
-        is_agreed && draft.is_due(self.heard.leading_since + DOWN_AFTER)
+        let is_committed = node_info.node.status.state == NodeState::Down;
+        is_committed && draft.is_due(self.sessions.leading_since + DOWN_AFTER)
     }
 
     /// Whether another node has taken over a task's volume because its disk failed. The task can no
@@ -180,12 +191,12 @@ impl<'a> View<'a> {
     }
 
     /// Whether a slot is pinned to an unavailable node.
-    pub(crate) fn is_away(&self, service: &Service, slot: Slot) -> bool {
-        let only = match slot {
+    pub(crate) fn is_unavailable(&self, service: &Service, slot: Slot) -> bool {
+        let pinned_node = match slot {
             Slot::Node(node) => Some(node),
             Slot::Replica(_) => self.state.required_node(service, slot).map(|node| node.id),
         };
-        let node_info = only.and_then(|node| self.node(node));
+        let node_info = pinned_node.and_then(|node| self.node(node));
         node_info.is_some_and(|node_info| node_info.state != NodeState::Ready)
     }
 
@@ -202,7 +213,7 @@ impl<'a> View<'a> {
 
 impl NodeInfo<'_> {
     /// Whether the node accepts tasks, regardless of their requirements.
-    pub(crate) fn is_open(&self) -> bool {
+    pub(crate) fn accepts_tasks(&self) -> bool {
         self.state == NodeState::Ready
             && !self.is_leaving
             && self.node.spec.availability == Availability::Active
@@ -215,10 +226,10 @@ impl NodeInfo<'_> {
 
     /// Its unreserved resources.
     pub(crate) fn free(&self) -> Resources {
-        let has = self.node.description.resources;
+        let capacity = self.node.description.resources;
         Resources {
-            nano_cpus: has.nano_cpus.saturating_sub(self.used.nano_cpus),
-            memory_bytes: has.memory_bytes.saturating_sub(self.used.memory_bytes),
+            nano_cpus: capacity.nano_cpus.saturating_sub(self.used.nano_cpus),
+            memory_bytes: capacity.memory_bytes.saturating_sub(self.used.memory_bytes),
         }
     }
 
@@ -233,13 +244,18 @@ impl NodeInfo<'_> {
 }
 
 impl<'a> Group<'a> {
-    pub(crate) fn whole(state: &'a ClusterState, id: ServiceId) -> Self {
-        Self { id, only: None, service: state.service(id), tasks: in_order(state.tasks_of(id)) }
+    pub(crate) fn of_service(state: &'a ClusterState, id: ServiceId) -> Self {
+        Self {
+            id,
+            selected_slots: None,
+            service: state.service(id),
+            tasks: sorted_by_slot(state.tasks_of(id)),
+        }
     }
 
     pub(crate) fn of_slots(state: &'a ClusterState, id: ServiceId, slots: &BTreeSet<Slot>) -> Self {
-        let tasks = in_order(slots.iter().flat_map(|slot| state.tasks_in(id, *slot)));
-        Self { id, only: Some(slots.clone()), service: state.service(id), tasks }
+        let tasks = sorted_by_slot(slots.iter().flat_map(|slot| state.tasks_in(id, *slot)));
+        Self { id, selected_slots: Some(slots.clone()), service: state.service(id), tasks }
     }
 
     /// The tasks of each slot, oldest first.
@@ -248,7 +264,7 @@ impl<'a> Group<'a> {
     }
 
     /// The tasks of each slot, except scaled-away slots, whose tasks are all marked for removal.
-    pub(crate) fn kept_slots(&self) -> impl Iterator<Item = &[&'a Task]> {
+    pub(crate) fn active_slots(&self) -> impl Iterator<Item = &[&'a Task]> {
         self.slots().filter(|tasks| tasks.iter().any(|task| task.desired != DesiredState::Remove))
     }
 }
@@ -277,7 +293,7 @@ pub(crate) fn slot_name(view: &View<'_>, service_name: &str, slot: Slot) -> Stri
     }
 }
 
-fn in_order<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Vec<&'a Task> {
+fn sorted_by_slot<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Vec<&'a Task> {
     let mut tasks: Vec<&Task> = tasks.map(Arc::as_ref).collect();
     tasks.sort_unstable_by_key(|task| (task.slot, task.created, task.id));
     tasks

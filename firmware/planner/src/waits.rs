@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, DesiredState, StatusReason, Task, TaskId, TaskState, Timestamp,
 };
 
-use crate::{heard::SessionView, scheduler::Probe, view::View, volumes::location::Wait};
+use crate::{scheduler::Probe, session_view::SessionView, view::View, volumes::location::Wait};
 
 /// Why a task that shows an error has not started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub fn of_tasks<'a>(
     now: Timestamp,
     tasks: impl IntoIterator<Item = &'a Task>,
 ) -> BTreeMap<TaskId, TaskWait> {
-    let (heard, mut waits) = (SessionView::default(), BTreeMap::new());
+    let (sessions, mut waits) = (SessionView::default(), BTreeMap::new());
     let mut probe = None;
     for task in tasks {
         let status = &task.status;
@@ -48,7 +48,7 @@ pub fn of_tasks<'a>(
             continue;
         }
         let wait = if task.node.is_none() {
-            let new = || Probe::new(View::new(state, &heard, &BTreeMap::new(), now));
+            let new = || Probe::new(View::new(state, &sessions, &BTreeMap::new(), now));
             match probe.get_or_insert_with(new).wait(task) {
                 Some(Wait::Blocked(_) | Wait::Address(_)) => TaskWait::Unplaceable,
                 Some(Wait::Outage(_)) => TaskWait::Blocked,

@@ -5,7 +5,7 @@
 mod node;
 mod service;
 mod task;
-pub(crate) mod words;
+pub(crate) mod text;
 
 use std::time::Duration;
 

@@ -11,18 +11,18 @@ use bramble_cluster::{
 
 use crate::{
     Contact, Plan, Planner, SessionView, assignment, may_alter_assignment, may_alter_map,
-    network_map, plan_cluster, rehearsal::stage::instant_report,
+    network_map, plan_cluster, rehearsal::sandbox::instant_report,
 };
 
 /// The maximum number of plans at one instant before planning counts as divergent.
-const ROUNDS: usize = 40;
+const MAX_ROUNDS: usize = 40;
 
 pub(crate) const MIB: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct World {
     pub(crate) state: ClusterState,
-    pub(crate) heard: SessionView,
+    pub(crate) sessions: SessionView,
     pub(crate) now: Timestamp,
     /// Each of its plans is compared with a fresh one.
     planner: Planner,
@@ -57,13 +57,13 @@ impl World {
         let now = Timestamp::from_millis(1_000_000);
         let mut world = Self {
             state: ClusterState::default(),
-            heard: SessionView::default(),
+            sessions: SessionView::default(),
             now,
             planner: Planner::default(),
         };
-        world.heard.leader = id(1);
-        world.heard.leading_since = now;
-        world.heard.voters = [id(1)].into();
+        world.sessions.leader = id(1);
+        world.sessions.leading_since = now;
+        world.sessions.voters = [id(1)].into();
         let cluster = Cluster {
             id: ClusterId::from_random(1),
             bootstrap_node: id(1),
@@ -89,8 +89,8 @@ impl World {
         }
         world.settle();
         // Let all initial grace periods expire.
-        world.pass(Duration::from_secs(60));
-        world.live();
+        world.advance_clock(Duration::from_secs(60));
+        world.converge();
         world
     }
 
@@ -104,29 +104,29 @@ impl World {
             assert!(network_map(after, 1).change_from(Some(&network_map(&before, 1))).is_empty());
         }
         for node in after.nodes().keys().filter(|it| !may_alter_assignment(&before, after, **it)) {
-            let [was, is] = [&before, after].map(|state| assignment(state, *node, 1));
-            assert_eq!((was.tasks, was.secrets_and_configs), (is.tasks, is.secrets_and_configs));
+            let [old, new] = [&before, after].map(|state| assignment(state, *node, 1));
+            assert_eq!((old.tasks, old.secrets_and_configs), (new.tasks, new.secrets_and_configs));
         }
     }
 
     pub(crate) fn plan(&self) -> Plan {
-        plan_cluster(&self.state, &self.heard, self.now)
+        plan_cluster(&self.state, &self.sessions, self.now)
     }
 
     /// Plans and applies once.
     pub(crate) fn step(&mut self) -> Plan {
         let plan = self.plan();
-        assert_eq!(self.planner.plan(&self.state, &self.heard, self.now), plan);
+        assert_eq!(self.planner.plan(&self.state, &self.sessions, self.now), plan);
         self.apply(plan.commands.clone());
         if let Some(voters) = &plan.voters {
-            self.heard.voters.clone_from(voters);
+            self.sessions.voters.clone_from(voters);
         }
         plan
     }
 
     /// Plans and applies until the plan is empty, without advancing time.
     pub(crate) fn settle(&mut self) {
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             if self.step().is_empty() {
                 return;
             }
@@ -135,22 +135,22 @@ impl World {
     }
 
     /// Has the connected nodes execute their assignments. Returns whether any acted.
-    pub(crate) fn work(&mut self) -> bool {
-        let mut did = false;
-        for node in self.present() {
+    pub(crate) fn run_agents(&mut self) -> bool {
+        let mut has_acted = false;
+        for node in self.connected_nodes() {
             if let Some(reports) = instant_report(&self.state, node, self.now) {
-                did = true;
+                has_acted = true;
                 self.apply(vec![reports]);
             }
         }
-        did
+        has_acted
     }
 
     /// Plans and executes assignments until the cluster converges, without advancing time.
-    pub(crate) fn live(&mut self) {
+    pub(crate) fn converge(&mut self) {
         for _ in 0..1_000 {
             self.settle();
-            if !self.work() {
+            if !self.run_agents() {
                 return;
             }
         }
@@ -158,49 +158,49 @@ impl World {
     }
 
     /// Advances time while connected nodes keep sending heartbeats.
-    pub(crate) fn pass(&mut self, duration: Duration) {
-        let present = self.present();
+    pub(crate) fn advance_clock(&mut self, duration: Duration) {
+        let connected = self.connected_nodes();
         self.now = self.now + duration;
-        for node in present {
-            if let Some(contact) = self.heard.contacts.get_mut(&node) {
+        for node in connected {
+            if let Some(contact) = self.sessions.contacts.get_mut(&node) {
                 contact.last_contact = self.now;
             }
         }
     }
 
     /// Advances time in small steps, converging after each.
-    pub(crate) fn live_for(&mut self, duration: Duration) {
+    pub(crate) fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.now < end {
-            self.pass(Duration::from_millis(500));
-            self.live();
+            self.advance_clock(Duration::from_millis(500));
+            self.converge();
         }
     }
 
     pub(crate) fn record_heartbeat(&mut self, number: u128) {
         let contact = Contact { last_contact: self.now, is_connected: true, is_leaving: false };
-        self.heard.contacts.insert(id(number), contact);
+        self.sessions.contacts.insert(id(number), contact);
     }
 
     /// Disconnects a node and waits until it is down.
-    pub(crate) fn lose(&mut self, number: u128) {
-        if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
+    pub(crate) fn fail_node(&mut self, number: u128) {
+        if let Some(contact) = self.sessions.contacts.get_mut(&id(number)) {
             contact.is_connected = false;
         }
-        self.pass(crate::timing::DOWN_AFTER);
-        if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
-            contact.last_contact = self.heard.leading_since;
+        self.advance_clock(crate::timing::DOWN_AFTER);
+        if let Some(contact) = self.sessions.contacts.get_mut(&id(number)) {
+            contact.last_contact = self.sessions.leading_since;
         }
     }
 
-    pub(crate) fn leave(&mut self, number: u128) {
-        if let Some(contact) = self.heard.contacts.get_mut(&id(number)) {
+    pub(crate) fn announce_shutdown(&mut self, number: u128) {
+        if let Some(contact) = self.sessions.contacts.get_mut(&id(number)) {
             contact.is_leaving = true;
         }
     }
 
-    fn present(&self) -> Vec<NodeId> {
-        let contacts = self.heard.contacts.iter().filter(|(_, contact)| contact.is_connected);
+    fn connected_nodes(&self) -> Vec<NodeId> {
+        let contacts = self.sessions.contacts.iter().filter(|(_, contact)| contact.is_connected);
         contacts.map(|(node, _)| *node).collect()
     }
 

@@ -24,7 +24,7 @@ pub fn decode_state(bytes: &[u8]) -> Result<ClusterBackup, ReadError> {
     if digest(&SHA256, body).as_ref() != checksum {
         return Err(ReadError::Damaged);
     }
-    format::decode_whole(body).map_err(|error| match error {
+    format::decode_strict(body).map_err(|error| match error {
         FormatError::Newer(_) => ReadError::Newer,
         FormatError::Malformed(_) => ReadError::Damaged,
     })

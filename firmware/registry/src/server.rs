@@ -31,7 +31,7 @@ use bramble_api::{
     listener::{bind, serve_unless},
     restrict,
 };
-use bramble_cluster::{NetworkMap, REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
+use bramble_cluster::{NetworkMap, REGISTRY_PORT, RESERVED_REGISTRY_PORT};
 use bramble_control::peer::READ_ONLY;
 use bramble_peering::Clock;
 use futures_util::{FutureExt, future::pending};
@@ -105,7 +105,7 @@ impl RegistryServer {
             ports.any(|port| [port.published, port.target].contains(&REGISTRY_PORT))
         };
         tokio::select! {
-            never = self.serve_on(REGISTRY_PORT_ALWAYS) => match never {},
+            never = self.serve_on(RESERVED_REGISTRY_PORT) => match never {},
             ended = serve_unless(self.maps.clone(), is_claimed, || self.serve_on(REGISTRY_PORT)) => ended,
         }
     }
@@ -118,7 +118,7 @@ impl RegistryServer {
 
     /// Serves every connection, until the returned future is dropped.
     pub async fn serve(&self, listener: TcpListener) -> Infallible {
-        let is_mirror = listener.local_addr().is_ok_and(|it| it.port() == REGISTRY_PORT_ALWAYS);
+        let is_mirror = listener.local_addr().is_ok_and(|it| it.port() == RESERVED_REGISTRY_PORT);
         let server = if is_mirror { self.as_mirror() } else { self.clone() };
         loop {
             let (stream, address) = accept(&listener).await;

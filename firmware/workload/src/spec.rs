@@ -64,7 +64,7 @@ impl EffectiveSpec {
             let target = clean_target(volume)?;
             if !self.mounts.iter().any(|mount| Path::new(&mount.target) == Path::new(&target)) {
                 let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
-                let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+                let kind = MountKind::Volume { name, labels, no_copy: false, options };
                 self.mounts.push(Mount { kind, target, is_read_only: false });
             }
         }

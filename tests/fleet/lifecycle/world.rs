@@ -131,7 +131,7 @@ impl World {
         let suffix = fault.map(|fault| format!("+{}", fault.name)).unwrap_or_default();
         let word = format!("{}{suffix}", action.name);
         // A step's choices depend only on its position, so the printed sequence repeats them.
-        self.random = Random::new(Random::new(self.seed).draw() ^ number as u64);
+        self.random = Random::new(Random::new(self.seed).next_u64() ^ number as u64);
         self.site.project.node = self.random.pick(&NODES);
         self.current = (action.name, fault);
         self.step_starts.push(Timestamp::now());

@@ -3,15 +3,15 @@
 
 use bramble_cluster::{OnPartition, Slot, TaskId};
 
-use super::verdict::{Verdict, broken};
+use super::check_result::{CheckResult, violation};
 use crate::node::Container;
 
 const NAME: &str = "cold_start_is_pinned";
 
-pub(super) fn check(container: &Container, task: TaskId) -> Verdict {
+pub(super) fn check(container: &Container, task: TaskId) -> CheckResult {
     let is_pinned = matches!(container.slot, Slot::Node(_)) || container.spec.writes_data();
     if is_pinned && container.spec.on_partition == OnPartition::Keep {
         return Ok(());
     }
-    broken(NAME, format!("{task} started without a quorum"))
+    violation(NAME, format!("{task} started without a quorum"))
 }

@@ -3,7 +3,7 @@
 
 use bramble_cluster::TaskId;
 
-use super::verdict::{Verdict, broken};
+use super::check_result::{CheckResult, violation};
 use crate::node::{Container, SimulatedNode};
 
 const NAME: &str = "data_is_handed_over";
@@ -11,7 +11,7 @@ const NAME: &str = "data_is_handed_over";
 pub(crate) const VOLUME: &str = "ledger";
 
 /// Checks `task`, which has just started on the node.
-pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
+pub(super) fn check(node: &SimulatedNode, task: TaskId) -> CheckResult {
     let mounts = |container: &Container| container.spec.local_volumes().any(|name| name == VOLUME);
     if !mounts(&node.containers[&task]) {
         return Ok(());
@@ -19,7 +19,7 @@ pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
     let mut others = node.containers.iter().filter(|(id, _)| **id != task && node.is_live(**id));
     match others.find(|(_, other)| mounts(other)) {
         Some((id, _)) => {
-            broken(NAME, format!("{task} starts on the volume that {id} still writes to"))
+            violation(NAME, format!("{task} starts on the volume that {id} still writes to"))
         }
         None => Ok(()),
     }

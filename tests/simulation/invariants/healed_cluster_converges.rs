@@ -12,72 +12,72 @@ use bramble_cluster::{
 };
 
 use super::{
+    check_result::{CheckResult, violation},
     constraints::meets,
-    verdict::{Verdict, broken},
 };
 use crate::{
     node::{Process, SimulatedNode},
-    world::{World, newest},
+    world::{World, newest_state},
 };
 
 const NAME: &str = "healed_cluster_converges";
 
-pub(in super::super) fn check(world: &World) -> Verdict {
+pub(in super::super) fn check(world: &World) -> CheckResult {
     if world.leader().is_none() {
-        return broken(NAME, "no leader".to_owned());
+        return violation(NAME, "no leader".to_owned());
     }
-    let state = newest(&world.nodes);
+    let state = newest_state(&world.nodes);
     check_nodes(world, state)?;
     for service in state.services().values() {
         check_service(state, service)?;
     }
-    for (place, node) in world.nodes.iter().enumerate() {
-        check_node(state, node).map_err(|breach| super::verdict::Violation {
-            text: format!("node {place}: {}", breach.text),
-            ..breach
+    for (node_index, node) in world.nodes.iter().enumerate() {
+        check_node(state, node).map_err(|error| super::check_result::Violation {
+            text: format!("node {node_index}: {}", error.text),
+            ..error
         })?;
     }
-    let is_over = |task: &&std::sync::Arc<Task>| state.service(task.service).is_none();
-    if let Some(task) = state.tasks().values().find(is_over) {
-        return broken(NAME, format!("{} outlives its service: {task:?}", task.id));
+    let is_orphan = |task: &&std::sync::Arc<Task>| state.service(task.service).is_none();
+    if let Some(task) = state.tasks().values().find(is_orphan) {
+        return violation(NAME, format!("{} outlives its service: {task:?}", task.id));
     }
     Ok(())
 }
 
 /// Reports that the run did not converge.
-pub(in super::super) fn not_converged(minutes: u64) -> Verdict {
-    broken(
+pub(in super::super) fn not_converged(minutes: u64) -> CheckResult {
+    violation(
         NAME,
         format!("the state is still changing {minutes} minutes after all faults were healed"),
     )
 }
 
-fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
+fn check_nodes(world: &World, state: &ClusterState) -> CheckResult {
     for member in &world.nodes {
         let node = state.node(member.id);
         if node.is_none_or(|node| node.status.state != NodeState::Ready) {
-            return broken(NAME, format!("{:?} is not ready: {node:?}", member.id));
+            return violation(NAME, format!("{:?} is not ready: {node:?}", member.id));
         }
     }
     if state.nodes().len() != world.nodes.len() {
         let (nodes, members) = (state.nodes().len(), world.nodes.len());
-        return broken(
+        return violation(
             NAME,
             format!("the cluster lists {nodes} nodes, but {members} are simulated"),
         );
     }
-    let wanted = match world.nodes.len() {
+    let expected = match world.nodes.len() {
         0..=2 => 1,
         3..=6 => 3,
         _ => 5,
     };
     let voters = &world.consensus.voters;
-    if voters.len() != wanted {
-        return broken(NAME, format!("{} voters, expected {wanted}", voters.len()));
+    if voters.len() != expected {
+        return violation(NAME, format!("{} voters, expected {expected}", voters.len()));
     }
     for node in state.nodes().values() {
         if (node.role == Role::Manager) != voters.contains(&node.id) {
-            return broken(
+            return violation(
                 NAME,
                 format!("{} is {:?} and the voters are {voters:?}", node.id, node.role),
             );
@@ -86,7 +86,7 @@ fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
     Ok(())
 }
 
-fn check_service(state: &ClusterState, service: &Service) -> Verdict {
+fn check_service(state: &ClusterState, service: &Service) -> CheckResult {
     let mut claims: BTreeMap<Slot, Vec<&Task>> = BTreeMap::new();
     for task in state.tasks_of(service.id) {
         if task.desired == DesiredState::Running {
@@ -98,20 +98,20 @@ fn check_service(state: &ClusterState, service: &Service) -> Verdict {
         && claims.len() != replicas as usize
     {
         let slots: Vec<_> = claims.keys().collect();
-        return broken(NAME, format!("{name} wants {replicas} replicas and has {slots:?}"));
+        return violation(NAME, format!("{name} wants {replicas} replicas and has {slots:?}"));
     }
     if service.spec.mode == ServiceMode::Global {
         for node in state.nodes().values() {
-            let is_wanted = node.spec.availability == Availability::Active
+            let is_desired = node.spec.availability == Availability::Active
                 && meets(node, &service.spec.task.placement);
-            if is_wanted && !claims.contains_key(&Slot::Node(node.id)) {
-                return broken(NAME, format!("{name} is missing on {}", node.id));
+            if is_desired && !claims.contains_key(&Slot::Node(node.id)) {
+                return violation(NAME, format!("{name} is missing on {}", node.id));
             }
         }
     }
-    let state_of_update = service.update_status.as_ref().map(|status| status.state);
+    let update_state = service.update_status.as_ref().map(|status| status.state);
     let is_rolling =
-        matches!(state_of_update, Some(UpdateState::Updating | UpdateState::RollbackStarted));
+        matches!(update_state, Some(UpdateState::Updating | UpdateState::RollbackStarted));
     let mut waiting = 0;
     for (slot, tasks) in &claims {
         for task in tasks {
@@ -120,27 +120,27 @@ fn check_service(state: &ClusterState, service: &Service) -> Verdict {
         }
         let running = tasks.iter().filter(|task| task.status.state == TaskState::Running).count();
         if tasks.len() > 1 && (running > 1 || tasks.len() > 2) {
-            return broken(NAME, format!("{name} {slot:?} is filled more than once: {tasks:?}"));
+            return violation(NAME, format!("{name} {slot:?} is filled more than once: {tasks:?}"));
         }
     }
     if is_rolling && waiting == 0 {
-        return broken(
+        return violation(
             NAME,
-            format!("{name} is still {state_of_update:?} after convergence: {service:?}"),
+            format!("{name} is still {update_state:?} after convergence: {service:?}"),
         );
     }
     Ok(())
 }
 
 /// Checks that a task whose desired state is `running` is running, or has a reason not to be.
-fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict {
+fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> CheckResult {
     let policy = &task.spec.restart;
-    let is_used_up = policy.max_attempts != 0 && task.restarts.in_window >= policy.max_attempts;
+    let is_exhausted = policy.max_attempts != 0 && task.restarts.in_window >= policy.max_attempts;
     let is_done = match task.status.state {
         TaskState::Running => true,
-        TaskState::Complete => is_used_up || policy.condition != RestartCondition::Any,
+        TaskState::Complete => is_exhausted || policy.condition != RestartCondition::Any,
         TaskState::Failed | TaskState::Rejected => {
-            is_used_up || policy.condition == RestartCondition::None
+            is_exhausted || policy.condition == RestartCondition::None
         }
 
         TaskState::Pending => {
@@ -148,7 +148,7 @@ fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict 
             if let Some(node) = fit {
                 let text =
                     format!("{} is pending although {} is eligible: {task:?}", task.id, node.id);
-                return broken(NAME, text);
+                return violation(NAME, text);
             }
             !task.status.error.is_empty()
         }
@@ -157,7 +157,7 @@ fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict 
     if is_done {
         return Ok(());
     }
-    broken(NAME, format!("a task of {} should run: {task:?}", service.spec.name))
+    violation(NAME, format!("a task of {} should run: {task:?}", service.spec.name))
 }
 
 /// A test oracle for the scheduler's filters.
@@ -173,34 +173,34 @@ fn fits(state: &ClusterState, service: &Service, task: &Task, node: &Node) -> bo
     }
     let reserved = state.reserved_on(node.id);
     let needs = &task.spec.resources;
-    let has = node.description.resources;
+    let capacity = node.description.resources;
     let alive = state
         .tasks_on(node.id)
         .filter(|other| other.service == service.id && !other.status.state.is_terminal());
-    let most = task.spec.placement.max_replicas_per_node as usize;
+    let max_replicas = task.spec.placement.max_replicas_per_node as usize;
     node.status.state == NodeState::Ready
         && node.spec.availability == Availability::Active
         && meets(node, &service.spec.task.placement)
-        && reserved.memory_bytes + needs.reserved_memory_bytes <= has.memory_bytes
-        && reserved.nano_cpus + needs.reserved_nano_cpus <= has.nano_cpus
-        && (most == 0 || alive.count() < most)
+        && reserved.memory_bytes + needs.reserved_memory_bytes <= capacity.memory_bytes
+        && reserved.nano_cpus + needs.reserved_nano_cpus <= capacity.nano_cpus
+        && (max_replicas == 0 || alive.count() < max_replicas)
 }
 
-fn check_node(state: &ClusterState, node: &SimulatedNode) -> Verdict {
+fn check_node(state: &ClusterState, node: &SimulatedNode) -> CheckResult {
     for (id, container) in &node.containers {
         let Some(task) = state.task(*id).filter(|task| task.node == Some(node.id)) else {
-            return broken(NAME, format!("a container of {id} was not removed: {container:?}"));
+            return violation(NAME, format!("a container of {id} was not removed: {container:?}"));
         };
         let is_live = matches!(container.process, Process::Live { .. });
-        let should_live =
+        let should_run =
             task.desired == DesiredState::Running && task.status.state == TaskState::Running;
-        if is_live != should_live {
-            return broken(NAME, format!("{:?} for {task:?}", container.process));
+        if is_live != should_run {
+            return violation(NAME, format!("{:?} for {task:?}", container.process));
         }
     }
     for task in state.tasks_on(node.id).filter(|task| !task.status.state.is_terminal()) {
         if !node.is_live(task.id) {
-            return broken(NAME, format!("no container is running for {task:?}"));
+            return violation(NAME, format!("no container is running for {task:?}"));
         }
     }
     Ok(())

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{ClusterState, NodeId, Resources};
 
-use super::verdict::{Verdict, broken};
+use super::check_result::{CheckResult, violation};
 
 const NAME: &str = "no_node_over_capacity";
 
-pub(super) fn check(state: &ClusterState) -> Verdict {
+pub(super) fn check(state: &ClusterState) -> CheckResult {
     let mut sums: BTreeMap<NodeId, Resources> = BTreeMap::new();
     for task in state.tasks().values().filter(|task| !task.status.state.is_terminal()) {
         let Some(node) = task.node else { continue };
@@ -19,18 +19,18 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     }
     for (id, sum) in sums {
         let Some(node) = state.node(id) else {
-            return broken(NAME, format!("removed node {id} still has tasks"));
+            return violation(NAME, format!("removed node {id} still has tasks"));
         };
-        let has = node.description.resources;
-        if sum.nano_cpus > has.nano_cpus || sum.memory_bytes > has.memory_bytes {
-            return broken(
+        let capacity = node.description.resources;
+        if sum.nano_cpus > capacity.nano_cpus || sum.memory_bytes > capacity.memory_bytes {
+            return violation(
                 NAME,
-                format!("node {id} has capacity {has:?}, but {sum:?} is reserved"),
+                format!("node {id} has capacity {capacity:?}, but {sum:?} is reserved"),
             );
         }
         let counted = state.reserved_on(id);
         if counted != sum {
-            return broken(
+            return violation(
                 NAME,
                 format!("node {id} has {sum:?} reserved, but records {counted:?}"),
             );

@@ -17,9 +17,9 @@ use bramble_cluster::{
 };
 
 use super::{
-    change::{Change, Committed, Past},
+    change::{Change, CommitInfo, TaskSnapshot},
+    check_result::{CheckResult, violation},
     constraints::meets,
-    verdict::{Verdict, broken},
 };
 
 const NAME: &str = "rollout_respects_its_limit";
@@ -32,15 +32,15 @@ impl Rollouts {
     pub(super) fn check(
         &mut self,
         state: &ClusterState,
-        entry: &Committed,
-        pasts: &BTreeMap<TaskId, Past>,
+        entry: &CommitInfo,
+        snapshots: &BTreeMap<TaskId, TaskSnapshot>,
         changes: &[Change<'_>],
-    ) -> Verdict {
+    ) -> CheckResult {
         if self.0.len() > state.services().len() {
             self.0.retain(|id, _| state.service(*id).is_some());
         }
         for service in state.services().values() {
-            let Some(config) = rolling(service) else {
+            let Some(config) = active_config(service) else {
                 self.0.remove(&service.id);
                 continue;
             };
@@ -50,13 +50,14 @@ impl Rollouts {
                 moving.clear();
             }
             moving.retain(|slot| !is_settled(state, service, *slot));
-            let ours = changes.iter().filter(|change| change.task.service == service.id);
+            let service_changes = changes.iter().filter(|change| change.task.service == service.id);
             moving.extend(
-                ours.filter(|change| begins(state, service, pasts, change))
+                service_changes
+                    .filter(|change| starts_transition(state, service, snapshots, change))
                     .filter(|change| {
                         change.task.node.is_none_or(|node| !entry.leaving.contains(&node))
                     })
-                    .filter(|_| entry.is_whole)
+                    .filter(|_| entry.is_fully_applied)
                     .filter(|_| entry.planned_at.is_none_or(|at| at >= service.spec_version))
                     .map(|change| change.task.slot)
                     .filter(|slot| !is_settled(state, service, *slot)),
@@ -65,14 +66,14 @@ impl Rollouts {
             if limit > 0 && moving.len() > limit {
                 let name = &service.spec.name;
                 let text = format!("{name} changes slots {moving:?} at once, {limit} is the limit");
-                return broken(NAME, text);
+                return violation(NAME, text);
             }
         }
         Ok(())
     }
 }
 
-fn rolling(service: &Service) -> Option<&UpdateConfig> {
+fn active_config(service: &Service) -> Option<&UpdateConfig> {
     match service.update_status.as_ref()?.state {
         UpdateState::Updating => Some(&service.spec.update),
         UpdateState::RollbackStarted => Some(&service.spec.rollback),
@@ -95,8 +96,8 @@ fn is_settled(state: &ClusterState, service: &Service, slot: Slot) -> bool {
         Slot::Node(id) => Some(id),
         Slot::Replica(_) => state.required_node(service, slot).map(|node| node.id),
     };
-    let is_there = |id| state.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
-    if node.is_some_and(|id| !is_there(id)) {
+    let is_ready = |id| state.node(id).is_some_and(|node| node.status.state == NodeState::Ready);
+    if node.is_some_and(|id| !is_ready(id)) {
         return true;
     }
     let is_kept = |task: &Task| task.slot == slot && task.desired != DesiredState::Remove;
@@ -104,47 +105,50 @@ fn is_settled(state: &ClusterState, service: &Service, slot: Slot) -> bool {
         return true;
     }
     let claims: Vec<&Task> = claims(state, service, slot).collect();
-    let is_at_rest = |task: &&Task| task.status.state >= TaskState::Running;
-    let has_moved_on = |task: &&Task| {
+    let has_started = |task: &&Task| task.status.state >= TaskState::Running;
+    let ends_transition = |task: &&Task| {
         let is_new = task.spec_version == service.spec_version;
-        (is_new && (is_at_rest(task) || task.cause == TaskCause::Moved)) || !is_served(state, task)
+        (is_new && (has_started(task) || task.cause == TaskCause::Moved))
+            || !has_eligible_node(state, task)
     };
-    let is_given_up = !claims.is_empty() && claims.iter().all(is_at_rest);
-    is_given_up || claims.iter().any(has_moved_on)
+    let is_cancelled = !claims.is_empty() && claims.iter().all(has_started);
+    is_cancelled || claims.iter().any(ends_transition)
 }
 
 /// Whether a rollout puts the slot of this change into transition.
-fn begins(
+fn starts_transition(
     state: &ClusterState,
     service: &Service,
-    pasts: &BTreeMap<TaskId, Past>,
+    snapshots: &BTreeMap<TaskId, TaskSnapshot>,
     change: &Change<'_>,
 ) -> bool {
     let task = change.task;
-    let ran = |id: &TaskId| pasts.get(id).is_some_and(|past| past.state == TaskState::Running);
-    match change.past {
+    let was_running = |id: &TaskId| {
+        snapshots.get(id).is_some_and(|previous| previous.state == TaskState::Running)
+    };
+    match change.previous {
         // A new task beside a running one.
         None => {
             task.cause == TaskCause::Updated
                 && task.spec_version == service.spec_version
                 && claims(state, service, task.slot)
-                    .any(|other| other.id != task.id && ran(&other.id))
+                    .any(|other| other.id != task.id && was_running(&other.id))
         }
         // A running task is being stopped, and its slot has no other desired task.
-        Some(past) => {
-            past.desired == DesiredState::Running
+        Some(previous) => {
+            previous.desired == DesiredState::Running
                 && task.desired == DesiredState::Shutdown
-                && past.state == TaskState::Running
+                && previous.state == TaskState::Running
                 && task.spec_version != service.spec_version
-                && is_served(state, task)
+                && has_eligible_node(state, task)
                 && claims(state, service, task.slot).all(|other| other.cause == TaskCause::Updated)
-                && !claims(state, service, task.slot).any(|other| ran(&other.id))
+                && !claims(state, service, task.slot).any(|other| was_running(&other.id))
         }
     }
 }
 
 /// Whether the task is unassigned, or its node is ready and still eligible.
-fn is_served(state: &ClusterState, task: &Task) -> bool {
+fn has_eligible_node(state: &ClusterState, task: &Task) -> bool {
     let Some(id) = task.node else { return true };
     state.node(id).is_some_and(|node| {
         node.status.state == NodeState::Ready

@@ -5,28 +5,28 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::Generation;
 
-use super::verdict::{Verdict, broken};
-use crate::node::Place;
+use super::check_result::{CheckResult, violation};
+use crate::node::NodeIndex;
 
 const NAME: &str = "stale_generation_ignored";
 
 /// The newest generation that each daemon process has accepted.
 #[derive(Debug, Default)]
-pub(super) struct Generations(BTreeMap<Place, ((u64, u64), Generation)>);
+pub(super) struct Generations(BTreeMap<NodeIndex, ((u64, u64), Generation)>);
 
 impl Generations {
     pub(super) fn check(
         &mut self,
-        place: Place,
-        life: (u64, u64),
+        node_index: NodeIndex,
+        incarnation: (u64, u64),
         generation: Generation,
-    ) -> Verdict {
-        let newest = self.0.entry(place).or_insert((life, generation));
-        if newest.0 == life && newest.1 > generation {
-            let text = format!("node {place} accepted {generation:?} after {:?}", newest.1);
-            return broken(NAME, text);
+    ) -> CheckResult {
+        let newest = self.0.entry(node_index).or_insert((incarnation, generation));
+        if newest.0 == incarnation && newest.1 > generation {
+            let text = format!("node {node_index} accepted {generation:?} after {:?}", newest.1);
+            return violation(NAME, text);
         }
-        *newest = (life, generation);
+        *newest = (incarnation, generation);
         Ok(())
     }
 }

@@ -8,44 +8,47 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{Slot, TaskId, VolumeId};
 
-use super::verdict::{Verdict, broken};
+use super::check_result::{CheckResult, violation};
 use crate::node::SimulatedNode;
 
 const NAME: &str = "task_finds_its_data";
 
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct DataHistory {
     /// The lineage that a slot last used under a volume name.
     predecessors: BTreeMap<(String, Slot), VolumeId>,
     /// The number of writes to each lineage.
     writes: BTreeMap<VolumeId, u64>,
     /// The lineages that a person discarded or replaced.
-    pub(crate) given_up: BTreeSet<VolumeId>,
+    pub(crate) abandoned: BTreeSet<VolumeId>,
     /// The lineages of which a fault or a person destroyed a copy.
     pub(crate) destroyed: BTreeSet<VolumeId>,
 }
 
-impl Ledger {
+impl DataHistory {
     /// A live task reads its volumes, then writes to them.
-    pub(crate) fn access(&mut self, node: &mut SimulatedNode, task: TaskId) -> Verdict {
+    pub(crate) fn access(&mut self, node: &mut SimulatedNode, task: TaskId) -> CheckResult {
         let container = &node.containers[&task];
         for name in container.spec.local_volumes() {
             let Some(stored) = node.disk.0.get_mut(name) else {
-                return broken(NAME, format!("{task} runs without its volume {name}"));
+                return violation(NAME, format!("{task} runs without its volume {name}"));
             };
             stored.local.is_untouched = false;
             let lineage = stored.lineage;
-            if self.given_up.contains(&lineage) {
+            if self.abandoned.contains(&lineage) {
                 continue;
             }
             let before = self.predecessors.insert((name.to_owned(), container.slot), lineage);
-            if before.is_some_and(|it| it != lineage && !self.given_up.contains(&it)) {
-                return broken(NAME, format!("{task} has {lineage} as {name}, not {before:?}"));
+            if before.is_some_and(|it| it != lineage && !self.abandoned.contains(&it)) {
+                return violation(NAME, format!("{task} has {lineage} as {name}, not {before:?}"));
             }
             let writes = self.writes.entry(lineage).or_default();
             if stored.writes != *writes {
                 let found = stored.writes;
-                return broken(NAME, format!("{task} finds {found} of {writes} writes in {name}"));
+                return violation(
+                    NAME,
+                    format!("{task} finds {found} of {writes} writes in {name}"),
+                );
             }
             *writes += 1;
             stored.writes += 1;
@@ -59,13 +62,13 @@ impl Ledger {
         nodes: &[SimulatedNode],
         lineage: VolumeId,
         writes: u64,
-    ) -> Verdict {
+    ) -> CheckResult {
         let mut copies = nodes.iter().flat_map(|node| node.disk.0.values());
         if self.destroyed.contains(&lineage)
             || copies.any(|it| it.lineage == lineage && it.writes >= writes)
         {
             return Ok(());
         }
-        broken(NAME, format!("the last complete copy of {lineage} was deleted"))
+        violation(NAME, format!("the last complete copy of {lineage} was deleted"))
     }
 }

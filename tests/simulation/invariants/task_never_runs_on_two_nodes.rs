@@ -12,19 +12,19 @@ use bramble_cluster::{ClusterState, OnPartition, TaskId, UpdateOrder};
 
 use super::{
     change::Change,
-    verdict::{Verdict, broken},
+    check_result::{CheckResult, violation},
 };
-use crate::node::{Place, Process, SimulatedNode};
+use crate::node::{NodeIndex, Process, SimulatedNode};
 
 const NAME: &str = "task_never_runs_on_two_nodes";
 
 /// The tasks that were created to be alone in their slot.
 #[derive(Debug, Default)]
-pub(super) struct Exclusive(BTreeSet<TaskId>);
+pub(super) struct ExclusiveTasks(BTreeSet<TaskId>);
 
-impl Exclusive {
-    pub(super) fn note(&mut self, state: &ClusterState, changes: &[Change<'_>]) {
-        for change in changes.iter().filter(|change| change.past.is_none()) {
+impl ExclusiveTasks {
+    pub(super) fn record(&mut self, state: &ClusterState, changes: &[Change<'_>]) {
+        for change in changes.iter().filter(|change| change.previous.is_none()) {
             let Some(service) = state.service(change.task.service) else { continue };
             if service.spec.update.order == UpdateOrder::StopFirst
                 && change.task.spec.on_partition == OnPartition::Stop
@@ -34,32 +34,37 @@ impl Exclusive {
         }
     }
 
-    /// Checks `task`, which has just started at `place`.
-    pub(super) fn check(&self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
-        let started = &nodes[place].containers[&task];
-        for (other_place, node) in nodes.iter().enumerate() {
+    /// Checks `task`, which has just started at `node_index`.
+    pub(super) fn check(
+        &self,
+        nodes: &[SimulatedNode],
+        node_index: NodeIndex,
+        task: TaskId,
+    ) -> CheckResult {
+        let started = &nodes[node_index].containers[&task];
+        for (other_index, node) in nodes.iter().enumerate() {
             for (id, container) in &node.containers {
                 let is_live = matches!(container.process, Process::Live { .. });
-                if !is_live || (other_place, *id) == (place, task) {
+                if !is_live || (other_index, *id) == (node_index, task) {
                     continue;
                 }
                 if *id == task {
-                    let text = format!("{task} is alive on nodes {place} and {other_place}");
-                    return broken(NAME, text);
+                    let text = format!("{task} is alive on nodes {node_index} and {other_index}");
+                    return violation(NAME, text);
                 }
-                let is_bound = container.spec.on_partition == OnPartition::Stop
+                let is_exclusive = container.spec.on_partition == OnPartition::Stop
                     && started.spec.on_partition == OnPartition::Stop;
                 let is_same_slot =
                     (container.service, container.slot) == (started.service, started.slot);
-                if !is_bound || !is_same_slot || place == other_place {
+                if !is_exclusive || !is_same_slot || node_index == other_index {
                     continue;
                 }
                 if self.0.contains(&task) {
-                    return broken(
+                    return violation(
                         NAME,
                         format!(
-                            "{task} starts on node {place} while {id} of the same slot is alive \
-                             on node {other_place}, and must not run twice"
+                            "{task} starts on node {node_index} while {id} of the same slot is alive \
+                             on node {other_index}, and must not run twice"
                         ),
                     );
                 }

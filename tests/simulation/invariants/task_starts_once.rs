@@ -5,21 +5,26 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::TaskId;
 
-use super::verdict::{Verdict, broken};
-use crate::node::{Place, SimulatedNode};
+use super::check_result::{CheckResult, violation};
+use crate::node::{NodeIndex, SimulatedNode};
 
 const NAME: &str = "task_starts_once";
 
 /// The started tasks, by node and boot.
 #[derive(Debug, Default)]
-pub(super) struct Starts(BTreeSet<(Place, u64, TaskId)>);
+pub(super) struct Starts(BTreeSet<(NodeIndex, u64, TaskId)>);
 
 impl Starts {
-    /// Checks `task`, which has just started at `place`.
-    pub(super) fn check(&mut self, nodes: &[SimulatedNode], place: Place, task: TaskId) -> Verdict {
-        if self.0.insert((place, nodes[place].power_life, task)) {
+    /// Checks `task`, which has just started at `node_index`.
+    pub(super) fn check(
+        &mut self,
+        nodes: &[SimulatedNode],
+        node_index: NodeIndex,
+        task: TaskId,
+    ) -> CheckResult {
+        if self.0.insert((node_index, nodes[node_index].boot_count, task)) {
             return Ok(());
         }
-        broken(NAME, format!("{task} started a second time on node {place}"))
+        violation(NAME, format!("{task} started a second time on node {node_index}"))
     }
 }

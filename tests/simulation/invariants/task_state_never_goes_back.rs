@@ -4,34 +4,37 @@
 use bramble_cluster::TaskState;
 
 use super::{
-    change::{Change, Past},
-    verdict::{Verdict, broken},
+    change::{Change, TaskSnapshot},
+    check_result::{CheckResult, violation},
 };
 
 const NAME: &str = "task_state_never_goes_back";
 
-pub(super) fn check(change: &Change<'_>, forgotten: Option<&Past>) -> Verdict {
+pub(super) fn check(change: &Change<'_>, removed: Option<&TaskSnapshot>) -> CheckResult {
     let task = change.task;
-    if let Some(past) = forgotten {
-        return broken(NAME, format!("{} was removed ({past:?}) and reappeared", task.id));
+    if let Some(previous) = removed {
+        return violation(NAME, format!("{} was removed ({previous:?}) and reappeared", task.id));
     }
-    let Some(past) = change.past else { return Ok(()) };
+    let Some(previous) = change.previous else { return Ok(()) };
     let state = task.status.state;
-    if state < past.state || (past.state.is_terminal() && state != past.state) {
-        return broken(NAME, format!("{} went from {:?} to {state:?}", task.id, past.state));
+    if state < previous.state || (previous.state.is_terminal() && state != previous.state) {
+        return violation(NAME, format!("{} went from {:?} to {state:?}", task.id, previous.state));
     }
-    if task.desired < past.desired {
+    if task.desired < previous.desired {
         let text = format!(
             "{} has the desired state {:?} after {:?}",
-            task.id, task.desired, past.desired
+            task.id, task.desired, previous.desired
         );
-        return broken(NAME, text);
+        return violation(NAME, text);
     }
-    if past.node.is_some() && task.node != past.node {
-        return broken(NAME, format!("{} moved from {:?} to {:?}", task.id, past.node, task.node));
+    if previous.node.is_some() && task.node != previous.node {
+        return violation(
+            NAME,
+            format!("{} moved from {:?} to {:?}", task.id, previous.node, task.node),
+        );
     }
     if task.node.is_none() && state > TaskState::Pending && !state.is_terminal() {
-        return broken(NAME, format!("{} is {state:?} without a node", task.id));
+        return violation(NAME, format!("{} is {state:?} without a node", task.id));
     }
     Ok(())
 }

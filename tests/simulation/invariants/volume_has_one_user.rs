@@ -4,13 +4,13 @@
 
 use bramble_cluster::TaskId;
 
-use super::verdict::{Verdict, broken};
+use super::check_result::{CheckResult, violation};
 use crate::node::{Process, SimulatedNode};
 
 const NAME: &str = "volume_has_one_user";
 
 /// Checks `task`, which has just started on the node.
-pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
+pub(super) fn check(node: &SimulatedNode, task: TaskId) -> CheckResult {
     let started = &node.containers[&task];
     if started.spec.local_volume().is_none() {
         return Ok(());
@@ -21,7 +21,9 @@ pub(super) fn check(node: &SimulatedNode, task: TaskId) -> Verdict {
             && (other.service, other.slot) == (started.service, started.slot)
     };
     match node.containers.iter().find(is_other_user) {
-        Some((id, _)) => broken(NAME, format!("{task} starts on the volume that {id} still uses")),
+        Some((id, _)) => {
+            violation(NAME, format!("{task} starts on the volume that {id} still uses"))
+        }
         None => Ok(()),
     }
 }

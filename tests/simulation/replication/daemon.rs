@@ -13,21 +13,22 @@ use bramble_planner::{
 
 use super::{
     Weakening,
-    site::{Device, Image, Place, Request, Site, VOLUMES, volume_id},
+    site::{CopyIndex, Device, Image, Request, Site, VOLUMES, volume_id},
 };
 
 /// After this many milliseconds, a proposal's outcome is unknown.
 const PROPOSAL_TIMEOUT: u64 = 2_000;
 
 impl Site {
-    pub(super) fn run_daemon(&mut self, place @ (host, index): Place) {
-        let is_told = self.reaches_leader(host) && self.random.percent(60);
+    pub(super) fn run_daemon(&mut self, copy_index @ (host, index): CopyIndex) {
+        let receives_state = self.reaches_leader(host) && self.random.percent(60);
         let (it, now) = (&mut self.hosts[host], Duration::from_millis(self.now));
         if self.now < it.off_until.max(it.crashed_until) {
             return;
         }
         let (node, daemon) = (it.id, &mut it.daemon);
-        if is_told && daemon.known.as_ref().is_none_or(|it| it.0.version() != self.state.version())
+        if receives_state
+            && daemon.known.as_ref().is_none_or(|it| it.0.version() != self.state.version())
         {
             daemon.known = Some(Arc::new((self.state.clone(), assignment(&self.state, node, 1))));
         }
@@ -38,7 +39,7 @@ impl Site {
         }
         let Some(known) = daemon.known.clone() else { return };
         let volume = known.0.volumes().get(volume_id(index)).expect("a volume is never forgotten");
-        self.run_tasks(host, &known.0, &known.1, is_told);
+        self.run_tasks(host, &known.0, &known.1, receives_state);
         let it = &mut self.hosts[host];
         if it.daemon.workers[index].request.is_some() {
             return;
@@ -49,13 +50,13 @@ impl Site {
                 it.detach(index);
             }
             it.daemon.workers[index].memory = Memory::default();
-            if is_told {
+            if receives_state {
                 self.propose(vec![ReplicationCommand::Deleted(*retired).into()]);
             }
             return;
         }
         let Some(basis) = &volume.replication else { return };
-        let observed = self.observe(place, volume);
+        let observed = self.observe(copy_index, volume);
         let Some(mut step) =
             next_step(node, volume, &observed, &mut self.hosts[host].daemon.workers[index].memory)
         else {
@@ -73,13 +74,13 @@ impl Site {
         }
         self.trace(&(node, &step, observed.device));
         if let Step::Propose(proposal) = step {
-            return self.request(place, proposal, basis);
+            return self.request(copy_index, proposal, basis);
         }
-        let outcome = self.execute(place, &step, basis).ok_or_else(|| "I/O error".to_owned());
+        let outcome = self.execute(copy_index, &step, basis).ok_or_else(|| "I/O error".to_owned());
         self.hosts[host].daemon.workers[index].memory.record(&step, basis, outcome, now);
     }
 
-    fn observe(&self, (host, index): Place, volume: &Volume) -> Observed {
+    fn observe(&self, (host, index): CopyIndex, volume: &Volume) -> Observed {
         let it = &self.hosts[host];
         let copy = it.copies[index];
         let hides_link = self.weakening == Some(Weakening::NoFence)
@@ -118,14 +119,14 @@ impl Site {
 
     fn request(
         &mut self,
-        place @ (host, index): Place,
+        copy_index @ (host, index): CopyIndex,
         proposal: ReplicationStep,
         basis: &Replication,
     ) {
         if self.weakening == Some(Weakening::EarlyDrop)
             && matches!(proposal, ReplicationStep::Drop(_))
         {
-            self.execute(place, &Step::Resume, basis);
+            self.execute(copy_index, &Step::Resume, basis);
         }
         let command = Command::Volume(proposal.clone().at(volume_id(index), basis.epoch));
         let ticket = if self.reaches_leader(host) { self.propose(vec![command]) } else { 0 };
@@ -139,7 +140,12 @@ impl Site {
     }
 
     /// `None` if the step fails.
-    fn execute(&mut self, (host, index): Place, step: &Step, basis: &Replication) -> Option<()> {
+    fn execute(
+        &mut self,
+        (host, index): CopyIndex,
+        step: &Step,
+        basis: &Replication,
+    ) -> Option<()> {
         let (now, host) = (self.now, &mut self.hosts[host]);
         let is_stuck = host.is_failing(now) || host.hang.contains(&now);
         let it = &mut host.copies[index];

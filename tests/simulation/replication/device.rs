@@ -9,9 +9,9 @@ use bramble_planner::volumes::mirror::Link;
 use super::{
     Weakening,
     history::Contents,
-    site::{Device, Host, Image, Place, Replica, SIZES, Site, VOLUMES, volume_id},
+    site::{CopyIndex, Device, Host, Image, Replica, SIZES, Site, VOLUMES, volume_id},
 };
-use crate::{Violation, invariants::Verdict};
+use crate::{Violation, invariants::CheckResult};
 
 impl Device {
     pub(super) fn is_frozen(&self) -> bool {
@@ -60,7 +60,7 @@ impl Replica {
 
 impl Site {
     /// Every copy that both Raft and DRBD would promote has every acknowledged write on its disk.
-    pub(super) fn check_copies(&self, volume: usize) -> Verdict {
+    pub(super) fn check_copies(&self, volume: usize) -> CheckResult {
         let Some(replication) = &self.volume(volume).replication else { return Ok(()) };
         let is_listed =
             |host: &&Host| replication.is_in_sync(host.id) || replication.fallback == Some(host.id);
@@ -75,13 +75,15 @@ impl Site {
         Ok(())
     }
 
-    pub(super) fn run_kernel(&mut self, place @ (host, volume): Place) -> Verdict {
+    pub(super) fn run_kernel(&mut self, copy_index @ (host, volume): CopyIndex) -> CheckResult {
         let has_writer = self.hosts[host].tasks.values().any(|it| *it == TaskState::Running);
-        let Some((mut device, mut image)) = self.copy(place).attached() else {
-            let Some(plain) = self.copy(place).plain.filter(|_| has_writer) else { return Ok(()) };
-            let written = self.write(place, plain)?;
-            self.copy(place).plain = Some(written);
-            return self.acknowledge(place, written);
+        let Some((mut device, mut image)) = self.copy(copy_index).attached() else {
+            let Some(plain) = self.copy(copy_index).plain.filter(|_| has_writer) else {
+                return Ok(());
+            };
+            let written = self.write(copy_index, plain)?;
+            self.copy(copy_index).plain = Some(written);
+            return self.acknowledge(copy_index, written);
         };
         device.has_failed |= self.hosts[host].is_failing(self.now);
         if !device.has_failed
@@ -90,7 +92,7 @@ impl Site {
         {
             image.flushed = image.cached;
         }
-        let is_replicated = self.exchange(place, &mut device, &mut image);
+        let is_replicated = self.exchange(copy_index, &mut device, &mut image);
         if self.weakening == Some(Weakening::LateWaiting) && device.link == Link::InSync {
             let known = self.hosts[host].daemon.known.as_ref();
             let record =
@@ -99,26 +101,32 @@ impl Site {
         }
         if device.is_primary && !device.has_failed && !device.is_frozen() && has_writer {
             if !device.is_writing {
-                (image.cached, device.is_writing) = (self.write(place, image.cached)?, true);
+                (image.cached, device.is_writing) = (self.write(copy_index, image.cached)?, true);
             } else if image.flushed == image.cached && (is_replicated || !device.needs_peer) {
                 device.is_writing = false;
-                self.acknowledge(place, image.flushed)?;
+                self.acknowledge(copy_index, image.flushed)?;
             }
         }
-        *self.copy(place) =
-            Replica { device: Some(device), image: Some(image), ..*self.copy(place) };
+        *self.copy(copy_index) =
+            Replica { device: Some(device), image: Some(image), ..*self.copy(copy_index) };
         Ok(())
     }
 
     /// Talks to the peer, and returns whether it has flushed everything.
-    fn exchange(&mut self, (host, volume): Place, device: &mut Device, image: &mut Image) -> bool {
+    fn exchange(
+        &mut self,
+        (host, volume): CopyIndex,
+        device: &mut Device,
+        image: &mut Image,
+    ) -> bool {
         let is_linked = |it: &Host| it.unlinked_until <= self.now;
-        let place = self
+        let copy_index = self
             .hosts
             .iter()
             .position(|it| it.id == device.peer && is_linked(it) && is_linked(&self.hosts[host]));
-        let found =
-            place.and_then(|place| Some((place, self.hosts[place].copies[volume].attached()?)));
+        let found = copy_index.and_then(|copy_index| {
+            Some((copy_index, self.hosts[copy_index].copies[volume].attached()?))
+        });
         let found = found.filter(|(_, (peer, _))| {
             let is_paired = match device.link {
                 Link::StandAlone => false,
@@ -129,7 +137,7 @@ impl Site {
             };
             is_paired && peer.peer == self.hosts[host].id && !peer.has_failed && !device.has_failed
         });
-        let Some((place, (mut peer, mut theirs))) = found else {
+        let Some((copy_index, (mut peer, mut others))) = found else {
             if device.is_connected() && self.random.percent(20) {
                 device.link = Link::Connecting;
             }
@@ -137,41 +145,41 @@ impl Site {
         };
         let rank =
             |device: &Device, image: &Image| (device.is_primary, image.is_consistent, image.cached);
-        let is_source = image.is_consistent && rank(device, image) >= rank(&peer, &theirs);
+        let is_source = image.is_consistent && rank(device, image) >= rank(&peer, &others);
         match device.link {
             Link::Connecting if is_source => {
-                self.shake_hands(volume, (device, image), (&mut peer, &mut theirs))
+                self.handshake(volume, (device, image), (&mut peer, &mut others))
             }
             Link::Resyncing if is_source && self.random.percent(30 * SIZES[0] / SIZES[volume]) => {
-                (theirs.cached, theirs.flushed, theirs.is_consistent) =
+                (others.cached, others.flushed, others.is_consistent) =
                     (image.cached, image.cached, true);
                 (device.link, peer.link, device.needs_peer) = (Link::InSync, Link::InSync, true);
             }
-            Link::InSync if device.is_primary => theirs.cached = image.cached,
+            Link::InSync if device.is_primary => others.cached = image.cached,
             _ => {}
         }
-        let copy = self.copy((place, volume));
-        (copy.device, copy.image) = (Some(peer), Some(theirs));
-        device.link == Link::InSync && theirs.flushed == image.cached
+        let copy = self.copy((copy_index, volume));
+        (copy.device, copy.image) = (Some(peer), Some(others));
+        device.link == Link::InSync && others.flushed == image.cached
     }
 
-    fn shake_hands(
+    fn handshake(
         &mut self,
         volume: usize,
         (source, ours): (&mut Device, &Image),
-        (target, theirs): (&mut Device, &mut Image),
+        (target, others): (&mut Device, &mut Image),
     ) {
         let is_split =
-            theirs.is_consistent && !self.histories[volume].contains(ours.cached, theirs.cached);
+            others.is_consistent && !self.histories[volume].contains(ours.cached, others.cached);
         if target.is_primary || (is_split && !target.may_discard) {
             (source.link, target.link) = (Link::StandAlone, Link::StandAlone);
             return;
         }
-        theirs.device_size = theirs.device_size.max(ours.device_size);
-        theirs.is_consistent &= theirs.flushed == ours.cached && theirs.cached == ours.cached;
-        source.needs_peer = theirs.is_consistent;
-        let link = if theirs.is_consistent { Link::InSync } else { Link::Resyncing };
-        let session = self.random.draw();
+        others.device_size = others.device_size.max(ours.device_size);
+        others.is_consistent &= others.flushed == ours.cached && others.cached == ours.cached;
+        source.needs_peer = others.is_consistent;
+        let link = if others.is_consistent { Link::InSync } else { Link::Resyncing };
+        let session = self.random.next_u64();
         for device in [source, target] {
             (device.link, device.session, device.may_discard) = (link, session, false);
         }
@@ -179,28 +187,32 @@ impl Site {
 
     fn write(
         &mut self,
-        place @ (host, volume): Place,
+        copy_index @ (host, volume): CopyIndex,
         onto: Contents,
     ) -> Result<Contents, Violation> {
         // A fenced primary may still read old data, but cannot complete a write.
         if self.hosts[host].id == self.volume(volume).node {
-            self.check_contents(place, onto)?;
+            self.check_contents(copy_index, onto)?;
         }
         Ok(self.histories[volume].write(onto))
     }
 
-    fn acknowledge(&mut self, place @ (host, volume): Place, write: Contents) -> Verdict {
+    fn acknowledge(
+        &mut self,
+        copy_index @ (host, volume): CopyIndex,
+        write: Contents,
+    ) -> CheckResult {
         let (writer, primary) = (self.hosts[host].id, self.volume(volume).node);
         if writer != primary {
             let text = format!("{writer} completed a write after the claim of {primary}");
             return Err(Violation { invariant: "one_writer", text });
         }
-        self.check_contents(place, write)?;
+        self.check_contents(copy_index, write)?;
         self.histories[volume].acknowledged = write;
         Ok(())
     }
 
-    fn check_contents(&self, (host, volume): Place, contents: Contents) -> Verdict {
+    fn check_contents(&self, (host, volume): CopyIndex, contents: Contents) -> CheckResult {
         if self.histories[volume].is_current(contents) {
             return Ok(());
         }

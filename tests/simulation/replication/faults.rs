@@ -8,9 +8,9 @@ use bramble_planner::timing::REBUILD_AFTER;
 
 use super::{
     Weakening,
-    site::{Daemon, Host, Place, SIZES, Site, VOLUMES, volume_id},
+    site::{CopyIndex, Daemon, Host, SIZES, Site, VOLUMES, volume_id},
 };
-use crate::{Violation, invariants::Verdict};
+use crate::{Violation, invariants::CheckResult};
 
 const TICK: u64 = 200;
 const FAULT_TICKS: u64 = 600;
@@ -45,7 +45,7 @@ enum Fault {
 }
 
 impl Site {
-    pub(super) fn disturb(&mut self) -> Verdict {
+    pub(super) fn inject_faults(&mut self) -> CheckResult {
         use Fault as F;
         self.is_healing = false;
         let frequent = [F::PowerCut, F::DaemonCrash, F::Partition, F::LinkCut, F::LeaderCut];
@@ -92,7 +92,7 @@ impl Site {
     }
 
     /// Once the faults have ended, the volumes become redundant, take writes and need no more entries.
-    pub(super) fn recover(&mut self) -> Verdict {
+    pub(super) fn recover(&mut self) -> CheckResult {
         self.is_healing = true;
         for host in 0..self.hosts.len() {
             self.set_availability(host, Availability::Active);
@@ -133,7 +133,7 @@ impl Site {
 
     fn is_healthy(&self, volume: usize) -> bool {
         let Some(it) = &self.volume(volume).replication else { return false };
-        let is_tidy = |host: &Host| {
+        let is_clean = |host: &Host| {
             host.copies[volume].image.is_some_and(|it| it.is_consistent) == it.is_in_sync(host.id)
         };
         it.is_serving()
@@ -142,7 +142,7 @@ impl Site {
             && it.pending_verification().is_none()
             && self.state.redundancy_gap(self.volume(volume)).is_none()
             && self.state.volumes().survey().retired.is_empty()
-            && self.hosts.iter().all(is_tidy)
+            && self.hosts.iter().all(is_clean)
     }
 
     /// The operator steps in only if the loss of a disk has left no complete copy that is in sync.
@@ -171,7 +171,7 @@ impl Site {
         self.hosts.iter().filter(is_complete).map(|it| it.id).find(|node| *node != except)
     }
 
-    fn inject(&mut self, fault: Fault, (host, volume): Place) -> Verdict {
+    fn inject(&mut self, fault: Fault, (host, volume): CopyIndex) -> CheckResult {
         let mean = self.random.pick(&[500, 3_000, 10_000]);
         let (node, until) = (self.hosts[host].id, self.now + self.random.wait(mean));
         self.trace(&(fault, node, until));

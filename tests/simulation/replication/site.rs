@@ -18,7 +18,7 @@ use super::{
     Counts, Weakening,
     history::{Contents, History},
 };
-use crate::{Options, Random, Violation, invariants::Verdict, world::World};
+use crate::{Options, Random, Violation, invariants::CheckResult, world::World};
 
 /// The sizes of the volumes. A larger one takes longer to resync.
 pub(super) const SIZES: [u64; 3] = [32 << 20, 64 << 20, 256 << 20];
@@ -26,7 +26,7 @@ pub(super) const SIZES: [u64; 3] = [32 << 20, 64 << 20, 256 << 20];
 pub(super) const VOLUMES: Range<usize> = 0..SIZES.len();
 
 /// The index of a host, and that of a volume.
-pub(super) type Place = (usize, usize);
+pub(super) type CopyIndex = (usize, usize);
 
 pub(super) const fn volume_id(volume: usize) -> VolumeId {
     VolumeId::from_random(volume as u128 + 1)
@@ -134,7 +134,7 @@ pub(super) struct Site {
     /// Whether a disk has failed or been destroyed since the last recovery.
     pub(super) has_lost_disk: bool,
     is_traced: bool,
-    heard: SessionView,
+    sessions: SessionView,
     planner: Planner,
     /// The pending proposals, by commit time and ticket.
     proposals: BTreeMap<(u64, u64), Vec<Command>>,
@@ -157,7 +157,7 @@ impl Site {
             is_healing: true,
             has_lost_disk: false,
             is_traced,
-            heard: SessionView { leader, voters: [leader].into(), ..SessionView::default() },
+            sessions: SessionView { leader, voters: [leader].into(), ..SessionView::default() },
             planner: Planner::default(),
             proposals: BTreeMap::new(),
         };
@@ -200,21 +200,21 @@ impl Site {
         self.state.volumes().get(volume_id(volume)).expect("a volume is never forgotten")
     }
 
-    pub(super) fn copy(&mut self, (host, volume): Place) -> &mut Replica {
+    pub(super) fn copy(&mut self, (host, volume): CopyIndex) -> &mut Replica {
         &mut self.hosts[host].copies[volume]
     }
 
     /// Advances the clock, and lets the leader, the daemons and the kernels act in a random order.
-    pub(super) fn tick(&mut self, milliseconds: u64) -> Verdict {
+    pub(super) fn tick(&mut self, milliseconds: u64) -> CheckResult {
         self.now += milliseconds;
-        self.lead()?;
+        self.run_leader()?;
         for _ in 0..4 * self.hosts.len() * SIZES.len() {
-            let place = (self.random.index(self.hosts.len()), self.random.index(SIZES.len()));
-            self.check_copies(place.1)?;
+            let copy_index = (self.random.index(self.hosts.len()), self.random.index(SIZES.len()));
+            self.check_copies(copy_index.1)?;
             if self.random.percent(40) {
-                self.run_daemon(place);
+                self.run_daemon(copy_index);
             } else {
-                self.run_kernel(place)?;
+                self.run_kernel(copy_index)?;
             }
         }
         Ok(())
@@ -229,7 +229,7 @@ impl Site {
 
     /// Returns the proposal's ticket.
     pub(super) fn propose(&mut self, commands: Vec<Command>) -> u64 {
-        let ticket = self.random.draw();
+        let ticket = self.random.next_u64();
         let delay = match self.random.between(0, 19) {
             _ if self.is_healing => 0,
             0 => return ticket,
@@ -284,31 +284,31 @@ impl Site {
         }
     }
 
-    fn lead(&mut self) -> Verdict {
+    fn run_leader(&mut self) -> CheckResult {
         let now = Timestamp::from_millis(self.now);
         if self.now < self.no_quorum_until {
-            self.heard.leading_since = now;
-            self.heard.contacts.clear();
+            self.sessions.leading_since = now;
+            self.sessions.contacts.clear();
             return Ok(());
         }
         while let Some(due) = self.proposals.first_entry().filter(|it| it.key().0 <= self.now) {
             let ((_, ticket), commands) = due.remove_entry();
             let is_accepted = self.commit(commands);
-            let is_answered = self.is_healing || self.random.percent(90);
+            let gets_response = self.is_healing || self.random.percent(90);
             let workers = self.hosts.iter_mut().flat_map(|host| &mut host.daemon.workers);
             let mut requests = workers.filter_map(|worker| worker.request.as_mut());
-            if let Some(request) = requests.find(|it| it.ticket == ticket && is_answered) {
+            if let Some(request) = requests.find(|it| it.ticket == ticket && gets_response) {
                 (request.is_accepted, request.deadline) = (is_accepted, self.now);
             }
         }
         let present =
             (0..self.hosts.len()).filter(|it| self.reaches_leader(*it)).map(|it| self.hosts[it].id);
-        for node in Vec::from_iter(present.chain([self.heard.leader])) {
-            self.heard
+        for node in Vec::from_iter(present.chain([self.sessions.leader])) {
+            self.sessions
                 .contacts
                 .insert(node, Contact { last_contact: now, is_connected: true, is_leaving: false });
         }
-        let commands = self.planner.plan(&self.state, &self.heard, now).commands;
+        let commands = self.planner.plan(&self.state, &self.sessions, now).commands;
         commands.iter().try_for_each(|command| self.check_nomination(command))?;
         if !commands.is_empty() {
             self.propose(commands);
@@ -317,7 +317,7 @@ impl Site {
     }
 
     /// A volume leaves a primary that is merely down only if all the others can follow.
-    fn check_nomination(&self, command: &Command) -> Verdict {
+    fn check_nomination(&self, command: &Command) -> CheckResult {
         let Command::Volume(VolumeCommand::Replication(ReplicationCommand::Step {
             id,
             step: ReplicationStep::Nominate(Some(nominee)),
@@ -351,7 +351,7 @@ fn service() -> Command {
     for volume in VOLUMES {
         let (name, labels, options) = (format!("data-{volume}"), Labels::new(), Labels::new());
         let target = format!("/{name}");
-        let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+        let kind = MountKind::Volume { name, labels, no_copy: false, options };
         task.container.mounts.push(Mount { kind, target, is_read_only: false });
     }
     let spec = ServiceSpec {

@@ -43,7 +43,7 @@ impl World {
     }
 
     /// Follows the advice in the tasks' errors, after which every service must run.
-    pub(crate) fn tidy_volumes(&mut self) {
+    pub(crate) fn clean_up_volumes(&mut self) {
         let Some(state) = self.leader().map(|(.., state)| state.clone()) else { return };
         for node in state.nodes().values().filter(|it| it.spec.availability != Availability::Active)
         {
@@ -52,7 +52,7 @@ impl World {
         }
         for volume in state.volumes().all().values() {
             if state.volume_outage(volume).is_some() {
-                let command = self.give_up(volume, VolumeCommand::Discard { id: volume.copy.id });
+                let command = self.abandon(volume, VolumeCommand::Discard { id: volume.copy.id });
                 self.request(command);
             } else if volume.users.is_empty() && volume.is_usable() {
                 self.delete_unused(volume);
@@ -75,21 +75,21 @@ impl World {
             if let (Some(chosen), Some(other)) = (copies.next(), copies.next()) {
                 let command =
                     VolumeCommand::Use { id: chosen.copy.id, replaces: Some(other.copy.id) };
-                let command = self.give_up(other, command);
+                let command = self.abandon(other, command);
                 self.request(command);
             }
         }
     }
 
     fn delete_unused(&mut self, volume: &Volume) {
-        let Some(place) = self.place_of(volume.node) else { return };
-        let (node, name) = (&self.nodes[place], &volume.copy.name);
+        let Some(node_index) = self.index_of(volume.node) else { return };
+        let (node, name) = (&self.nodes[node_index], &volume.copy.name);
         let mounts = |(id, container): (&bramble_cluster::TaskId, &crate::node::Container)| {
             node.is_live(*id) && container.spec.local_volumes().any(|it| it == name)
         };
         if node.disk.holds(&volume.copy) && !node.containers.iter().any(mounts) {
-            self.nodes[place].disk.0.remove(name);
-            self.checkers.ledger.destroyed.insert(volume.copy.id);
+            self.nodes[node_index].disk.0.remove(name);
+            self.checkers.history.destroyed.insert(volume.copy.id);
         }
     }
 
@@ -99,19 +99,19 @@ impl World {
             |it: &&Volume| it.users.is_empty() && !it.is_superseded && it.copy.id != id;
         if let Some(restored) = state.volumes().named(name).find(is_restored) {
             let command = VolumeCommand::Use { id: restored.copy.id, replaces: Some(id) };
-            return Some(self.give_up(lost, command));
+            return Some(self.abandon(lost, command));
         }
         if self.random.percent(30) {
-            return Some(self.give_up(lost, VolumeCommand::Discard { id }));
+            return Some(self.abandon(lost, VolumeCommand::Discard { id }));
         }
-        let place = self.place_of(best_node_for(state, lost)?)?;
-        self.nodes[place].disk.create(name, VolumeId::from_random(self.random.id()));
+        let node_index = self.index_of(best_node_for(state, lost)?)?;
+        self.nodes[node_index].disk.create(name, VolumeId::from_random(self.random.id()));
         None
     }
 
-    fn give_up(&mut self, volume: &Volume, command: VolumeCommand) -> Command {
+    fn abandon(&mut self, volume: &Volume, command: VolumeCommand) -> Command {
         if !self.options.ignores_consent {
-            self.checkers.ledger.given_up.insert(volume.copy.id);
+            self.checkers.history.abandoned.insert(volume.copy.id);
         }
         Command::Volume(command)
     }
@@ -138,7 +138,7 @@ impl World {
                 spec.update.order = UpdateOrder::StartFirst;
             }
             let id = existing.unwrap_or_else(|| ServiceId::from_random(self.random.id()));
-            self.behaviours.insert(id, Behaviour::drawn(&mut self.random));
+            self.behaviours.insert(id, Behaviour::random(&mut self.random));
             deployment.services.push((id, spec));
         }
         deployment
@@ -174,7 +174,7 @@ impl World {
             Some(id) => Command::UpdateService { id, version: Version(0), spec },
             None => {
                 let id = ServiceId::from_random(self.random.id());
-                self.behaviours.insert(id, Behaviour::drawn(&mut self.random));
+                self.behaviours.insert(id, Behaviour::random(&mut self.random));
                 Command::CreateService { id, spec }
             }
         }
@@ -188,6 +188,6 @@ fn start_move(state: &ClusterState, volume: &Volume, to: &Node) -> Option<Comman
 
 fn mount(name: &str) -> Mount {
     let (labels, options) = (Labels::new(), Labels::new());
-    let kind = MountKind::Volume { name: name.to_owned(), labels, is_not_filled: false, options };
+    let kind = MountKind::Volume { name: name.to_owned(), labels, no_copy: false, options };
     Mount { kind, target: format!("/{name}"), is_read_only: false }
 }

@@ -1,7 +1,7 @@
 //! Container metrics, named as in cAdvisor so that existing dashboards work.
 
 use bramble_api_types::service::STACK_LABEL;
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 use bramble_containers::{Process, Usage, now};
 use bramble_control::{Control, containers::Subject};
 
@@ -76,21 +76,21 @@ fn of_container(
     let cached = memory(["file", "total_cache"]);
     let idle = memory(["inactive_file", "total_inactive_file"]);
     let traffic = |of: fn(&bramble_containers::Traffic) -> u64| usage.disks.values().map(of).sum();
-    let seconds = |at: bramble_cluster::Timestamp| whole(at.as_millis()) / 1_000.0;
+    let seconds = |at: bramble_cluster::Timestamp| to_f64(at.as_millis()) / 1_000.0;
     let counters = [
         ("cpu_usage_seconds", "Total CPU time in seconds.", usage.cpu.as_secs_f64()),
         ("cpu_user_seconds", "User CPU time in seconds.", usage.cpu_in_programs.as_secs_f64()),
         ("cpu_system_seconds", "System CPU time in seconds.", usage.cpu_in_kernel.as_secs_f64()),
-        ("cpu_cfs_periods", "Elapsed CPU quota periods.", whole(usage.periods)),
+        ("cpu_cfs_periods", "Elapsed CPU quota periods.", to_f64(usage.periods)),
         (
             "cpu_cfs_throttled_periods",
             "Throttled CPU quota periods.",
-            whole(usage.throttled_periods),
+            to_f64(usage.throttled_periods),
         ),
-        ("fs_reads", "Disk read operations.", whole(traffic(|it| it.reads))),
-        ("fs_writes", "Disk write operations.", whole(traffic(|it| it.writes))),
-        ("fs_reads_bytes", "Bytes read from disks.", whole(traffic(|it| it.read_bytes))),
-        ("fs_writes_bytes", "Bytes written to disks.", whole(traffic(|it| it.written_bytes))),
+        ("fs_reads", "Disk read operations.", to_f64(traffic(|it| it.reads))),
+        ("fs_writes", "Disk write operations.", to_f64(traffic(|it| it.writes))),
+        ("fs_reads_bytes", "Bytes read from disks.", to_f64(traffic(|it| it.read_bytes))),
+        ("fs_writes_bytes", "Bytes written to disks.", to_f64(traffic(|it| it.written_bytes))),
     ]
     .map(|(name, help, value)| {
         Metric::counter(format!("container_{name}_total"), help).with(&labels, value)
@@ -100,17 +100,17 @@ fn of_container(
         (
             "memory_usage_bytes",
             "Memory usage in bytes, including cache.",
-            whole(usage.memory_bytes),
+            to_f64(usage.memory_bytes),
         ),
         (
             "memory_working_set_bytes",
             "Working set in bytes.",
-            whole(usage.memory_bytes.saturating_sub(idle)),
+            to_f64(usage.memory_bytes.saturating_sub(idle)),
         ),
-        ("memory_rss", "Anonymous memory in bytes.", whole(memory(["anon", "total_rss"]))),
-        ("memory_cache", "Page cache in bytes.", whole(cached)),
-        ("spec_memory_limit_bytes", "Memory limit in bytes.", whole(limit)),
-        ("processes", "Processes and threads.", whole(usage.pids)),
+        ("memory_rss", "Anonymous memory in bytes.", to_f64(memory(["anon", "total_rss"]))),
+        ("memory_cache", "Page cache in bytes.", to_f64(cached)),
+        ("spec_memory_limit_bytes", "Memory limit in bytes.", to_f64(limit)),
+        ("processes", "Processes and threads.", to_f64(usage.pids)),
         ("start_time_seconds", "Start time in Unix seconds.", seconds(listed.since)),
         ("last_seen", "Time last seen in Unix seconds.", seconds(now())),
     ]
@@ -120,13 +120,13 @@ fn of_container(
     let mut states = Metric::gauge("container_tasks_state", "Number of processes by state.");
     for (word, letters) in STATES {
         let count = processes.iter().filter(|process| letters.contains(process.state)).count();
-        states.add(&with("state", word), whole(u64::try_from(count).unwrap_or(u64::MAX)));
+        states.add(&with("state", word), to_f64(u64::try_from(count).unwrap_or(u64::MAX)));
     }
     let mut interfaces = TRAFFIC
         .map(|(name, help)| Metric::counter(format!("container_network_{name}_total"), help));
     for (interface, counts) in &usage.interfaces {
         let labels = [&labels[..], &[("interface", interface.as_str())]].concat();
-        interfaces.iter_mut().zip(counts).for_each(|(it, count)| it.add(&labels, whole(*count)));
+        interfaces.iter_mut().zip(counts).for_each(|(it, count)| it.add(&labels, to_f64(*count)));
     }
     counters.into_iter().chain(gauges).chain([states]).chain(interfaces).collect()
 }

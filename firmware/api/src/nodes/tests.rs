@@ -97,7 +97,7 @@ fn some_node(pinned: Option<Role>) -> bramble_cluster::Node {
         number: 7,
         has_left: false,
         configured_name: String::new(),
-        wanted_since: Version::default(),
+        spec_changed: Version::default(),
         version: Version(3),
         created_at: Timestamp::from_millis(1_700_000_000_123),
         updated_at: Timestamp::from_millis(1_700_000_000_000),

@@ -50,11 +50,9 @@ fn mount() -> impl Strategy<Value = Mount> {
             source: format!("/{name}"),
             propagation: if is_slave { Propagation::Slave } else { Propagation::Private },
         }),
-        (name(), labels(), any::<bool>(), labels()).prop_map(
-            |(name, labels, is_not_filled, options)| {
-                MountKind::Volume { name, labels, is_not_filled, options }
-            }
-        ),
+        (name(), labels(), any::<bool>(), labels()).prop_map(|(name, labels, no_copy, options)| {
+            MountKind::Volume { name, labels, no_copy, options }
+        }),
         (0..1_u64 << 40, 0..0o7777_u32).prop_map(|(size_bytes, mode)| MountKind::Tmpfs {
             size_bytes,
             mode,

@@ -254,7 +254,7 @@ async fn an_automatically_formed_cluster_is_claimed_once() {
     assert_eq!((begun.status, begun.json()), (200, json!(node_id(2).to_string())));
     let state = world.state();
     let cluster = state.cluster().expect("a cluster");
-    assert!(cluster.spec.is_by_hand && cluster.spec.task_history_limit == 2);
+    assert!(cluster.spec.is_manually_initialized && cluster.spec.task_history_limit == 2);
     assert_eq!(state.node(node_id(2)).and_then(|node| node.spec.role), Some(Role::Manager));
     let swarm = world.node(3).get("/swarm").await.json();
     assert_eq!(swarm["Spec"]["Raft"]["SnapshotInterval"], 5);
@@ -324,7 +324,7 @@ fn settings_survive_an_update_that_does_not_name_them() {
         address_pools: pools,
         subnet_prefix: 26,
         floating_ip: Some([192, 168, 1, 50].into()),
-        is_by_hand: true,
+        is_manually_initialized: true,
         holds_updates: true,
         ..ClusterSpec::default()
     };

@@ -13,49 +13,54 @@ impl ClusterState {
     /// Adds or updates a standalone container. It keeps the addresses that are still valid.
     pub(super) fn put_attached_container(
         &mut self,
-        wanted: &AttachedContainer,
+        requested: &AttachedContainer,
         stamp: Stamp,
     ) -> Outcome {
-        let node = self.node(wanted.node).filter(|node| !node.has_left);
-        node.ok_or_else(|| self.no_node(wanted.node))?;
-        validate::attached_container(wanted)?;
-        let known = self.attached_containers.get(&wanted.id);
-        if known.is_some_and(|known| known.node != wanted.node) {
-            return Err(Rejection::exists(Kind::Container, wanted.id));
+        let node = self.node(requested.node).filter(|node| !node.has_left);
+        node.ok_or_else(|| self.missing_node_error(requested.node))?;
+        validate::attached_container(requested)?;
+        let existing = self.attached_containers.get(&requested.id);
+        if existing.is_some_and(|existing| existing.node != requested.node) {
+            return Err(Rejection::exists(Kind::Container, requested.id));
         }
-        if known.is_some_and(|known| known.places == wanted.places) {
+        if existing.is_some_and(|existing| existing.attachments == requested.attachments) {
             return Ok(Applied::Unchanged);
         }
-        if known.is_none() && self.attached_containers.len() >= limits::ATTACHED_CONTAINERS {
-            return Err(Rejection::over(
+        if existing.is_none() && self.attached_containers.len() >= limits::ATTACHED_CONTAINERS {
+            return Err(Rejection::over_limit(
                 "standalone containers on cluster networks",
                 limits::ATTACHED_CONTAINERS,
             ));
         }
-        for place in &wanted.places {
-            self.check_attachable(place)?;
+        for attachment in &requested.attachments {
+            self.check_attachable(attachment)?;
         }
-        let fits = |address: &&Address| {
-            let place = wanted.places.iter().find(|place| place.network == address.network);
-            place.is_some_and(|place| {
-                let mut asked = place.ips.iter().filter(|ip| ip.is_ipv4() == address.ip.is_ipv4());
-                asked.all(|ip| *ip == address.ip)
+        let is_valid = |address: &&Address| {
+            let attachment = requested
+                .attachments
+                .iter()
+                .find(|attachment| attachment.network == address.network);
+            attachment.is_some_and(|attachment| {
+                let mut requested_ips =
+                    attachment.ips.iter().filter(|ip| ip.is_ipv4() == address.ip.is_ipv4());
+                requested_ips.all(|ip| *ip == address.ip)
             })
         };
-        let had = known.into_iter().flat_map(|known| &known.addresses);
-        let mut addresses: Vec<Address> = had.filter(fits).copied().collect();
-        let asked = wanted.places.iter().flat_map(|place| {
-            place.ips.iter().map(|ip| Address { network: place.network, ip: *ip })
+        let previous = existing.into_iter().flat_map(|existing| &existing.addresses);
+        let mut addresses: Vec<Address> = previous.filter(is_valid).copied().collect();
+        let requested_ips = requested.attachments.iter().flat_map(|attachment| {
+            attachment.ips.iter().map(|ip| Address { network: attachment.network, ip: *ip })
         });
-        let new: Vec<Address> = asked.filter(|address| !addresses.contains(address)).collect();
+        let new: Vec<Address> =
+            requested_ips.filter(|address| !addresses.contains(address)).collect();
         self.check_addresses(&new)?;
         addresses.extend(new);
         let (version, error) = (stamp.version, String::new());
-        self.enter_attached_container(AttachedContainer {
+        self.insert_attached_container(AttachedContainer {
             version,
             addresses,
             error,
-            ..wanted.clone()
+            ..requested.clone()
         });
         Ok(Applied::Done)
     }
@@ -68,18 +73,18 @@ impl ClusterState {
         (addresses, error): (&[Address], &str),
         stamp: Stamp,
     ) -> Outcome {
-        let missing = || Rejection::not_found(Kind::Container, id);
-        let attached = self.attached_containers.get(&id).ok_or_else(missing)?;
+        let not_found = || Rejection::not_found(Kind::Container, id);
+        let attached = self.attached_containers.get(&id).ok_or_else(not_found)?;
         check_version(Kind::Container, id, version, attached.version)?;
-        let known = &attached.addresses;
+        let existing = &attached.addresses;
         let new: Vec<Address> =
-            addresses.iter().filter(|address| !known.contains(address)).copied().collect();
+            addresses.iter().filter(|address| !existing.contains(address)).copied().collect();
         self.check_addresses(&new)?;
         let mut attached = AttachedContainer::clone(attached);
         attached.version = stamp.version;
         attached.addresses = addresses.to_vec();
-        attached.error = limits::bounded(error).into();
-        self.enter_attached_container(attached);
+        attached.error = limits::truncated(error).into();
+        self.insert_attached_container(attached);
         Ok(Applied::Done)
     }
 
@@ -108,36 +113,36 @@ impl ClusterState {
         self.attached_containers.values().filter(move |attached| {
             let node = self.node(attached.node);
             node.is_some_and(|node| node.status.state != NodeState::Down)
-                && attached.places.iter().any(|place| place.network == network)
+                && attached.attachments.iter().any(|attachment| attachment.network == network)
         })
     }
 
     /// Detaches the standalone containers of down nodes from a removed network.
-    pub(super) fn forget_network(&mut self, network: NetworkId) {
-        let is_its = |attached: &&Arc<AttachedContainer>| {
-            attached.places.iter().any(|it| it.network == network)
+    pub(super) fn detach_network(&mut self, network: NetworkId) {
+        let is_attached = |attached: &&Arc<AttachedContainer>| {
+            attached.attachments.iter().any(|it| it.network == network)
         };
         for attached in
-            self.attached_containers.values().filter(is_its).cloned().collect::<Vec<_>>()
+            self.attached_containers.values().filter(is_attached).cloned().collect::<Vec<_>>()
         {
             let mut attached = Arc::unwrap_or_clone(attached);
-            attached.places.retain(|place| place.network != network);
+            attached.attachments.retain(|attachment| attachment.network != network);
             attached.addresses.retain(|address| address.network != network);
-            match attached.places.is_empty() {
+            match attached.attachments.is_empty() {
                 true => drop(self.take_attached_container(attached.id)),
-                false => self.enter_attached_container(attached),
+                false => self.insert_attached_container(attached),
             }
         }
     }
 
-    fn check_attachable(&self, place: &OverlayAttachment) -> Result<(), Rejection> {
-        let missing = || Rejection::not_found(Kind::Network, place.network);
-        let network = self.networks.all().get(&place.network).ok_or_else(missing)?;
+    fn check_attachable(&self, attachment: &OverlayAttachment) -> Result<(), Rejection> {
+        let not_found = || Rejection::not_found(Kind::Network, attachment.network);
+        let network = self.networks.all().get(&attachment.network).ok_or_else(not_found)?;
         if !network.spec.is_attachable || network.spec.is_ingress || network.spec.driver.is_lan() {
             return Err(Rejection::NotAttachable { network: network.spec.name.clone() });
         }
         let gateways = network.subnets.iter().filter_map(|subnet| network.gateway(*subnet));
-        match gateways.into_iter().find(|gateway| place.ips.contains(gateway)) {
+        match gateways.into_iter().find(|gateway| attachment.ips.contains(gateway)) {
             Some(address) => Err(Rejection::AddressTaken { address }),
             None => Ok(()),
         }

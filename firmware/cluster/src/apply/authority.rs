@@ -17,9 +17,9 @@ impl ClusterState {
     ) -> Outcome {
         let cluster = self.cluster.as_mut().ok_or_else(no_cluster)?;
         check_version(Kind::Cluster, cluster.id, version, cluster.version)?;
-        let longest = [&authority.certificate, &authority.private_key].into_iter().map(Vec::len);
-        if longest.chain([successor.len()]).any(|length| length > limits::AUTHORITY_BYTES) {
-            return Err(Rejection::over("CA size in bytes", limits::AUTHORITY_BYTES));
+        let lengths = [&authority.certificate, &authority.private_key].into_iter().map(Vec::len);
+        if lengths.chain([successor.len()]).any(|length| length > limits::AUTHORITY_BYTES) {
+            return Err(Rejection::over_limit("CA size in bytes", limits::AUTHORITY_BYTES));
         }
         let former = &cluster.former_authorities;
         if former.iter().filter(|former| former.is_trusted).count() >= limits::FORMER_AUTHORITIES {
@@ -126,8 +126,8 @@ mod tests {
         for number in 0..u8::try_from(limits::FORMER_AUTHORITIES).expect("a small count") {
             assert_eq!(replace(&mut state, number), Ok(Applied::Done));
         }
-        let refused = replace(&mut state, 99).expect_err("a node may still rely on the first CA");
-        assert!(refused.to_string().contains("unreachable nodes still depend"), "{refused}");
+        let rejection = replace(&mut state, 99).expect_err("a node may still rely on the first CA");
+        assert!(rejection.to_string().contains("unreachable nodes still depend"), "{rejection}");
     }
 
     #[test]

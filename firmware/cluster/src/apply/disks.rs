@@ -59,7 +59,7 @@ impl ClusterState {
         let (path, old) = (&disk.path, self.disks.get(name));
         let refuse = |reason: String| Err(Rejection::invalid("disk", reason));
         if old.is_none() && self.disks.len() >= limits::DISKS {
-            return Err(Rejection::over("disks and shares", limits::DISKS));
+            return Err(Rejection::over_limit("disks and shares", limits::DISKS));
         }
         for (other, known) in self.disks.iter().filter(|(other, _)| *other != name) {
             if known.overlaps(path) {

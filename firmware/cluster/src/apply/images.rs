@@ -10,16 +10,16 @@ use crate::{Applied, ClusterState, Digest, Image, NodeId, Outcome, Rejection, li
 impl ClusterState {
     pub(super) fn report_images(&mut self, node: NodeId, images: &[Image]) -> Outcome {
         if !self.nodes.contains_key(&node) {
-            return Err(self.no_node(node));
+            return Err(self.missing_node_error(node));
         }
         if images.len() > limits::IMAGES {
-            return Err(Rejection::over("images", limits::IMAGES));
+            return Err(Rejection::over_limit("images", limits::IMAGES));
         }
         let reported: BTreeMap<Digest, &Image> =
             images.iter().map(|image| (image.digest, image)).collect();
         let new = reported.keys().filter(|digest| !self.images.contains_key(*digest)).count();
         if self.images.len() + new > limits::IMAGES {
-            return Err(Rejection::over("images", limits::IMAGES));
+            return Err(Rejection::over_limit("images", limits::IMAGES));
         }
         for image in reported.values() {
             validate::image(image)?;
@@ -42,13 +42,13 @@ impl ClusterState {
     }
 
     fn drop_unreported(&mut self, node: NodeId, reported: &BTreeMap<Digest, &Image>) -> bool {
-        let gone: Vec<Digest> = self
+        let removed: Vec<Digest> = self
             .images
             .values()
             .filter(|image| image.holders.contains(&node) && !reported.contains_key(&image.digest))
             .map(|image| image.digest)
             .collect();
-        for digest in &gone {
+        for digest in &removed {
             if let Some(image) = self.images.get_mut(digest) {
                 Arc::make_mut(image).holders.remove(&node);
                 if image.holders.is_empty() {
@@ -56,7 +56,7 @@ impl ClusterState {
                 }
             }
         }
-        !gone.is_empty()
+        !removed.is_empty()
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Content, ImageName, Outcome, REGISTRY_PORT, REGISTRY_PORT_ALWAYS,
+    Applied, ClusterState, Content, ImageName, Outcome, REGISTRY_PORT, RESERVED_REGISTRY_PORT,
     Rejection, SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec, ServiceId, ServiceSpec,
     ingress::{
         IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The remote API, the cluster port, the dashboard and the registry.
-const RESERVED_PORTS: [u16; 5] = [2376, 7420, 7443, REGISTRY_PORT, REGISTRY_PORT_ALWAYS];
+const RESERVED_PORTS: [u16; 5] = [2376, 7420, 7443, REGISTRY_PORT, RESERVED_REGISTRY_PORT];
 
 impl ClusterState {
     /// Checks the routes that `spec` would give a service, unless it already has the same.
@@ -37,12 +37,12 @@ impl ClusterState {
 
     pub(super) fn check_routes(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
         let refuse = |reason| Err(Rejection::invalid(format!("label {ROUTE_LABEL}"), reason));
-        let wanted = spec.routes(id)?;
-        let is_wanted = |host: &str| wanted.iter().any(|it| it.host.eq_ignore_ascii_case(host));
-        let mut total = wanted.len();
+        let desired = spec.routes(id)?;
+        let is_desired = |host: &str| desired.iter().any(|it| it.host.eq_ignore_ascii_case(host));
+        let mut total = desired.len();
         for other in self.routed_services().filter(|other| other.id != id) {
             let routes = other.spec.routes(other.id).unwrap_or_default();
-            if let Some(route) = routes.iter().find(|route| is_wanted(&route.host)) {
+            if let Some(route) = routes.iter().find(|route| is_desired(&route.host)) {
                 let (host, owner) = (&route.host, &other.spec.name);
                 return refuse(format!("host name {host} is already routed to service {owner}"));
             }
@@ -50,12 +50,12 @@ impl ClusterState {
         }
         for node in self.nodes.values().filter(|node| !node.has_left) {
             let name = &node.description.hostname;
-            if is_wanted(&format!("{name}.local")) {
+            if is_desired(&format!("{name}.local")) {
                 return refuse(format!("host name {name}.local belongs to node {name}"));
             }
         }
         if total > limits::ROUTES {
-            return Err(Rejection::over("ingress routes", limits::ROUTES));
+            return Err(Rejection::over_limit("ingress routes", limits::ROUTES));
         }
         Ok(())
     }
@@ -111,14 +111,14 @@ fn check_settings(settings: &IngressSettings) -> Result<(), Rejection> {
         return Err(Rejection::invalid("HTTPS port", "it must differ from the HTTP port"));
     }
     if proxies.len() > limits::TRUSTED_SUBNETS {
-        return Err(Rejection::over("trusted proxies", limits::TRUSTED_SUBNETS));
+        return Err(Rejection::over_limit("trusted proxies", limits::TRUSTED_SUBNETS));
     }
     if let Some(subnet) = proxies.iter().find(|subnet| subnet.prefix() < limits::TRUSTED_PREFIX) {
         let reason = format!("{subnet} is too large: clients in it could forge their address");
         return Err(Rejection::invalid("trusted proxy", reason));
     }
     if trusted.len() > limits::TRUSTED_SUBNETS {
-        return Err(Rejection::over("trusted subnets", limits::TRUSTED_SUBNETS));
+        return Err(Rejection::over_limit("trusted subnets", limits::TRUSTED_SUBNETS));
     }
     if let Some(subnet) = trusted.iter().find(|subnet| subnet.prefix() < limits::TRUSTED_PREFIX) {
         let reason = format!(

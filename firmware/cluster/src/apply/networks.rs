@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The maximum number of users that a "network in use" error lists.
-const USERS_NAMED: usize = 5;
+const MAX_LISTED_USERS: usize = 5;
 
 impl ClusterState {
     pub(super) fn create_network(
@@ -25,11 +25,11 @@ impl ClusterState {
             // An ingress network always exists. It can only be replaced, and only while unused.
             self.check_unused(ingress)?;
         }
-        for wanted in &spec.subnets {
-            self.check_subnet(wanted.subnet, replaced.unwrap_or(id))?;
+        for requested in &spec.subnets {
+            self.check_subnet(requested.subnet, replaced.unwrap_or(id))?;
             match spec.driver.is_lan() {
-                true => self.check_range(wanted)?,
-                false => self.check_node_subnets(wanted.subnet)?,
+                true => self.check_range(requested)?,
+                false => self.check_node_subnets(requested.subnet)?,
             }
         }
         let mut networks = self.networks.clone();
@@ -51,7 +51,7 @@ impl ClusterState {
     pub(super) fn remove_network(&mut self, id: NetworkId) -> Outcome {
         self.check_unused(id)?;
         self.networks.remove(id)?;
-        self.forget_network(id);
+        self.detach_network(id);
         self.forget_retired_network(id);
         Ok(Applied::Done)
     }
@@ -63,7 +63,7 @@ impl ClusterState {
         subnets: &[Subnet],
         stamp: Stamp,
     ) -> Outcome {
-        let network = self.networks.to_change(id, version)?;
+        let network = self.networks.clone_for_update(id, version)?;
         if !network.subnets.is_empty() {
             return Err(Rejection::invalid("subnets", "the network already has a subnet"));
         }
@@ -79,7 +79,7 @@ impl ClusterState {
     }
 
     pub(super) fn set_endpoint(&mut self, id: ServiceId, endpoint: &Endpoint) -> Outcome {
-        let mut service = self.services.to_change(id, Version(0))?;
+        let mut service = self.services.clone_for_update(id, Version(0))?;
         if service.endpoint == *endpoint {
             return Ok(Applied::Unchanged);
         }
@@ -88,7 +88,7 @@ impl ClusterState {
             endpoint.addresses.iter().filter(|it| !known.contains(it)).copied().collect();
         self.check_addresses(&new)?;
         self.check_ports(id, &endpoint.ports)?;
-        self.index.readdress(known, &endpoint.addresses);
+        self.index.replace_addresses(known, &endpoint.addresses);
         service.endpoint = endpoint.clone();
         self.services.put(service);
         Ok(Applied::Done)
@@ -142,9 +142,9 @@ impl ClusterState {
     /// Rejects a subnet that overlaps another network.
     fn check_subnet(&self, subnet: Subnet, except: NetworkId) -> Result<(), Rejection> {
         for network in self.networks.all().values().filter(|network| network.id != except) {
-            let wanted = network.spec.subnets.iter().map(|spec| spec.subnet);
-            let theirs = network.subnets.iter().copied().chain(wanted);
-            if let Some(other) = theirs.into_iter().find(|theirs| theirs.overlaps(subnet)) {
+            let requested = network.spec.subnets.iter().map(|spec| spec.subnet);
+            let existing = network.subnets.iter().copied().chain(requested);
+            if let Some(other) = existing.into_iter().find(|existing| existing.overlaps(subnet)) {
                 let holder = format!("network {}", network.spec.name);
                 return Err(Rejection::SubnetTaken { subnet, other, holder });
             }
@@ -155,8 +155,8 @@ impl ClusterState {
     /// Rejects a subnet that overlaps a node's host network.
     fn check_node_subnets(&self, subnet: Subnet) -> Result<(), Rejection> {
         for node in self.nodes.values() {
-            let theirs = node.description.networks.iter();
-            if let Some(other) = theirs.copied().find(|theirs| theirs.overlaps(subnet)) {
+            let existing = node.description.networks.iter();
+            if let Some(other) = existing.copied().find(|existing| existing.overlaps(subnet)) {
                 let holder = format!("the LAN of node {}", node.description.hostname);
                 return Err(Rejection::SubnetTaken { subnet, other, holder });
             }
@@ -165,8 +165,8 @@ impl ClusterState {
     }
 
     /// Rejects a LAN address range that contains a node's address.
-    fn check_range(&self, wanted: &SubnetSpec) -> Result<(), Rejection> {
-        let range = wanted.range.unwrap_or(wanted.subnet);
+    fn check_range(&self, requested: &SubnetSpec) -> Result<(), Rejection> {
+        let range = requested.range.unwrap_or(requested.subnet);
         for node in self.nodes.values() {
             let mut ips = node.description.addresses.iter().map(SocketAddr::ip);
             if let Some(ip) = ips.find(|ip| range.contains(*ip)) {
@@ -174,7 +174,7 @@ impl ClusterState {
                     "{range} contains the address {ip} of node {}: choose a range outside your \
                      router's DHCP pool, such as {}",
                     node.description.hostname,
-                    part(wanted.subnet)
+                    example_range(requested.subnet)
                 );
                 return Err(Rejection::invalid("range", reason));
             }
@@ -185,17 +185,17 @@ impl ClusterState {
     /// Fails if services or containers use the network.
     pub(super) fn check_unused(&self, id: NetworkId) -> Result<(), Rejection> {
         let Some(network) = self.networks.all().get(&id) else { return Ok(()) };
-        let is_its = |target: &str| self.network(target).is_some_and(|named| named.id == id);
+        let names_network = |target: &str| self.network(target).is_some_and(|named| named.id == id);
         let services = self.services.all().values().filter(|service| {
             let mut named = service.spec.task.networks.iter();
-            named.any(|attachment| is_its(&attachment.target))
+            named.any(|attachment| names_network(&attachment.target))
         });
         let mut users: Vec<String> =
             services.map(|service| format!("service {}", service.spec.name)).collect();
         if users.is_empty() {
-            let is_there = |address: &Address| address.network == id;
+            let is_on_network = |address: &Address| address.network == id;
             let tasks = self.tasks.values().filter(|task| {
-                !task.status.state.is_terminal() && task.addresses.iter().any(is_there)
+                !task.status.state.is_terminal() && task.addresses.iter().any(is_on_network)
             });
             users.extend(tasks.map(|task| format!("a task of service {}", task.service_name)));
             users.dedup();
@@ -207,18 +207,18 @@ impl ClusterState {
         if users.is_empty() {
             return Ok(());
         }
-        let more = users.len().saturating_sub(USERS_NAMED);
-        users.truncate(USERS_NAMED);
+        let omitted = users.len().saturating_sub(MAX_LISTED_USERS);
+        users.truncate(MAX_LISTED_USERS);
         let mut users = users.join(", ");
-        if more > 0 {
-            users = format!("{users} and {more} more");
+        if omitted > 0 {
+            users = format!("{users} and {omitted} more");
         }
         Err(Rejection::InUse { kind: Kind::Network, name: network.spec.name.clone(), users })
     }
 }
 
 /// An example range for error messages: an eighth of the subnet, near its end.
-fn part(subnet: Subnet) -> Subnet {
+fn example_range(subnet: Subnet) -> Subnet {
     let size = subnet.size() / 8;
     let first = subnet.address(size * 6).unwrap_or_else(|| subnet.first());
     Subnet::new(first, subnet.prefix() + 3)

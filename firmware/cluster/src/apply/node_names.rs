@@ -54,8 +54,9 @@ impl ClusterState {
         }
         validate::node_description(&admission.description)?;
         let (reported, mut named) = (&admission.description.hostname, admission.clone());
-        let is_wanted = |old: &&Node| requested.is_empty() || old.description.hostname == requested;
-        if let Some(old) = self.predecessor(&admission.description).filter(is_wanted) {
+        let is_desired =
+            |old: &&Node| requested.is_empty() || old.description.hostname == requested;
+        if let Some(old) = self.predecessor(&admission.description).filter(is_desired) {
             named.description.hostname.clone_from(&old.description.hostname);
             let former = old.spec.labels.get(FORMER_NAMES_LABEL).cloned();
             named.spec.labels.extend(former.map(|names| (FORMER_NAMES_LABEL.to_owned(), names)));
@@ -75,30 +76,31 @@ impl ClusterState {
     /// The same machine under an earlier identity, as after reflashing. It may not be down yet.
     fn predecessor(&self, new: &NodeDescription) -> Option<&Node> {
         let address = new.addresses.first()?;
-        let is_here = |node: &Node| node.description.addresses.first() == Some(address);
+        let has_address = |node: &Node| node.description.addresses.first() == Some(address);
         let nodes = || self.nodes.values().map(Arc::as_ref);
-        let same = nodes().filter(|node| is_here(node) && node.reported_name() == new.hostname);
+        let same = nodes().filter(|node| has_address(node) && node.reported_name() == new.hostname);
         let old = same.max_by_key(|node| node.created_at)?;
         let mut holders = nodes().filter(|node| node.has_name(&old.description.hostname));
-        holders.all(|node| is_here(node) || is_down(node)).then_some(old)
+        holders.all(|node| has_address(node) || is_down(node)).then_some(old)
     }
 
     fn unique_name(&self, reported: &str, requested: &str) -> String {
-        let wanted = if requested.is_empty() { reported } else { requested };
+        let base_name = if requested.is_empty() { reported } else { requested };
         let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
-        let wanted = if wanted.chars().all(is_plain) { wanted } else { "node" };
+        let base_name = if base_name.chars().all(is_plain) { base_name } else { "node" };
         let nodes = || self.nodes.values();
         // If several nodes are configured with this name, it does not identify a replacement.
         let is_common = requested.is_empty()
-            && nodes().any(|node| node.configured_name == wanted && !node.has_name(wanted));
-        if nodes().all(|node| !node.has_name(wanted) || (yields(node, wanted) && !is_common)) {
-            return wanted.to_owned();
+            && nodes().any(|node| node.configured_name == base_name && !node.has_name(base_name));
+        if nodes().all(|node| !node.has_name(base_name) || (yields(node, base_name) && !is_common))
+        {
+            return base_name.to_owned();
         }
         let taken: BTreeSet<_> =
             nodes().flat_map(|node| node.names()).map(str::to_ascii_lowercase).collect();
         let mut candidates = (2..=taken.len() + 2).map(|number| {
             let suffix = format!("-{number}");
-            wanted
+            base_name
                 .chars()
                 .take(limits::HOSTNAME_BYTES - suffix.len())
                 .chain(suffix.chars())
@@ -108,7 +110,7 @@ impl ClusterState {
     }
 
     pub(super) fn rename_node(&mut self, id: NodeId, name: &str, stamp: Stamp) -> Outcome {
-        let node = self.node(id).ok_or_else(|| self.no_node(id))?;
+        let node = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
         if node.description.hostname == name {
             return Ok(Applied::Unchanged);
         }
@@ -125,7 +127,7 @@ impl ClusterState {
         let configured = if node.reported_name() == name { "" } else { node.reported_name() };
         let (old, configured) = (node.description.hostname.clone(), configured.to_owned());
         self.change_node(id, stamp, |node| {
-            (node.spec, node.wanted_since) = (spec, stamp.version);
+            (node.spec, node.spec_changed) = (spec, stamp.version);
             (node.description.hostname, node.configured_name) = (name.to_owned(), configured);
             true
         })?;

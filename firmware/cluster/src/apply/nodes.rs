@@ -27,7 +27,7 @@ impl ClusterState {
             return self.describe_node(id, &description, stamp);
         }
         if self.nodes.len() >= limits::NODES {
-            return Err(Rejection::over("nodes", limits::NODES));
+            return Err(Rejection::over_limit("nodes", limits::NODES));
         }
         validate::node_spec(&admission.spec)?;
         validate::node_description(&admission.description)?;
@@ -48,7 +48,7 @@ impl ClusterState {
             key: admission.key,
             number: 0,
             has_left: false,
-            wanted_since: Version::default(),
+            spec_changed: Version::default(),
             configured_name: String::new(),
         };
         self.nodes.insert(id, Arc::new(node));
@@ -62,8 +62,8 @@ impl ClusterState {
         spec: &NodeSpec,
         stamp: Stamp,
     ) -> Outcome {
-        let current = self.node(id).ok_or_else(|| self.no_node(id))?;
-        if version < current.wanted_since {
+        let current = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
+        if version < current.spec_changed {
             check_version(Kind::Node, id, version, current.version)?;
         }
         validate::node_spec(spec)?;
@@ -81,7 +81,7 @@ impl ClusterState {
         self.change_node(id, stamp, |node| {
             let is_changed = node.spec != *spec;
             if is_changed {
-                node.wanted_since = stamp.version;
+                node.spec_changed = stamp.version;
             }
             node.spec.clone_from(spec);
             is_changed
@@ -94,7 +94,7 @@ impl ClusterState {
         description: &NodeDescription,
         stamp: Stamp,
     ) -> Outcome {
-        let current = self.node(id).ok_or_else(|| self.no_node(id))?;
+        let current = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
         if current.is_described_by(description) {
             return Ok(Applied::Unchanged);
         }
@@ -123,14 +123,14 @@ impl ClusterState {
         (state, message): (NodeState, &str),
         stamp: Stamp,
     ) -> Outcome {
-        let current = self.node(id).ok_or_else(|| self.no_node(id))?;
+        let current = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
         check_version(Kind::Node, id, version, current.version)?;
         if current.status.state == state {
             return Ok(Applied::Unchanged);
         }
         self.change_node(id, stamp, |node| {
             node.status =
-                NodeStatus { state, since: stamp.at, message: limits::bounded(message).into() };
+                NodeStatus { state, since: stamp.at, message: limits::truncated(message).into() };
             true
         })?;
         self.explain_volumes(id, stamp);
@@ -170,7 +170,7 @@ impl ClusterState {
             let was_drained = node.spec.labels.remove(DRAINED_LABEL).is_some();
             if was_drained {
                 node.spec.availability = Availability::Active;
-                node.wanted_since = stamp.version;
+                node.spec_changed = stamp.version;
             }
             was_drained
         })
@@ -179,17 +179,17 @@ impl ClusterState {
     pub(super) fn mark_node_left(&mut self, id: NodeId, stamp: Stamp) -> Outcome {
         let message = "it left the cluster".to_owned();
         self.change_node(id, stamp, |node| {
-            let is_news = !node.has_left;
+            let is_changed = !node.has_left;
             node.has_left = true;
             node.status = NodeStatus { state: NodeState::Down, since: stamp.at, message };
-            is_news
+            is_changed
         })?;
-        self.forget_node(id, "left", stamp);
+        self.release_node(id, "left", stamp);
         Ok(Applied::Done)
     }
 
     pub(super) fn remove_node(&mut self, id: NodeId, is_forced: bool, stamp: Stamp) -> Outcome {
-        let node = self.node(id).ok_or_else(|| self.no_node(id))?;
+        let node = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
         if !is_forced && node.status.state != NodeState::Down {
             let hostname = node.description.hostname.clone();
             return Err(Rejection::NodeNotDown { id, hostname });
@@ -203,12 +203,12 @@ impl ClusterState {
                 Arc::make_mut(&mut self.removed_nodes).remove(&oldest);
             }
         }
-        self.forget_node(id, "was removed from", stamp);
+        self.release_node(id, "was removed from", stamp);
         Ok(Applied::Done)
     }
 
     /// Releases the images and tasks of a node that left or was removed.
-    fn forget_node(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
+    fn release_node(&mut self, id: NodeId, verb: &str, stamp: Stamp) {
         self.drop_holder(id);
         self.remove_attached_containers_of(id);
         self.forget_spare_volumes(id);
@@ -219,9 +219,9 @@ impl ClusterState {
                 task.status.since = stamp.at;
                 task.status.set_error(&match task.spec.local_volume() {
                     Some(volume) => {
-                        format!("its board {parted} the cluster, with its volume {volume}")
+                        format!("its board {verb} the cluster, with its volume {volume}")
                     }
-                    None => format!("its board {parted} the cluster"),
+                    None => format!("its board {verb} the cluster"),
                 });
             });
         }
@@ -234,10 +234,10 @@ impl ClusterState {
             return Ok(());
         }
         let is_manager = |other: &&Arc<Node>| other.role == Role::Manager;
-        let stays =
+        let remains_up =
             |other: &&Arc<Node>| other.id != node.id && other.status.state != NodeState::Down;
         let managers = self.nodes.values().filter(is_manager).count();
-        let remaining = self.nodes.values().filter(is_manager).filter(stays).count();
+        let remaining = self.nodes.values().filter(is_manager).filter(remains_up).count();
         if remaining > managers / 2 {
             return Ok(());
         }
@@ -255,7 +255,7 @@ impl ClusterState {
         stamp: Stamp,
         change: impl FnOnce(&mut Node) -> bool,
     ) -> Outcome {
-        let Some(shared) = self.nodes.get_mut(&id) else { return Err(self.no_node(id)) };
+        let Some(shared) = self.nodes.get_mut(&id) else { return Err(self.missing_node_error(id)) };
         let mut node = Node::clone(shared);
         if !change(&mut node) {
             return Ok(Applied::Unchanged);
@@ -267,7 +267,7 @@ impl ClusterState {
     }
 
     /// The rejection for a missing node: removed or unknown.
-    pub(super) fn no_node(&self, id: NodeId) -> Rejection {
+    pub(super) fn missing_node_error(&self, id: NodeId) -> Rejection {
         if self.removed_nodes.contains_key(&id) {
             return Rejection::NodeRemoved { id };
         }

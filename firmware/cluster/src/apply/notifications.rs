@@ -35,7 +35,7 @@ impl ClusterState {
                 }
             }
             NotificationCommand::SetFailure(name, Some(error)) => {
-                next.failures.insert(name.clone(), limits::bounded(error).to_owned());
+                next.failures.insert(name.clone(), limits::truncated(error).to_owned());
             }
             NotificationCommand::SetFailure(name, None) => drop(next.failures.remove(name)),
         }
@@ -70,10 +70,13 @@ impl Notifications {
             return Err(Rejection::invalid("channel name", reason));
         }
         if format::encode(channel).len() > limits::CHANNEL_BYTES {
-            return Err(Rejection::over("bytes in a notification channel", limits::CHANNEL_BYTES));
+            return Err(Rejection::over_limit(
+                "bytes in a notification channel",
+                limits::CHANNEL_BYTES,
+            ));
         }
         if self.channels.len() >= limits::CHANNELS && !self.channels.contains_key(name) {
-            return Err(Rejection::over("notification channels", limits::CHANNELS));
+            return Err(Rejection::over_limit("notification channels", limits::CHANNELS));
         }
         Ok(())
     }

@@ -20,7 +20,7 @@ impl ClusterState {
                 let missing = || Rejection::not_found(Kind::Operation, id);
                 let mut operation = self.operation(*id).ok_or_else(missing)?.clone();
                 check_version(Kind::Operation, id, *version, operation.version)?;
-                operation.progress.extend(notes.iter().map(|note| limits::bounded(note).into()));
+                operation.progress.extend(notes.iter().map(|note| limits::truncated(note).into()));
                 self.take_step(&mut operation, step, stamp);
                 self.put_operation(operation, stamp);
             }
@@ -126,7 +126,7 @@ impl ClusterState {
         let mut next = self.clone();
         next.forget_old_operations();
         if next.operations.len() + batch.len() > limits::OPERATIONS {
-            return Err(Rejection::over("operations", limits::OPERATIONS));
+            return Err(Rejection::over_limit("operations", limits::OPERATIONS));
         }
         for operation in batch {
             if next.operation(operation.id).is_some()

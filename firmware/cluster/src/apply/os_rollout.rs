@@ -15,7 +15,7 @@ impl ClusterState {
         if let OsRolloutCommand::Start { nodes, .. } = command
             && let Some(unknown) = nodes.iter().find(|node| self.member(**node).is_none())
         {
-            return Err(self.no_node(*unknown));
+            return Err(self.missing_node_error(*unknown));
         }
         let (rollout, change) = OsRollout::after(self.os_rollout(), command, stamp.version)?;
         self.os_rollout = Some(Arc::new(rollout));
@@ -25,7 +25,7 @@ impl ClusterState {
                 change.apply(&mut node.spec);
                 let is_changed = node.spec != before;
                 if is_changed {
-                    node.wanted_since = stamp.version;
+                    node.spec_changed = stamp.version;
                 }
                 is_changed
             })?;

@@ -21,7 +21,7 @@ impl ClusterState {
                     return Ok(Applied::Unchanged);
                 };
                 known.state = match &report.error {
-                    Some(error) => PrefetchState::Failed(limits::bounded(error).to_owned()),
+                    Some(error) => PrefetchState::Failed(limits::truncated(error).to_owned()),
                     None => PrefetchState::Done,
                 };
             }

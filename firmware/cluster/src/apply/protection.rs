@@ -68,7 +68,7 @@ impl ClusterState {
         policy.backup.validate()?;
         self.protection_mut().stacks.insert(stack.to_owned(), policy.clone());
         if self.protection_mut().stacks.len() > limits::SERVICES {
-            return Err(Rejection::over("protected stacks", limits::SERVICES));
+            return Err(Rejection::over_limit("protected stacks", limits::SERVICES));
         }
         for (path, _) in self.imports_of(stack).into_iter().filter(|(_, it)| !it.error.is_empty()) {
             self.protection_mut().imports.remove(&path);
@@ -171,7 +171,7 @@ impl ClusterState {
             self.apply_replication(&ReplicationCommand::Disable { id }, stamp)?;
         }
         if let Some(import) = self.protection_mut().imports.get_mut(path) {
-            import.error = limits::bounded(reason).to_owned();
+            import.error = limits::truncated(reason).to_owned();
         }
         Ok(())
     }

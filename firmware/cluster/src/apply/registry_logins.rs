@@ -17,11 +17,11 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         if credentials.len() > limits::LOGIN_BYTES {
-            return Err(Rejection::over("bytes in a registry login", limits::LOGIN_BYTES));
+            return Err(Rejection::over_limit("bytes in a registry login", limits::LOGIN_BYTES));
         }
         let logins = &mut self.registry_logins;
         if logins.len() >= limits::REGISTRY_LOGINS && !logins.contains_key(registry) {
-            return Err(Rejection::over("registry logins", limits::REGISTRY_LOGINS));
+            return Err(Rejection::over_limit("registry logins", limits::REGISTRY_LOGINS));
         }
         let login = RegistryLogin {
             registry: registry.to_owned(),

@@ -6,13 +6,13 @@ use super::{Stamp, no_cluster};
 use crate::{
     Applied, ClusterContent, ClusterSpec, ClusterState, Network, NodeId, Outcome, Rejection,
     RestoreStep, Service, Stack, Version, Volume, VolumeCommand, limits, restore::RestoreState,
-    snapshot::written_task::Origins, table::Table,
+    snapshot::stored_task::Origins, table::Table,
 };
 
 /// Leaves room for all later entries.
 const VERSION_MAX: Version = Version(1 << 52);
 /// The maximum number of objects that a rejection lists.
-const OBJECTS_NAMED: usize = 5;
+const MAX_LISTED_OBJECTS: usize = 5;
 
 impl ClusterState {
     /// Whether a volume came from a cluster backup and its data has not been restored.
@@ -36,7 +36,7 @@ impl ClusterState {
             RestoreStep::Stage(index, part) if staged == Some(*index) => {
                 let limit = limits::VOLUMES + limits::TASKS;
                 if *index >= limit as u64 {
-                    return Err(Rejection::over("objects in a backup", limit));
+                    return Err(Rejection::over_limit("objects in a backup", limit));
                 }
                 self.restore_mut().parts.push(ClusterContent::clone(part));
             }
@@ -67,7 +67,7 @@ impl ClusterState {
             self.restore_mut().node_labels.remove(&hostname);
             self.change_node(id, stamp, |node| {
                 labels.append(&mut node.spec.labels);
-                (node.spec.labels, node.wanted_since) = (labels, stamp.version);
+                (node.spec.labels, node.spec_changed) = (labels, stamp.version);
                 true
             })?;
         }
@@ -95,7 +95,8 @@ impl ClusterState {
             .map(|it| format!("{} {}", it.spec.kind.kind(), it.spec.name));
         let networks = self.networks().values().filter(|it| !it.spec.is_ingress);
         let networks = networks.map(|it| format!("network {}", it.spec.name));
-        let content: Vec<_> = services.chain(objects).chain(networks).take(OBJECTS_NAMED).collect();
+        let content: Vec<_> =
+            services.chain(objects).chain(networks).take(MAX_LISTED_OBJECTS).collect();
         let reason = if !content.is_empty() {
             format!(
                 "the cluster is not empty ({}): use blank nodes, or remove its content",
@@ -151,7 +152,8 @@ impl ClusterState {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
             let (key, floating_ip) = (own.key, own.floating_ip.or(settings.floating_ip));
             // A cluster that counts as unused may dissolve into another.
-            let mut spec = ClusterSpec { key, floating_ip, is_by_hand: true, ..settings };
+            let mut spec =
+                ClusterSpec { key, floating_ip, is_manually_initialized: true, ..settings };
             if spec.settings.0.is_empty() {
                 spec.settings = own.settings.clone();
             }
@@ -215,7 +217,7 @@ impl ClusterState {
     fn install_service(&mut self, mut service: Service, stamp: Stamp) -> Result<(), Rejection> {
         self.services.check_new(service.id, &service.spec.name)?;
         service.endpoint.addresses.retain(|address| self.check_addresses(&[*address]).is_ok());
-        self.index.readdress(&[], &service.endpoint.addresses);
+        self.index.replace_addresses(&[], &service.endpoint.addresses);
         self.services.put(service.clone());
         self.survey_after([None, Some(&service)], stamp);
         Ok(())

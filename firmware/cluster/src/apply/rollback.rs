@@ -88,5 +88,5 @@ impl ClusterState {
 
 fn add_error(errors: &mut Option<String>, error: &str) {
     let earlier = errors.take().map(|earlier| earlier + ": ").unwrap_or_default();
-    *errors = Some(earlier + limits::bounded(error));
+    *errors = Some(earlier + limits::truncated(error));
 }

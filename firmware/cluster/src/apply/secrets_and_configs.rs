@@ -35,7 +35,7 @@ impl ClusterState {
         spec: &SecretOrConfigSpec,
         stamp: Stamp,
     ) -> Outcome {
-        let mut object = self.secrets_and_configs.to_change(id, version)?;
+        let mut object = self.secrets_and_configs.clone_for_update(id, version)?;
         validate::secret_or_config_spec(spec)?;
         let old = std::mem::replace(&mut object.spec, spec.clone());
         if old == *spec {
@@ -90,7 +90,7 @@ impl ClusterState {
         let others = self.secrets_and_configs.all().values().filter(|other| other.id != object.id);
         let bytes: usize = others.filter(|it| it.id != PROXY_SECRET).map(|it| it.size()).sum();
         if bytes + object.size() > limits::SECRETS_AND_CONFIGS_BYTES {
-            return Err(Rejection::over(
+            return Err(Rejection::over_limit(
                 "total bytes of secrets and configs",
                 limits::SECRETS_AND_CONFIGS_BYTES,
             ));

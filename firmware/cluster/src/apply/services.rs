@@ -49,7 +49,7 @@ impl ClusterState {
         spec: &ServiceSpec,
         stamp: Stamp,
     ) -> Outcome {
-        let mut service = self.services.to_change(id, version)?;
+        let mut service = self.services.clone_for_update(id, version)?;
         validate::service_spec(spec)?;
         check_same_kind(&service.spec, spec)?;
         self.check_networks(spec)?;
@@ -85,7 +85,7 @@ impl ClusterState {
         reason: Option<StatusReason>,
         stamp: Stamp,
     ) -> Outcome {
-        let mut service = self.services.to_change(id, version)?;
+        let mut service = self.services.clone_for_update(id, version)?;
         let Some(previous) = service.previous_spec.take() else {
             return Err(Rejection::NoPreviousSpec { service: service.spec.name });
         };
@@ -118,9 +118,9 @@ impl ClusterState {
         status: &UpdateStatus,
         stamp: Stamp,
     ) -> Outcome {
-        let mut service = self.services.to_change(id, version)?;
+        let mut service = self.services.clone_for_update(id, version)?;
         let status =
-            UpdateStatus { message: limits::bounded(&status.message).into(), ..status.clone() };
+            UpdateStatus { message: limits::truncated(&status.message).into(), ..status.clone() };
         if service.update_status.as_ref() == Some(&status) {
             return Ok(Applied::Unchanged);
         }
@@ -130,7 +130,7 @@ impl ClusterState {
 
     pub(super) fn remove_service(&mut self, id: ServiceId, stamp: Stamp) -> Outcome {
         let removed = self.services.remove(id)?;
-        self.index.readdress(&removed.endpoint.addresses, &[]);
+        self.index.replace_addresses(&removed.endpoint.addresses, &[]);
         self.survey_after([Some(&removed), None], stamp);
         if let Some(stack) = removed.spec.stack()
             && self.services_of(stack).next().is_none()
@@ -151,18 +151,18 @@ impl ClusterState {
 
     /// Rejects conflicts over ingress ports, each of which belongs to one service.
     pub(super) fn check_ports(&self, id: ServiceId, ports: &[PortConfig]) -> Result<(), Rejection> {
-        let wanted: Vec<_> = ports.iter().filter(|port| port.published != 0).collect();
-        if wanted.is_empty() {
+        let requested: Vec<_> = ports.iter().filter(|port| port.published != 0).collect();
+        if requested.is_empty() {
             return Ok(());
         }
         // The ingress proxy yields its ports.
         for other in self.services().values().filter(|it| it.id != id && it.id != PROXY_SERVICE) {
             // Both requested and allocated ports count.
-            let theirs = other.spec.endpoint.ports.iter().chain(&other.endpoint.ports);
-            let clash = theirs
+            let existing = other.spec.endpoint.ports.iter().chain(&other.endpoint.ports);
+            let conflict = existing
                 .filter(|port| port.published != 0)
-                .find(|theirs| wanted.iter().any(|ours| is_clash(ours, theirs)));
-            if let Some(port) = clash {
+                .find(|existing| requested.iter().any(|port| ports_conflict(port, existing)));
+            if let Some(port) = conflict {
                 let port = format!("{}/{}", port.published, port.protocol);
                 let service = other.spec.name.clone();
                 return Err(Rejection::PortTaken { port, service });
@@ -173,7 +173,7 @@ impl ClusterState {
 }
 
 /// Two host-mode ports never conflict, because the scheduler places them on different nodes.
-fn is_clash(one: &PortConfig, other: &PortConfig) -> bool {
+fn ports_conflict(one: &PortConfig, other: &PortConfig) -> bool {
     one.published == other.published
         && one.protocol == other.protocol
         && (one.mode == PublishMode::Ingress || other.mode == PublishMode::Ingress)
@@ -197,7 +197,7 @@ pub(super) fn roll_out(state: UpdateState, message: &str, stamp: Stamp) -> Updat
         state,
         started_at: stamp.at,
         completed_at: None,
-        message: limits::bounded(message).into(),
+        message: limits::truncated(message).into(),
         reason: None,
     }
 }

@@ -77,7 +77,7 @@ impl ClusterState {
         let Some(current) = stack.revisions.last_mut() else { return Ok(Applied::Unchanged) };
         current.outcome = match outcome {
             RevisionOutcome::Failed(reason) => {
-                RevisionOutcome::Failed(limits::bounded(reason).into())
+                RevisionOutcome::Failed(limits::truncated(reason).into())
             }
             other => other.clone(),
         };
@@ -176,7 +176,7 @@ impl ClusterState {
         // A different counter would restart the tasks of an unchanged service.
         task.force_update = before.spec.task.force_update;
         // Undo the earlier steps, so that `service rollback` returns to before the deployment.
-        let endpoint = self.services.to_change(id, Version(0))?.endpoint;
+        let endpoint = self.services.clone_for_update(id, Version(0))?.endpoint;
         self.services.put(Service { endpoint, ..before.clone() });
         self.update_service(id, Version(0), &spec, stamp)
     }
@@ -189,7 +189,7 @@ impl ClusterState {
     ) -> Outcome {
         let StackDeployment { name, content, restores, retired_networks, .. } = deployment;
         if content.len() > limits::STACK_REVISION_BYTES {
-            return Err(Rejection::over("bytes in a stack", limits::STACK_REVISION_BYTES));
+            return Err(Rejection::over_limit("bytes in a stack", limits::STACK_REVISION_BYTES));
         }
         let last = stack.revisions.last();
         if content.is_empty() || last.is_none_or(|last| last.content != *content) {
@@ -220,7 +220,10 @@ impl ClusterState {
         while self.stacks.values().map(size).sum::<usize>() > limits::STACKS_BYTES {
             let with_history = self.stacks.values().filter(|stack| stack.revisions.len() > 1);
             let Some(largest) = with_history.max_by_key(|stack| size(stack)) else {
-                return Err(Rejection::over("total bytes of stored stacks", limits::STACKS_BYTES));
+                return Err(Rejection::over_limit(
+                    "total bytes of stored stacks",
+                    limits::STACKS_BYTES,
+                ));
             };
             let mut stack = Stack::clone(largest);
             drop_oldest(&mut stack.revisions);

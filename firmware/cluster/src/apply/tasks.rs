@@ -5,7 +5,7 @@ use crate::{
     Address, Applied, ClusterState, DesiredState, Kind, NewTask, NodeId, NodeState, Origin,
     Outcome, Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, StatusReason, Task, TaskId,
     TaskReport, TaskSpec, TaskState, TaskStatus, Version, limits, rejection::check_version,
-    task::words,
+    task::intern_message,
 };
 
 impl ClusterState {
@@ -18,7 +18,7 @@ impl ClusterState {
             return Err(Rejection::exists(Kind::Task, new.id));
         }
         if self.tasks.len() >= limits::TASKS {
-            return Err(Rejection::over("tasks", limits::TASKS));
+            return Err(Rejection::over_limit("tasks", limits::TASKS));
         }
         match (service.spec.mode, new.slot) {
             (
@@ -80,9 +80,9 @@ impl ClusterState {
         (node, addresses): (NodeId, &[Address]),
         stamp: Stamp,
     ) -> Outcome {
-        let task = self.waiting_task(id, version)?;
+        let task = self.pending_task(id, version)?;
         if task.desired != DesiredState::Running {
-            return Err(Rejection::Backwards { id });
+            return Err(Rejection::StateRegression { id });
         }
         self.check_placement((task.service, &task.spec, task.slot), node)?;
         self.check_capacity(node, &task.spec.resources)?;
@@ -105,8 +105,8 @@ impl ClusterState {
         reason: Option<StatusReason>,
         stamp: Stamp,
     ) -> Outcome {
-        let task = self.waiting_task(id, version)?;
-        let error = words(error);
+        let task = self.pending_task(id, version)?;
+        let error = intern_message(error);
         if task.status.error == error && task.status.reason == reason {
             return Ok(Applied::Unchanged);
         }
@@ -124,7 +124,7 @@ impl ClusterState {
     ) -> Outcome {
         let task = self.task(id).ok_or_else(|| Rejection::not_found(Kind::Task, id))?;
         if task.desired > desired {
-            return Err(Rejection::Backwards { id });
+            return Err(Rejection::StateRegression { id });
         }
         if task.desired == desired {
             return Ok(Applied::Unchanged);
@@ -151,10 +151,10 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         if !self.nodes.contains_key(&node) {
-            return Err(self.no_node(node));
+            return Err(self.missing_node_error(node));
         }
         if reports.len() > limits::REPORTS {
-            return Err(Rejection::over("reports", limits::REPORTS));
+            return Err(Rejection::over_limit("reports", limits::REPORTS));
         }
         let mut applied = Applied::Unchanged;
         for report in reports {
@@ -171,7 +171,7 @@ impl ClusterState {
                 }
                 task.status = status;
             });
-            self.remember_volumes(report.id);
+            self.record_volume_location(report.id);
             applied = Applied::Done;
         }
         Ok(applied)
@@ -205,7 +205,7 @@ impl ClusterState {
         self.put_task(task);
     }
 
-    fn waiting_task(&self, id: TaskId, version: Version) -> Result<&Task, Rejection> {
+    fn pending_task(&self, id: TaskId, version: Version) -> Result<&Task, Rejection> {
         let task = self.task(id).ok_or_else(|| Rejection::not_found(Kind::Task, id))?;
         check_version(Kind::Task, id, version, task.version)?;
         if task.status.state > TaskState::Pending {
@@ -229,17 +229,17 @@ impl ClusterState {
 
     /// Rejects a placement that overcommits a node, however stale the plan was.
     fn check_capacity(&self, id: NodeId, needs: &ResourceLimits) -> Result<(), Rejection> {
-        let node = self.node(id).ok_or_else(|| self.no_node(id))?;
+        let node = self.node(id).ok_or_else(|| self.missing_node_error(id))?;
         let reserved = self.reserved_on(id);
-        let has = node.description.resources;
-        let fits = |used: u64, need: u64, has: u64| {
-            need == 0 || used.checked_add(need).is_some_and(|sum| sum <= has)
+        let capacity = node.description.resources;
+        let fits = |used: u64, need: u64, capacity: u64| {
+            need == 0 || used.checked_add(need).is_some_and(|sum| sum <= capacity)
         };
-        if !fits(reserved.memory_bytes, needs.reserved_memory_bytes, has.memory_bytes) {
-            return Err(Rejection::NoRoom { node: id, what: "memory".to_owned() });
+        if !fits(reserved.memory_bytes, needs.reserved_memory_bytes, capacity.memory_bytes) {
+            return Err(Rejection::InsufficientResources { node: id, what: "memory".to_owned() });
         }
-        if !fits(reserved.nano_cpus, needs.reserved_nano_cpus, has.nano_cpus) {
-            return Err(Rejection::NoRoom { node: id, what: "cpu".to_owned() });
+        if !fits(reserved.nano_cpus, needs.reserved_nano_cpus, capacity.nano_cpus) {
+            return Err(Rejection::InsufficientResources { node: id, what: "cpu".to_owned() });
         }
         Ok(())
     }
@@ -255,8 +255,8 @@ fn next_status(task: &Task, reported: &TaskStatus, stamp: Stamp) -> TaskStatus {
     };
     TaskStatus {
         since,
-        message: words(&reported.message),
-        error: words(&reported.error),
+        message: intern_message(&reported.message),
+        error: intern_message(&reported.error),
         ..reported.clone()
     }
 }

@@ -3,9 +3,9 @@ use proptest::prelude::{
 };
 
 use crate::{
-    Applied, ClusterSpec, ClusterState, Command, DesiredState, Entry, FIRST_VISIT, JoinSecrets,
-    Kind, NodeSpec, NodeState, PasswordHash, Rejection, Role, ServiceMode, TaskReport, TaskState,
-    TaskStatus, Version, limits,
+    Applied, ClusterSpec, ClusterState, Command, DesiredState, Entry, FIRST_VISIT_WINDOW,
+    JoinSecrets, Kind, NodeSpec, NodeState, PasswordHash, Rejection, Role, ServiceMode, TaskReport,
+    TaskState, TaskStatus, Version, limits,
     sample::{
         MIB, admission, apply, apply_one, at, bootstrapped, cluster, image, new_task, node_id,
         service_id, spec, task_id,
@@ -57,7 +57,7 @@ fn node_command() -> impl Strategy<Value = Command> {
             spec: NodeSpec::default(),
         }),
         node().prop_map(|id| Command::ActivateAfterUpdate { id: node_id(id) }),
-        node().prop_map(|id| Command::LetNodeGo { id: node_id(id) }),
+        node().prop_map(|id| Command::MarkNodeLeft { id: node_id(id) }),
         (node(), node(), 0u64..20).prop_map(|(from, to, planned_at)| Command::MoveVolumes {
             names: vec!["data".to_owned()],
             from: node_id(from),
@@ -211,8 +211,9 @@ fn a_cluster_is_bootstrapped_once() {
     let bootstrapped = state.cluster().unwrap();
     assert_eq!((bootstrapped.bootstrap_node, bootstrapped.created_at), (node_id(1), at(1_000)));
     assert_eq!(state.node(node_id(1)).unwrap().role, Role::Manager);
-    let again = Command::Bootstrap { cluster: Box::new(cluster()), node: Box::new(admission(9)) };
-    assert_eq!(apply_one(&mut state, 2_000, again), Err(Rejection::AlreadyBootstrapped));
+    let repeated =
+        Command::Bootstrap { cluster: Box::new(cluster()), node: Box::new(admission(9)) };
+    assert_eq!(apply_one(&mut state, 2_000, repeated), Err(Rejection::AlreadyBootstrapped));
     assert!(state.node(node_id(9)).is_none());
 }
 
@@ -264,8 +265,8 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
     };
     for address in ["0.0.0.0", "127.0.0.1", "169.254.1.1", "224.0.0.251", "255.255.255.255", "::1"]
     {
-        let refused = apply_one(&mut state, 1, share(address)).unwrap_err().to_string();
-        assert!(refused.contains(address), "{refused}");
+        let rejection = apply_one(&mut state, 1, share(address)).unwrap_err().to_string();
+        assert!(rejection.contains(address), "{rejection}");
     }
     assert_eq!(apply_one(&mut state, 1, share("192.168.1.50")), Ok(Applied::Done));
     let secrets = JoinSecrets { worker: [7; 16], manager: [8; 16] };
@@ -276,20 +277,20 @@ fn the_clusters_settings_change_by_version_and_within_limits() {
 
 #[test]
 fn a_visitor_sets_the_admin_password_once_within_the_first_hour() {
-    let set = |byte, is_visitors| Command::SetAdminPassword {
+    let set = |byte, is_unauthenticated| Command::SetAdminPassword {
         password: PasswordHash { rounds: 1, salt: [byte; 16], hash: [byte; 32], crypt: None },
-        is_visitors,
+        is_unauthenticated,
     };
-    let hour = u64::try_from(FIRST_VISIT.as_millis()).unwrap();
+    let hour = u64::try_from(FIRST_VISIT_WINDOW.as_millis()).unwrap();
     let mut late = bootstrapped();
-    let refused = apply_one(&mut late, 1_000 + hour, set(1, true)).unwrap_err();
-    assert!(refused.to_string().contains("first hour"), "{refused}");
+    let rejection = apply_one(&mut late, 1_000 + hour, set(1, true)).unwrap_err();
+    assert!(rejection.to_string().contains("first hour"), "{rejection}");
     assert_eq!(apply_one(&mut late, 1_000 + hour, set(2, false)), Ok(Applied::Done));
 
     let mut state = bootstrapped();
     assert_eq!(apply_one(&mut state, 999 + hour, set(1, true)), Ok(Applied::Done));
-    let refused = apply_one(&mut state, 2_000, set(2, true)).unwrap_err();
-    assert!(refused.to_string().contains("already"), "{refused}");
+    let rejection = apply_one(&mut state, 2_000, set(2, true)).unwrap_err();
+    assert!(rejection.to_string().contains("already"), "{rejection}");
     assert_eq!(state.admin_password().map(|password| password.salt[0]), Some(1));
     assert_eq!(apply_one(&mut state, 2_000, set(3, false)), Ok(Applied::Done));
     assert_eq!(state.admin_password().map(|password| password.salt[0]), Some(3));

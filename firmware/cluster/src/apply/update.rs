@@ -100,7 +100,7 @@ impl ClusterState {
             OperationStep::Enter(next) => *phase = *next,
             OperationStep::Commit => self.commit_update(operation, stamp),
             OperationStep::Ask(question) => {
-                update.question = Some(limits::bounded(question).to_owned())
+                update.question = Some(limits::truncated(question).to_owned())
             }
             OperationStep::Fail { error, .. } => fail(operation, error),
         }
@@ -248,7 +248,7 @@ impl ClusterState {
 /// Fails the update, leaving the current phase in a way that loses no write.
 fn fail(operation: &mut Operation, reason: &str) {
     let Operation { work: Work::Update(update), phase, error, id, .. } = operation else { return };
-    let reason = limits::bounded(reason).to_owned();
+    let reason = limits::truncated(reason).to_owned();
     match (*phase, &update.risk) {
         (Phase::Trying, None) => {
             (*phase, *error, update.question) = (Phase::Undoing, Some(reason), None)

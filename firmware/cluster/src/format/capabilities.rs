@@ -20,7 +20,7 @@ impl SchemaCapabilities {
 
     /// Records that a type has at least `count` fields or variants.
     pub(super) fn add(&mut self, name: Name, count: usize) {
-        let known = self.0.entry(name.number()).or_default();
+        let known = self.0.entry(name.fnv1a()).or_default();
         *known = (*known).max(u16::try_from(count).unwrap_or(u16::MAX));
     }
 
@@ -34,9 +34,9 @@ impl SchemaCapabilities {
     }
 
     /// A used field or variant that this vocabulary does not support, if any.
-    pub fn lacks(&self, used: &Used) -> Option<Unknown> {
+    pub fn lacks(&self, used: &SchemaUsage) -> Option<Unknown> {
         used.0.iter().find_map(|(name, (count, last))| {
-            let known = self.0.get(&name.number()).copied().unwrap_or_default();
+            let known = self.0.get(&name.fnv1a()).copied().unwrap_or_default();
             (usize::from(known) < *count).then_some(Unknown { name: *name, part: last })
         })
     }
@@ -50,14 +50,14 @@ impl fmt::Debug for SchemaCapabilities {
 
 /// The last field or variant of each type that a value uses, with its position.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Used(BTreeMap<Name, (usize, &'static str)>);
+pub struct SchemaUsage(BTreeMap<Name, (usize, &'static str)>);
 
-impl Used {
+impl SchemaUsage {
     /// Records the use of a field or variant at a 1-based position.
-    pub(super) fn note(&mut self, name: Name, place: usize, part: &'static str) {
+    pub(super) fn record(&mut self, name: Name, position: usize, part: &'static str) {
         let last = self.0.entry(name).or_default();
-        if last.0 < place {
-            *last = (place, part);
+        if last.0 < position {
+            *last = (position, part);
         }
     }
 }
@@ -65,15 +65,15 @@ impl Used {
 /// A struct, an enum, or a variant with fields of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
-    pub(super) of: &'static str,
+    pub(super) type_name: &'static str,
     /// Empty for the type itself.
     pub(super) variant: &'static str,
 }
 
 impl Name {
     /// FNV-1a, which needs no table and spreads short names well.
-    fn number(self) -> u32 {
-        let bytes = self.of.bytes().chain([0]).chain(self.variant.bytes());
+    fn fnv1a(self) -> u32 {
+        let bytes = self.type_name.bytes().chain([0]).chain(self.variant.bytes());
         bytes.fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
     }
 }
@@ -88,8 +88,8 @@ pub struct Unknown {
 impl fmt::Display for Unknown {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.name {
-            Name { of, variant: "" } => write!(formatter, "{of}.{}", self.part),
-            Name { of, variant } => write!(formatter, "{of}.{variant}.{}", self.part),
+            Name { type_name, variant: "" } => write!(formatter, "{type_name}.{}", self.part),
+            Name { type_name, variant } => write!(formatter, "{type_name}.{variant}.{}", self.part),
         }
     }
 }

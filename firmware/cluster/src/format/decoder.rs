@@ -5,7 +5,7 @@ use serde::de::{self, DeserializeSeed, Visitor, value::U32Deserializer};
 use super::FormatError;
 
 /// The maximum nesting depth.
-const DEPTH: u8 = 64;
+const MAX_DEPTH: u8 = 64;
 
 /// Decodes consecutive values.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Decodes one value and rejects trailing bytes.
-    pub(super) fn whole<T: de::Deserialize<'a>>(mut self) -> Result<T, FormatError> {
+    pub(super) fn decode_all<T: de::Deserialize<'a>>(mut self) -> Result<T, FormatError> {
         let value = T::deserialize(&mut self)?;
         match self.rest.len() {
             0 => Ok(value),
@@ -59,7 +59,7 @@ impl<'a> Decoder<'a> {
         Ok(taken.0)
     }
 
-    fn number<T: TryFrom<u128>>(&mut self) -> Result<T, FormatError> {
+    fn varint<T: TryFrom<u128>>(&mut self) -> Result<T, FormatError> {
         let mut value = 0_u128;
         for shift in (0..u128::BITS).step_by(7) {
             let byte = self.byte()?;
@@ -76,7 +76,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn signed<T: TryFrom<i128>>(&mut self) -> Result<T, FormatError> {
-        let value: u128 = self.number()?;
+        let value: u128 = self.varint()?;
         let value = (value >> 1).cast_signed() ^ -(value & 1).cast_signed();
         T::try_from(value).map_err(|_| malformed("a number is too large"))
     }
@@ -84,7 +84,7 @@ impl<'a> Decoder<'a> {
     /// Reads the length of a list or string. Every element takes at least one byte, because no list
     /// holds a zero-sized type.
     fn length(&mut self) -> Result<usize, FormatError> {
-        let length = self.number()?;
+        let length = self.varint()?;
         if length > self.rest.len() {
             return Err(malformed("a list is longer than the remaining data"));
         }
@@ -92,19 +92,19 @@ impl<'a> Decoder<'a> {
     }
 
     fn text(&mut self) -> Result<&'a str, FormatError> {
-        std::str::from_utf8(self.run()?).map_err(|_| malformed("invalid UTF-8"))
+        std::str::from_utf8(self.bytes()?).map_err(|_| malformed("invalid UTF-8"))
     }
 
-    fn run(&mut self) -> Result<&'a [u8], FormatError> {
+    fn bytes(&mut self) -> Result<&'a [u8], FormatError> {
         let length = self.length()?;
         self.take(length)
     }
 
-    fn deeper<T>(
+    fn nested<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, FormatError>,
     ) -> Result<T, FormatError> {
-        if self.depth == DEPTH {
+        if self.depth == MAX_DEPTH {
             return Err(malformed("nested too deeply"));
         }
         self.depth += 1;
@@ -114,10 +114,10 @@ impl<'a> Decoder<'a> {
     }
 
     fn list<V: Visitor<'a>>(&mut self, count: usize, visitor: V) -> Result<V::Value, FormatError> {
-        self.deeper(|decoder| {
-            let mut elements = Elements { decoder, left: count };
+        self.nested(|decoder| {
+            let mut elements = Elements { decoder, remaining: count };
             let value = visitor.visit_seq(&mut elements)?;
-            match elements.left {
+            match elements.remaining {
                 0 => Ok(value),
                 count => Err(malformed(format!("{count} trailing elements"))),
             }
@@ -141,15 +141,15 @@ impl<'a> Decoder<'a> {
     ) -> Result<V::Value, FormatError> {
         let (written, length) = match fixed_count {
             Some(count) => (count, self.rest.len()),
-            None => match self.number()? {
+            None => match self.varint()? {
                 0 => (0, 0),
-                count => (count, self.number()?),
+                count => (count, self.varint()?),
             },
         };
         let body = self.take(length)?;
         let after = std::mem::replace(&mut self.rest, body);
         let was_absent = self.is_absent;
-        let value = self.deeper(|decoder| {
+        let value = self.nested(|decoder| {
             visitor.visit_seq(Fields { decoder, written, known, next: 0, was_absent })
         })?;
         self.is_absent = was_absent;
@@ -167,13 +167,13 @@ impl<'a> Decoder<'a> {
     }
 }
 
-fn malformed(what: impl Into<String>) -> FormatError {
-    FormatError::Malformed(what.into())
+fn malformed(message: impl Into<String>) -> FormatError {
+    FormatError::Malformed(message.into())
 }
 
 struct Elements<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
-    left: usize,
+    remaining: usize,
 }
 
 impl<'a> de::SeqAccess<'a> for &mut Elements<'_, 'a> {
@@ -183,13 +183,13 @@ impl<'a> de::SeqAccess<'a> for &mut Elements<'_, 'a> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, FormatError> {
-        let Some(left) = self.left.checked_sub(1) else { return Ok(None) };
-        self.left = left;
+        let Some(remaining) = self.remaining.checked_sub(1) else { return Ok(None) };
+        self.remaining = remaining;
         seed.deserialize(&mut *self.decoder).map(Some)
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
@@ -211,7 +211,7 @@ impl<'a> de::MapAccess<'a> for Elements<'_, 'a> {
     }
 
     fn size_hint(&self) -> Option<usize> {
-        Some(self.left)
+        Some(self.remaining)
     }
 }
 
@@ -240,7 +240,7 @@ impl<'a> de::SeqAccess<'a> for Fields<'_, 'a> {
 }
 
 /// Decodes an enum for which this firmware supports `known` variants.
-struct Choice<'d, 'a> {
+struct EnumReader<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     name: &'static str,
     known: &'static [&'static str],
@@ -248,7 +248,7 @@ struct Choice<'d, 'a> {
     variant: &'static str,
 }
 
-impl<'a> de::EnumAccess<'a> for Choice<'_, 'a> {
+impl<'a> de::EnumAccess<'a> for EnumReader<'_, 'a> {
     type Error = FormatError;
     type Variant = Self;
 
@@ -256,7 +256,7 @@ impl<'a> de::EnumAccess<'a> for Choice<'_, 'a> {
         self,
         seed: V,
     ) -> Result<(V::Value, Self), FormatError> {
-        let index: u32 = self.decoder.number()?;
+        let index: u32 = self.decoder.varint()?;
         let Some(name) = self.known.get(index as usize) else {
             return Err(FormatError::Newer(format!("{} of kind {index}", self.name)));
         };
@@ -265,7 +265,7 @@ impl<'a> de::EnumAccess<'a> for Choice<'_, 'a> {
     }
 }
 
-impl<'a> de::VariantAccess<'a> for Choice<'_, 'a> {
+impl<'a> de::VariantAccess<'a> for EnumReader<'_, 'a> {
     type Error = FormatError;
 
     fn unit_variant(self) -> Result<(), FormatError> {
@@ -314,10 +314,10 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
 
     numbers! {
         deserialize_u8: visit_u8 => Decoder::byte,
-        deserialize_u16: visit_u16 => Decoder::number,
-        deserialize_u32: visit_u32 => Decoder::number,
-        deserialize_u64: visit_u64 => Decoder::number,
-        deserialize_u128: visit_u128 => Decoder::number,
+        deserialize_u16: visit_u16 => Decoder::varint,
+        deserialize_u32: visit_u32 => Decoder::varint,
+        deserialize_u64: visit_u64 => Decoder::varint,
+        deserialize_u128: visit_u128 => Decoder::varint,
         deserialize_i8: visit_i8 => Decoder::signed,
         deserialize_i16: visit_i16 => Decoder::signed,
         deserialize_i32: visit_i32 => Decoder::signed,
@@ -325,8 +325,8 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         deserialize_i128: visit_i128 => Decoder::signed,
         deserialize_str: visit_borrowed_str => Decoder::text,
         deserialize_string: visit_borrowed_str => Decoder::text,
-        deserialize_bytes: visit_borrowed_bytes => Decoder::run,
-        deserialize_byte_buf: visit_borrowed_bytes => Decoder::run,
+        deserialize_bytes: visit_borrowed_bytes => Decoder::bytes,
+        deserialize_byte_buf: visit_borrowed_bytes => Decoder::bytes,
     }
 
     fn deserialize_any<V: Visitor<'a>>(self, _: V) -> Result<V::Value, FormatError> {
@@ -350,15 +350,15 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
     }
 
     fn deserialize_f32<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        visitor.visit_f32(f32::from_bits(self.number()?))
+        visitor.visit_f32(f32::from_bits(self.varint()?))
     }
 
     fn deserialize_f64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        visitor.visit_f64(f64::from_bits(self.number()?))
+        visitor.visit_f64(f64::from_bits(self.varint()?))
     }
 
     fn deserialize_char<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        let value = char::from_u32(self.number()?).ok_or_else(|| malformed("invalid character"))?;
+        let value = char::from_u32(self.varint()?).ok_or_else(|| malformed("invalid character"))?;
         visitor.visit_char(value)
     }
 
@@ -414,7 +414,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
 
     fn deserialize_map<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
         let count = self.length()?;
-        self.deeper(|decoder| visitor.visit_map(Elements { decoder, left: count }))
+        self.nested(|decoder| visitor.visit_map(Elements { decoder, remaining: count }))
     }
 
     fn deserialize_struct<V: Visitor<'a>>(
@@ -432,7 +432,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        visitor.visit_enum(Choice { decoder: self, name, known: variants, variant: "" })
+        visitor.visit_enum(EnumReader { decoder: self, name, known: variants, variant: "" })
     }
 
     fn is_human_readable(&self) -> bool {

@@ -4,7 +4,7 @@ use serde::{Serialize, ser};
 
 use super::{
     FormatError,
-    capabilities::{Name, Used},
+    capabilities::{Name, SchemaUsage},
 };
 
 /// Encodes consecutive values.
@@ -13,11 +13,11 @@ pub(super) struct Encoder {
     /// The output.
     pub(super) bytes: Vec<u8>,
     /// The fields and variants used, if tracking is enabled.
-    pub(super) used: Option<Used>,
+    pub(super) used: Option<SchemaUsage>,
 }
 
 impl Encoder {
-    fn number(&mut self, mut value: u128) {
+    fn varint(&mut self, mut value: u128) {
         while value >= 0x80 {
             self.bytes.push(low_bits(value) | 0x80);
             value >>= 7;
@@ -27,24 +27,24 @@ impl Encoder {
 
     fn length(&mut self, length: Option<usize>) -> Result<(), FormatError> {
         let length = length.ok_or_else(|| ser::Error::custom("a list of unknown length"))?;
-        self.number(length as u128);
+        self.varint(length as u128);
         Ok(())
     }
 
     fn variant(&mut self, name: &'static str, index: u32, variant: &'static str) {
-        self.number(u128::from(index));
+        self.varint(u128::from(index));
         // The first variant is the type's zero, which readers accept without knowing the type.
         if let Some(used) = &mut self.used
             && index > 0
         {
-            used.note(Name { of: name, variant: "" }, index as usize + 1, variant);
+            used.record(Name { type_name: name, variant: "" }, index as usize + 1, variant);
         }
     }
 
-    const fn fields(&mut self, of: &'static str, variant: &'static str) -> Fields<'_> {
-        let begin = self.bytes.len();
-        let name = Name { of, variant };
-        Fields { encoder: self, name, begin, end: begin, last: "", count: 0, seen: 0 }
+    const fn fields(&mut self, type_name: &'static str, variant: &'static str) -> Fields<'_> {
+        let start = self.bytes.len();
+        let name = Name { type_name, variant };
+        Fields { encoder: self, name, start, end: start, last: "", count: 0, seen: 0 }
     }
 }
 
@@ -62,7 +62,7 @@ const fn zigzag(value: i128) -> u128 {
 pub(super) struct Fields<'a> {
     encoder: &'a mut Encoder,
     name: Name,
-    begin: usize,
+    start: usize,
     /// The end offset and name of the last non-zero field, and the field count up to it.
     end: usize,
     last: &'static str,
@@ -76,30 +76,30 @@ impl Fields<'_> {
         name: &'static str,
         value: &T,
     ) -> Result<(), FormatError> {
-        let begin = self.encoder.bytes.len();
+        let start = self.encoder.bytes.len();
         value.serialize(&mut *self.encoder)?;
         self.seen += 1;
         // A value is zero if all its bytes are, because every type decodes zero bytes as its zero
         // value.
-        if self.encoder.bytes[begin..].iter().any(|byte| *byte != 0) {
+        if self.encoder.bytes[start..].iter().any(|byte| *byte != 0) {
             (self.end, self.last, self.count) = (self.encoder.bytes.len(), name, self.seen);
         }
         Ok(())
     }
 
     fn finish(self) {
-        let Self { encoder, name, begin, end, last, count, .. } = self;
+        let Self { encoder, name, start, end, last, count, .. } = self;
         encoder.bytes.truncate(end);
-        let length = end - begin;
-        encoder.number(count as u128);
+        let length = end - start;
+        encoder.varint(count as u128);
         if count > 0 {
-            encoder.number(length as u128);
+            encoder.varint(length as u128);
             if let Some(used) = &mut encoder.used {
-                used.note(name, count, last);
+                used.record(name, count, last);
             }
         }
         // Move the header, which was written last, in front of the fields.
-        encoder.bytes[begin..].rotate_left(length);
+        encoder.bytes[start..].rotate_left(length);
     }
 }
 
@@ -173,7 +173,7 @@ macro_rules! numbers {
     ($($method:ident: $kind:ty => $encode:expr),* $(,)?) => {$(
         fn $method(self, value: $kind) -> Result<(), FormatError> {
             let encode: fn($kind) -> u128 = $encode;
-            self.number(encode(value));
+            self.varint(encode(value));
             Ok(())
         }
     )*};
@@ -217,18 +217,18 @@ impl<'a> ser::Serializer for &'a mut Encoder {
     }
 
     fn serialize_bytes(self, value: &[u8]) -> Result<(), FormatError> {
-        self.number(value.len() as u128);
+        self.varint(value.len() as u128);
         self.bytes.extend_from_slice(value);
         Ok(())
     }
 
     fn serialize_none(self) -> Result<(), FormatError> {
-        self.number(0);
+        self.varint(0);
         Ok(())
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), FormatError> {
-        self.number(1);
+        self.varint(1);
         value.serialize(self)
     }
 

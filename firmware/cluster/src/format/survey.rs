@@ -11,18 +11,18 @@ use super::{FormatError, SchemaCapabilities, capabilities::Name};
 /// # Panics
 /// If the type validates its input or is recursive.
 pub fn survey<T: DeserializeOwned>() -> SchemaCapabilities {
-    let mut surveyor = Surveyor::default();
+    let mut walker = SchemaWalker::default();
     loop {
-        surveyor.has_more = false;
-        T::deserialize(&mut surveyor).expect("plain data accepts dummy values");
-        if !surveyor.has_more {
-            return surveyor.found;
+        walker.has_more = false;
+        T::deserialize(&mut walker).expect("plain data accepts dummy values");
+        if !walker.has_more {
+            return walker.found;
         }
     }
 }
 
 #[derive(Default)]
-struct Surveyor {
+struct SchemaWalker {
     found: SchemaCapabilities,
     /// The current position: the index of each enclosing field or variant.
     path: Vec<usize>,
@@ -32,7 +32,7 @@ struct Surveyor {
     has_more: bool,
 }
 
-impl Surveyor {
+impl SchemaWalker {
     fn fields<'de, V: Visitor<'de>>(
         &mut self,
         name: Name,
@@ -48,12 +48,12 @@ impl Surveyor {
         count: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        visitor.visit_seq(Parts { surveyor: self, next: 0, count })
+        visitor.visit_seq(Parts { walker: self, next: 0, count })
     }
 }
 
 struct Parts<'s> {
-    surveyor: &'s mut Surveyor,
+    walker: &'s mut SchemaWalker,
     next: usize,
     count: usize,
 }
@@ -68,10 +68,10 @@ impl<'de> de::SeqAccess<'de> for Parts<'_> {
         if self.next == self.count {
             return Ok(None);
         }
-        self.surveyor.path.push(self.next);
+        self.walker.path.push(self.next);
         self.next += 1;
-        let value = seed.deserialize(&mut *self.surveyor)?;
-        self.surveyor.path.pop();
+        let value = seed.deserialize(&mut *self.walker)?;
+        self.walker.path.pop();
         Ok(Some(value))
     }
 }
@@ -90,21 +90,21 @@ impl<'de> de::MapAccess<'de> for Parts<'_> {
         &mut self,
         seed: V,
     ) -> Result<V::Value, FormatError> {
-        self.surveyor.path.push(self.next);
-        let value = seed.deserialize(&mut *self.surveyor);
-        self.surveyor.path.pop();
+        self.walker.path.push(self.next);
+        let value = seed.deserialize(&mut *self.walker);
+        self.walker.path.pop();
         value
     }
 }
 
 /// One variant of an enum.
-struct Choice<'s> {
-    surveyor: &'s mut Surveyor,
+struct EnumReader<'s> {
+    walker: &'s mut SchemaWalker,
     name: Name,
     index: u32,
 }
 
-impl<'de> de::EnumAccess<'de> for Choice<'_> {
+impl<'de> de::EnumAccess<'de> for EnumReader<'_> {
     type Error = FormatError;
     type Variant = Self;
 
@@ -117,7 +117,7 @@ impl<'de> de::EnumAccess<'de> for Choice<'_> {
     }
 }
 
-impl<'de> de::VariantAccess<'de> for Choice<'_> {
+impl<'de> de::VariantAccess<'de> for EnumReader<'_> {
     type Error = FormatError;
 
     fn unit_variant(self) -> Result<(), FormatError> {
@@ -128,7 +128,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
         self,
         seed: T,
     ) -> Result<T::Value, FormatError> {
-        seed.deserialize(self.surveyor)
+        seed.deserialize(self.walker)
     }
 
     fn tuple_variant<V: Visitor<'de>>(
@@ -136,7 +136,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
         length: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.surveyor.parts(length, visitor)
+        self.walker.parts(length, visitor)
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -144,7 +144,7 @@ impl<'de> de::VariantAccess<'de> for Choice<'_> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.surveyor.fields(self.name, fields.len(), visitor)
+        self.walker.fields(self.name, fields.len(), visitor)
     }
 }
 
@@ -157,7 +157,7 @@ macro_rules! plain {
     )*};
 }
 
-impl<'de> de::Deserializer<'de> for &mut Surveyor {
+impl<'de> de::Deserializer<'de> for &mut SchemaWalker {
     type Error = FormatError;
 
     plain! {
@@ -227,7 +227,7 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        visitor.visit_map(Parts { surveyor: self, next: 0, count: 1 })
+        visitor.visit_map(Parts { walker: self, next: 0, count: 1 })
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -236,7 +236,7 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.fields(Name { of: name, variant: "" }, fields.len(), visitor)
+        self.fields(Name { type_name: name, variant: "" }, fields.len(), visitor)
     }
 
     /// Visits a variant until its nested variants are exhausted, then advances.
@@ -246,12 +246,12 @@ impl<'de> de::Deserializer<'de> for &mut Surveyor {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.found.add(Name { of: name, variant: "" }, variants.len());
+        self.found.add(Name { type_name: name, variant: "" }, variants.len());
         let index = self.next.get(&self.path).copied().unwrap_or_default();
         let variant = variants.get(index as usize).copied().unwrap_or_default();
         let had_more = std::mem::replace(&mut self.has_more, false);
         self.path.push(index as usize);
-        let choice = Choice { surveyor: self, name: Name { of: name, variant }, index };
+        let choice = EnumReader { walker: self, name: Name { type_name: name, variant }, index };
         let value = visitor.visit_enum(choice)?;
         self.path.pop();
         if !self.has_more && index as usize + 1 < variants.len() {

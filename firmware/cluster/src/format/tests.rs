@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 use serde::{Deserialize, Serialize};
 
-use super::{FormatError, SchemaCapabilities, decode, decode_whole, encode, survey, used};
+use super::{FormatError, SchemaCapabilities, decode, decode_strict, encode, survey, used};
 use crate::{Command, sample::every_command};
 
 mod old {
@@ -72,16 +72,16 @@ fn new_lamp() -> new::Lamp {
 
 #[test]
 fn old_data_decodes_with_new_fields_zeroed() {
-    assert_eq!(decode_whole::<new::Lamp>(&encode(&old_lamp())), Ok(new_lamp()));
-    let nothing = encode(&old::Lamp::default());
-    assert_eq!(nothing, [0], "zero fields are omitted");
-    assert_eq!(decode_whole(&nothing), Ok(new::Lamp::default()));
+    assert_eq!(decode_strict::<new::Lamp>(&encode(&old_lamp())), Ok(new_lamp()));
+    let empty = encode(&old::Lamp::default());
+    assert_eq!(empty, [0], "zero fields are omitted");
+    assert_eq!(decode_strict(&empty), Ok(new::Lamp::default()));
 }
 
 #[test]
 fn unused_new_fields_are_not_encoded() {
     assert_eq!(encode(&new_lamp()), encode(&old_lamp()));
-    assert_eq!(decode_whole(&encode(&new_lamp())), Ok(old_lamp()));
+    assert_eq!(decode_strict(&encode(&new_lamp())), Ok(old_lamp()));
 }
 
 #[test]
@@ -93,16 +93,16 @@ fn new_fields_in_use_are_skipped_or_refused_as_the_reader_chooses() {
     };
     let bytes = encode(&(wired.clone(), 5_u8));
     assert_eq!(decode::<(old::Lamp, u8)>(&bytes), Ok((old_lamp(), 5)), "later data is decoded");
-    let refused = decode_whole::<(old::Lamp, u8)>(&bytes);
-    assert!(matches!(refused, Err(FormatError::Newer(_))), "{refused:?}");
-    assert_eq!(decode_whole(&bytes), Ok((wired, 5_u8)));
+    let rejection = decode_strict::<(old::Lamp, u8)>(&bytes);
+    assert!(matches!(rejection, Err(FormatError::Newer(_))), "{rejection:?}");
+    assert_eq!(decode_strict(&bytes), Ok((wired, 5_u8)));
 }
 
 #[test]
 fn an_unknown_variant_is_distinguished_from_corruption() {
     let bytes = encode(&new::Lamp { colour: new::Colour::Rainbow(3), ..new_lamp() });
-    let refused = decode::<old::Lamp>(&bytes);
-    assert!(matches!(refused, Err(FormatError::Newer(_))), "{refused:?}");
+    let rejection = decode::<old::Lamp>(&bytes);
+    assert!(matches!(rejection, Err(FormatError::Newer(_))), "{rejection:?}");
     let damaged = decode::<old::Lamp>(&bytes[..bytes.len() - 1]);
     assert!(matches!(damaged, Err(FormatError::Malformed(_))), "{damaged:?}");
 }
@@ -138,7 +138,7 @@ proptest! {
         list: Vec<Option<bool>>, map: BTreeMap<u16, (String, char)>, float: f64,
     ) {
         let value = (numbers, signed, text, list, map, float.to_bits(), ());
-        prop_assert_eq!(decode_whole(&encode(&value)), Ok(value));
+        prop_assert_eq!(decode_strict(&encode(&value)), Ok(value));
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Replay<'_> {
             }
             Command::SetNodeState { id, version, state, message, .. } => {
                 let node = self.node(*id, *version).filter(|node| node.status.state != *state)?;
-                let message = limits::bounded(message).to_owned();
+                let message = limits::truncated(message).to_owned();
                 let status = NodeStatus { state: *state, since: self.at, message };
                 self.put_node(Node { status, ..node });
                 Some(())
@@ -56,10 +56,10 @@ impl Replay<'_> {
             Command::RemoveNode { id, .. } => self.remove_node(*id, command),
             Command::CreateService { id, spec, .. } => self.create_service(*id, spec),
             Command::UpdateService { id, version, spec, .. } => {
-                self.update_service(self.state.services.to_change(*id, *version).ok()?, spec)
+                self.update_service(self.state.services.clone_for_update(*id, *version).ok()?, spec)
             }
             Command::RollbackService { id, version, message, .. } => {
-                self.roll_back(self.state.services.to_change(*id, *version).ok()?, message)
+                self.roll_back(self.state.services.clone_for_update(*id, *version).ok()?, message)
             }
             Command::ReportTasks { .. } => {
                 // Format 1 did not record volume locations, and moved tasks regardless of them.
@@ -164,7 +164,7 @@ impl Replay<'_> {
     }
 
     fn status(&self, state: UpdateState, message: &str) -> UpdateStatus {
-        let message = limits::bounded(message).to_owned();
+        let message = limits::truncated(message).to_owned();
         UpdateStatus { state, started_at: self.at, completed_at: None, message, reason: None }
     }
 

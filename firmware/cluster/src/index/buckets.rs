@@ -29,13 +29,13 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
             self.0.insert(key, Arc::new(vec![value]));
             return;
         };
-        if let Err(place) = values.binary_search(&value) {
+        if let Err(index) = values.binary_search(&value) {
             let values = Arc::make_mut(values);
             if values.len() == values.capacity() {
                 // Doubling the capacity would leave a quarter of it unused on average.
                 values.reserve_exact(values.len() / 16 + 1);
             }
-            values.insert(place, value);
+            values.insert(index, value);
         }
     }
 
@@ -43,7 +43,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         let Some(values) = self.0.get_mut(&key) else { return };
         match values.binary_search(&value) {
             Ok(_) if values.len() == 1 => drop(self.0.remove(&key)),
-            Ok(place) => _ = Arc::make_mut(values).remove(place),
+            Ok(index) => _ = Arc::make_mut(values).remove(index),
             Err(_) => {}
         }
     }
@@ -55,7 +55,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         after: impl Iterator<Item = (K, V)> + Clone,
     ) {
         if before.clone().ne(after.clone()) {
-            before.for_each(|gone| self.remove(gone));
+            before.for_each(|removed| self.remove(removed));
             after.for_each(|new| self.insert(new));
         }
     }
@@ -72,10 +72,10 @@ mod tests {
         fn buckets_match_a_set_and_clones_are_independent(edits: Vec<(u8, u8, bool)>) {
             let (mut buckets, mut set) = (Buckets::default(), BTreeSet::new());
             for (key, value, is_put) in edits {
-                let (pair, old, was) = ((key % 3, value % 8), buckets.clone(), set.clone());
+                let (pair, old, old_set) = ((key % 3, value % 8), buckets.clone(), set.clone());
                 if is_put { buckets.insert(pair) } else { buckets.remove(pair) }
                 if is_put { set.insert(pair) } else { set.remove(&pair) };
-                for (buckets, set) in [(&buckets, &set), (&old, &was)] {
+                for (buckets, set) in [(&buckets, &set), (&old, &old_set)] {
                     assert!(buckets.range(0..=2).eq(set.iter().map(|(_, value)| value)));
                     let of_one = set.iter().filter(|(key, _)| *key == 1).map(|(_, value)| value);
                     assert!(buckets.get(&1).iter().eq(of_one));

@@ -63,7 +63,7 @@ impl ServiceSpec {
                 return Err(invalid(ROUTE_LABEL, &host, "the host name is listed twice"));
             }
             if routes.len() == limits::ROUTES {
-                return Err(Rejection::over("ingress routes", limits::ROUTES));
+                return Err(Rejection::over_limit("ingress routes", limits::ROUTES));
             }
             routes.push(Route { host, port, service, is_public: false });
         }

@@ -30,8 +30,8 @@ fn a_start_joins_a_running_rollout_of_the_same_version_only() {
     apply(&mut state, start("2", &[1])).unwrap();
     let started = state.version();
     apply(&mut state, start("2", &[2])).unwrap();
-    let refused = apply(&mut state, start("3", &[1])).unwrap_err().to_string();
-    assert!(refused.contains("a rollout of 2 is in progress"), "{refused}");
+    let rejection = apply(&mut state, start("3", &[1])).unwrap_err().to_string();
+    assert!(rejection.contains("a rollout of 2 is in progress"), "{rejection}");
     let rollout = state.os_rollout().unwrap();
     assert_eq!((rollout.started, rollout.nodes.len()), (started, 2));
 }
@@ -111,5 +111,5 @@ fn stored_rollouts_and_commands_stay_readable() {
     let pairs = include_str!("stored.hex").split_whitespace();
     let stored: Vec<u8> = pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect();
     let current = format::encode(&value);
-    assert!(format::decode_whole(&stored) == Ok(value), "the encoding is now {current:02x?}");
+    assert!(format::decode_strict(&stored) == Ok(value), "the encoding is now {current:02x?}");
 }

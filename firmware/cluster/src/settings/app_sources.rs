@@ -23,11 +23,11 @@ pub struct AppSource {
 impl AppSource {
     /// The setting's value for these stores.
     pub fn write(sources: &[Self]) -> String {
-        let words = sources.iter().map(|Self { name, url }| match url {
+        let entries = sources.iter().map(|Self { name, url }| match url {
             Some(url) => format!("{name}={url}"),
             None => name.clone(),
         });
-        if sources.is_empty() { NONE.to_owned() } else { Vec::from_iter(words).join(" ") }
+        if sources.is_empty() { NONE.to_owned() } else { Vec::from_iter(entries).join(" ") }
     }
 
     /// Whether the setting can hold it.
@@ -59,8 +59,8 @@ pub(super) fn is_valid(value: &str) -> bool {
 }
 
 fn split(value: &str) -> impl Iterator<Item = AppSource> {
-    value.split_whitespace().map(|word| match word.split_once('=') {
+    value.split_whitespace().map(|entry| match entry.split_once('=') {
         Some((name, url)) => AppSource { name: name.to_owned(), url: Some(url.to_owned()) },
-        None => AppSource { name: word.to_owned(), url: None },
+        None => AppSource { name: entry.to_owned(), url: None },
     })
 }

@@ -22,11 +22,11 @@ fn hex(bytes: &[u8]) -> String {
 #[test]
 fn frozen_snapshots_stay_readable() {
     let bytes = frozen(include_str!("state.hex"));
-    let now = encode(&full_state());
+    let encoded = encode(&full_state());
     assert!(
         decode(&bytes).is_ok_and(|state| state == full_state()),
         "the encoding is now {}",
-        hex(&now)
+        hex(&encoded)
     );
 }
 
@@ -47,11 +47,11 @@ fn frozen_entries_stay_readable() {
         (attached_containers, include_str!("guests.hex")),
     ] {
         let entry = Entry { at: at(1_234_567), commands };
-        let now = format::encode(&entry);
+        let encoded = format::encode(&entry);
         assert!(
-            format::decode_whole(&frozen(text)) == Ok(entry),
+            format::decode_strict(&frozen(text)) == Ok(entry),
             "the encoding is now {}",
-            hex(&now)
+            hex(&encoded)
         );
     }
 }
@@ -61,25 +61,25 @@ fn commands_round_trip_and_keep_their_variant_index() {
     for (number, command) in every_command().into_iter().enumerate() {
         let bytes = format::encode(&command);
         assert_eq!(usize::from(bytes[0]), number, "{command:?}");
-        assert_eq!(format::decode_whole::<Command>(&bytes), Ok(command));
+        assert_eq!(format::decode_strict::<Command>(&bytes), Ok(command));
     }
 }
 
 #[test]
 fn snapshots_round_trip() {
     for state in [ClusterState::default(), full_state()] {
-        let again = decode(&encode(&state)).unwrap();
-        assert_eq!(again, state);
-        assert_eq!(again.index, state.index);
-        assert_eq!(encode(&again), encode(&state));
+        let decoded = decode(&encode(&state)).unwrap();
+        assert_eq!(decoded, state);
+        assert_eq!(decoded.index, state.index);
+        assert_eq!(encode(&decoded), encode(&state));
     }
 }
 
 #[test]
 fn decoded_tasks_share_their_service_spec() {
-    let again = decode(&encode(&full_state())).unwrap();
-    let service = again.service(service_id(7)).unwrap();
-    let tasks: Vec<_> = again.tasks_of(service.id).collect();
+    let decoded = decode(&encode(&full_state())).unwrap();
+    let service = decoded.service(service_id(7)).unwrap();
+    let tasks: Vec<_> = decoded.tasks_of(service.id).collect();
     assert_eq!(tasks.len(), 2);
     assert!(tasks.iter().all(|task| std::sync::Arc::ptr_eq(&task.spec, &service.spec.task)));
     assert_eq!(tasks[0].cause, TaskCause::Created);
@@ -89,8 +89,11 @@ fn decoded_tasks_share_their_service_spec() {
 fn a_truncated_snapshot_is_rejected_at_every_length() {
     let bytes = encode(&full_state());
     for length in 0..bytes.len() {
-        let refused = decode(&bytes[..length]);
-        assert!(matches!(refused, Err(DecodeError::Format(FormatError::Malformed(_)))), "{length}");
+        let rejection = decode(&bytes[..length]);
+        assert!(
+            matches!(rejection, Err(DecodeError::Format(FormatError::Malformed(_)))),
+            "{length}"
+        );
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     secret_or_config,
-    text::{at_most, labels, list, optional_duration, text},
+    text::{labels, list, max_length, optional_duration, text},
 };
 use crate::{
     ContainerSpec, DeviceUse, Healthcheck, ImageName, Mount, MountKind, Rejection, Ulimit, limits,
@@ -97,8 +97,8 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
         }
         match &mount.kind {
             MountKind::Bind { source, .. } => absolute("bind source", source)?,
-            MountKind::Volume { name, labels: given, options, .. } => {
-                labels("volume labels", given)?;
+            MountKind::Volume { name, labels: user_labels, options, .. } => {
+                labels("volume labels", user_labels)?;
                 labels("volume options", options)?;
                 volume_name(name)?;
             }
@@ -126,18 +126,18 @@ fn volume_name(name: &str) -> Result<(), Rejection> {
         return Err(Rejection::invalid("volume name", reason));
     }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let is_led = name.bytes().next().is_none_or(|byte| byte.is_ascii_alphanumeric());
-    if !is_led || !name.bytes().all(is_plain) {
+    let has_valid_start = name.bytes().next().is_none_or(|byte| byte.is_ascii_alphanumeric());
+    if !has_valid_start || !name.bytes().all(is_plain) {
         return Err(Rejection::invalid(
             "volume name",
             "must contain only letters, digits, _, . and -, and begin with a letter or digit",
         ));
     }
-    at_most("volume name", name, 255)
+    max_length("volume name", name, 255)
 }
 
 fn absolute(field: &str, path: &str) -> Result<(), Rejection> {
-    at_most(field, path, 4_096)?;
+    max_length(field, path, 4_096)?;
     if !path.starts_with('/') {
         return Err(Rejection::invalid(field, format!("`{path}` is not an absolute path")));
     }
@@ -174,7 +174,7 @@ fn ulimits(ulimits: &[Ulimit]) -> Result<(), Rejection> {
 
 fn healthcheck(check: &Healthcheck) -> Result<(), Rejection> {
     list("healthcheck", check.test.len(), limits::LIST)?;
-    check.test.iter().try_for_each(|word| text("healthcheck", word))?;
+    check.test.iter().try_for_each(|argument| text("healthcheck", argument))?;
     let times = [
         ("healthcheck interval", check.interval),
         ("healthcheck timeout", check.timeout),

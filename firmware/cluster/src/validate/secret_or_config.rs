@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::text::{at_most, labels, list, text};
+use super::text::{labels, list, max_length, text};
 use crate::{Rejection, SecretOrConfigFile, SecretOrConfigSpec, limits};
 
 /// Checks the spec of a secret or a config.
 pub fn secret_or_config_spec(spec: &SecretOrConfigSpec) -> Result<(), Rejection> {
-    let SecretOrConfigSpec { kind, name, labels: given, content, .. } = spec;
+    let SecretOrConfigSpec { kind, name, labels: user_labels, content, .. } = spec;
     let is_outer = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let bytes = name.as_bytes();
@@ -23,7 +23,7 @@ pub fn secret_or_config_spec(spec: &SecretOrConfigSpec) -> Result<(), Rejection>
              [a-zA-Z0-9]",
         ));
     }
-    labels("labels", given)?;
+    labels("labels", user_labels)?;
     if content.is_empty() || content.len() > kind.limit() {
         let (kind, limit) = (kind.kind(), kind.limit());
         let reason = format!("must be larger than 0 and not larger than {limit} bytes");
@@ -39,7 +39,7 @@ pub(super) fn files(files: &[SecretOrConfigFile]) -> Result<(), Rejection> {
     for file in files {
         let field = format!("target of {} {}", file.kind.kind(), file.name);
         text("name", &file.name)?;
-        at_most(&field, &file.target, 4_096)?;
+        max_length(&field, &file.target, 4_096)?;
         let path = file.path();
         let mut parts = path.split('/').filter(|part| !part.is_empty());
         let is_plain = |part: &str| part != ".." && part != "." && !part.contains('\0');

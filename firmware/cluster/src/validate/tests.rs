@@ -91,9 +91,9 @@ fn reserved_ports_cannot_be_published() {
         "invalid published port: port 7443 is reserved for the HTTPS dashboard: choose another \
          port"
     );
-    for own in [2_376, 7_420, 7_500] {
-        let error = error(|spec| spec.endpoint.ports = vec![port(80, own)]);
-        assert!(error.contains(&format!("port {own} is reserved for ")), "{error}");
+    for reserved in [2_376, 7_420, 7_500] {
+        let error = error(|spec| spec.endpoint.ports = vec![port(80, reserved)]);
+        assert!(error.contains(&format!("port {reserved} is reserved for ")), "{error}");
     }
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(7_443, 443), port(0, 1)]),
@@ -157,7 +157,7 @@ fn relative_escaping_and_overlapping_mounts_are_rejected() {
         kind: MountKind::Volume {
             name: name.to_owned(),
             labels: std::collections::BTreeMap::new(),
-            is_not_filled: false,
+            no_copy: false,
             options: std::collections::BTreeMap::new(),
         },
         target: "/data".to_owned(),
@@ -193,7 +193,7 @@ fn nul_bytes_are_rejected() {
 
 #[test]
 fn invalid_container_fields_are_rejected() {
-    let refused: [fn(&mut TaskSpec); 5] = [
+    let invalid_changes: [fn(&mut TaskSpec); 5] = [
         |task| task.container.environment.push("=1".to_owned()),
         |task| task.container.capabilities_added.push("CAP NET".to_owned()),
         |task| "SIG TERM; rm".clone_into(&mut task.container.stop_signal),
@@ -204,19 +204,19 @@ fn invalid_container_fields_are_rejected() {
             task.container.labels.insert(String::new(), "x".to_owned());
         },
     ];
-    for change in refused {
+    for change in invalid_changes {
         assert!(task_error(change).starts_with("invalid "));
     }
 }
 
 #[test]
 fn list_string_and_spec_sizes_are_limited() {
-    let refused: [fn(&mut TaskSpec); 3] = [
+    let invalid_changes: [fn(&mut TaskSpec); 3] = [
         |task| task.container.arguments = vec![String::new(); limits::LIST + 1],
         |task| task.container.directory = "x".repeat(limits::TEXT_BYTES + 1),
         |task| task.container.environment = vec![format!("A={}", "x".repeat(600)); limits::LIST],
     ];
-    for change in refused {
+    for change in invalid_changes {
         assert!(task_error(change).starts_with("limit exceeded for "));
     }
 }

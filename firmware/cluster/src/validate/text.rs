@@ -6,13 +6,13 @@ use crate::{Labels, Rejection, limits};
 
 /// Checks a string in a spec.
 pub(super) fn text(field: &str, value: &str) -> Result<(), Rejection> {
-    at_most(field, value, limits::TEXT_BYTES)
+    max_length(field, value, limits::TEXT_BYTES)
 }
 
 /// Checks a string's length. Rejects NUL bytes, which system calls cannot accept.
-pub(super) fn at_most(field: &str, value: &str, limit: usize) -> Result<(), Rejection> {
+pub(super) fn max_length(field: &str, value: &str, limit: usize) -> Result<(), Rejection> {
     if value.len() > limit {
-        return Err(Rejection::over(format!("bytes in the {field}"), limit));
+        return Err(Rejection::over_limit(format!("bytes in the {field}"), limit));
     }
     if value.contains('\0') {
         return Err(Rejection::invalid(field, "must not contain a NUL byte"));
@@ -23,7 +23,7 @@ pub(super) fn at_most(field: &str, value: &str, limit: usize) -> Result<(), Reje
 /// Checks the length of a list.
 pub(super) fn list(field: &str, length: usize, limit: usize) -> Result<(), Rejection> {
     if length > limit {
-        return Err(Rejection::over(field, limit));
+        return Err(Rejection::over_limit(field, limit));
     }
     Ok(())
 }
@@ -35,8 +35,8 @@ pub(super) fn labels(field: &str, labels: &Labels) -> Result<(), Rejection> {
         if key.is_empty() {
             return Err(Rejection::invalid(field, "keys must not be empty"));
         }
-        at_most(field, key, limits::LABEL_BYTES)?;
-        at_most(field, value, limits::LABEL_BYTES)?;
+        max_length(field, key, limits::LABEL_BYTES)?;
+        max_length(field, value, limits::LABEL_BYTES)?;
     }
     Ok(())
 }

@@ -98,8 +98,8 @@ impl Volumes {
 
     /// The volume that a name resolves to on a node.
     pub fn local(&self, name: &str, node: NodeId) -> Option<&Volume> {
-        let here = ids_on(&self.names.get(name)?.copies, node).filter_map(|id| self.get(id));
-        here.max_by_key(|volume| (volume.state == VolumeState::Ready, volume.is_new()))
+        let on_node = ids_on(&self.names.get(name)?.copies, node).filter_map(|id| self.get(id));
+        on_node.max_by_key(|volume| (volume.state == VolumeState::Ready, volume.is_new()))
     }
 
     /// The volume that a name resolves to for a slot.

@@ -41,7 +41,9 @@ impl<'a> MountedData<'a> {
     /// Whether both mounts reach some of the same files, given that they are on one node.
     pub fn overlaps(&self, other: &MountedData<'_>) -> bool {
         self.locations().any(|own| {
-            other.locations().any(|theirs| is_within(&own, &theirs) || is_within(&theirs, &own))
+            other
+                .locations()
+                .any(|candidate| is_within(&own, &candidate) || is_within(&candidate, &own))
         })
     }
 

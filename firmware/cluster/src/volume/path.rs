@@ -125,7 +125,7 @@ impl ClusterState {
             file.map_or_else(|| path[root.len()..].trim_start_matches('/'), String::as_str);
         labels
             .extend((!subpath.is_empty()).then(|| (SUBPATH_LABEL.to_owned(), subpath.to_owned())));
-        Some(MountKind::Volume { name, labels, is_not_filled: true, options: Labels::new() })
+        Some(MountKind::Volume { name, labels, no_copy: true, options: Labels::new() })
     }
 
     /// The outermost path at or above `path` that a replicated stack binds and does not leave out.

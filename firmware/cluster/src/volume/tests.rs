@@ -74,5 +74,5 @@ fn stored_volumes_and_commands_stay_readable() {
     let pairs = include_str!("stored.hex").split_whitespace();
     let stored: Vec<u8> = pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect();
     let current = format::encode(&value);
-    assert!(format::decode_whole(&stored) == Ok(value), "the encoding is now {current:02x?}");
+    assert!(format::decode_strict(&stored) == Ok(value), "the encoding is now {current:02x?}");
 }

@@ -147,7 +147,7 @@ impl Mounts {
                     self.entries.push(entry(target.join(rest), "bind", &disk, &options));
                 }
             }
-            MountKind::Volume { name, labels, is_not_filled, options: device } => {
+            MountKind::Volume { name, labels, no_copy, options: device } => {
                 if !name.is_empty() && !volumes::is_name(name) {
                     let reason = format!("invalid volume name `{name}`");
                     return Err(SpecError::new(format!("{field}.name"), reason));
@@ -162,7 +162,7 @@ impl Mounts {
                 source.extend(labels.get(SUBPATH_LABEL));
                 let options = ["rbind", "rprivate", "nodev", access];
                 self.entries.push(entry(&target, "bind", &source, &options));
-                let (mut labels, fill_from) = (labels.clone(), (!is_not_filled).then_some(target));
+                let (mut labels, fill_from) = (labels.clone(), (!no_copy).then_some(target));
                 if is_anonymous {
                     labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
                 }

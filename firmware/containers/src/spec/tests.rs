@@ -84,7 +84,7 @@ fn an_anonymous_volume_belongs_to_its_container() {
     let kind = MountKind::Volume {
         name: String::new(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
@@ -176,7 +176,7 @@ fn invalid_values_are_rejected_by_field() {
     let volume = MountKind::Volume {
         name: "../up".to_owned(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     for (field, mounts) in [

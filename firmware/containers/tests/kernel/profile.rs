@@ -195,7 +195,7 @@ async fn a_read_only_container_writes_only_to_writable_mounts() {
     let volume = MountKind::Volume {
         name: "data-3".to_owned(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     let source = outside.to_str().unwrap().to_owned();

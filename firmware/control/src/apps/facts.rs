@@ -33,7 +33,7 @@ pub(super) async fn gather(
     }
     for node in state.task_nodes().filter(|node| !node.has_left).map(|node| &node.description) {
         let mut devices = entry.devices();
-        devices.retain(|path| DeviceSource::Path(path.clone()).is_at(&node.devices));
+        devices.retain(|path| DeviceSource::Path(path.clone()).is_present_in(&node.devices));
         facts.devices.push(devices);
         facts.hosts.insert(format!("{}.local", node.hostname.to_ascii_lowercase()));
         facts.memory_bytes = facts.memory_bytes.max(node.resources.memory_bytes);

@@ -20,7 +20,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{
     ClusterState, Command, Feature, Metric, OffsiteCommand, OffsiteRepository, OffsiteSettings,
-    Timestamp, whole,
+    Timestamp, to_f64,
 };
 use bramble_planner::backup::offsite as planner;
 use tokio::sync::mpsc;
@@ -144,9 +144,14 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> Vec<Metric> {
             "bramble_offsite_last_success_timestamp_seconds",
             "When the last off-site backup finished; 0 if there is none.",
         )
-        .with(&[], whole(succeeded.as_millis() / 1_000)),
+        .with(&[], to_f64(succeeded.as_millis() / 1_000)),
         Metric::gauge("bramble_offsite_warnings", "Number of warnings about off-site backups.")
-            .with(&[], whole(planner::warnings(offsite, state.settings().zone_history(), now).len() as u64)),
+            .with(
+                &[],
+                to_f64(
+                    planner::warnings(offsite, state.settings().zone_history(), now).len() as u64
+                ),
+            ),
     ]
 }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::words::word;
 use bramble_cluster::{
-    ClusterState, DesiredState, Metric, NodeState, SecretOrConfigKind, TaskState, whole,
+    ClusterState, DesiredState, Metric, NodeState, SecretOrConfigKind, TaskState, to_f64,
 };
 use bramble_manager::Leadership;
 
@@ -44,9 +44,9 @@ pub(super) fn of_member(control: &Control) -> Vec<Metric> {
             1.0,
         ),
         Metric::gauge("engine_daemon_engine_cpus_cpus", "Number of CPUs.")
-            .with(&[], whole(resources.nano_cpus) / 1e9),
+            .with(&[], to_f64(resources.nano_cpus) / 1e9),
         Metric::gauge("engine_daemon_engine_memory_bytes", "Total memory in bytes.")
-            .with(&[], whole(resources.memory_bytes)),
+            .with(&[], to_f64(resources.memory_bytes)),
     ];
     metrics.extend(of_consensus(control, &control.cluster.leadership.borrow()));
     metrics
@@ -65,7 +65,7 @@ fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
         let age = leadership.state_age().as_secs_f64();
         metrics.extend([
             Metric::gauge("bramble_raft_term", "Current Raft term.")
-                .with(&[], whole(leadership.term)),
+                .with(&[], to_f64(leadership.term)),
             Metric::gauge("bramble_raft_voters", "Number of managers.")
                 .with(&[], number(leadership.voters.len())),
             Metric::gauge("bramble_raft_voters_reachable", "Managers reachable from this node.")
@@ -75,7 +75,7 @@ fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
             Metric::gauge("bramble_raft_state_age_seconds", "Maximum age of this node's state.")
                 .with(&[], age),
             Metric::counter("bramble_raft_applied_entries_total", "Applied Raft log entries.")
-                .with(&[], whole(control.cluster.state().version().0)),
+                .with(&[], to_f64(control.cluster.state().version().0)),
         ]);
     }
     metrics
@@ -150,5 +150,5 @@ fn by_state<'a>(
 }
 
 fn number(count: usize) -> f64 {
-    whole(u64::try_from(count).unwrap_or(u64::MAX))
+    to_f64(u64::try_from(count).unwrap_or(u64::MAX))
 }

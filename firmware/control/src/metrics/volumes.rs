@@ -1,7 +1,7 @@
 //! Metrics of replicated volumes.
 
 use bramble_api_types::replication::ReplicationState;
-use bramble_cluster::{ClusterState, Metric, whole};
+use bramble_cluster::{ClusterState, Metric, to_f64};
 
 use crate::{
     Control,
@@ -23,9 +23,9 @@ pub(super) fn of_leader(state: &ClusterState) -> [Metric; 4] {
         for it in ReplicationState::REPLICATED {
             states.add(&[name, id, ("state", &it.name())], f64::from(it == status.state));
         }
-        copies.add(&[name, id], whole(status.copies_in_sync() as u64));
-        sizes.add(&[name, id], whole(status.size));
-        differing.add(&[name, id], whole(status.differing_bytes));
+        copies.add(&[name, id], to_f64(status.copies_in_sync() as u64));
+        sizes.add(&[name, id], to_f64(status.size));
+        differing.add(&[name, id], to_f64(status.differing_bytes));
     }
     [states, copies, sizes, differing]
 }
@@ -51,7 +51,7 @@ pub(super) fn of_node(control: &Control) -> [Metric; 6] {
         let labels = [("volume", &*volume.copy.name), ("id", &*id)];
         connected.add(&labels, f64::from(status.is_connected));
         blocked.add(&labels, f64::from(status.is_frozen));
-        behind.add(&labels, whole(status.out_of_sync_bytes));
+        behind.add(&labels, to_f64(status.out_of_sync_bytes));
         if let Some(percent) = status.used_percent {
             used.add(&labels, f64::from(percent) / 100.0);
             read_only.add(&labels, f64::from(status.is_read_only));

@@ -36,7 +36,7 @@ pub(super) fn is_occupied(state: &ClusterState, id: NetworkId) -> bool {
 fn standalone(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &AttachedContainer> {
     let attached_containers = state.attached_containers().values().map(AsRef::as_ref);
     attached_containers.filter(move |attached: &&AttachedContainer| {
-        is_up(state, attached.node) && attached.places.iter().any(|place| place.network == id)
+        is_up(state, attached.node) && attached.attachments.iter().any(|place| place.network == id)
     })
 }
 

@@ -45,7 +45,7 @@ impl InitRequest {
         if self.subnet_size != 0 {
             spec.subnet_size = Some(self.subnet_size);
         }
-        let spec = ClusterSpec { is_by_hand: true, ..spec.into_cluster(previous)? };
+        let spec = ClusterSpec { is_manually_initialized: true, ..spec.into_cluster(previous)? };
         validate::cluster_spec(&spec)?;
         Ok(spec)
     }

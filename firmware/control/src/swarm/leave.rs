@@ -73,7 +73,7 @@ fn check(control: &Control, nodes: &[Node]) -> Result<(), ControlError> {
 /// Notifies the cluster and waits for the handover. The node leaves even if that fails.
 pub(crate) async fn notify(control: &Control) {
     let node = control.cluster.node;
-    if let Err(error) = control.cluster.change(Command::LetNodeGo { id: node }).await {
+    if let Err(error) = control.cluster.change(Command::MarkNodeLeft { id: node }).await {
         tracing::warn!(%error, "failed to notify the cluster that this node is leaving");
         return;
     }

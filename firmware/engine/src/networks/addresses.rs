@@ -92,7 +92,7 @@ pub(super) fn choose_address(
     taken: &BTreeSet<IpAddr>,
 ) -> Result<IpAddr, AddressError> {
     let gateway = network.gateway(subnet);
-    let asked = network.asked(subnet);
+    let asked = network.subnet_spec(subnet);
     let is_reserved = |ip: &IpAddr| asked.is_some_and(|it| it.reserved.values().any(|it| it == ip));
     let is_free = |ip: &IpAddr| !taken.contains(ip) && !is_reserved(ip) && Some(*ip) != gateway;
     if let Some(ip) = wanted {

@@ -116,9 +116,9 @@ impl NodeNetworks<'_> {
                 let mut had = had.filter(|it| it.network == network.id && subnet.contains(it.ip));
                 let asked = asked.or_else(|| had.next().map(|place| place.ip));
                 let ip = choose_address(network, *subnet, asked, &taken)?;
-                let has_way_out = !network.spec.is_internal;
+                let has_egress = !network.spec.is_internal;
                 let (network, subnet) = (network.id, *subnet);
-                linked.places.push(Attachment { network, ip, subnet, has_way_out });
+                linked.places.push(Attachment { network, ip, subnet, has_egress });
             }
             linked.own_networks.insert(network.id, described(network, container, place));
         }
@@ -130,7 +130,7 @@ impl NodeNetworks<'_> {
         match network {
             Found::Own(network) => !network.spec.is_internal,
             Found::Shared(id, _) => {
-                self.shared.iter().any(|place| place.network == *id && place.has_way_out)
+                self.shared.iter().any(|place| place.network == *id && place.has_egress)
             }
         }
     }
@@ -158,7 +158,7 @@ impl NodeNetworks<'_> {
         let mut ips = Vec::new();
         for is_ipv4 in [true, false] {
             let mut places = linked.places.iter();
-            let way_out = places.rfind(|it| it.ip.is_ipv4() == is_ipv4 && it.has_way_out);
+            let way_out = places.rfind(|it| it.ip.is_ipv4() == is_ipv4 && it.has_egress);
             ips.extend(way_out.map(|place| place.ip));
         }
         let had = before.map(|before| before.ports.as_slice()).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 /// The maximum number of reported disks and file systems.
@@ -33,7 +33,7 @@ pub(super) fn traffic(diskstats: &str) -> Vec<Metric> {
         for disk in &disks {
             let number = disk.get(*column).and_then(|number| number.parse().ok());
             let Some(number) = number else { continue };
-            metric.add(&[("device", disk[2])], whole(number) * factor);
+            metric.add(&[("device", disk[2])], to_f64(number) * factor);
         }
         metric
     });
@@ -92,14 +92,14 @@ pub(super) fn file_systems(mounts: &str, data: &Path) -> Vec<Metric> {
         let Ok(room) = statvfs(if is_alias { data } else { &place }) else { continue };
         let place = place.to_string_lossy();
         let labels = [("device", device), ("fstype", kind), ("mountpoint", &*place)];
-        let bytes = |blocks: u64| whole(blocks.saturating_mul(room.f_frsize));
+        let bytes = |blocks: u64| to_f64(blocks.saturating_mul(room.f_frsize));
         let is_read_only = room.f_flag.contains(StatVfsMountFlags::RDONLY);
         let values = [
             bytes(room.f_blocks),
             bytes(room.f_bfree),
             bytes(room.f_bavail),
-            whole(room.f_files),
-            whole(room.f_ffree),
+            to_f64(room.f_files),
+            to_f64(room.f_ffree),
             f64::from(u8::from(is_read_only)),
         ];
         metrics.iter_mut().zip(values).for_each(|(metric, value)| metric.add(&labels, value));

@@ -1,6 +1,6 @@
 //! Network interface metrics.
 
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 
 /// The maximum number of reported interfaces.
 const INTERFACES: usize = 256;
@@ -31,7 +31,7 @@ pub(super) fn traffic(text: &str, links: &str) -> Vec<Metric> {
             let mut metric = Metric::counter(name, &format!("{what} ({was})."));
             for (interface, numbers) in &interfaces {
                 let Some(number) = numbers.get(offset + place) else { continue };
-                metric.add(&[("device", interface)], whole(*number));
+                metric.add(&[("device", interface)], to_f64(*number));
             }
             metrics.push(metric);
         }

@@ -1,6 +1,6 @@
 //! Memory metrics from `/proc/meminfo`.
 
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 
 /// The maximum number of lines. Kernels have about sixty.
 const LINES: usize = 128;
@@ -16,7 +16,7 @@ pub(super) fn memory(meminfo: &str) -> Vec<Metric> {
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         let help = format!("{name} from /proc/meminfo.");
         let metric = Metric::gauge(format!("node_memory_{name}{unit}"), &help);
-        is_name.then(|| metric.with(&[], whole(number.saturating_mul(factor))))
+        is_name.then(|| metric.with(&[], to_f64(number.saturating_mul(factor))))
     });
     metrics.collect()
 }

@@ -1,6 +1,6 @@
 //! CPU time, load and pressure metrics.
 
-use bramble_cluster::{Metric, whole};
+use bramble_cluster::{Metric, to_f64};
 
 /// The maximum number of reported CPUs.
 const PROCESSORS: usize = 256;
@@ -26,14 +26,14 @@ pub(super) fn times(stat: &str) -> Vec<Metric> {
         let processor = words.next().unwrap_or_default().trim_start_matches("cpu");
         for (mode, ticks) in MODES.iter().zip(words) {
             let Ok(ticks) = ticks.parse() else { continue };
-            times.add(&[("cpu", processor), ("mode", mode)], whole(ticks) / TICKS);
+            times.add(&[("cpu", processor), ("mode", mode)], to_f64(ticks) / TICKS);
         }
     }
     for (name, metric) in
         [("btime ", &mut started), ("ctxt ", &mut switches), ("processes ", &mut forks)]
     {
         let value = stat.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-        value.into_iter().for_each(|value| metric.add(&[], whole(value)));
+        value.into_iter().for_each(|value| metric.add(&[], to_f64(value)));
     }
     vec![times, started, switches, forks]
 }
@@ -57,7 +57,7 @@ pub(super) fn pressure(what: &str, text: &str) -> Vec<Metric> {
         let total = numbers.split_ascii_whitespace().find_map(|it| it.strip_prefix("total="))?;
         let help = format!("Seconds that {threads} had to wait for {what}.");
         let name = format!("node_pressure_{what}_{word}_seconds_total");
-        Some(Metric::counter(name, &help).with(&[], whole(total.parse().ok()?) / 1e6))
+        Some(Metric::counter(name, &help).with(&[], to_f64(total.parse().ok()?) / 1e6))
     });
     metrics.take(2).collect()
 }

@@ -103,7 +103,7 @@ impl Consensus {
             Request::Propose(_) if !(self.inner.trusts)(peer) => {
                 Reply::Refused(format!("{peer} is not a member, or has only just joined"))
             }
-            Request::Propose(commands) => Reply::Proposed(match format::decode_whole(&commands) {
+            Request::Propose(commands) => Reply::Proposed(match format::decode_strict(&commands) {
                 Ok(commands) => self.propose_here(commands).await,
                 Err(error) => Ok(vec![Err(outdated::refusal(
                     &self.inner.state.borrow(),

@@ -250,7 +250,7 @@ mod tests {
             network: NetworkId::default(),
             ip: ip.parse().unwrap(),
             subnet: subnet.parse().unwrap(),
-            has_way_out: true,
+            has_egress: true,
         };
         let ways = ways(&[
             place("10.0.1.2", "10.0.1.0/24"),

@@ -165,7 +165,7 @@ impl Plan {
             .filter_map(|(id, it)| Some((*id, mesh_node(it)?.number)))
             .collect();
         let ips = |are_kept_in: bool| {
-            let is_kept_in = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_way_out);
+            let is_kept_in = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_egress);
             let containers = containers.values();
             let containers = containers.filter(|it| !are_kept_in || is_kept_in(it));
             containers.flat_map(|it| &it.places).map(|place| place.ip).collect()

@@ -312,7 +312,7 @@ impl Tunnel {
     async fn remove_old_node_routes(&self, plan: &Plan) -> Result<(), KernelError> {
         let routes = super::routes::through(&self.kernel, TUNNEL).await;
         for to in routes.map_err(explain("list the routes"))? {
-            if !plan.subnets.iter().any(|subnet| subnet.holds(to)) {
+            if !plan.subnets.iter().any(|subnet| subnet.contains_subnet(to)) {
                 let removed = MeshRoute::through(to, TUNNEL).remove(&self.kernel).await;
                 removed.map_err(explain(format!("remove the route to {to}")))?;
             }

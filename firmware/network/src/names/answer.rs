@@ -152,10 +152,13 @@ pub(super) fn is_shared(
 fn attached_containers(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
     let is_meant = |attached: &&MappedAttachedContainer| {
         let mut names = attached.names.get(&network).into_iter().flatten();
-        attached.is_there && names.any(|known| known.eq_ignore_ascii_case(name))
+        attached.is_node_up && names.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let places =
-        map.attached_containers.values().filter(is_meant).flat_map(|attached| &attached.places);
+    let places = map
+        .attached_containers
+        .values()
+        .filter(is_meant)
+        .flat_map(|attached| &attached.attachments);
     let found: Vec<_> = places.filter(|it| it.network == network).map(|it| it.ip).collect();
     (!found.is_empty()).then_some(found)
 }
@@ -249,7 +252,7 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
     };
     let attached = || {
         let is_there = |attached: &&MappedAttachedContainer| {
-            attached.places.iter().any(|place| place.ip == ip)
+            attached.attachments.iter().any(|place| place.ip == ip)
         };
         map.attached_containers.values().find(is_there)?.names.get(id)?.first().cloned()
     };

@@ -129,7 +129,7 @@ mod tests {
             is_nameless: network == 9,
         };
         LinkedContainer {
-            places: vec![Attachment { network: id, ip, subnet, has_way_out: true }],
+            places: vec![Attachment { network: id, ip, subnet, has_egress: true }],
             own_networks: [(id, own)].into(),
             ..LinkedContainer::default()
         }
@@ -151,7 +151,7 @@ mod tests {
                 container: ContainerId::default(),
                 networks: vec![NetworkId::from_random(network.into())],
                 resolvers: Vec::new(),
-                has_way_out: true,
+                has_egress: true,
                 own_names: std::sync::Arc::default(),
                 links: vec![("db".to_owned(), "old".to_owned())],
             };

@@ -275,8 +275,8 @@ fn container(number: u8) -> ContainerId {
 pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
     let place = |network| {
         let (ip, subnet) = (address(network, task.number).ip, subnet(network));
-        let has_way_out = network == INGRESS && task.network != LAN_NETWORK;
-        Attachment { network, ip, subnet, has_way_out }
+        let has_egress = network == INGRESS && task.network != LAN_NETWORK;
+        Attachment { network, ip, subnet, has_egress }
     };
     let named = ![INGRESS, LAN_NETWORK].contains(&task.network);
     let named = named.then(|| place(task.network));

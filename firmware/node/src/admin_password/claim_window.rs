@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, time::Duration};
 
-use bramble_cluster::FIRST_VISIT;
+use bramble_cluster::FIRST_VISIT_WINDOW;
 use bramble_control::{Control, password::ClaimWindow};
 use bramble_host::clock::since_power_on;
 use bramble_peering::Peering;
@@ -52,7 +52,7 @@ fn resume(record: &Path, was_member: bool, uptime: Duration) -> (ClaimWindow, Du
         (uptime, was_member)
     });
     let window = if was_member { ClaimWindow::Rebooted } else { ClaimWindow::Joined };
-    (window, FIRST_VISIT.saturating_sub(uptime.saturating_sub(opened)))
+    (window, FIRST_VISIT_WINDOW.saturating_sub(uptime.saturating_sub(opened)))
 }
 
 #[cfg(test)]
@@ -63,10 +63,13 @@ mod tests {
     fn a_reboot_starts_another_hour_and_a_daemon_restart_does_not() {
         let directory = tempfile::tempdir().unwrap();
         let (record, seconds) = (directory.path().join("claim"), Duration::from_secs);
-        assert_eq!(resume(&record, false, seconds(9_000)), (ClaimWindow::Joined, FIRST_VISIT));
+        assert_eq!(
+            resume(&record, false, seconds(9_000)),
+            (ClaimWindow::Joined, FIRST_VISIT_WINDOW)
+        );
         assert_eq!(resume(&record, true, seconds(9_600)), (ClaimWindow::Joined, seconds(3_000)));
         assert_eq!(resume(&record, true, seconds(20_000)).1, Duration::ZERO);
         fs::remove_file(&record).unwrap();
-        assert_eq!(resume(&record, true, seconds(5)), (ClaimWindow::Rebooted, FIRST_VISIT));
+        assert_eq!(resume(&record, true, seconds(5)), (ClaimWindow::Rebooted, FIRST_VISIT_WINDOW));
     }
 }

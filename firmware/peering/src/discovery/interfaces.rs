@@ -95,7 +95,9 @@ fn networks() -> Vec<Subnet> {
     let networks: BTreeSet<Subnet> = interfaces.filter_map(network).collect();
     let mut networks = Vec::from_iter(networks.into_iter().take(limits::NODE_ADDRESSES));
     for subnet in super::routed::subnets() {
-        if networks.len() < limits::NODE_ADDRESSES && !networks.iter().any(|it| it.holds(subnet)) {
+        if networks.len() < limits::NODE_ADDRESSES
+            && !networks.iter().any(|it| it.contains_subnet(subnet))
+        {
             networks.push(subnet);
         }
     }

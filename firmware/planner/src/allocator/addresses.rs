@@ -82,32 +82,33 @@ impl<'a> Addresses<'a> {
         if spec.network() != ContainerNetwork::Own {
             return Ok(Vec::new());
         }
-        let mut given: Vec<Address> = Vec::with_capacity(spec.networks.len() + 1);
+        let mut allocated: Vec<Address> = Vec::with_capacity(spec.networks.len() + 1);
         let named = spec.networks.iter().filter_map(|it| self.state.network(&it.target));
         for network in named.chain([ingress]) {
-            if given.iter().any(|address| address.network == network.id) {
+            if allocated.iter().any(|address| address.network == network.id) {
                 continue;
             }
             let chosen = network.subnets.iter().try_for_each(|subnet| {
-                given.push(match spec.fixed_addresses.iter().find(|ip| subnet.contains(**ip)) {
-                    Some(ip) => self.take_fixed(Address { network: network.id, ip: *ip })?,
-                    None => self
-                        .choose(network, *subnet, Seed::Container(id.bits()))
-                        .ok_or_else(|| Wait::Blocked(full(network)))?,
-                });
+                allocated.push(
+                    match spec.fixed_addresses.iter().find(|ip| subnet.contains(**ip)) {
+                        Some(ip) => self.take_fixed(Address { network: network.id, ip: *ip })?,
+                        None => self
+                            .choose(network, *subnet, Seed::Container(id.bits()))
+                            .ok_or_else(|| Wait::Blocked(exhausted_message(network)))?,
+                    },
+                );
                 Ok(())
             });
-            if let Some(reason) = chosen
-                .err()
-                .or_else(|| network.subnets.is_empty().then(|| Wait::Blocked(full(network))))
-            {
-                given.iter().for_each(|address| {
+            if let Some(reason) = chosen.err().or_else(|| {
+                network.subnets.is_empty().then(|| Wait::Blocked(exhausted_message(network)))
+            }) {
+                allocated.iter().for_each(|address| {
                     self.taken.remove(address);
                 });
                 return Err(reason);
             }
         }
-        Ok(given)
+        Ok(allocated)
     }
 
     fn take_fixed(&mut self, address: Address) -> Result<Address, Wait> {
@@ -126,16 +127,17 @@ impl<'a> Addresses<'a> {
         if self.full.contains(&subnet) {
             return None;
         }
-        let range = network.asked(subnet).and_then(|asked| asked.range).unwrap_or(subnet);
+        let range =
+            network.subnet_spec(subnet).and_then(|requested| requested.range).unwrap_or(subnet);
         let last = subnet.address(subnet.size() - 1);
         // On the LAN, the nodes' own addresses are taken too.
         let is_lan = network.spec.driver.is_lan();
         let nodes = is_lan.then(|| self.state.nodes().values()).into_iter().flatten();
         let members = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
         let members: BTreeSet<IpAddr> = members.collect();
-        let first = if network.spec.is_ingress { places_of_nodes(subnet) + 1 } else { 1 };
+        let first = if network.spec.is_ingress { node_address_count(subnet) + 1 } else { 1 };
         let gateway = network.gateway(subnet);
-        let reserved = network.asked(subnet).map(|asked| &asked.reserved);
+        let reserved = network.subnet_spec(subnet).map(|requested| &requested.reserved);
         let fixed = self.fixed.get_or_init(|| {
             self.state
                 .services()
@@ -149,8 +151,8 @@ impl<'a> Addresses<'a> {
             let tasks = services.flat_map(|it| self.state.tasks_of(it.id));
             tasks.flat_map(|task| &task.addresses).copied().collect()
         });
-        let take = |address: &Address| {
-            subnet.place(address.ip).is_some_and(|place| place >= first)
+        let try_reserve = |address: &Address| {
+            subnet.offset_of(address.ip).is_some_and(|offset| offset >= first)
                 && Some(address.ip) != last
                 && Some(address.ip) != gateway
                 && !members.contains(&address.ip)
@@ -162,11 +164,11 @@ impl<'a> Addresses<'a> {
         // For IPv6, the lowest addresses suffice and are short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(PROBES_MAX) };
         let start = seed.start(size, !is_lan && !network.spec.is_ingress);
-        let places = (0..size.min(PROBES_MAX)).map(|step| (start + step) % size);
-        let ips = places.filter_map(|place| range.address(place));
+        let offsets = (0..size.min(PROBES_MAX)).map(|step| (start + step) % size);
+        let ips = offsets.filter_map(|offset| range.address(offset));
         let all = ips.map(|ip| Address { network: network.id, ip });
         let reused = all.clone().filter(|it| gated.contains(it));
-        let found = all.filter(|it| !gated.contains(it)).chain(reused).find(take);
+        let found = all.filter(|it| !gated.contains(it)).chain(reused).find(try_reserve);
         if found.is_none() {
             self.full.insert(subnet);
         }
@@ -175,14 +177,14 @@ impl<'a> Addresses<'a> {
 }
 
 /// The number of leading ingress addresses reserved for nodes, indexed by node number.
-pub(crate) fn places_of_nodes(ingress: Subnet) -> u64 {
+pub(crate) fn node_address_count(ingress: Subnet) -> u64 {
     (ingress.size() / 4).min(limits::NODE_NUMBER.into())
 }
 
 /// The error message for an exhausted network.
-pub(crate) fn full(network: &Network) -> String {
-    let asked = network.spec.subnets.first().and_then(|asked| asked.range);
-    match asked.or_else(|| network.subnets.first().copied()) {
+pub(crate) fn exhausted_message(network: &Network) -> String {
+    let requested = network.spec.subnets.first().and_then(|requested| requested.range);
+    match requested.or_else(|| network.subnets.first().copied()) {
         Some(subnet) => {
             format!("network {} has no free addresses in {subnet}", network.spec.name)
         }
@@ -201,16 +203,16 @@ fn has_explicit_egress(state: &ClusterState, task: &Task) -> bool {
 
 /// A task's macvlan and ipvlan attachments.
 pub(crate) fn lan_interfaces(state: &ClusterState, task: &Task) -> Vec<LanInterface> {
-    let mut needs_way_out = !has_explicit_egress(state, task);
-    let mut places = Vec::new();
+    let mut needs_egress = !has_explicit_egress(state, task);
+    let mut interfaces = Vec::new();
     for address in &task.addresses {
         let Some(network) = state.networks().get(&address.network) else { continue };
         let subnet = network.subnet_of(address.ip);
         let Some(subnet) = subnet.filter(|_| network.spec.driver.is_lan()) else { continue };
         let gateway = network.gateway(subnet);
-        let gateway = gateway.filter(|_| needs_way_out && !network.spec.is_internal);
-        needs_way_out &= gateway.is_none();
-        places.push(LanInterface {
+        let gateway = gateway.filter(|_| needs_egress && !network.spec.is_internal);
+        needs_egress &= gateway.is_none();
+        interfaces.push(LanInterface {
             network: network.id,
             driver: network.spec.driver,
             parent: network.spec.options.get(PARENT_OPTION).cloned().unwrap_or_default(),
@@ -219,7 +221,7 @@ pub(crate) fn lan_interfaces(state: &ClusterState, task: &Task) -> Vec<LanInterf
             gateway,
         });
     }
-    places
+    interfaces
 }
 
 /// A standalone container's network attachments.
@@ -227,17 +229,17 @@ pub(crate) fn overlay_attachments(
     state: &ClusterState,
     attached: &AttachedContainer,
 ) -> Vec<Attachment> {
-    let place = |address: &Address| {
+    let attachment = |address: &Address| {
         let network = state.networks().get(&address.network)?;
-        let (subnet, has_way_out) = (network.subnet_of(address.ip)?, !network.spec.is_internal);
-        Some(Attachment { network: network.id, ip: address.ip, subnet, has_way_out })
+        let (subnet, has_egress) = (network.subnet_of(address.ip)?, !network.spec.is_internal);
+        Some(Attachment { network: network.id, ip: address.ip, subnet, has_egress })
     };
-    attached.addresses.iter().filter_map(place).collect()
+    attached.addresses.iter().filter_map(attachment).collect()
 }
 
 /// A task's overlay attachments.
 pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> {
-    let place = |address: &Address| {
+    let attachment = |address: &Address| {
         let network = state.networks().get(&address.network)?;
         let subnet = network.subnet_of(address.ip)?;
         if network.spec.driver.is_lan() {
@@ -245,11 +247,11 @@ pub(crate) fn attachments(state: &ClusterState, task: &Task) -> Vec<Attachment> 
         }
         // Egress uses the ingress network, unless all the task's networks are internal or on the
         // LAN. The ingress network has no IPv6.
-        let has_way_out = match network.spec.is_ingress {
+        let has_egress = match network.spec.is_ingress {
             true => task.addresses.len() == 1 || has_explicit_egress(state, task),
             false => address.ip.is_ipv6() && !network.spec.is_internal,
         };
-        Some(Attachment { network: network.id, ip: address.ip, subnet, has_way_out })
+        Some(Attachment { network: network.id, ip: address.ip, subnet, has_egress })
     };
-    task.addresses.iter().filter_map(place).collect()
+    task.addresses.iter().filter_map(attachment).collect()
 }

@@ -15,8 +15,8 @@ fn subnet(text: &str) -> Subnet {
     text.parse().expect("a subnet")
 }
 
-fn create(world: &mut World, number: u128, name: &str, wanted: Option<&str>) {
-    let wanted = wanted.map(|text| SubnetSpec {
+fn create(world: &mut World, number: u128, name: &str, requested: Option<&str>) {
+    let requested = requested.map(|text| SubnetSpec {
         subnet: subnet(text),
         range: None,
         gateway: None,
@@ -24,14 +24,14 @@ fn create(world: &mut World, number: u128, name: &str, wanted: Option<&str>) {
     });
     let spec = NetworkSpec {
         name: name.to_owned(),
-        subnets: wanted.into_iter().collect(),
+        subnets: requested.into_iter().collect(),
         ..NetworkSpec::default()
     };
     let id = NetworkId::from_random(100 + number);
     world.apply(vec![Command::CreateNetwork { id, spec: Box::new(spec) }]);
 }
 
-fn on(name: &str, replicas: u32, networks: &[&str]) -> bramble_cluster::ServiceSpec {
+fn spec_on(name: &str, replicas: u32, networks: &[&str]) -> bramble_cluster::ServiceSpec {
     let mut spec = spec(name, replicas);
     let attach = |target: &&str| NetworkAttachment {
         target: (*target).to_owned(),
@@ -88,10 +88,10 @@ fn every_task_and_service_has_addresses_of_its_own_on_its_networks() {
     create(&mut world, 1, "front", None);
     create(&mut world, 2, "back", None);
     world.settle();
-    let web = world.create(on("web", 20, &["front", "back"]));
-    let db = world.create(on("db", 10, &["back"]));
+    let web = world.create(spec_on("web", 20, &["front", "back"]));
+    let db = world.create(spec_on("db", 10, &["back"]));
     let plain = world.create(spec("plain", 5));
-    world.live();
+    world.converge();
     let mut seen = BTreeSet::new();
     for (service, networks) in [(web, 3), (db, 2), (plain, 1)] {
         for task in world.claims(service) {
@@ -114,15 +114,15 @@ fn a_task_on_a_full_network_waits_with_a_reason() {
     // Of eight addresses, three are network, broadcast and gateway, and one is the virtual IP.
     create(&mut world, 1, "small", Some("10.9.0.0/29"));
     world.settle();
-    let id = world.create(on("web", 5, &["small"]));
-    world.live();
+    let id = world.create(spec_on("web", 5, &["small"]));
+    world.converge();
     let claims = world.claims(id);
     let waiting: Vec<_> = claims.iter().filter(|task| task.node.is_none()).collect();
     assert_eq!(waiting.len(), 1);
     assert_eq!(waiting[0].status.error, "network small has no free addresses in 10.9.0.0/29");
     let other = claims.iter().find(|task| task.node.is_some()).unwrap();
     world.report(other, bramble_cluster::TaskState::Failed);
-    world.live_for(std::time::Duration::from_secs(2));
+    world.run_for(std::time::Duration::from_secs(2));
     assert_eq!(world.alive(id).len(), 4, "its address was reassigned");
 }
 
@@ -132,18 +132,18 @@ fn a_virtual_ip_survives_updates_and_is_released_with_its_network() {
     create(&mut world, 1, "front", None);
     create(&mut world, 2, "back", None);
     world.settle();
-    let id = world.create(on("web", 1, &["front", "back"]));
-    world.live();
+    let id = world.create(spec_on("web", 1, &["front", "back"]));
+    world.converge();
     let endpoint = |world: &World| world.state.service(id).unwrap().endpoint.addresses.clone();
     let before = endpoint(&world);
     world.change_task(id, |task| task.force_update += 1);
-    world.live();
+    world.converge();
     assert_eq!(endpoint(&world), before);
     world.change_task(id, |task| task.networks.truncate(1));
-    world.live();
+    world.converge();
     assert_eq!(endpoint(&world), before[..1]);
     world.change(id, |spec| spec.endpoint.mode = EndpointMode::Dnsrr);
-    world.live();
+    world.converge();
     assert_eq!(endpoint(&world), Vec::<Address>::new());
 }
 
@@ -164,14 +164,14 @@ fn a_dynamically_allocated_port_is_stable() {
         world.create(spec)
     };
     let (one, other) = (publish(&mut world, "one", &[80, 81]), publish(&mut world, "other", &[80]));
-    world.live();
+    world.converge();
     let ports = |world: &World, id| -> Vec<u16> {
         let service = world.state.service(id).unwrap();
         service.endpoint.ports.iter().map(|port| port.published).collect()
     };
     assert_eq!((ports(&world, one), ports(&world, other)), (vec![30_000, 30_001], vec![30_002]));
     world.change(one, |spec| drop(spec.endpoint.ports.remove(0)));
-    world.live();
+    world.converge();
     assert_eq!(ports(&world, one), [30_001]);
 }
 
@@ -179,7 +179,7 @@ fn a_dynamically_allocated_port_is_stable() {
 fn a_stopping_task_gets_no_new_connections() {
     let mut world = World::new(1);
     let id = world.create(spec("web", 1));
-    world.live();
+    world.converge();
     let task = world.claims(id)[0].id;
     world.apply(vec![Command::SetDesiredState { id: task, desired: DesiredState::Shutdown }]);
     assert!(!network_map(&world.state, 1).tasks[&task].is_serving);
@@ -205,9 +205,9 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     world.apply(vec![Command::CreateNetwork { id: lan, spec: Box::new(spec) }]);
     create(&mut world, 1, "back", None);
     world.settle();
-    world.create(on("alone", 2, &["home"]));
-    world.create(on("both", 2, &["home", "back"]));
-    world.live();
+    world.create(spec_on("alone", 2, &["home"]));
+    world.create(spec_on("both", 2, &["home", "back"]));
+    world.converge();
     let assigned: Vec<_> = world
         .state
         .nodes()
@@ -217,25 +217,25 @@ fn a_lan_task_gets_an_address_in_the_range_and_the_lan_gateway() {
     assert_eq!(assigned.len(), 4);
     let mut ips = BTreeSet::new();
     for task in &assigned {
-        let [place] = task.lan_interfaces.as_slice() else {
+        let [attachment] = task.lan_interfaces.as_slice() else {
             panic!("expected one attachment: {task:?}")
         };
-        ips.insert(place.ip.to_string());
-        assert_eq!((place.network, place.parent.as_str()), (lan, "eth0"));
+        ips.insert(attachment.ip.to_string());
+        assert_eq!((attachment.network, attachment.parent.as_str()), (lan, "eth0"));
         // There is exactly one default route: through the LAN gateway or an overlay network.
         let is_alone = task.service_name == "alone";
-        assert_eq!(place.gateway, is_alone.then(|| [192, 168, 1, 1].into()));
+        assert_eq!(attachment.gateway, is_alone.then(|| [192, 168, 1, 1].into()));
         assert_eq!(task.attachments.len(), if is_alone { 1 } else { 2 });
-        assert_eq!(task.attachments.iter().any(|it| it.has_way_out), !is_alone);
+        assert_eq!(task.attachments.iter().any(|it| it.has_egress), !is_alone);
     }
     assert_eq!(ips, (192..196).map(|last| format!("192.168.1.{last}")).collect());
     // These addresses appear in DNS but not in the mesh.
     let services = world.state.services().values();
-    let mut virtual_ones = services.flat_map(|service| &service.endpoint.addresses);
-    assert!(virtual_ones.all(|address| address.network != lan));
+    let mut virtual_ips = services.flat_map(|service| &service.endpoint.addresses);
+    assert!(virtual_ips.all(|address| address.network != lan));
     let map = network_map(&world.state, 1);
-    assert!(map.networks.contains_key(&lan) && !map.of_mesh().networks.contains_key(&lan));
-    let mesh = map.of_mesh();
+    assert!(map.networks.contains_key(&lan) && !map.mesh_only().networks.contains_key(&lan));
+    let mesh = map.mesh_only();
     let mut addresses = mesh.tasks.values().flat_map(|task| &task.addresses);
     assert!(addresses.all(|address| address.network != lan));
 }
@@ -251,18 +251,19 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
     world.settle();
     let ipv6 = |world: &World, name: &str| world.state.network(name).unwrap().subnets[1];
     let (back, front) = (ipv6(&world, "back"), ipv6(&world, "front"));
-    assert!(subnet("fd00::/8").holds(back) && !back.overlaps(front));
+    assert!(subnet("fd00::/8").contains_subnet(back) && !back.overlaps(front));
     assert_eq!((back.prefix(), front.prefix()), (64, 64));
-    let web = world.create(on("web", 20, &["back"]));
-    world.live();
+    let web = world.create(spec_on("web", 20, &["back"]));
+    world.converge();
     let mut seen = BTreeSet::new();
     for task in world.claims(web) {
         let [ipv4, ipv6, ingress] = task.addresses[..] else { panic!("{:?}", task.addresses) };
         assert!(ipv4.ip.is_ipv4() && back.contains(ipv6.ip) && ingress.network != ipv6.network);
         assert!(seen.insert(ipv6));
-        let places = super::addresses::attachments(&world.state, &task);
-        let ways_out: Vec<bool> = places.iter().map(|place| place.has_way_out).collect();
-        assert_eq!(ways_out, [false, true, true], "by IPv6 and by IPv4");
+        let attachments = super::addresses::attachments(&world.state, &task);
+        let egress: Vec<bool> =
+            attachments.iter().map(|attachment| attachment.has_egress).collect();
+        assert_eq!(egress, [false, true, true], "by IPv6 and by IPv4");
     }
     let endpoint = &world.state.service(web).unwrap().endpoint;
     assert_eq!(endpoint.addresses.len(), 2);
@@ -272,47 +273,51 @@ fn a_network_with_ipv6_has_addresses_of_both_families() {
 /// Attaches a standalone container to network 101.
 fn attach_container(world: &mut World, number: u128, member: u128) {
     let names = vec![format!("own-{number}")];
-    let places =
+    let attachments =
         vec![OverlayAttachment { network: NetworkId::from_random(101), names, ips: Vec::new() }];
     let (id, node) = (ContainerId::from_random(number), crate::world::id(member));
     world.apply(vec![Command::PutAttachedContainer(Box::new(AttachedContainer {
         id,
         node,
-        places,
+        attachments,
         ..AttachedContainer::default()
     }))]);
     world.settle();
 }
 
-fn open_network(world: &mut World, subnet: &str) {
+fn attachable_network(world: &mut World, subnet: &str) {
     create(world, 1, "shop", Some(subnet));
     let id = NetworkId::from_random(101);
     let mut spec = world.state.networks()[&id].spec.clone();
     spec.is_attachable = true;
-    let again = Command::CreateNetwork { id, spec: Box::new(spec) };
-    world.apply(vec![Command::RemoveNetwork { id }, again]);
+    let recreate = Command::CreateNetwork { id, spec: Box::new(spec) };
+    world.apply(vec![Command::RemoveNetwork { id }, recreate]);
     world.settle();
 }
 
 #[test]
 fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
     let mut world = World::new(2);
-    open_network(&mut world, "10.9.0.0/24");
-    world.create(on("web", 3, &["shop"]));
-    world.live();
+    attachable_network(&mut world, "10.9.0.0/24");
+    world.create(spec_on("web", 3, &["shop"]));
+    world.converge();
     attach_container(&mut world, 1, 2);
     attach_container(&mut world, 2, 1);
     let map = network_map(&world.state, 1);
     let ips: BTreeSet<_> = map.container_addresses().map(|(_, address)| address).collect();
     assert_eq!(ips.len(), map.container_addresses().count(), "no address has two owners");
     let attached = &map.attached_containers[&ContainerId::from_random(1)];
-    assert!(attached.is_there && attached.places.len() == 1 && attached.places[0].has_way_out);
-    world.lose(2);
+    assert!(
+        attached.is_node_up
+            && attached.attachments.len() == 1
+            && attached.attachments[0].has_egress
+    );
+    world.fail_node(2);
     world.settle();
     assert!(
-        !network_map(&world.state, 1).attached_containers[&ContainerId::from_random(1)].is_there
+        !network_map(&world.state, 1).attached_containers[&ContainerId::from_random(1)].is_node_up
     );
-    world.pass(crate::timing::ORPHAN_AFTER);
+    world.advance_clock(crate::timing::ORPHAN_AFTER);
     world.settle();
     assert_eq!(
         world.state.attached_containers().keys().collect::<Vec<_>>(),
@@ -323,7 +328,7 @@ fn a_standalone_container_keeps_its_address_until_its_node_is_down_for_a_day() {
 #[test]
 fn a_full_network_is_reported_to_the_container() {
     let mut world = World::new(1);
-    open_network(&mut world, "10.9.0.0/29");
+    attachable_network(&mut world, "10.9.0.0/29");
     for number in 1..=6 {
         attach_container(&mut world, number, 1);
     }
@@ -343,13 +348,13 @@ fn a_service_that_is_created_again_gets_the_same_virtual_ip() {
     create(&mut world, 1, "back", Some("10.9.0.0/24"));
     let mut seen = BTreeSet::new();
     for round in 0..3 {
-        world.create(on(&format!("other{round}"), 30, &["back"]));
-        world.live();
-        let id = world.create(on("web", 1, &["back"]));
-        world.live();
+        world.create(spec_on(&format!("other{round}"), 30, &["back"]));
+        world.converge();
+        let id = world.create(spec_on("web", 1, &["back"]));
+        world.converge();
         seen.insert(world.state.service(id).unwrap().endpoint.addresses[0]);
         world.apply(vec![Command::RemoveService { id }]);
-        world.live();
+        world.converge();
     }
     assert_eq!(seen.len(), 1, "{seen:?}");
 }
@@ -358,16 +363,16 @@ fn a_service_that_is_created_again_gets_the_same_virtual_ip() {
 fn a_fixed_address_is_kept_from_others_and_follows_a_failover() {
     let mut world = World::new(3);
     create(&mut world, 1, "back", Some("10.9.0.0/28"));
-    let (mut spec, ip) = (on("dns", 0, &["back"]), "10.9.0.9".parse().unwrap());
+    let (mut spec, ip) = (spec_on("dns", 0, &["back"]), "10.9.0.9".parse().unwrap());
     std::sync::Arc::make_mut(&mut spec.task).fixed_addresses = vec![ip];
     let dns = world.create(spec);
-    world.create(on("greedy", 20, &["back"]));
-    world.live();
+    world.create(spec_on("greedy", 20, &["back"]));
+    world.converge();
     world.scale(dns, 1);
-    world.live();
+    world.converge();
     let first = world.claims(dns).remove(0);
-    world.lose((1..=3).find(|it| first.node == Some(crate::world::id(*it))).unwrap());
-    world.live_for(std::time::Duration::from_secs(5));
+    world.fail_node((1..=3).find(|it| first.node == Some(crate::world::id(*it))).unwrap());
+    world.run_for(std::time::Duration::from_secs(5));
     let second = world.claims(dns).remove(0);
     assert_ne!(first.node, second.node);
     assert_eq!([first.addresses[0].ip, second.addresses[0].ip], [ip; 2]);
@@ -377,12 +382,12 @@ fn a_fixed_address_is_kept_from_others_and_follows_a_failover() {
 fn a_removed_service_frees_its_network_although_a_node_is_down() {
     let mut world = World::new(3);
     create(&mut world, 1, "back", None);
-    let id = world.create(on("web", 3, &["back"]));
-    world.live();
-    world.lose(2);
-    world.live_for(std::time::Duration::from_secs(5));
+    let id = world.create(spec_on("web", 3, &["back"]));
+    world.converge();
+    world.fail_node(2);
+    world.run_for(std::time::Duration::from_secs(5));
     world.apply(vec![Command::RemoveService { id }]);
-    world.live();
+    world.converge();
     assert!(world.state.tasks().values().all(|task| !task.is_alive()));
 }
 

@@ -55,8 +55,8 @@ fn is_bound(state: &ClusterState, task: &Task) -> bool {
 }
 
 fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot> {
-    let wanted = tasks.iter().filter(|it| it.desired == DesiredState::Running && it.is_alive());
-    let current = wanted.min_by_key(|it| it.created);
+    let desired = tasks.iter().filter(|it| it.desired == DesiredState::Running && it.is_alive());
+    let current = desired.min_by_key(|it| it.created);
     let task = current.or_else(|| tasks.iter().max_by_key(|it| it.created))?;
     let service = state.service(task.service)?;
     let is_finished = match task.desired {

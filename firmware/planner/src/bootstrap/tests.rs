@@ -2,9 +2,9 @@ use proptest::prelude::{ProptestConfig, any, prop_assert, prop_assert_eq, propte
 
 use super::*;
 
-mod ether;
+mod simulated_lan;
 
-use ether::{NetworkConditions, SimulatedLan};
+use simulated_lan::{NetworkConditions, SimulatedLan};
 
 const fn node(number: u128) -> NodeId {
     NodeId::from_random(number)
@@ -27,7 +27,7 @@ fn member(cluster: ClusterFacts) -> Neighbour {
     Neighbour { cluster: Some(cluster), is_manager: true, ..discovering_node(0) }
 }
 
-fn leading(cluster: ClusterFacts) -> ClusterStatus {
+fn leader_of(cluster: ClusterFacts) -> ClusterStatus {
     ClusterStatus::Member { cluster, is_leader: true, leaderless_for: None }
 }
 
@@ -37,12 +37,13 @@ fn millis(milliseconds: u64) -> Duration {
 
 #[test]
 fn a_lone_node_bootstraps_at_the_deadline() {
-    let me = node(7_000);
+    let own_id = node(7_000);
     let until = BOOTSTRAP_AFTER;
-    let ask = |elapsed| decide(me, &ClusterStatus::Discovering, elapsed, &BTreeMap::new());
-    assert_eq!(ask(Duration::ZERO), BootstrapStep::Wait { until });
-    assert_eq!(ask(until - millis(1)), BootstrapStep::Wait { until });
-    assert_eq!(ask(until), BootstrapStep::Bootstrap);
+    let next_step =
+        |elapsed| decide(own_id, &ClusterStatus::Discovering, elapsed, &BTreeMap::new());
+    assert_eq!(next_step(Duration::ZERO), BootstrapStep::Wait { until });
+    assert_eq!(next_step(until - millis(1)), BootstrapStep::Wait { until });
+    assert_eq!(next_step(until), BootstrapStep::Bootstrap);
 }
 
 #[test]
@@ -51,29 +52,31 @@ fn the_lowest_id_bootstraps_early_once_discovery_is_quiet() {
         (node(9_000), discovering_node(200)),
         (node(8_000), discovering_node(400)),
     ]);
-    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
-    assert_eq!(ask(millis(1_999)), BootstrapStep::Wait { until: DISCOVERY_PERIOD });
-    assert_eq!(ask(millis(2_000)), BootstrapStep::Bootstrap);
+    let next_step =
+        |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
+    assert_eq!(next_step(millis(1_999)), BootstrapStep::Wait { until: DISCOVERY_PERIOD });
+    assert_eq!(next_step(millis(2_000)), BootstrapStep::Bootstrap);
 }
 
 #[test]
 fn a_late_peer_delays_bootstrap_up_to_the_deadline() {
-    let ask = |heard| {
-        let neighbours = BTreeMap::from([(node(9_000), discovering_node(heard))]);
+    let next_step = |first_seen| {
+        let neighbours = BTreeMap::from([(node(9_000), discovering_node(first_seen))]);
         decide(node(7_000), &ClusterStatus::Discovering, millis(2_100), &neighbours)
     };
-    assert_eq!(ask(1_500), BootstrapStep::Wait { until: millis(2_500) });
-    assert_eq!(ask(2_050), BootstrapStep::Wait { until: BOOTSTRAP_AFTER });
+    assert_eq!(next_step(1_500), BootstrapStep::Wait { until: millis(2_500) });
+    assert_eq!(next_step(2_050), BootstrapStep::Wait { until: BOOTSTRAP_AFTER });
 }
 
 #[test]
 fn a_node_waits_for_lower_ids_but_not_for_ever() {
     let neighbours =
         BTreeMap::from([(node(1), discovering_node(0)), (node(2), discovering_node(0))]);
-    let ask = |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
-    let until = BOOTSTRAP_AFTER + TIMEOUT * 2;
-    assert_eq!(ask(millis(4_000)), BootstrapStep::Wait { until });
-    assert_eq!(ask(until), BootstrapStep::Bootstrap);
+    let next_step =
+        |elapsed| decide(node(7_000), &ClusterStatus::Discovering, elapsed, &neighbours);
+    let until = BOOTSTRAP_AFTER + LOWER_ID_DELAY * 2;
+    assert_eq!(next_step(millis(4_000)), BootstrapStep::Wait { until });
+    assert_eq!(next_step(until), BootstrapStep::Bootstrap);
 }
 
 #[test]
@@ -96,26 +99,26 @@ fn a_member_that_refused_is_tried_last() {
 
 #[test]
 fn an_unused_cluster_dissolves_into_a_used_or_older_one_or_a_lower_id() {
-    let mine = facts(5, 100, false);
+    let own_cluster = facts(5, 100, false);
     for other in [facts(9, 200, true), facts(9, 99, false), facts(4, 100, false)] {
         let neighbours = BTreeMap::from([(node(2), member(other))]);
-        let step = decide(node(7), &leading(mine), millis(1), &neighbours);
+        let step = decide(node(7), &leader_of(own_cluster), millis(1), &neighbours);
         assert_eq!(step, BootstrapStep::Dissolve { via: node(2), into: other.id });
     }
     for other in [facts(9, 101, false), facts(6, 100, false), facts(5, 100, false)] {
         let neighbours = BTreeMap::from([(node(2), member(other))]);
-        let step = decide(node(7), &leading(mine), millis(1), &neighbours);
+        let step = decide(node(7), &leader_of(own_cluster), millis(1), &neighbours);
         assert_eq!(step, BootstrapStep::Stay { rivals: vec![] });
     }
 }
 
 #[test]
 fn a_refusal_never_hides_the_surviving_cluster() {
-    let mine = facts(5, 500, false);
+    let own_cluster = facts(5, 500, false);
     let survivor = Neighbour { refusals: 3, ..member(facts(4, 400, false)) };
     let neighbours =
         BTreeMap::from([(node(8_000), survivor), (node(9_000), member(facts(6, 600, false)))]);
-    let step = decide(node(7_000), &leading(mine), millis(9_000), &neighbours);
+    let step = decide(node(7_000), &leader_of(own_cluster), millis(9_000), &neighbours);
     let into = ClusterId::from_random(4);
     assert_eq!(step, BootstrapStep::Dissolve { via: node(8_000), into });
 }
@@ -127,32 +130,32 @@ fn two_used_clusters_are_reported_and_never_merged() {
         (node(2), member(facts(3, 0, true))),
         (node(3), member(facts(4, 0, false))),
     ]);
-    let step = decide(node(7), &leading(facts(5, 100, true)), millis(1), &neighbours);
+    let step = decide(node(7), &leader_of(facts(5, 100, true)), millis(1), &neighbours);
     assert_eq!(step, BootstrapStep::Stay { rivals: vec![ClusterId::from_random(3)] });
 }
 
 #[test]
 fn a_member_leaves_the_decision_to_its_leader_while_it_has_one() {
     let neighbours = BTreeMap::from([(node(1), member(facts(3, 0, true)))]);
-    let ask = |leaderless_for| {
+    let next_step = |leaderless_for| {
         let cluster = facts(5, 100, false);
         let status = ClusterStatus::Member { cluster, is_leader: false, leaderless_for };
         decide(node(7), &status, millis(1), &neighbours)
     };
     let stay = BootstrapStep::Stay { rivals: vec![] };
-    assert_eq!(ask(None), stay);
-    assert_eq!(ask(Some(LEADERLESS_AFTER - millis(1))), stay);
+    assert_eq!(next_step(None), stay);
+    assert_eq!(next_step(Some(LEADERLESS_AFTER - millis(1))), stay);
     let into = ClusterId::from_random(3);
-    assert_eq!(ask(Some(LEADERLESS_AFTER)), BootstrapStep::Dissolve { via: node(1), into });
+    assert_eq!(next_step(Some(LEADERLESS_AFTER)), BootstrapStep::Dissolve { via: node(1), into });
 }
 
 #[test]
 fn three_nodes_on_a_good_network_form_a_cluster_within_four_seconds() {
     for seed in 0..200 {
-        let mut ether = SimulatedLan::new(seed, 3, NetworkConditions::GOOD);
-        ether.run_until(millis(4_000));
-        assert!(ether.is_one_cluster(), "seed {seed}: {ether:#?}");
-        assert_eq!(ether.bootstrapped(), 1, "seed {seed}: more than one founder on a good network");
+        let mut lan = SimulatedLan::new(seed, 3, NetworkConditions::GOOD);
+        lan.run_until(millis(4_000));
+        assert!(lan.is_one_cluster(), "seed {seed}: {lan:#?}");
+        assert_eq!(lan.bootstrapped(), 1, "seed {seed}: more than one founder on a good network");
     }
 }
 
@@ -170,10 +173,10 @@ proptest! {
         refusal_percent in 0..30u64,
         split_until in 0..10_000u64,
     ) {
-        let weather = NetworkConditions { loss_percent, delay_max, refusal_percent, split_until };
-        let mut ether = SimulatedLan::new(seed, nodes, weather);
-        ether.run_until(millis(300_000));
-        prop_assert!(ether.is_one_cluster(), "{:#?}", ether);
+        let conditions = NetworkConditions { loss_percent, delay_max, refusal_percent, split_until };
+        let mut lan = SimulatedLan::new(seed, nodes, conditions);
+        lan.run_until(millis(300_000));
+        prop_assert!(lan.is_one_cluster(), "{:#?}", lan);
     }
 
     /// Both sides agree on the surviving cluster.

@@ -29,8 +29,8 @@ fn jump(world: &mut World, length: Duration) {
     world.apply(vec![record]);
     // A new leader would finish the step, whatever the clocks show.
     assert_eq!(step(world, &[]), Some(Step { length, record: None }));
-    world.pass(length);
-    world.live();
+    world.advance_clock(length);
+    world.converge();
 }
 
 #[test]
@@ -69,16 +69,16 @@ proptest! {
     fn a_lost_nodes_tasks_are_orphaned_on_time(before in 0..86_000_u32, length in 30..99_000_000_u32) {
         let mut world = world();
         let web = world.create(spec("web", 3));
-        world.live();
-        world.lose(3);
-        world.live();
-        world.pass(SECOND * before);
+        world.converge();
+        world.fail_node(3);
+        world.converge();
+        world.advance_clock(SECOND * before);
         jump(&mut world, SECOND * length);
-        world.pass(ORPHAN_AFTER - SECOND * (before + 1));
-        world.live();
+        world.advance_clock(ORPHAN_AFTER - SECOND * (before + 1));
+        world.converge();
         assert_eq!(world.alive(web).len(), 4);
-        world.pass(SECOND);
-        world.live();
+        world.advance_clock(SECOND);
+        world.converge();
         assert_eq!(world.alive(web).len(), 3);
     }
 
@@ -89,15 +89,15 @@ proptest! {
         monitored.update.monitor = SECOND * 60;
         monitored.update.failure_action = bramble_cluster::FailureAction::Rollback;
         let web = world.create(monitored);
-        world.live();
+        world.converge();
         world.change_task(web, |task| task.force_update = 1);
-        world.live();
-        world.pass(SECOND * before);
+        world.converge();
+        world.advance_clock(SECOND * before);
         jump(&mut world, SECOND * length);
         let task = world.claims(web).remove(0);
         assert_eq!(task.spec.force_update, 1);
         world.report(&task, TaskState::Failed);
-        world.live();
+        world.converge();
         assert_eq!(world.state.service(web).unwrap().spec.task.force_update, 0);
     }
 }

@@ -18,32 +18,32 @@ enum Event {
     Scale(usize, u32),
     Update(usize, u64, bool),
     Remove(usize),
-    Lose(u128),
-    Hear(u128),
-    Leave(u128),
+    FailNode(u128),
+    Heartbeat(u128),
+    AnnounceShutdown(u128),
     Availability(u128, u8),
     Label(u128, bool),
-    End(usize, u8),
-    Work,
-    Pass(u64),
+    TaskExit(usize, u8),
+    RunAgents,
+    AdvanceClock(u64),
 }
 
-fn happening() -> impl Strategy<Value = Event> {
+fn any_event() -> impl Strategy<Value = Event> {
     let node = 2u128..=5;
     prop_oneof![
         (0u32..8, 0u64..600, any::<bool>()).prop_map(|(n, m, g)| Event::Create(n, m, g)),
         (any::<usize>(), 0u32..8).prop_map(|(s, n)| Event::Scale(s, n)),
         (any::<usize>(), 0u64..5, any::<bool>()).prop_map(|(s, f, o)| Event::Update(s, f, o)),
         any::<usize>().prop_map(Event::Remove),
-        node.clone().prop_map(Event::Lose),
-        node.clone().prop_map(Event::Hear),
-        node.clone().prop_map(Event::Leave),
+        node.clone().prop_map(Event::FailNode),
+        node.clone().prop_map(Event::Heartbeat),
+        node.clone().prop_map(Event::AnnounceShutdown),
         (node.clone(), 0u8..3).prop_map(|(b, a)| Event::Availability(b, a)),
         (node, any::<bool>()).prop_map(|(b, l)| Event::Label(b, l)),
-        (any::<usize>(), 0u8..4).prop_map(|(t, s)| Event::End(t, s)),
-        proptest::strategy::Just(Event::Work),
-        proptest::strategy::Just(Event::Work),
-        (1u64..20_000).prop_map(Event::Pass),
+        (any::<usize>(), 0u8..4).prop_map(|(t, s)| Event::TaskExit(t, s)),
+        proptest::strategy::Just(Event::RunAgents),
+        proptest::strategy::Just(Event::RunAgents),
+        (1u64..20_000).prop_map(Event::AdvanceClock),
     ]
 }
 
@@ -52,8 +52,8 @@ fn nth_service(world: &World, index: usize) -> Option<ServiceId> {
     world.state.services().keys().nth(index.checked_rem(count)?).copied()
 }
 
-fn happen(world: &mut World, happening: Event) {
-    match happening {
+fn handle_event(world: &mut World, event: Event) {
+    match event {
         Event::Create(replicas, memory, is_global) => {
             let name = format!("s{}", world.state.version());
             let mut spec = spec(&name, replicas);
@@ -93,22 +93,22 @@ fn happen(world: &mut World, happening: Event) {
             let Some(id) = nth_service(world, index) else { return };
             world.apply(vec![Command::RemoveService { id }]);
         }
-        Event::Lose(node) => world.lose(node),
-        Event::Hear(node) => world.record_heartbeat(node),
-        Event::Leave(node) => world.leave(node),
-        Event::Availability(node, which) => world.change_node(node, |spec| {
-            spec.availability = match which {
+        Event::FailNode(node) => world.fail_node(node),
+        Event::Heartbeat(node) => world.record_heartbeat(node),
+        Event::AnnounceShutdown(node) => world.announce_shutdown(node),
+        Event::Availability(node, choice) => world.change_node(node, |spec| {
+            spec.availability = match choice {
                 0 => Availability::Active,
                 1 => Availability::Pause,
                 _ => Availability::Drain,
             };
         }),
-        Event::Label(node, has) => {
-            world.label(node, "ssd", if has { "true" } else { "false" });
+        Event::Label(node, has_label) => {
+            world.label(node, "ssd", if has_label { "true" } else { "false" });
         }
-        Event::End(index, how) => {
+        Event::TaskExit(index, outcome) => {
             let Some(task) = world.state.tasks().values().nth(index % 50).cloned() else { return };
-            let state = match how {
+            let state = match outcome {
                 0 => TaskState::Complete,
                 1 => TaskState::Failed,
                 2 => TaskState::Rejected,
@@ -118,18 +118,18 @@ fn happen(world: &mut World, happening: Event) {
             let reports = vec![TaskReport { id: task.id, status: status(state, world.now) }];
             world.apply(vec![Command::ReportTasks { node, reports }]);
         }
-        Event::Work => {
-            world.work();
+        Event::RunAgents => {
+            world.run_agents();
         }
-        Event::Pass(millis) => world.pass(Duration::from_millis(millis)),
+        Event::AdvanceClock(millis) => world.advance_clock(Duration::from_millis(millis)),
     }
 }
 
 fn assert_fits(world: &World) {
     for node in world.state.nodes().values() {
         let reserved = world.state.reserved_on(node.id);
-        let has = node.description.resources;
-        assert!(reserved.memory_bytes <= has.memory_bytes, "{} is over-full", node.id);
+        let capacity = node.description.resources;
+        assert!(reserved.memory_bytes <= capacity.memory_bytes, "{} is over-full", node.id);
     }
 }
 
@@ -138,11 +138,11 @@ proptest! {
 
     #[test]
     fn plans_converge_and_are_accepted_after_any_events(
-        happenings in prop::collection::vec(happening(), 1..60)
+        events in prop::collection::vec(any_event(), 1..60)
     ) {
         let mut world = World::new(5);
-        for happening in happenings {
-            happen(&mut world, happening);
+        for event in events {
+            handle_event(&mut world, event);
             // Panics if a command is rejected, or if planning does not converge.
             world.settle();
             assert_fits(&world);
@@ -151,27 +151,27 @@ proptest! {
 
     #[test]
     fn incremental_plans_match_fresh_ones_despite_skipped_states_and_plans(
-        happenings in prop::collection::vec((happening(), 0u8..4), 1..60)
+        events in prop::collection::vec((any_event(), 0u8..4), 1..60)
     ) {
-        let (mut world, mut kept) = (World::new(5), Planner::default());
-        for (happening, then) in happenings {
-            happen(&mut world, happening);
-            if then & 1 != 0 {
+        let (mut world, mut incremental) = (World::new(5), Planner::default());
+        for (event, flags) in events {
+            handle_event(&mut world, event);
+            if flags & 1 != 0 {
                 world.settle();
             }
-            if then & 2 != 0 {
-                assert_eq!(kept.plan(&world.state, &world.heard, world.now), world.plan());
+            if flags & 2 != 0 {
+                assert_eq!(incremental.plan(&world.state, &world.sessions, world.now), world.plan());
             }
         }
     }
 
     #[test]
     fn a_healed_cluster_converges_to_the_desired_state(
-        happenings in prop::collection::vec(happening(), 1..60)
+        events in prop::collection::vec(any_event(), 1..60)
     ) {
         let mut world = World::new(5);
-        for happening in happenings {
-            happen(&mut world, happening);
+        for event in events {
+            handle_event(&mut world, event);
             world.settle();
         }
         for node in 1..=5 {
@@ -183,29 +183,29 @@ proptest! {
         let (end, mut step) = (world.now + Duration::from_secs(400), Duration::ZERO);
         while world.now < end {
             let before = world.state.clone();
-            world.pass(step + Duration::from_millis(500));
-            world.live();
+            world.advance_clock(step + Duration::from_millis(500));
+            world.converge();
             let is_same = world.state.tasks() == before.tasks();
             step = if is_same { step + Duration::from_millis(250) } else { Duration::ZERO };
         }
         let services: Vec<_> = world.state.services().values().cloned().collect();
         for service in services {
             let claims = world.claims(service.id);
-            let wanted = match service.spec.mode {
+            let desired = match service.spec.mode {
                 ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap(),
                 ServiceMode::Global | ServiceMode::GlobalJob => 5,
                 ServiceMode::ReplicatedJob { completions, concurrent } => {
                     usize::try_from(completions.min(concurrent)).unwrap()
                 }
             };
-            assert_eq!(claims.len(), wanted, "{}", service.spec.name);
+            assert_eq!(claims.len(), desired, "{}", service.spec.name);
             for task in &claims {
                 let is_waiting = task.node.is_none() && !task.status.error.is_empty();
                 let is_running = task.status.state == TaskState::Running;
                 assert!(is_running || is_waiting, "{task:?}");
             }
         }
-        world.pass(Duration::from_secs(1));
+        world.advance_clock(Duration::from_secs(1));
         let plan = world.plan();
         assert!(plan.is_empty(), "{plan:?}");
     }
@@ -234,7 +234,7 @@ fn the_task_limit_stops_planning_with_a_reason() {
     }
     let mut planner = Planner::default();
     let reasons = loop {
-        let Plan { commands, reasons, .. } = planner.plan(&world.state, &world.heard, world.now);
+        let Plan { commands, reasons, .. } = planner.plan(&world.state, &world.sessions, world.now);
         if commands.is_empty() {
             break reasons;
         }
@@ -248,24 +248,24 @@ fn the_task_limit_stops_planning_with_a_reason() {
 fn the_same_arguments_give_the_same_plan() {
     let mut world = World::new(3);
     let service = world.create(spec("web", 6));
-    world.live();
-    world.lose(2);
+    world.converge();
+    world.fail_node(2);
     world.scale(service, 9);
     assert_eq!(world.plan(), world.plan());
     assert!(!world.plan().is_empty());
-    assert_eq!(world.heard.leader, id(1));
+    assert_eq!(world.sessions.leader, id(1));
 }
 
 #[test]
 fn a_task_failure_replans_only_its_slot() {
     let mut world = World::new(3);
     let [web, _] = ["web", "other"].map(|name| world.create(spec(name, 30)));
-    world.live();
+    world.converge();
     let mut planner = Planner::default();
-    planner.plan(&world.state, &world.heard, world.now);
+    planner.plan(&world.state, &world.sessions, world.now);
     let failed = world.claims(web)[7].clone();
     world.report(&failed, TaskState::Failed);
-    planner.plan(&world.state, &world.heard, world.now);
-    let looked_at = planner.agenda.groups(&world.state).into_iter().flat_map(|group| group.tasks);
-    assert_eq!(Vec::from_iter(looked_at.map(|task| task.id)), [failed.id]);
+    planner.plan(&world.state, &world.sessions, world.now);
+    let visited = planner.dirty_set.groups(&world.state).into_iter().flat_map(|group| group.tasks);
+    assert_eq!(Vec::from_iter(visited.map(|task| task.id)), [failed.id]);
 }

@@ -7,8 +7,8 @@ use bramble_cluster::{ClusterState, DesiredState, Task, TaskCause, TaskState, Ti
 use crate::{
     node::is_plain_exit,
     orchestrator::restart,
-    timing::{GOOD_RUN, STABLE_RUN},
-    why::words::because,
+    timing::{BACKOFF_RESET_AFTER, STABLE_RUN},
+    why::text::cause_suffix,
 };
 
 /// The number of consecutive crashes that make a loop.
@@ -44,7 +44,7 @@ pub(crate) fn crash_loop(state: &ClusterState, now: Timestamp, task: &Task) -> O
     };
     let count = counter.max(crashes.len());
     let longest = crashes.iter().map(|it| run_time(it, it.status.since)).max().unwrap_or_default();
-    let recovery = GOOD_RUN.max(longest * 2);
+    let recovery = BACKOFF_RESET_AFTER.max(longest * 2);
     let has_recovered = !has_ended && run_time(task, now) >= recovery;
     if count < CRASHES_MIN || has_recovered {
         return None;
@@ -62,7 +62,7 @@ pub(crate) fn crash_loop(state: &ClusterState, now: Timestamp, task: &Task) -> O
 
 /// How a task ended, as the end of a sentence.
 pub(super) fn last_exit(task: &Task) -> String {
-    let error = because(&task.status.error);
+    let error = cause_suffix(&task.status.error);
     match task.status.exit_code {
         Some(code) if is_plain_exit(&task.status) => format!(", last exit code {code}"),
         Some(code) => format!(", last exit code {code}{error}"),
@@ -94,14 +94,14 @@ pub(crate) fn has_crashed(task: &Task) -> bool {
     match task.status.state {
         // Without an exit code, the container never started or was lost with its node.
         TaskState::Failed => task.status.exit_code.is_some() && run < STABLE_RUN,
-        TaskState::Complete => run < GOOD_RUN && !is_periodic(task),
+        TaskState::Complete => run < BACKOFF_RESET_AFTER && !is_periodic(task),
         _ => false,
     }
 }
 
 /// A long restart delay is a common way to run a short command repeatedly.
 fn is_periodic(task: &Task) -> bool {
-    task.spec.restart.delay.is_some_and(|delay| delay >= GOOD_RUN)
+    task.spec.restart.delay.is_some_and(|delay| delay >= BACKOFF_RESET_AFTER)
 }
 
 pub(crate) fn run_time(task: &Task, until: Timestamp) -> Duration {

@@ -12,21 +12,21 @@ fn running(change: impl FnOnce(&mut RestartPolicy)) -> (World, ServiceId) {
     let (mut world, mut web) = (World::new(1), spec("web", 1));
     change(&mut Arc::make_mut(&mut web.task).restart);
     let service = world.create(web);
-    world.live();
+    world.converge();
     (world, service)
 }
 
 /// Ends the current task after some seconds, and starts its replacement if there is one.
 fn exit(world: &mut World, service: ServiceId, seconds: u64, code: Option<i32>) {
-    world.pass(Duration::from_secs(seconds));
+    world.advance_clock(Duration::from_secs(seconds));
     let state = if code == Some(0) { TaskState::Complete } else { TaskState::Failed };
     let status = TaskStatus { exit_code: code, ..status(state, world.now) };
     let reports = vec![TaskReport { id: world.claims(service)[0].id, status }];
     world.apply(vec![Command::ReportTasks { node: id(1), reports }]);
     if let Some(at) = restart::next_at(&world.claims(service)[0]) {
-        world.pass(at.since(world.now));
+        world.advance_clock(at.since(world.now));
     }
-    world.live();
+    world.converge();
 }
 
 fn texts(world: &World) -> Vec<String> {
@@ -48,9 +48,9 @@ fn a_crash_loop_is_visible_after_each_restart_until_a_task_stays_up() {
             let is_bound = seconds == 60 && count > 3 && why.answer.contains("at least");
             assert!(count < 3 || is_bound || why.answer.ends_with(&exact), "{}", why.answer);
         }
-        world.pass(Duration::from_secs(seconds + 1));
+        world.advance_clock(Duration::from_secs(seconds + 1));
         assert_eq!(texts(&world).len(), 1);
-        world.pass(Duration::from_secs(seconds + 10));
+        world.advance_clock(Duration::from_secs(seconds + 10));
         assert!(texts(&world).is_empty());
     }
 }

@@ -2,7 +2,7 @@
 
 use bramble_cluster::{ClusterState, NodeId, NodeState, Replication, ReplicationPhase, Volume};
 
-use crate::why::words::because;
+use crate::why::text::cause_suffix;
 
 /// The current state of a replicated volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl Condition {
         if let Some(outage) = state.volume_outage(volume) {
             // The text before the colon names the volume.
             let cause = outage.split_once(": ").map_or(&*outage, |(_, cause)| cause);
-            return Some((Self::Unavailable, format!("is unavailable{}", because(cause))));
+            return Some((Self::Unavailable, format!("is unavailable{}", cause_suffix(cause))));
         }
         Some(if !replication.is_imported() {
             (Self::Converting, format!("is being converted to a replicated volume on {primary}"))
@@ -73,9 +73,10 @@ impl Condition {
             {
                 (Self::Syncing, format!("is syncing from {primary} to {}", copy.hostname))
             }
-            (_, gap) => {
-                (Self::Degraded, format!("has no redundancy{}", because(&gap.unwrap_or_default())))
-            }
+            (_, gap) => (
+                Self::Degraded,
+                format!("has no redundancy{}", cause_suffix(&gap.unwrap_or_default())),
+            ),
         }
     }
 }

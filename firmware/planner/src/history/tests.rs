@@ -2,30 +2,30 @@ use bramble_cluster::{ClusterSpec, Command, ServiceId, TaskState, Version};
 
 use crate::world::{World, spec};
 
-fn limited(limit: u32) -> (World, ServiceId) {
+fn with_limit(limit: u32) -> (World, ServiceId) {
     let mut world = World::new(1);
     world.apply(vec![Command::UpdateCluster {
         version: Version(0),
         spec: ClusterSpec { task_history_limit: limit, ..ClusterSpec::default() },
     }]);
     let service = world.create(spec("web", 2));
-    world.live();
+    world.converge();
     (world, service)
 }
 
-fn end_often(world: &mut World, service: ServiceId, times: usize) {
+fn fail_repeatedly(world: &mut World, service: ServiceId, times: usize) {
     for _ in 0..times {
         let task = world.claims(service)[0].clone();
         world.report(&task, TaskState::Failed);
-        world.pass(crate::timing::RESTART_MAX);
-        world.live();
+        world.advance_clock(crate::timing::RESTART_MAX);
+        world.converge();
     }
 }
 
 #[test]
 fn each_slot_keeps_its_newest_terminal_tasks() {
-    let (mut world, service) = limited(3);
-    end_often(&mut world, service, 6);
+    let (mut world, service) = with_limit(3);
+    fail_repeatedly(&mut world, service, 6);
     let slot = world.claims(service)[0].slot;
     let mut ended: Vec<_> = world
         .state
@@ -35,27 +35,27 @@ fn each_slot_keeps_its_newest_terminal_tasks() {
         .collect();
     assert_eq!(ended.len(), 3);
     let oldest = ended.iter().min().copied().unwrap();
-    end_often(&mut world, service, 1);
+    fail_repeatedly(&mut world, service, 1);
     ended = world.state.tasks_of(service).map(|task| task.created).collect();
     assert!(!ended.contains(&oldest), "the oldest is pruned first");
 }
 
 #[test]
 fn a_zero_limit_keeps_no_history() {
-    let (mut world, service) = limited(0);
-    end_often(&mut world, service, 2);
+    let (mut world, service) = with_limit(0);
+    fail_repeatedly(&mut world, service, 2);
     assert_eq!(world.state.tasks().len(), 2);
     world.change_task(service, |task| task.force_update = 1);
-    world.live();
+    world.converge();
     assert_eq!(world.state.tasks().len(), 2);
 }
 
 #[test]
 fn a_failing_rollout_is_detected_even_without_history() {
-    let (mut world, service) = limited(0);
+    let (mut world, service) = with_limit(0);
     world.change_task(service, |task| task.force_update = 1);
     world.settle();
-    world.work();
+    world.run_agents();
     world.settle();
     let fresh = world
         .claims(service)
@@ -63,7 +63,7 @@ fn a_failing_rollout_is_detected_even_without_history() {
         .find(|task| task.status.state == TaskState::Assigned)
         .unwrap();
     world.report(&fresh, TaskState::Rejected);
-    world.live_for(std::time::Duration::from_secs(2));
+    world.run_for(std::time::Duration::from_secs(2));
     let status = world.state.service(service).unwrap().update_status.clone().unwrap();
     assert_eq!(status.state, bramble_cluster::UpdateState::Paused);
 }

@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 
 use super::port_owner;
-use crate::why::words::because;
+use crate::why::text::cause_suffix;
 
 /// The state of a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub fn route_state(state: &ClusterState, route: &Route) -> (RouteState, String) 
         let Some(task) = failed.max_by_key(|task| task.created) else {
             return (RouteState::Starting, "the proxy is not running yet".to_owned());
         };
-        let (cause, name) = (because(&task.status.error), &task.service_name);
+        let (cause, name) = (cause_suffix(&task.status.error), &task.service_name);
         let reason = format!("the proxy is not running{cause}; see `bramble why {name}`");
         return (RouteState::Unavailable, reason);
     }
@@ -101,8 +101,8 @@ pub fn problems(state: &ClusterState) -> Vec<String> {
         let name = &service.spec.name;
         match service.spec.routes(service.id) {
             Err(error) => problems.push(format!("service {name}: {error}")),
-            Ok(wanted) => {
-                for Route { host, .. } in wanted.iter().filter(|it| !routes.contains(it)) {
+            Ok(desired) => {
+                for Route { host, .. } in desired.iter().filter(|it| !routes.contains(it)) {
                     problems.push(format!(
                         "service {name}: host name {host} is routed to an older service: remove \
                          it from one of their labels"

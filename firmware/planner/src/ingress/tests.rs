@@ -29,7 +29,7 @@ fn converge(world: &mut World) -> usize {
     for count in 0..5 {
         let content = format!("{:?}", upstreams(&world.state)).into_bytes();
         let Some(command) = next_command(&world.state, || content.into()) else {
-            world.live();
+            world.converge();
             return count;
         };
         world.apply(vec![command]);
@@ -71,7 +71,7 @@ fn the_same_proxy_tasks_run_from_the_first_route_to_the_last() {
     let wiki = world.create(routed("wiki"));
     assert_eq!(converge(&mut world), 1);
     world.scale(photos, 0);
-    world.live();
+    world.converge();
     assert_eq!((converge(&mut world), first_state(&world)), (0, RouteState::Stopped));
     assert_eq!(tasks(&world, PROXY_SERVICE), proxies);
     world.apply([photos, wiki].map(|id| Command::RemoveService { id }).into());
@@ -98,7 +98,7 @@ fn the_proxy_yields_a_port_and_can_move_to_another() {
         let photos = world.create(routed("photos"));
         converge(&mut world);
         let traefik = world.create(publishing("traefik", 80, mode));
-        world.live();
+        world.converge();
         converge(&mut world);
         assert!(world.state.runs(&world.alive(traefik)[0]));
         assert_eq!(first_state(&world), RouteState::Blocked);

@@ -8,11 +8,11 @@ use crate::{
 };
 
 /// `pi-1` has just replaced `pi-2` as leader and has no heartbeats from other nodes.
-fn deposed(nodes: u128) -> World {
+fn after_leader_change(nodes: u128) -> World {
     let mut world = World::new(nodes);
-    world.heard.leading_since = world.now;
-    world.heard.former_leader = Some(id(2));
-    world.heard.contacts.clear();
+    world.sessions.leading_since = world.now;
+    world.sessions.former_leader = Some(id(2));
+    world.sessions.contacts.clear();
     world.record_heartbeat(1);
     world
 }
@@ -26,13 +26,13 @@ fn step_to(world: &mut World, instant: Timestamp) {
 #[test]
 fn a_node_is_down_exactly_at_the_heartbeat_timeout() {
     let mut world = World::new(2);
-    let last_heard = world.now;
-    world.heard.contacts.get_mut(&id(2)).unwrap().is_connected = false;
-    world.pass(DOWN_AFTER - Duration::from_millis(1));
+    let last_heartbeat = world.now;
+    world.sessions.contacts.get_mut(&id(2)).unwrap().is_connected = false;
+    world.advance_clock(DOWN_AFTER - Duration::from_millis(1));
     let plan = world.plan();
     assert!(plan.is_empty());
-    assert_eq!(plan.wake_at, Some(last_heard + DOWN_AFTER), "a wake-up is scheduled");
-    world.pass(Duration::from_millis(1));
+    assert_eq!(plan.wake_at, Some(last_heartbeat + DOWN_AFTER), "a wake-up is scheduled");
+    world.advance_clock(Duration::from_millis(1));
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Down);
     let message = &world.state.node(id(2)).unwrap().status.message;
@@ -42,7 +42,7 @@ fn a_node_is_down_exactly_at_the_heartbeat_timeout() {
 #[test]
 fn a_heartbeat_makes_a_node_ready_again() {
     let mut world = World::new(2);
-    world.lose(2);
+    world.fail_node(2);
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Down);
     world.record_heartbeat(2);
@@ -54,14 +54,14 @@ fn a_heartbeat_makes_a_node_ready_again() {
 #[test]
 fn a_lost_session_alone_does_not_mark_a_node_down() {
     let mut world = World::new(2);
-    world.heard.contacts.get_mut(&id(2)).unwrap().is_connected = false;
-    world.pass(HEARTBEAT);
+    world.sessions.contacts.get_mut(&id(2)).unwrap().is_connected = false;
+    world.advance_clock(HEARTBEAT);
     assert!(world.plan().is_empty());
 }
 
 #[test]
 fn a_new_leader_suspects_the_former_leaders_node_first() {
-    let mut world = deposed(3);
+    let mut world = after_leader_change(3);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER - Duration::from_millis(1));
     assert_eq!(world.node_state(2), NodeState::Ready);
@@ -76,20 +76,20 @@ fn a_new_leader_suspects_the_former_leaders_node_first() {
 
 #[test]
 fn the_former_leaders_node_is_not_suspected_once_it_made_contact() {
-    let mut world = deposed(3);
+    let mut world = after_leader_change(3);
     world.now = world.now + HEARTBEAT;
     world.record_heartbeat(2);
-    let start = world.heard.leading_since;
+    let start = world.sessions.leading_since;
     step_to(&mut world, start + SUSPECT_AFTER + HEARTBEAT);
     assert_eq!(world.node_state(2), NodeState::Ready);
 }
 
 #[test]
 fn heartbeats_from_an_earlier_term_are_ignored() {
-    let mut world = deposed(2);
+    let mut world = after_leader_change(2);
     world.record_heartbeat(2);
-    world.heard.contacts.get_mut(&id(2)).unwrap().last_contact =
-        world.heard.leading_since - Duration::from_millis(1);
+    world.sessions.contacts.get_mut(&id(2)).unwrap().last_contact =
+        world.sessions.leading_since - Duration::from_millis(1);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER);
     assert_eq!(world.node_state(2), NodeState::Down);
@@ -99,7 +99,7 @@ fn heartbeats_from_an_earlier_term_are_ignored() {
 fn a_node_without_a_session_yet_is_not_marked_down() {
     let mut world = World::new(1);
     world.apply(vec![bramble_cluster::Command::AdmitNode(Box::new(crate::world::admission(2)))]);
-    world.pass(LEADER_GRACE * 10);
+    world.advance_clock(LEADER_GRACE * 10);
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Unknown);
 }
@@ -107,7 +107,7 @@ fn a_node_without_a_session_yet_is_not_marked_down() {
 #[test]
 fn the_leader_never_marks_its_own_node_down() {
     let mut world = World::new(2);
-    world.lose(1);
+    world.fail_node(1);
     world.settle();
     assert_eq!(world.node_state(1), NodeState::Ready);
 }
@@ -123,13 +123,13 @@ fn exclusive_tasks_wait_until_a_suspected_node_has_stopped_them() {
         std::sync::Arc::new(task)
     };
     let service = world.create(once);
-    world.live();
+    world.converge();
     world.change_task(service, |task| task.placement.constraints.clear());
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [0, 1]);
-    world.heard.leading_since = world.now;
-    world.heard.former_leader = Some(id(2));
-    world.heard.contacts.clear();
+    world.sessions.leading_since = world.now;
+    world.sessions.former_leader = Some(id(2));
+    world.sessions.contacts.clear();
     world.record_heartbeat(1);
     let start = world.now;
     step_to(&mut world, start + SUSPECT_AFTER);
@@ -161,10 +161,10 @@ fn the_heartbeat_period_extends_every_timeout_and_shortens_none() {
     let [short, long] = [1, 5_000].map(Duration::from_millis);
     for (mut world, node, period, timeout) in [
         (World::new(3), 2, long, long * 3),
-        (deposed(3), 2, long, long * 3),
-        (deposed(3), 3, long, long * 3),
+        (after_leader_change(3), 2, long, long * 3),
+        (after_leader_change(3), 3, long, long * 3),
         (World::new(3), 2, short, DOWN_AFTER),
-        (deposed(3), 3, short, LEADER_GRACE),
+        (after_leader_change(3), 3, short, LEADER_GRACE),
     ] {
         set_heartbeat(&mut world, period);
         let deadline = world.now + timeout;
@@ -183,10 +183,10 @@ fn the_heartbeat_period_extends_every_timeout_and_shortens_none() {
 fn a_rehearsal_outlasts_the_heartbeat_period() {
     let mut world = World::new(3);
     world.create(spec("web", 3));
-    world.live();
+    world.converge();
     set_heartbeat(&mut world, Duration::from_secs(30));
     let lost = [id(2)].into();
     let rehearsal =
-        crate::rehearsal::rehearse(&world.state, &world.heard.voters, id(1), world.now, &lost);
+        crate::rehearsal::rehearse(&world.state, &world.sessions.voters, id(1), world.now, &lost);
     assert_eq!(rehearsal.moves.len(), 1);
 }

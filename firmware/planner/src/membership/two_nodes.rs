@@ -30,11 +30,11 @@ fn join(world: &mut World, number: u128, is_witness: bool) {
 
 #[test]
 fn a_sole_voter_has_one_standby() {
-    let chosen = |world: &World| standby(&world.state, &world.heard.voters, &ids(&[2]));
+    let chosen = |world: &World| standby(&world.state, &world.sessions.voters, &ids(&[2]));
     let mut world = World::new(1);
     join(&mut world, 2, false);
     assert_eq!(chosen(&world), Some(id(2)));
-    world.lose(2);
+    world.fail_node(2);
     world.settle();
     assert_eq!(chosen(&world), Some(id(2)), "it keeps its copy while it is down");
     join(&mut world, 3, false);
@@ -69,7 +69,7 @@ fn at_most_one_witness_votes_and_only_where_it_helps() {
         let mut world = World::new(nodes);
         join(&mut world, 8, true);
         join(&mut world, 9, true);
-        assert_eq!(world.heard.voters, voters);
+        assert_eq!(world.sessions.voters, voters);
     }
 }
 
@@ -77,15 +77,15 @@ fn at_most_one_witness_votes_and_only_where_it_helps() {
 fn a_witness_is_replaced_and_never_votes_alone() {
     let mut world = World::new(2);
     join(&mut world, 8, true);
-    world.lose(8);
+    world.fail_node(8);
     join(&mut world, 9, true);
-    assert_eq!(world.heard.voters, ids(&[1, 2, 9]));
-    world.lose(1);
-    world.heard.leader = id(9);
+    assert_eq!(world.sessions.voters, ids(&[1, 2, 9]));
+    world.fail_node(1);
+    world.sessions.leader = id(9);
     world.settle();
-    world.pass(2 * DEAD_AFTER);
+    world.advance_clock(2 * DEAD_AFTER);
     world.settle();
-    assert_eq!(world.heard.voters, ids(&[1, 2, 9]));
+    assert_eq!(world.sessions.voters, ids(&[1, 2, 9]));
     world.apply(vec![Command::RemoveNode { id: id(1), is_forced: true }]);
     assert_eq!(world.plan().voters, Some(ids(&[2])));
 }
@@ -96,7 +96,7 @@ fn a_witness_gets_no_work_and_cannot_be_given_any() {
     join(&mut world, 9, true);
     world.create(spec("web", 6));
     world.create(ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) });
-    world.live();
+    world.converge();
     assert_eq!((world.state.tasks().len(), world.state.tasks_on(id(9)).count()), (8, 0));
     let map = network_map(&world.state, 1);
     assert!(map.members.contains_key(&id(9)) && !map.nodes.contains_key(&id(9)));

@@ -148,10 +148,10 @@ pub struct Reported {
 impl ObservedTask {
     /// Whether a failing health check is only reported. Killing a database while it initializes or
     /// migrates can leave its files half written.
-    pub(super) fn may_stay_unhealthy(&self, order: &AssignedTask) -> bool {
+    pub(super) fn may_stay_unhealthy(&self, assigned: &AssignedTask) -> bool {
         // An assignment is not sent again for a new status, so the session's own report counts too.
         let reported = self.reported.map(|reported| reported.state).unwrap_or_default();
-        order.allows_slow_start && reported.max(order.status.state) < TaskState::Running
+        assigned.allows_slow_start && reported.max(assigned.status.state) < TaskState::Running
     }
 }
 

@@ -4,15 +4,15 @@ use bramble_cluster::{
     AssignedTask, DesiredState, StatusReason, TaskReport, TaskState, TaskStatus, Timestamp,
 };
 
-use super::{Health, ObservedTask, Phase, Planning, REPORT_RETRY_DELAY, StopReason};
-use crate::why::words::because;
+use super::{Health, ObservedTask, Phase, PlanBuilder, REPORT_RETRY_DELAY, StopReason};
+use crate::why::text::cause_suffix;
 
-impl Planning<'_> {
+impl PlanBuilder<'_> {
     /// Plans an assigned task's report or its retry.
-    pub(super) fn report(&mut self, order: &AssignedTask, task: &ObservedTask) {
-        let Some(status) = status(order, task, self.now) else { return };
+    pub(super) fn report(&mut self, assigned: &AssignedTask, task: &ObservedTask) {
+        let Some(status) = status(assigned, task, self.now) else { return };
         let progress = (status.state, status.is_slow_start());
-        if progress <= (order.status.state, order.status.is_slow_start()) {
+        if progress <= (assigned.status.state, assigned.status.is_slow_start()) {
             return;
         }
         let reported = task.reported.filter(|sent| (sent.state, sent.is_slow_start) == progress);
@@ -22,14 +22,14 @@ impl Planning<'_> {
         if is_due {
             // Retry unless the report is acknowledged by then.
             self.wake_at(self.now + REPORT_RETRY_DELAY);
-            self.plan.reports.push(TaskReport { id: order.id, status });
+            self.plan.reports.push(TaskReport { id: assigned.id, status });
         }
     }
 }
 
 /// A task's locally observed status; `None` if there is nothing to report.
-fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<TaskStatus> {
-    if order.status.state.is_terminal() {
+fn status(assigned: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<TaskStatus> {
+    if assigned.status.state.is_terminal() {
         return None;
     }
     let plain = |state, since, message: &str| TaskStatus {
@@ -39,10 +39,10 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
         ..TaskStatus::default()
     };
     Some(match &task.phase {
-        Phase::Nothing if order.desired != DesiredState::Running => {
+        Phase::Nothing if assigned.desired != DesiredState::Running => {
             plain(TaskState::Shutdown, now, "stopped before it started")
         }
-        Phase::Nothing if order.status.state >= TaskState::Starting => {
+        Phase::Nothing if assigned.status.state >= TaskState::Starting => {
             let error = "its container was lost when the node restarted".into();
             TaskStatus { error, ..plain(TaskState::Shutdown, now, "lost") }
         }
@@ -64,28 +64,28 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
                 Health::Untested => plain(TaskState::Running, *started_at, "started"),
                 // Later timers count from when it became healthy.
                 Health::Healthy => plain(TaskState::Running, now, "started"),
-                Health::Unhealthy { output } if task.may_stay_unhealthy(order) => {
+                Health::Unhealthy { output } if task.may_stay_unhealthy(assigned) => {
                     let error = format!(
                         "still running, but its health check has never passed{}",
-                        because(output.trim())
+                        cause_suffix(output.trim())
                     );
                     TaskStatus { error: error.into(), ..waiting() }
                 }
                 // It has been reported as running, and is about to be stopped.
-                Health::Unhealthy { .. } if order.allows_slow_start => return None,
+                Health::Unhealthy { .. } if assigned.allows_slow_start => return None,
                 Health::Starting | Health::Unhealthy { .. } => waiting(),
             };
             TaskStatus { pid: Some(*pid), ..running }
         }
         Phase::Ended { exit_code, is_out_of_memory, at, stopped_for } => {
             let is_unhealthy = *stopped_for == Some(StopReason::Unhealthy);
-            let is_ordered = order.desired != DesiredState::Running;
+            let is_stop_requested = assigned.desired != DesiredState::Running;
             let (state, message, error) = match &task.health {
                 Health::Unhealthy { output } if is_unhealthy => {
                     let error = format!("unhealthy container: {}", output.trim());
                     (TaskState::Failed, "failed", error)
                 }
-                _ => ending(*exit_code, *is_out_of_memory, *stopped_for, is_ordered),
+                _ => exit_status(*exit_code, *is_out_of_memory, *stopped_for, is_stop_requested),
             };
             TaskStatus {
                 error: error.into(),
@@ -100,11 +100,11 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
 
 /// Maps a container's exit to a task state. A stop initiated by the node is not a failure, and the
 /// task is replaced regardless of its restart policy.
-fn ending(
+fn exit_status(
     exit_code: i32,
     is_out_of_memory: bool,
     stopped_for: Option<StopReason>,
-    is_ordered: bool,
+    is_stop_requested: bool,
 ) -> (TaskState, &'static str, String) {
     match stopped_for {
         Some(StopReason::CutOff) => {
@@ -115,7 +115,7 @@ fn ending(
             (TaskState::Failed, "failed", "unhealthy container".to_owned())
         }
         Some(StopReason::Ordered) => (TaskState::Shutdown, "shutdown", String::new()),
-        None if is_ordered => (TaskState::Shutdown, "shutdown", String::new()),
+        None if is_stop_requested => (TaskState::Shutdown, "shutdown", String::new()),
         None if exit_code == 0 => (TaskState::Complete, "finished", String::new()),
         None if is_out_of_memory => {
             let error = format!("task: out of memory, exit code {exit_code}");

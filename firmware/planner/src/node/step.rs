@@ -7,7 +7,7 @@ use bramble_cluster::{
 };
 
 use super::{
-    GRACE_PERIOD_DEFAULT, Health, KILL_RETRY_DELAY, NodeAction, ObservedTask, Phase, Planning,
+    GRACE_PERIOD_DEFAULT, Health, KILL_RETRY_DELAY, NodeAction, ObservedTask, Phase, PlanBuilder,
     StopReason,
 };
 use crate::timing::{CUT_OFF_AFTER, CUT_OFF_KILL_AFTER};
@@ -20,34 +20,39 @@ enum Goal {
     /// It keeps running if started, but does not start.
     Wait,
     /// It is stopped but kept for its log.
-    End,
+    Stop,
     /// It is removed.
-    Go,
+    Remove,
 }
 
-impl Planning<'_> {
+impl PlanBuilder<'_> {
     /// Plans the next step of a task, whether or not it is still assigned.
-    pub(super) fn step(&mut self, id: TaskId, order: Option<&AssignedTask>, task: &ObservedTask) {
-        let spec = order.map(|order| &*order.spec).or(task.spec.as_deref());
-        let goal = self.goal(order, task);
+    pub(super) fn step(
+        &mut self,
+        id: TaskId,
+        assigned: Option<&AssignedTask>,
+        task: &ObservedTask,
+    ) {
+        let spec = assigned.map(|assigned| &*assigned.spec).or(task.spec.as_deref());
+        let goal = self.goal(assigned, task);
         match &task.phase {
             Phase::Nothing if goal == Goal::Run => self.act(NodeAction::Prepare(id)),
             Phase::Prepared { .. } if goal == Goal::Run => self.act(NodeAction::Start(id)),
-            Phase::Preparing { .. } | Phase::Prepared { .. } if goal >= Goal::End => {
+            Phase::Preparing { .. } | Phase::Prepared { .. } if goal >= Goal::Stop => {
                 self.act(NodeAction::Remove(id));
             }
             Phase::Refused { .. } | Phase::Failed { .. } | Phase::Ended { .. }
-                if goal == Goal::Go =>
+                if goal == Goal::Remove =>
             {
                 self.act(NodeAction::Remove(id));
             }
-            Phase::Running { .. } if goal >= Goal::End => {
+            Phase::Running { .. } if goal >= Goal::Stop => {
                 self.act(signal(id, spec, StopReason::Ordered));
             }
             Phase::Running { .. }
                 if goal == Goal::Run
                     && matches!(task.health, Health::Unhealthy { .. })
-                    && !order.is_some_and(|order| task.may_stay_unhealthy(order)) =>
+                    && !assigned.is_some_and(|assigned| task.may_stay_unhealthy(assigned)) =>
             {
                 self.act(signal(id, spec, StopReason::Unhealthy));
             }
@@ -55,21 +60,21 @@ impl Planning<'_> {
         }
     }
 
-    fn goal(&self, order: Option<&AssignedTask>, task: &ObservedTask) -> Goal {
-        let Some(order) = order else {
+    fn goal(&self, assigned: Option<&AssignedTask>, task: &ObservedTask) -> Goal {
+        let Some(assigned) = assigned else {
             // The assignment may come from a deposed leader, which a restarted daemon cannot
             // detect.
-            return if self.is_cut_off() { Goal::Wait } else { Goal::Go };
+            return if self.is_cut_off() { Goal::Wait } else { Goal::Remove };
         };
         // A task that the cluster considers terminal may have been replaced. One that started and
         // has no container was lost, and a task runs only once.
-        let has_ended = order.status.state.is_terminal();
-        let is_lost = order.status.state >= TaskState::Starting && task.phase == Phase::Nothing;
-        if order.desired != DesiredState::Running || has_ended || is_lost {
-            Goal::End
-        } else if order.is_withheld
+        let has_ended = assigned.status.state.is_terminal();
+        let is_lost = assigned.status.state >= TaskState::Starting && task.phase == Phase::Nothing;
+        if assigned.desired != DesiredState::Running || has_ended || is_lost {
+            Goal::Stop
+        } else if assigned.is_withheld
             || self.is_cut_off()
-            || (self.has_stray_writer && order.spec.writes_data())
+            || (self.has_stray_writer && assigned.spec.writes_data())
         {
             Goal::Wait
         } else {
@@ -80,12 +85,12 @@ impl Planning<'_> {
     /// Plans the steps that need no leader: completing a stop, and stopping `on_partition: stop`
     /// tasks during a partition.
     pub(super) fn stop_if_cut_off(&mut self, id: TaskId, spec: Option<&TaskSpec>, phase: &Phase) {
-        let is_bound = spec.is_some_and(|spec| spec.on_partition == OnPartition::Stop);
+        let is_exclusive = spec.is_some_and(|spec| spec.on_partition == OnPartition::Stop);
         match phase {
-            Phase::Running { .. } if is_bound && self.is_reached(self.cut_off_at()) => {
+            Phase::Running { .. } if is_exclusive && self.is_reached(self.cut_off_at()) => {
                 self.act(signal(id, spec, StopReason::CutOff));
             }
-            Phase::Starting { since } if is_bound && self.is_reached(self.kill_at(*since)) => {
+            Phase::Starting { since } if is_exclusive && self.is_reached(self.kill_at(*since)) => {
                 self.act(NodeAction::Kill { id, reason: StopReason::CutOff });
             }
             Phase::Stopping { signalled_at, killed_at, reason, .. } => {
@@ -93,7 +98,7 @@ impl Planning<'_> {
                     Some(killed_at) => *killed_at + KILL_RETRY_DELAY,
                     None => *signalled_at + grace_period(spec),
                 };
-                if is_bound && killed_at.is_none() {
+                if is_exclusive && killed_at.is_none() {
                     deadline = deadline.min(self.kill_at(*signalled_at));
                 }
                 if self.is_reached(deadline) {
@@ -114,12 +119,12 @@ impl Planning<'_> {
     }
 
     /// When at-most-once tasks are killed, unless the node is confirmed again first.
-    fn kill_at(&self, begun_at: Timestamp) -> Timestamp {
+    fn kill_at(&self, started_at: Timestamp) -> Timestamp {
         const TIMEOUT: Duration =
             CUT_OFF_KILL_AFTER.checked_sub(CUT_OFF_AFTER).expect("the kill comes after the signal");
         match self.observed.confirmed_at {
             Some(confirmed_at) => confirmed_at + CUT_OFF_KILL_AFTER,
-            None => begun_at + TIMEOUT,
+            None => started_at + TIMEOUT,
         }
     }
 }

@@ -30,7 +30,7 @@ fn spec(on_partition: OnPartition) -> Arc<TaskSpec> {
     Arc::new(TaskSpec { container, on_partition, ..TaskSpec::default() })
 }
 
-fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask {
+fn assigned_task(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask {
     AssignedTask {
         id: id(number),
         service: ServiceId::from_random(1),
@@ -70,16 +70,16 @@ fn observed(phase: Phase) -> Observed {
     Observed { tasks: BTreeMap::from([(id(1), task)]), confirmed_at: Some(NOW) }
 }
 
-fn bound(mut observed: Observed, confirmed_at: Option<Timestamp>) -> Observed {
+fn exclusive(mut observed: Observed, confirmed_at: Option<Timestamp>) -> Observed {
     for task in observed.tasks.values_mut() {
         task.spec = Some(spec(OnPartition::Stop));
     }
     Observed { confirmed_at, ..observed }
 }
 
-fn bound_order(state: TaskState) -> AssignedTask {
+fn exclusive_task(state: TaskState) -> AssignedTask {
     let spec = spec(OnPartition::Stop);
-    AssignedTask { spec, ..order(1, DesiredState::Running, state) }
+    AssignedTask { spec, ..assigned_task(1, DesiredState::Running, state) }
 }
 
 fn running() -> Phase {
@@ -103,8 +103,8 @@ fn kill(reason: StopReason) -> NodeAction {
     NodeAction::Kill { id: id(1), reason }
 }
 
-fn actions(order: Option<AssignedTask>, phase: Phase) -> Vec<NodeAction> {
-    plan_node(&assignment(order.into_iter().collect()), &observed(phase), NOW).actions
+fn actions(assigned: Option<AssignedTask>, phase: Phase) -> Vec<NodeAction> {
+    plan_node(&assignment(assigned.into_iter().collect()), &observed(phase), NOW).actions
 }
 
 fn all_phases() -> Vec<Phase> {
@@ -125,7 +125,8 @@ fn all_phases() -> Vec<Phase> {
 
 #[test]
 fn an_assigned_task_is_prepared_and_started_once() {
-    let plan = |phase| actions(Some(order(1, DesiredState::Running, TaskState::Assigned)), phase);
+    let plan =
+        |phase| actions(Some(assigned_task(1, DesiredState::Running, TaskState::Assigned)), phase);
     assert_eq!(plan(Phase::Nothing), [NodeAction::Prepare(id(1))]);
     assert_eq!(plan(Phase::Prepared { since: NOW }), [NodeAction::Start(id(1))]);
     for phase in all_phases() {
@@ -138,7 +139,7 @@ fn an_assigned_task_is_prepared_and_started_once() {
 #[test]
 fn a_shut_down_task_stops_and_keeps_its_container() {
     for desired in [DesiredState::Shutdown, DesiredState::Remove] {
-        let plan = |phase| actions(Some(order(1, desired, TaskState::Running)), phase);
+        let plan = |phase| actions(Some(assigned_task(1, desired, TaskState::Running)), phase);
         assert_eq!(plan(Phase::Preparing { since: NOW }), [NodeAction::Remove(id(1))]);
         assert_eq!(plan(Phase::Prepared { since: NOW }), [NodeAction::Remove(id(1))]);
         assert_eq!(plan(running()), [signal(StopReason::Ordered)]);
@@ -171,7 +172,7 @@ fn nothing_is_touched_before_the_first_assignment() {
 
 #[test]
 fn sigkill_follows_the_grace_period_and_is_retried() {
-    let assignment = assignment(vec![order(1, DesiredState::Shutdown, TaskState::Running)]);
+    let assignment = assignment(vec![assigned_task(1, DesiredState::Shutdown, TaskState::Running)]);
     let plan = |killed_at, now| plan_node(&assignment, &observed(stopping(killed_at)), now);
 
     let grace = NOW + Duration::from_secs(5);
@@ -179,10 +180,10 @@ fn sigkill_follows_the_grace_period_and_is_retried() {
     assert_eq!(plan(None, grace - millis(1)).actions, []);
     assert_eq!(plan(None, grace).actions, [kill(StopReason::Ordered)]);
 
-    let again = grace + KILL_RETRY_DELAY;
+    let retry_at = grace + KILL_RETRY_DELAY;
     assert_eq!(plan(Some(grace), grace).actions, []);
-    assert_eq!(plan(Some(grace), grace).wake_at, Some(again));
-    assert_eq!(plan(Some(grace), again).actions, [kill(StopReason::Ordered)]);
+    assert_eq!(plan(Some(grace), grace).wake_at, Some(retry_at));
+    assert_eq!(plan(Some(grace), retry_at).actions, [kill(StopReason::Ordered)]);
 }
 
 #[test]
@@ -196,11 +197,11 @@ fn a_container_with_no_specification_left_has_the_default_grace_period() {
 #[test]
 fn a_task_that_the_cluster_counts_as_ended_must_not_run() {
     for state in [TaskState::Complete, TaskState::Failed, TaskState::Orphaned] {
-        let order = order(1, DesiredState::Running, state);
-        assert_eq!(actions(Some(order.clone()), running()), [signal(StopReason::Ordered)]);
-        assert_eq!(actions(Some(order.clone()), Phase::Nothing), []);
+        let assigned = assigned_task(1, DesiredState::Running, state);
+        assert_eq!(actions(Some(assigned.clone()), running()), [signal(StopReason::Ordered)]);
+        assert_eq!(actions(Some(assigned.clone()), Phase::Nothing), []);
         for phase in all_phases() {
-            let plan = plan_node(&assignment(vec![order.clone()]), &observed(phase), NOW);
+            let plan = plan_node(&assignment(vec![assigned.clone()]), &observed(phase), NOW);
             assert_eq!(plan.reports, []);
         }
     }
@@ -209,7 +210,7 @@ fn a_task_that_the_cluster_counts_as_ended_must_not_run() {
 #[test]
 fn a_container_lost_in_a_power_cut_does_not_run_again() {
     for state in [TaskState::Starting, TaskState::Running] {
-        let assignment = assignment(vec![order(1, DesiredState::Running, state)]);
+        let assignment = assignment(vec![assigned_task(1, DesiredState::Running, state)]);
         let plan = plan_node(&assignment, &observed(Phase::Nothing), NOW);
         assert_eq!(plan.actions, []);
         assert_eq!(plan.reports[0].status.state, TaskState::Shutdown);
@@ -219,14 +220,14 @@ fn a_container_lost_in_a_power_cut_does_not_run_again() {
 
 #[test]
 fn an_interrupted_preparation_begins_again() {
-    let order = order(1, DesiredState::Running, TaskState::Preparing);
-    assert_eq!(actions(Some(order), Phase::Nothing), [NodeAction::Prepare(id(1))]);
+    let assigned = assigned_task(1, DesiredState::Running, TaskState::Preparing);
+    assert_eq!(actions(Some(assigned), Phase::Nothing), [NodeAction::Prepare(id(1))]);
 }
 
 #[test]
 fn exits_map_to_task_states() {
     let report = |phase, desired| {
-        let assignment = assignment(vec![order(1, desired, TaskState::Running)]);
+        let assignment = assignment(vec![assigned_task(1, desired, TaskState::Running)]);
         let mut plan = plan_node(&assignment, &observed(phase), NOW);
         plan.reports.pop().expect("an exit is reported").status
     };
@@ -254,7 +255,8 @@ fn exits_map_to_task_states() {
 
 #[test]
 fn a_task_that_cannot_be_prepared_is_rejected() {
-    let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Preparing)]);
+    let assignment =
+        assignment(vec![assigned_task(1, DesiredState::Running, TaskState::Preparing)]);
     let refused = Phase::Refused { error: "no such image".into(), at: NOW };
     let report = plan_node(&assignment, &observed(refused), NOW).reports.remove(0);
     assert_eq!(
@@ -266,7 +268,7 @@ fn a_task_that_cannot_be_prepared_is_rejected() {
 #[test]
 fn already_recorded_states_are_not_reported() {
     for state in [TaskState::Running, TaskState::Complete] {
-        let assignment = assignment(vec![order(1, DesiredState::Running, state)]);
+        let assignment = assignment(vec![assigned_task(1, DesiredState::Running, state)]);
         for phase in [Phase::Preparing { since: NOW }, Phase::Starting { since: NOW }, running()] {
             assert_eq!(plan_node(&assignment, &observed(phase), NOW).reports, []);
         }
@@ -275,7 +277,7 @@ fn already_recorded_states_are_not_reported() {
 
 #[test]
 fn a_report_is_repeated_until_it_is_acknowledged() {
-    let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Starting)]);
+    let assignment = assignment(vec![assigned_task(1, DesiredState::Running, TaskState::Starting)]);
     let plan = |is_acknowledged, now| {
         let mut observed = observed(running());
         observed.confirmed_at = Some(now);
@@ -284,22 +286,22 @@ fn a_report_is_repeated_until_it_is_acknowledged() {
         observed.tasks.get_mut(&id(1)).expect("task 1").reported = Some(reported);
         plan_node(&assignment, &observed, now)
     };
-    let again = NOW + REPORT_RETRY_DELAY;
-    assert_eq!((plan(false, NOW).reports.len(), plan(false, NOW).wake_at), (0, Some(again)));
-    assert_eq!(plan(false, again).reports.len(), 1);
-    assert_eq!((plan(true, again).reports.len(), plan(true, again).wake_at), (0, None));
+    let retry_at = NOW + REPORT_RETRY_DELAY;
+    assert_eq!((plan(false, NOW).reports.len(), plan(false, NOW).wake_at), (0, Some(retry_at)));
+    assert_eq!(plan(false, retry_at).reports.len(), 1);
+    assert_eq!((plan(true, retry_at).reports.len(), plan(true, retry_at).wake_at), (0, None));
 }
 
 #[test]
 fn the_agent_is_woken_to_repeat_a_report_that_was_lost() {
-    let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Starting)]);
+    let assignment = assignment(vec![assigned_task(1, DesiredState::Running, TaskState::Starting)]);
     let plan = plan_node(&assignment, &observed(running()), NOW);
     assert_eq!((plan.reports.len(), plan.wake_at), (1, Some(NOW + REPORT_RETRY_DELAY)));
 }
 
 #[test]
 fn a_partitioned_node_starts_no_tasks() {
-    let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Assigned)]);
+    let assignment = assignment(vec![assigned_task(1, DesiredState::Running, TaskState::Assigned)]);
     for phase in [Phase::Nothing, Phase::Prepared { since: NOW }] {
         let plan = |now| plan_node(&assignment, &observed(phase.clone()), now).actions.len();
         assert_eq!(plan(NOW + CUT_OFF_AFTER - millis(1)), 1);
@@ -309,15 +311,15 @@ fn a_partitioned_node_starts_no_tasks() {
 
 #[test]
 fn a_partitioned_node_keeps_ordinary_tasks() {
-    let assignment = assignment(vec![order(1, DesiredState::Running, TaskState::Running)]);
+    let assignment = assignment(vec![assigned_task(1, DesiredState::Running, TaskState::Running)]);
     let plan = plan_node(&assignment, &observed(running()), NOW + Duration::from_secs(3_600));
     assert_eq!(plan, NodePlan::default());
 }
 
 #[test]
 fn a_partitioned_node_stops_exclusive_tasks() {
-    let assignment = assignment(vec![bound_order(TaskState::Running)]);
-    let plan = |phase, now| plan_node(&assignment, &bound(observed(phase), Some(NOW)), now);
+    let assignment = assignment(vec![exclusive_task(TaskState::Running)]);
+    let plan = |phase, now| plan_node(&assignment, &exclusive(observed(phase), Some(NOW)), now);
     let cut_off = NOW + CUT_OFF_AFTER;
     assert_eq!(plan(running(), NOW).wake_at, Some(cut_off));
     assert_eq!(plan(running(), cut_off - millis(1)).actions, []);
@@ -356,7 +358,7 @@ fn a_partitioned_node_keeps_unassigned_tasks() {
 
 #[test]
 fn a_withheld_task_neither_starts_nor_stops() {
-    let withheld = AssignedTask { is_withheld: true, ..bound_order(TaskState::Preparing) };
+    let withheld = AssignedTask { is_withheld: true, ..exclusive_task(TaskState::Preparing) };
     for phase in all_phases() {
         assert_eq!(actions(Some(withheld.clone()), phase.clone()), [], "{phase:?}");
     }
@@ -371,16 +373,17 @@ fn a_withheld_task_neither_starts_nor_stops() {
 
 #[test]
 fn a_partition_shortens_a_long_grace_period() {
-    let order = AssignedTask { desired: DesiredState::Shutdown, ..bound_order(TaskState::Running) };
+    let assigned =
+        AssignedTask { desired: DesiredState::Shutdown, ..exclusive_task(TaskState::Running) };
     let killed = NOW + CUT_OFF_KILL_AFTER;
-    let observed = bound(observed(stopping(None)), Some(NOW));
-    let plan = plan_node(&assignment(vec![order]), &observed, killed);
+    let observed = exclusive(observed(stopping(None)), Some(NOW));
+    let plan = plan_node(&assignment(vec![assigned]), &observed, killed);
     assert_eq!(plan.actions, [kill(StopReason::Ordered)]);
 }
 
 #[test]
 fn exclusive_tasks_stop_without_quorum_confirmation() {
-    let observed = bound(observed(running()), None);
+    let observed = exclusive(observed(running()), None);
     let plan = plan_node(&Assignment::default(), &observed, NOW);
     assert_eq!(plan.actions, [signal(StopReason::CutOff)]);
 }
@@ -398,7 +401,7 @@ fn reordered_assignments_and_those_of_deposed_leaders_are_rejected() {
 
 #[test]
 fn a_task_with_data_waits_for_a_writer_that_the_leader_has_given_up_on() {
-    let mut next = order(2, DesiredState::Running, TaskState::Assigned);
+    let mut next = assigned_task(2, DesiredState::Running, TaskState::Assigned);
     let kind = MountKind::Bind { source: "/srv/db".into(), propagation: Default::default() };
     let mount = Mount { kind, target: "/data".into(), is_read_only: false };
     Arc::make_mut(&mut next.spec).container.mounts.push(mount);

@@ -63,11 +63,11 @@ impl<'a> RestorePlanner<'a> {
     /// With the reason and its remedy.
     pub fn plan(
         &mut self,
-        wanted: &[WantedVolume],
+        requested: &[WantedVolume],
         mut work: Restore,
     ) -> Result<Operation, String> {
-        let wanted = self.redirect(wanted)?;
-        let parts = wanted.iter().map(|volume| self.resolve(volume, work.may_stop));
+        let requested = self.redirect(requested)?;
+        let parts = requested.iter().map(|volume| self.resolve(volume, work.may_stop));
         let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
         dump::assign_loaders(self.state, &mut parts)?;
         if work.starts_empty {
@@ -111,15 +111,15 @@ impl<'a> RestorePlanner<'a> {
     }
 
     /// Fails if [`Self::plan`] would refuse a volume, whatever it is restored with.
-    pub fn check(&self, wanted: &WantedVolume, may_stop: bool) -> Result<(), String> {
-        let part = self.resolve(wanted, may_stop)?;
+    pub fn check(&self, requested: &WantedVolume, may_stop: bool) -> Result<(), String> {
+        let part = self.resolve(requested, may_stop)?;
         if part.source.is_dump() { dump::loader(self.state, &part).map(drop) } else { Ok(()) }
     }
 
     /// Sends the backups of bind mounts to the volumes that now stand for their paths.
-    fn redirect(&self, wanted: &[WantedVolume]) -> Result<Vec<WantedVolume>, String> {
+    fn redirect(&self, requested: &[WantedVolume]) -> Result<Vec<WantedVolume>, String> {
         let mut redirected = Vec::new();
-        for one in wanted {
+        for one in requested {
             let path = &one.name;
             if self.state.running_import(path).is_some() {
                 return Err(format!("{path} is being converted: try again"));
@@ -137,7 +137,7 @@ impl<'a> RestorePlanner<'a> {
                     destination: Destination::Current,
                     ..one.clone()
                 });
-            } else if root == path || wanted.iter().all(|other| other.name != root) {
+            } else if root == path || requested.iter().all(|other| other.name != root) {
                 return Err(format!(
                     "{path} is now in volume {name}: restore this backup under another name, and copy \
                      the files with `bramble volume cp`; nothing was changed"
@@ -147,28 +147,28 @@ impl<'a> RestorePlanner<'a> {
         Ok(redirected)
     }
 
-    fn resolve(&self, wanted: &WantedVolume, may_stop: bool) -> Result<RestorePart, String> {
-        let (state, name) = (self.state, &wanted.name);
-        let volume = match wanted.destination {
-            Destination::Current => current(state, name, wanted.saved)?,
+    fn resolve(&self, requested: &WantedVolume, may_stop: bool) -> Result<RestorePart, String> {
+        let (state, name) = (self.state, &requested.name);
+        let volume = match requested.destination {
+            Destination::Current => current(state, name, requested.saved)?,
             Destination::Existing(id) | Destination::Successor(id) => {
                 let volume = state.volumes().get(id).filter(|volume| volume.copy.name == *name);
                 Some(volume.ok_or_else(|| format!("no volume {name} has the ID {id}"))?)
             }
         };
-        let mut part = part_for(state, name, volume, wanted.source.clone());
+        let mut part = part_for(state, name, volume, requested.source.clone());
         // The original's backups do not count as a copy's.
-        let is_copy = wanted.saved.is_none() && wanted.destination == Destination::Current;
+        let is_copy = requested.saved.is_none() && requested.destination == Destination::Current;
         if is_copy {
             part.labels.remove(RESTORED_FROM_LABEL);
         }
         let Some(volume) = volume else {
-            let backup = wanted.source.backup_name().filter(|_| !is_copy);
-            part.labels.clone_from(&wanted.labels);
-            Lineage::extend(&mut part.labels, wanted.saved, backup.as_ref());
+            let backup = requested.source.backup_name().filter(|_| !is_copy);
+            part.labels.clone_from(&requested.labels);
+            Lineage::extend(&mut part.labels, requested.saved, backup.as_ref());
             return Ok(part);
         };
-        let reason = match (wanted.destination, part.existing) {
+        let reason = match (requested.destination, part.existing) {
             (_, Some(_)) if !volume.is_usable() => {
                 "is being created, moved or converted: try again"
             }
@@ -209,9 +209,9 @@ impl<'a> RestorePlanner<'a> {
 }
 
 /// Groups volumes by application: a stack or a service, and all that share data with it.
-pub fn applications(state: &ClusterState, wanted: Vec<WantedVolume>) -> Vec<Vec<WantedVolume>> {
+pub fn applications(state: &ClusterState, requested: Vec<WantedVolume>) -> Vec<Vec<WantedVolume>> {
     let mut groups: Vec<(BTreeSet<&str>, Vec<WantedVolume>)> = Vec::new();
-    for volume in wanted {
+    for volume in requested {
         let part = RestorePart { name: volume.name.clone(), ..RestorePart::default() };
         let specs = users(state, &part).into_iter().map(|(service, _)| &service.spec);
         let mut owners: BTreeSet<_> =

@@ -82,8 +82,7 @@ fn service(name: &str, volume: Option<&str>) -> ServiceSpec {
         .into();
     Arc::make_mut(&mut service.task).container.mounts.extend(volume.map(|name| {
         let (labels, options) = (Labels::new(), Labels::new());
-        let kind =
-            MountKind::Volume { name: name.to_owned(), labels, is_not_filled: false, options };
+        let kind = MountKind::Volume { name: name.to_owned(), labels, no_copy: false, options };
         Mount { kind, target: "/data".to_owned(), is_read_only: false }
     }));
     service
@@ -110,7 +109,7 @@ impl Simulation {
         for (name, volume, _) in LAYOUT {
             this.world.create(service(name, Some(volume)));
         }
-        (0..3).for_each(|_| this.pass(2));
+        (0..3).for_each(|_| this.advance_clock(2));
         this
     }
 
@@ -128,7 +127,7 @@ impl Simulation {
             services,
             ..Default::default()
         };
-        let wanted = LAYOUT.map(|(_, name, _)| WantedVolume {
+        let requested = LAYOUT.map(|(_, name, _)| WantedVolume {
             name: name.to_owned(),
             source: RestoreSource::Uploaded { is_dump: name == "rows" },
             ..WantedVolume::default()
@@ -141,7 +140,7 @@ impl Simulation {
         let operation = Operation {
             id: ID,
             batch: ID,
-            ..RestorePlanner::new(state, None).plan(&wanted, work).unwrap()
+            ..RestorePlanner::new(state, None).plan(&requested, work).unwrap()
         };
         this.world.apply(vec![Command::Operation(OperationCommand::Start(vec![operation]))]);
         this
@@ -154,14 +153,14 @@ impl Simulation {
     fn take_down(&mut self, node: u128, seconds: u64) {
         if self.world.state.member(id(node)).is_some() {
             self.down.insert(node, seconds);
-            self.world.lose(node);
-            self.world.live_for(Duration::from_secs(3));
+            self.world.fail_node(node);
+            self.world.run_for(Duration::from_secs(3));
         }
     }
 
     /// Time passes, the nodes report their disks, and tasks start and stop.
-    fn pass(&mut self, seconds: u64) {
-        self.world.pass(Duration::from_secs(seconds));
+    fn advance_clock(&mut self, seconds: u64) {
+        self.world.advance_clock(Duration::from_secs(seconds));
         self.down.values_mut().for_each(|left| *left = left.saturating_sub(seconds));
         self.down.retain(|_, left| *left > 0);
         for number in (1..=3).filter(|number| !self.down.contains_key(number)) {
@@ -180,7 +179,7 @@ impl Simulation {
                 failures: [].into(),
             }))]);
         }
-        self.world.live();
+        self.world.converge();
     }
 
     /// Simulates a node's job, and returns whether it succeeded.
@@ -253,7 +252,7 @@ impl Simulation {
                 }
             }
             _ => {
-                self.pass(10);
+                self.advance_clock(10);
                 None
             }
         };
@@ -263,7 +262,7 @@ impl Simulation {
         }
         // Tasks stop only while the operation waits, but start at the first chance.
         if self.operation().phase != Phase::Stopping {
-            self.pass(0);
+            self.advance_clock(0);
         }
         if self.is_serving() {
             assert_eq!(self.visible().len().max(1), 1, "the application runs on mixed data");
@@ -284,7 +283,7 @@ impl Simulation {
             }
             Some(Fault::Outage(node, seconds)) => {
                 self.take_down(node, seconds);
-                self.pass(10);
+                self.advance_clock(10);
             }
             Some(Fault::Removal(node)) => {
                 self.take_down(node, u64::MAX);
@@ -327,7 +326,7 @@ fn run(is_lost: bool, faults: &[(usize, Fault)]) -> (usize, Option<Vec<Phase>>) 
         simulation.step(faults.iter().find(|(at, _)| *at == phases.len()).map(|(_, fault)| *fault));
         phases.push(simulation.operation().phase);
     }
-    (0..3).for_each(|_| simulation.pass(50));
+    (0..3).for_each(|_| simulation.advance_clock(50));
     let (operation, state) = (simulation.operation(), &simulation.world.state);
     let has_succeeded = operation.error.is_none();
     let expected = if has_succeeded { Data::Restored } else { Data::Old };

@@ -26,7 +26,7 @@ pub(super) fn reconcile<'a>(
             continue;
         };
         match view.node(node) {
-            Some(node_info) if is_wanted(service, node_info) => {
+            Some(node_info) if is_eligible(service, node_info) => {
                 reconcile_slot(view, service, node_info, tasks, draft);
             }
             _ => tasks.iter().for_each(|task| draft.discard(task)),
@@ -36,13 +36,15 @@ pub(super) fn reconcile<'a>(
         Slot::Node(node) => view.node(*node),
         Slot::Replica(_) => None,
     };
-    let mut nodes: Vec<&NodeInfo<'_>> = match &group.only {
+    let mut nodes: Vec<&NodeInfo<'_>> = match &group.selected_slots {
         Some(only) => only.iter().filter_map(node_of).collect(),
         None => view.nodes.iter().collect(),
     };
     let slot = |node_info: &NodeInfo<'_>| Slot::Node(node_info.node.id);
-    nodes.retain(|it| !slots.contains_key(&slot(it)) && it.is_open() && is_wanted(service, it));
-    nodes.truncate(draft.room_for(nodes.len(), service.id));
+    nodes.retain(|it| {
+        !slots.contains_key(&slot(it)) && it.accepts_tasks() && is_eligible(service, it)
+    });
+    nodes.truncate(draft.capacity_for(nodes.len(), service.id));
     for node_info in nodes {
         draft.fill(service, slot(node_info), TaskCause::Created, Restarts::default());
     }
@@ -74,12 +76,14 @@ fn reconcile_slot<'a>(
             restart::reconcile(service, task, draft);
         }
         Some((_, [])) => {}
-        Some((newest, predecessors)) => slot::settle(view, service, newest, predecessors, draft),
+        Some((newest, predecessors)) => {
+            slot::resolve_claims(view, service, newest, predecessors, draft)
+        }
     }
 }
 
 /// Whether the service has a slot on the node at all.
-pub(super) fn is_wanted(service: &Service, node_info: &NodeInfo<'_>) -> bool {
+pub(super) fn is_eligible(service: &Service, node_info: &NodeInfo<'_>) -> bool {
     node_info.node.spec.availability != Availability::Drain
         && !node_info.node.has_left
         && filter::can_host(node_info, &service.spec.task)

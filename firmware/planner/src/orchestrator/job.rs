@@ -27,7 +27,7 @@ pub(super) fn reconcile_replicated<'a>(
     (completions, concurrent): (u32, u32),
     draft: &mut Draft<'a>,
 ) {
-    end_earlier_runs(service, group, draft);
+    stop_earlier_runs(service, group, draft);
     let is_done = |tasks: &[&Task]| {
         let claim = tasks.iter().rev().find(|task| draft.is_claim(task));
         claim.is_some_and(|task| task.status.state.is_terminal() && !restart::is_retried(task))
@@ -45,12 +45,12 @@ pub(super) fn reconcile_global<'a>(
     group: &Group<'a>,
     draft: &mut Draft<'a>,
 ) {
-    end_earlier_runs(service, group, draft);
+    stop_earlier_runs(service, group, draft);
     global::reconcile(view, service, group, draft);
 }
 
 /// Starts a run if one is due. Returns whether the job has a current run.
-pub(super) fn has_begun(
+pub(super) fn start_run_if_due(
     view: &View<'_>,
     service: &Service,
     group: &Group<'_>,
@@ -69,17 +69,17 @@ pub(super) fn has_begun(
         .any(|task| task.spec.force_update >= run && task.spec_version != service.spec_version)
         && group.tasks.iter().all(|task| task.spec_version != service.spec_version);
     for task in group.tasks.iter().filter(|task| is_edited && !task.status.state.is_terminal()) {
-        let must_end =
+        let must_stop =
             task.node.is_none() || view.is_lost(task, draft) || volumes::must_stop(view, task);
-        if must_end && draft.is_claim(task) {
+        if must_stop && draft.is_claim(task) {
             draft.withdraw(task);
         }
     }
-    let is_at_work = |task: &&&Task| {
+    let is_active = |task: &&&Task| {
         let is_retried = !is_edited && restart::is_retried(task);
         draft.is_claim(task) && (!task.status.state.is_terminal() || is_retried)
     };
-    let is_idle = !group.tasks.iter().any(|task| is_at_work(&task));
+    let is_idle = !group.tasks.iter().any(|task| is_active(&task));
     if is_idle
         && let Some(next) = schedule.next(service.updated_at)
         && draft.is_due(next)
@@ -95,7 +95,7 @@ pub(super) fn has_begun(
 }
 
 /// Withdraws the tasks of earlier runs to free their slots.
-fn end_earlier_runs(service: &Service, group: &Group<'_>, draft: &mut Draft<'_>) {
+fn stop_earlier_runs(service: &Service, group: &Group<'_>, draft: &mut Draft<'_>) {
     for task in group.tasks.iter().filter(|task| task.spec_version != service.spec_version) {
         if draft.is_claim(task) {
             draft.withdraw(task);

@@ -22,7 +22,7 @@ use crate::{
 
 /// Moves one task to a less loaded node, if a move is due. `balanced` caches the services that
 /// cannot be improved. Sidecars and their owners (`grouped`) are not moved.
-pub(crate) fn improve<'a>(
+pub(crate) fn plan_move<'a>(
     view: &View<'a>,
     grouped: &BTreeSet<ServiceId>,
     balanced: &mut BTreeSet<ServiceId>,
@@ -31,9 +31,9 @@ pub(crate) fn improve<'a>(
     if !draft.is_empty() || !is_stable(view, draft) {
         return;
     }
-    let rested: Vec<bool> =
+    let is_eligible: Vec<bool> =
         view.nodes.iter().map(|node_info| is_ready_long_enough(node_info, draft)).collect();
-    if !rested.contains(&true) {
+    if !is_eligible.contains(&true) {
         return;
     }
     let mut best: Option<Move<'a>> = None;
@@ -53,7 +53,7 @@ pub(crate) fn improve<'a>(
             }
             continue;
         };
-        let found = rested[to].then(|| best_move(view, service, to, &gains));
+        let found = is_eligible[to].then(|| best_move(view, service, to, &gains));
         let Some(found) = found.flatten() else { continue };
         if best.as_ref().is_none_or(|best| found.gain > best.gain) {
             best = Some(found);
@@ -100,7 +100,7 @@ fn is_stable(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
 
 /// Whether a node has been ready long enough to receive tasks.
 fn is_ready_long_enough(node_info: &crate::view::NodeInfo<'_>, draft: &mut Draft<'_>) -> bool {
-    node_info.is_open()
+    node_info.accepts_tasks()
         && node_info.node.status.state == NodeState::Ready
         && draft.is_due(node_info.node.status.since + REBALANCE_AFTER)
 }
@@ -127,8 +127,8 @@ fn gains(
         spread.gain(from, to, &view.nodes, task_counts).filter(|_| task_counts.claims[from] > 0)
     };
     let gains = (0..view.nodes.len()).map(gain);
-    let is_worth = task_counts.failures[to] == 0 && gains.clone().any(|gain| gain.is_some());
-    is_worth.then(|| (to, gains.collect()))
+    let has_gain = task_counts.failures[to] == 0 && gains.clone().any(|gain| gain.is_some());
+    has_gain.then(|| (to, gains.collect()))
 }
 
 /// The task whose move improves the service's spread most.
@@ -139,7 +139,7 @@ fn best_move<'a>(
     gains: &[Option<rank::Gain>],
 ) -> Option<Move<'a>> {
     let mut best: Option<Move<'a>> = None;
-    for task in Group::whole(view.state, service.id).slots().filter_map(settled) {
+    for task in Group::of_service(view.state, service.id).slots().filter_map(sole_running_task) {
         let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.nodes, node)) else {
             continue;
         };
@@ -152,7 +152,7 @@ fn best_move<'a>(
 }
 
 /// A slot's task, if it is running and is the only one.
-fn settled<'a>(tasks: &[&'a Task]) -> Option<&'a Task> {
+fn sole_running_task<'a>(tasks: &[&'a Task]) -> Option<&'a Task> {
     let mut claims = tasks.iter().filter(|task| task.desired == DesiredState::Running);
     let task = claims.next().filter(|task| task.status.state == TaskState::Running)?;
     claims.next().is_none().then_some(*task)

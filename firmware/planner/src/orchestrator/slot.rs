@@ -10,14 +10,14 @@ use crate::{
     draft::{Draft, Request},
     plan::Subject,
     scheduler::filter,
-    timing::{CAPACITY_TIMEOUT, TIMEOUT},
+    timing::{CAPACITY_TIMEOUT, SUCCESSOR_TIMEOUT},
     view::View,
     volumes::replication::delays_drain,
 };
 
 /// Why a task cannot stay on its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Departure {
+enum EvictionReason {
     Drained,
     Leaving,
     Displaced,
@@ -31,25 +31,26 @@ pub(super) fn reconcile<'a>(
     draft: &mut Draft<'a>,
 ) {
     let Some(latest) = tasks.last() else { return };
-    let mut here: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
+    let mut claims: Vec<&Task> =
+        tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
     let is_alive_but_lost = |task: &Task, draft: &mut Draft<'_>| {
         !task.status.state.is_terminal() && view.is_lost(task, draft)
     };
-    let incumbent = failover::incumbent(view, service, &here).map(|task| task.id);
-    let lost: Vec<&Task> = here.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
+    let incumbent = failover::incumbent(view, service, &claims).map(|task| task.id);
+    let lost: Vec<&Task> = claims.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
     for task in &lost {
         let is_kept = incumbent == Some(task.id)
-            && !failover::blocks_progress(view, service, task, &here)
-            && here.iter().all(|other| other.created > task.created)
-            && can_stay(view, service, task, &here);
+            && !failover::blocks_progress(view, service, task, &claims)
+            && claims.iter().all(|other| other.created > task.created)
+            && can_stay(view, service, task, &claims);
         if !is_kept {
             draft.withdraw(task);
         }
     }
-    if settle_return(view, service, &here, draft) {
+    if resolve_return(view, service, &claims, draft) {
         return;
     }
-    match here.split_last() {
+    match claims.split_last() {
         None if view.is_vacant(tasks, draft) => {
             let cause = cause_after(service, latest, !lost.is_empty());
             draft.fill(service, latest.slot, cause, latest.restarts);
@@ -63,17 +64,17 @@ pub(super) fn reconcile<'a>(
             }
         }
         Some((task, [])) => move_if_needed(view, service, task, draft),
-        Some((newest, predecessors)) => settle(view, service, newest, predecessors, draft),
+        Some((newest, predecessors)) => resolve_claims(view, service, newest, predecessors, draft),
     }
 }
 
 fn can_stay(view: &View<'_>, service: &Service, task: &Task, others: &[&Task]) -> bool {
-    departure(view, service, task).is_none() && failover::can_resume(view, service, task, others)
+    eviction(view, service, task).is_none() && failover::can_resume(view, service, task, others)
 }
 
 /// Decides between a task whose node has returned and its replacement. Returns false if the usual
 /// rules apply to these claims.
-fn settle_return(
+fn resolve_return(
     view: &View<'_>,
     service: &Service,
     claims: &[&Task],
@@ -117,8 +118,8 @@ fn move_if_needed<'a>(
     task: &'a Task,
     draft: &mut Draft<'a>,
 ) {
-    let Some(departure) = departure(view, service, task) else { return };
-    if let (Departure::Displaced, Some(node_info)) = (departure, view.node_of(task)) {
+    let Some(eviction) = eviction(view, service, task) else { return };
+    if let (EvictionReason::Displaced, Some(node_info)) = (eviction, view.node_of(task)) {
         let text = match view.state.unmounted_disk(node_info.node, &task.spec) {
             Some(disk) => format!("disk {disk} is not mounted on {}", node_info.name()),
             None => format!("{} no longer meets its constraints", node_info.name()),
@@ -132,7 +133,7 @@ fn move_if_needed<'a>(
             cause: cause_after(service, task, true),
             restarts: task.restarts,
             // A departing node stops its tasks anyway, so stopping them early gains nothing.
-            is_optional: departure == Departure::Leaving,
+            is_optional: eviction == EvictionReason::Leaving,
         });
     } else {
         draft.withdraw(task);
@@ -140,82 +141,84 @@ fn move_if_needed<'a>(
 }
 
 /// Decides between a successor and its predecessors.
-pub(super) fn settle<'a>(
+pub(super) fn resolve_claims<'a>(
     view: &View<'a>,
     service: &'a Service,
     newest: &'a Task,
     predecessors: &[&'a Task],
     draft: &mut Draft<'a>,
 ) {
-    let is_fit = |task: &&&Task| {
-        !task.status.state.is_terminal() && departure(view, service, task).is_none()
-    };
-    let has_fit_elder = predecessors.iter().any(|task| is_fit(&task));
+    let is_viable =
+        |task: &&&Task| !task.status.state.is_terminal() && eviction(view, service, task).is_none();
+    let has_viable_predecessor = predecessors.iter().any(|task| is_viable(&task));
     let state = newest.status.state;
     if state == TaskState::Running {
-        predecessors.iter().for_each(|elder| draft.withdraw(elder));
+        predecessors.iter().for_each(|predecessor| draft.withdraw(predecessor));
         return;
     }
     if state.is_terminal() {
-        let is_update = predecessors.iter().any(|elder| update::is_dirty(view, service, elder));
-        if has_fit_elder && !is_update {
+        let is_update =
+            predecessors.iter().any(|predecessor| update::is_dirty(view, service, predecessor));
+        if has_viable_predecessor && !is_update {
             draft.withdraw(newest);
             return;
         }
-        for elder in
-            predecessors.iter().filter(|elder| !is_fit(elder) || !restart::is_retried(newest))
+        for predecessor in predecessors
+            .iter()
+            .filter(|predecessor| !is_viable(predecessor) || !restart::is_retried(newest))
         {
-            draft.withdraw(elder);
+            draft.withdraw(predecessor);
         }
         restart::reconcile(service, newest, draft);
         return;
     }
-    if has_fit_elder && departure(view, service, newest).is_some() {
+    if has_viable_predecessor && eviction(view, service, newest).is_some() {
         draft.withdraw(newest);
         return;
     }
-    for elder in predecessors {
-        let is_over = if is_fit(&elder) {
+    for predecessor in predecessors {
+        let must_stop = if is_viable(&predecessor) {
             // The successor is up to date and waits for its predecessor's resources.
             newest.node.is_none()
                 && !update::is_dirty(view, service, newest)
-                && is_in_the_way(view, newest, elder)
+                && blocks_successor(view, newest, predecessor)
                 && draft.has_elapsed(newest.created_at, CAPACITY_TIMEOUT)
         } else {
-            elder.status.state.is_terminal()
+            predecessor.status.state.is_terminal()
                 || newest.node.is_none()
-                || draft.has_elapsed(newest.created_at, TIMEOUT)
+                || draft.has_elapsed(newest.created_at, SUCCESSOR_TIMEOUT)
         };
-        if is_over {
-            draft.withdraw(elder);
+        if must_stop {
+            draft.withdraw(predecessor);
         }
     }
 }
 
 /// Whether a successor needs the resources that its predecessor holds. Start-first then falls back
 /// to stop-first, or a rollout on full nodes would never finish.
-fn is_in_the_way(view: &View<'_>, newest: &Task, elder: &Task) -> bool {
-    view.node_of(elder)
-        .is_some_and(|node_info| filter::fits_in_place_of(node_info, &newest.spec, &elder.spec))
+fn blocks_successor(view: &View<'_>, newest: &Task, predecessor: &Task) -> bool {
+    view.node_of(predecessor).is_some_and(|node_info| {
+        filter::fits_in_place_of(node_info, &newest.spec, &predecessor.spec)
+    })
 }
 
 /// The reason why a task must leave its node, if any.
-fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departure> {
+fn eviction(view: &View<'_>, service: &Service, task: &Task) -> Option<EvictionReason> {
     if service.spec.mode.is_global() {
         // Global services are reconciled per node instead.
         return None;
     }
     let node_info = view.node_of(task)?;
     if node_info.node.spec.availability == Availability::Drain && !delays_drain(view.state, task) {
-        return Some(Departure::Drained);
+        return Some(EvictionReason::Drained);
     }
     if node_info.is_leaving {
-        return Some(Departure::Leaving);
+        return Some(EvictionReason::Leaving);
     }
-    let wanted = &service.spec.task;
-    let is_fit = filter::can_host(node_info, &task.spec)
-        && (is_rolling(service) || filter::meets(node_info.node, wanted));
-    (!is_fit).then_some(Departure::Displaced)
+    let desired = &service.spec.task;
+    let is_viable = filter::can_host(node_info, &task.spec)
+        && (is_rolling(service) || filter::meets(node_info.node, desired));
+    (!is_viable).then_some(EvictionReason::Displaced)
 }
 
 /// A rollout in progress controls when tasks move to meet changed constraints.
@@ -241,6 +244,6 @@ pub(super) fn is_start_first(service: &Service) -> bool {
         return false;
     }
     let is_single = matches!(service.spec.mode, ServiceMode::Replicated { replicas: ..=1 });
-    let is_bound = service.spec.task.on_partition == OnPartition::Stop;
-    (!is_single && !is_bound) || service.spec.update.order == UpdateOrder::StartFirst
+    let is_exclusive = service.spec.task.on_partition == OnPartition::Stop;
+    (!is_single && !is_exclusive) || service.spec.update.order == UpdateOrder::StartFirst
 }

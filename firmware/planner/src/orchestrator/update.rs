@@ -19,7 +19,7 @@ use crate::{
     plan::Subject,
     prefetch::gate::{Gate, Readiness},
     scheduler::filter,
-    timing::GOOD_RUN,
+    timing::BACKOFF_RESET_AFTER,
     view::{Group, View},
     volumes::handover::must_stop_first,
 };
@@ -50,7 +50,7 @@ pub(super) fn advance<'a>(
     complete_if_recovered(view, service, draft);
     let Some((status, config)) = active_rollout(service) else { return BTreeSet::new() };
     let mut progress = Progress::default();
-    for tasks in group.kept_slots() {
+    for tasks in group.active_slots() {
         inspect_slot(view, service, (status, config), tasks, &mut progress, draft);
     }
     let mut gate = Gate::new(view, service);
@@ -73,7 +73,7 @@ pub(super) fn advance<'a>(
         && !service.is_gated
     {
         let reason = view.state.storable_reason(pull_failure.map(|_| StatusReason::PullFailed));
-        stop(view, service, status, config, (&failure, reason), draft);
+        pause_or_roll_back(view, service, status, config, (&failure, reason), draft);
         return BTreeSet::new();
     }
     if progress.dirty.is_empty() && progress.busy == 0 && progress.unsettled == 0 {
@@ -89,12 +89,12 @@ pub(super) fn advance<'a>(
         && !service.is_gated
         && progress.dirty.iter().any(|(_, task)| is_newer(task));
 
-    let lanes = match config.parallelism {
+    let parallelism = match config.parallelism {
         _ if is_held => 0,
         0 => u32::MAX,
-        some => some,
+        limit => limit,
     };
-    let free = usize::try_from(lanes.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
+    let free = usize::try_from(parallelism.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
     let is_pulling = replace(view, (service, config), progress, free, &mut gate, draft);
     let image = &service.spec.task.container.image.name;
     let pulling = is_pulling.then(|| (StatusReason::Pulling, format!("pulling {image}")));
@@ -130,11 +130,11 @@ fn replace<'a>(
     // Slots with only an unassigned task do not count towards the parallelism.
     let (waiting, mut placed): (Vec<_>, Vec<_>) =
         progress.dirty.into_iter().partition(|(tasks, task)| {
-            let is_beside = |other: &&&Task| other.id != task.id && draft.is_claim(other);
-            task.node.is_none() && !tasks.iter().any(|other| is_beside(&other))
+            let is_other_claim = |other: &&&Task| other.id != task.id && draft.is_claim(other);
+            task.node.is_none() && !tasks.iter().any(|other| is_other_claim(&other))
         });
     for (tasks, _) in waiting {
-        begin(view, service, config, tasks, draft);
+        update_slot(view, service, config, tasks, draft);
     }
     // Update non-running tasks first.
     placed.sort_by_key(|(_, task)| task.status.state == TaskState::Running);
@@ -143,7 +143,7 @@ fn replace<'a>(
         match (free > 0).then(|| readiness(view, service, tasks, gate, draft)) {
             Some(Readiness::Ready) => {
                 free -= 1;
-                begin(view, service, config, tasks, draft);
+                update_slot(view, service, config, tasks, draft);
                 continue;
             }
             Some(Readiness::Missing(node)) => {
@@ -218,8 +218,9 @@ fn complete_if_recovered(view: &View<'_>, service: &Service, draft: &mut Draft<'
     }
     let steady_at = claims.iter().map(|task| {
         let started = task.started_at.unwrap_or(task.status.since);
-        let proof = crash_loop(state, started, task).map_or(GOOD_RUN, |it| it.recovery);
-        state.clock_steps().deadline(started, proof.max(service.spec.update.monitor))
+        let min_uptime =
+            crash_loop(state, started, task).map_or(BACKOFF_RESET_AFTER, |it| it.recovery);
+        state.clock_steps().deadline(started, min_uptime.max(service.spec.update.monitor))
     });
     if steady_at.max().is_some_and(|at| draft.is_due(at)) {
         complete(service, status, draft);
@@ -241,12 +242,12 @@ pub(super) fn is_dirty(view: &View<'_>, service: &Service, task: &Task) -> bool 
     if task.spec_version == service.spec_version {
         return false;
     }
-    let wanted = &service.spec.task;
-    if !is_equivalent(&task.spec, wanted) {
+    let desired = &service.spec.task;
+    if !is_equivalent(&task.spec, desired) {
         return true;
     }
-    task.spec.placement != wanted.placement
-        && view.node_of(task).is_none_or(|node_info| !filter::meets(node_info.node, wanted))
+    task.spec.placement != desired.placement
+        && view.node_of(task).is_none_or(|node_info| !filter::meets(node_info.node, desired))
 }
 
 pub(crate) fn is_equivalent(one: &TaskSpec, other: &TaskSpec) -> bool {
@@ -270,25 +271,25 @@ fn inspect_slot<'t, 'a>(
     draft: &mut Draft<'a>,
 ) {
     let Some(slot) = tasks.first().map(|task| task.slot) else { return };
-    let is_away = view.is_away(service, slot);
-    if is_away && service.spec.mode.is_global() {
+    let is_unavailable = view.is_unavailable(service, slot);
+    if is_unavailable && service.spec.mode.is_global() {
         // A slot on a down node is updated when the node returns.
         return;
     }
     progress.slots += 1;
-    let is_of_roll_out = |task: &Task| {
+    let is_from_rollout = |task: &Task| {
         task.cause == TaskCause::Updated
             && task.spec_version == service.spec_version
             && task.created_at >= status.started_at
     };
-    let failed = tasks.iter().find(|task| is_of_roll_out(task) && has_failed(view, task, config));
+    let failed = tasks.iter().find(|task| is_from_rollout(task) && has_failed(view, task, config));
     if let Some(task) = failed {
         progress.failed += 1;
         progress.last_failed = Some(task);
     }
     let mut claims = tasks.iter().rev().filter(|task| draft.is_claim(task)).copied();
-    let (newest, elder) = (claims.next(), claims.next());
-    if is_away && newest.is_none_or(|newest| newest.node.is_some()) {
+    let (newest, older) = (claims.next(), claims.next());
+    if is_unavailable && newest.is_none_or(|newest| newest.node.is_some()) {
         // The slot waits for its volume's node. That delays the rollout's completion, but not other
         // slots.
         progress.unsettled += 1;
@@ -305,15 +306,15 @@ fn inspect_slot<'t, 'a>(
     } else if newest.cause == TaskCause::Updated && newest.status.state < TaskState::Running {
         // It may stem from a rolled-back update whose spec is current again.
         progress.busy += 1;
-    } else if is_of_roll_out(newest) && newest.status.state == TaskState::Running {
+    } else if is_from_rollout(newest) && newest.status.state == TaskState::Running {
         let started = newest.started_at.unwrap_or(newest.status.since);
         if !draft.has_elapsed(started, config.delay) {
             progress.busy += 1;
         } else if !draft.has_elapsed(started, config.monitor) {
             progress.unsettled += 1;
         }
-    } else if elder
-        .is_some_and(|elder| is_dirty(view, service, elder) || !view.is_lost(elder, draft))
+    } else if older
+        .is_some_and(|older| is_dirty(view, service, older) || !view.is_lost(older, draft))
     {
         // The new task failed and is tried again while the old one still runs.
         progress.unsettled += 1;
@@ -327,7 +328,7 @@ fn has_failed(view: &View<'_>, task: &Task, config: &UpdateConfig) -> bool {
     if task.status.is_slow_start() {
         return config.failure_action == FailureAction::Rollback && !task.spec.writes_data();
     }
-    let has_ended_badly = match task.status.state {
+    let is_failure = match task.status.state {
         TaskState::Failed | TaskState::Rejected => true,
         // A long-running task has exited.
         TaskState::Complete => {
@@ -336,7 +337,7 @@ fn has_failed(view: &View<'_>, task: &Task, config: &UpdateConfig) -> bool {
         _ => false,
     };
     let run_time = |started| view.state.clock_steps().elapsed(started, task.status.since);
-    has_ended_badly && task.started_at.is_none_or(|started| run_time(started) <= config.monitor)
+    is_failure && task.started_at.is_none_or(|started| run_time(started) <= config.monitor)
 }
 
 fn is_over_ratio(progress: &Progress<'_, '_>, config: &UpdateConfig) -> bool {
@@ -345,7 +346,7 @@ fn is_over_ratio(progress: &Progress<'_, '_>, config: &UpdateConfig) -> bool {
 }
 
 /// Replaces a slot's task with one that has the current spec.
-fn begin<'a>(
+fn update_slot<'a>(
     view: &View<'a>,
     service: &'a Service,
     config: &UpdateConfig,
@@ -355,10 +356,10 @@ fn begin<'a>(
     let claims: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
     let Some(newest) = claims.last() else { return };
     let is_alive = |task: &&Task| task.is_alive();
-    let is_wanted = |task: &&Task| is_alive(task) && !is_dirty(view, service, task);
-    if claims.iter().any(&is_wanted) {
+    let is_current = |task: &&Task| is_alive(task) && !is_dirty(view, service, task);
+    if claims.iter().any(&is_current) {
         // After an early rollback, the running task is up to date again.
-        claims.iter().filter(|task| !is_wanted(task)).for_each(|task| draft.withdraw(task));
+        claims.iter().filter(|task| !is_current(task)).for_each(|task| draft.withdraw(task));
         return;
     }
     let kept = match config.order {
@@ -383,7 +384,7 @@ fn begin<'a>(
     }
 }
 
-fn stop(
+fn pause_or_roll_back(
     view: &View<'_>,
     service: &Service,
     status: &UpdateStatus,
@@ -392,21 +393,21 @@ fn stop(
     draft: &mut Draft<'_>,
 ) {
     let is_forward = status.state == UpdateState::Updating;
-    let is_taken_back = is_forward
+    let rolls_back = is_forward
         && config.failure_action == FailureAction::Rollback
         // Another service may have taken over one of its former host names.
         && service.previous_spec.as_ref().is_some_and(|previous| {
             view.state.check_route_change(service.id, previous).is_ok()
         });
-    let what = match (is_forward, is_taken_back) {
+    let summary = match (is_forward, rolls_back) {
         (true, true) => "update rolled back",
         (true, false) => "update paused",
         (false, _) => "rollback paused",
     };
-    let message = format!("{what}{failure}");
+    let message = format!("{summary}{failure}");
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
     let (id, version) = (service.id, service.version);
-    draft.last_command(if is_taken_back {
+    draft.last_command(if rolls_back {
         Command::RollbackService { id, version, message, reason }
     } else {
         let state = if is_forward { UpdateState::Paused } else { UpdateState::RollbackPaused };

@@ -59,7 +59,7 @@ impl Simulation {
     fn new(count: u128, rolls_back: Option<u128>) -> Self {
         let mut world = World::new(count);
         world.create(spec("web", 4));
-        world.live();
+        world.converge();
         if count > 3 {
             world.change_node(2, |spec| spec.availability = Availability::Pause);
             world.drain(3);
@@ -92,7 +92,7 @@ impl Simulation {
     fn observe(&self) -> Vec<Node> {
         let nodes = self.machines.iter().map(|(number, machine)| {
             let node = self.world.state.node(id(*number)).unwrap();
-            let is_leader = node.id == self.world.heard.leader;
+            let is_leader = node.id == self.world.sessions.leader;
             Node {
                 id: node.id,
                 name: node.description.hostname.clone(),
@@ -119,14 +119,14 @@ impl Simulation {
         if reachable().count() <= voters.len() / 2 {
             return false;
         }
-        let next = reachable().find(|node| *node > self.world.heard.leader);
-        self.world.heard.leader = next.or_else(|| reachable().next()).unwrap();
+        let next = reachable().find(|node| *node > self.world.sessions.leader);
+        self.world.sessions.leader = next.or_else(|| reachable().next()).unwrap();
         true
     }
 
     fn disconnect(&mut self, number: u128) {
         self.machines.get_mut(&number).unwrap().unreachable_ticks = BOOT_TICKS;
-        self.world.lose(number);
+        self.world.fail_node(number);
     }
 
     fn reboot(&mut self, node: NodeId) {
@@ -148,7 +148,7 @@ impl Simulation {
     }
 
     fn run_machines(&mut self) {
-        self.world.pass(Driver::INTERVAL);
+        self.world.advance_clock(Driver::INTERVAL);
         for (number, machine) in &mut self.machines {
             if machine.unreachable_ticks > 0 {
                 machine.unreachable_ticks -= 1;
@@ -188,7 +188,7 @@ impl Simulation {
         if self.observe().iter().any(|it| it.is_leader && it.system.is_none()) && !self.elect() {
             return;
         }
-        self.world.live();
+        self.world.converge();
         let (rollout, delayed) = (self.rollout().clone(), self.delayed.take());
         if let Some((command, reboot)) =
             self.driver.poll(&rollout, self.observe(), is_held, self.world.now)

@@ -33,11 +33,11 @@ fn cluster(upgraded: u128, mode: ServiceMode) -> (World, ServiceId) {
     web.mode = mode;
     Arc::make_mut(&mut web.task).container.image = reference(1);
     let web = world.create(web);
-    world.live();
+    world.converge();
     for task in world.claims(web) {
         store(&mut world, task.node.unwrap(), reference(1).digest.unwrap());
     }
-    world.live();
+    world.converge();
     (world, web)
 }
 
@@ -66,7 +66,7 @@ fn answer(world: &mut World, (node, order): (NodeId, PrefetchOrder), error: Opti
     let (service, planned_at) = (order.service, order.prefetch.planned_at);
     let report = PrefetchReport { service, planned_at, error: error.map(str::to_owned) };
     world.apply(vec![Command::Prefetch { node, command: PrefetchCommand::Report(report) }]);
-    world.live();
+    world.converge();
 }
 
 /// Answers the first pending order, and returns its node.
@@ -79,7 +79,7 @@ fn answer_next(world: &mut World, error: Option<&str>) -> Option<NodeId> {
 
 fn update(world: &mut World, web: ServiceId, version: u8) {
     world.change_task(web, |task| task.container.image = reference(version));
-    world.live();
+    world.converge();
 }
 
 fn status(world: &World, web: ServiceId) -> UpdateStatus {
@@ -89,13 +89,14 @@ fn status(world: &World, web: ServiceId) -> UpdateStatus {
 #[test]
 fn a_task_fails_over_to_the_node_that_had_space_for_a_copy() {
     let (mut world, web) = single();
-    let missing =
-        |it: &World| rehearse(&it.state, &it.heard.voters, id(1), it.now, &[id(1)].into()).images;
+    let missing = |it: &World| {
+        rehearse(&it.state, &it.sessions.voters, id(1), it.now, &[id(1)].into()).images
+    };
     assert_eq!(orders(&world)[0].1.registry_login, None);
     for _ in 1..NODES {
         answer_next(&mut world, Some("no space")).unwrap();
     }
-    world.pass(Duration::from_secs(3_600));
+    world.advance_clock(Duration::from_secs(3_600));
     assert!(world.plan().is_empty(), "a cluster without space is idle");
     assert_eq!(missing(&world), ["web:1"]);
 
@@ -103,7 +104,7 @@ fn a_task_fails_over_to_the_node_that_had_space_for_a_copy() {
     answer(&mut world, last, None);
     assert!(orders(&world).is_empty() && missing(&world).is_empty());
     world.drain(1);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(web), [0, 0, 0, 1]);
     assert_ne!(answer_next(&mut world, None).unwrap(), id(1), "the spare copy is replaced");
 }
@@ -162,15 +163,15 @@ proptest! {
             let node = 2 + u128::from(value % 3);
             match step % 6 {
                 0 => update(&mut world, web, value % 4),
-                1 => world.lose(node),
+                1 => world.fail_node(node),
                 2 => world.record_heartbeat(node),
                 3 => drop(answer_next(&mut world, Some("unreachable"))),
                 _ => drop(answer_next(&mut world, None)),
             }
-            world.live();
+            world.converge();
         }
         (1..=NODES).for_each(|node| world.record_heartbeat(node));
-        world.live();
+        world.converge();
         let old = world.claims(web);
         update(&mut world, web, 9);
         assert_eq!(world.claims(web), old, "nothing stops before the pull");

@@ -14,10 +14,10 @@ use crate::{
     node::is_plain_exit,
     orchestrator::{restart, update},
     scheduler::{dependency, filter::meets},
-    timing::GOOD_RUN,
+    timing::BACKOFF_RESET_AFTER,
     volumes::handover,
     waits::{self, TaskWait},
-    why::{before, words::because},
+    why::{before, text::cause_suffix},
 };
 
 /// How long a task may wait for another to release its data.
@@ -82,7 +82,7 @@ pub(super) fn is_steady(state: &ClusterState, now: Timestamp, service: &Service)
         let crashed = before(state, task).filter(|it| health::has_crashed(it));
         let last_run = crashed.map(|it| run_time(it, it.status.since)).unwrap_or_default();
         task.status.state == TaskState::Complete
-            || run_time(task, now) >= GOOD_RUN.max(last_run * 2)
+            || run_time(task, now) >= BACKOFF_RESET_AFTER.max(last_run * 2)
     };
     health::of_service(state, now, service).iter().all(|it| it.kind == Kind::DataAtRisk)
         && claims(state, service).all(has_lasted)
@@ -214,7 +214,7 @@ impl<'a> Case<'a> {
             Fault::NodeDown => (&*missing, "Its node is down.".to_owned()),
             Fault::Waiting | Fault::Starting => {
                 let wait = handover::explain_wait(self.state, task);
-                let reason = because(wait.as_deref().unwrap_or(&task.status.error));
+                let reason = cause_suffix(wait.as_deref().unwrap_or(&task.status.error));
                 (&*missing, format!("{}It cannot start{reason}.", self.advice(fault, task)))
             }
         };
@@ -366,7 +366,9 @@ impl<'a> Case<'a> {
             let related = stack.map(AsRef::as_ref).chain(dependency::needed(state, self.service));
             let stopped = related.filter(|it| state.replicas(it).running == 0);
             let nodes = stopped.flat_map(|it| claims(state, it)).flat_map(|it| self.data_nodes(it));
-            causes.extend(nodes.filter(|node| node.status.since <= since + GOOD_RUN).map(key));
+            causes.extend(
+                nodes.filter(|node| node.status.since <= since + BACKOFF_RESET_AFTER).map(key),
+            );
         }
         causes
     }

@@ -14,7 +14,7 @@ use super::*;
 use crate::{
     notifications::{Announcer, Observation},
     orchestrator::restart,
-    timing::{GOOD_RUN, STABLE_RUN},
+    timing::{BACKOFF_RESET_AFTER, STABLE_RUN},
     world::{World, id, spec, status},
 };
 
@@ -44,7 +44,7 @@ fn crash(world: &mut World, service: ServiceId, code: Option<i32>) -> [Vec<Probl
     let reports = vec![TaskReport { id: task.id, status }];
     world.apply(vec![Command::ReportTasks { node: task.node.unwrap(), reports }]);
     let ended = problems(world);
-    world.pass(restart::next_at(&world.claims(service)[0]).unwrap().since(world.now));
+    world.advance_clock(restart::next_at(&world.claims(service)[0]).unwrap().since(world.now));
     world.settle();
     [ended, problems(world)]
 }
@@ -59,13 +59,13 @@ fn publish(world: &mut World, node: u128, name: &str, value: Option<String>) {
 fn a_crash_loop_keeps_its_key_and_start_until_it_ends() {
     let mut world = World::new(1);
     let service = world.create(spec("web", 1));
-    world.live();
+    world.converge();
     for _ in 0..2 {
-        world.pass(STABLE_RUN);
+        world.advance_clock(STABLE_RUN);
         let expected = (format!("service/{service}"), world.now);
         for count in 1..12 {
             let steps = crash(&mut world, service, Some(3));
-            world.live_for(Duration::from_secs(2));
+            world.run_for(Duration::from_secs(2));
             assert!(!is_settled(&world.state, world.now, SETTLE, &expected.0));
             for step in steps.into_iter().chain([problems(&world)]) {
                 assert_eq!(step.len(), usize::from(count > 3), "exit {count}");
@@ -76,7 +76,7 @@ fn a_crash_loop_keeps_its_key_and_start_until_it_ends() {
                 }
             }
         }
-        world.pass(GOOD_RUN);
+        world.advance_clock(BACKOFF_RESET_AFTER);
         assert_eq!(problems(&world), []);
         assert!(is_settled(&world.state, world.now, SETTLE, &expected.0));
     }
@@ -94,7 +94,7 @@ fn services_that_wait_for_a_failing_one_are_its_consequences() {
     let problem = only(&world);
     assert_eq!((&*problem.title, problem.consequences.len()), ("Service db cannot start", 2));
     assert!(problem.remedies.iter().all(|it| it.action != Action::ViewLogs));
-    world.live();
+    world.converge();
     assert_eq!(problems(&world), []);
 }
 
@@ -102,12 +102,12 @@ fn services_that_wait_for_a_failing_one_are_its_consequences() {
 fn a_failed_restart_is_not_called_an_update() {
     let mut world = World::new(1);
     let service = world.create(spec("web", 2));
-    world.live();
+    world.converge();
     world.change(service, |spec| {
-        (spec.update.monitor, spec.update.delay) = (GOOD_RUN, GOOD_RUN);
+        (spec.update.monitor, spec.update.delay) = (BACKOFF_RESET_AFTER, BACKOFF_RESET_AFTER);
         Arc::make_mut(&mut spec.task).force_update += 1;
     });
-    world.live();
+    world.converge();
     crash(&mut world, service, Some(1));
     let problem = only(&world);
     assert_eq!(problem.title, "Service web could not be restarted");
@@ -119,15 +119,15 @@ fn a_paused_update_completes_only_if_every_slot_recovers_with_the_new_spec() {
     for (replicas, expected) in [(1, UpdateState::Completed), (2, UpdateState::Paused)] {
         let mut world = World::new(1);
         let service = world.create(spec("web", replicas));
-        world.live();
+        world.converge();
         world.change(service, |spec| {
-            (spec.update.monitor, spec.update.delay) = (GOOD_RUN, GOOD_RUN);
+            (spec.update.monitor, spec.update.delay) = (BACKOFF_RESET_AFTER, BACKOFF_RESET_AFTER);
             Arc::make_mut(&mut spec.task).container.arguments = vec!["new".to_owned()];
         });
-        world.live();
+        world.converge();
         crash(&mut world, service, Some(1));
         assert!(only(&world).remedies.iter().any(|it| it.action == Action::RollbackService));
-        world.live_for(GOOD_RUN * 2);
+        world.run_for(BACKOFF_RESET_AFTER * 2);
         let update = world.state.service(service).unwrap().update_status.as_ref();
         assert_eq!(update.unwrap().state, expected);
         assert_eq!(problems(&world).is_empty(), replicas == 1);
@@ -139,15 +139,15 @@ fn only_a_lost_node_makes_a_move_a_failover() {
     for is_lost in [false, true] {
         let mut world = World::new(3);
         let service = world.create(spec("web", 3));
-        world.live_for(GOOD_RUN);
+        world.run_for(BACKOFF_RESET_AFTER);
         if is_lost {
-            world.lose(3)
+            world.fail_node(3)
         } else {
             world.drain(3)
         }
         world.settle();
         assert_eq!(problems(&world).len(), usize::from(is_lost));
-        world.live();
+        world.converge();
         assert_eq!(world.claims(service).iter().any(|it| is_failover(&world.state, it)), is_lost);
     }
 }
@@ -162,7 +162,7 @@ fn a_new_leader_continues_a_warning() {
     publish(&mut world, 1, CONDITIONS_LABEL, label);
     let first = only(&world);
     successor.observe(&world.state, world.now);
-    world.pass(SETTLE * 2);
+    world.advance_clock(SETTLE * 2);
     publish(&mut world, 1, CONDITIONS_LABEL, None);
     successor.observe(&world.state, world.now);
     assert!(!is_settled(&world.state, world.now, Duration::ZERO, &first.key));
@@ -240,9 +240,9 @@ fn failed_backups_to_one_target_are_one_problem_and_one_notification() {
     let key = only(&world).key;
     fail(&mut world, 0);
     assert_eq!(problems(&world), []);
-    world.pass(SETTLE);
+    world.advance_clock(SETTLE);
     assert!(is_settled(&world.state, world.now, SETTLE, &key));
-    world.lose(2);
+    world.fail_node(2);
     world.settle();
     assert!(!is_settled(&world.state, world.now, SETTLE, &key));
 }
@@ -262,9 +262,9 @@ proptest! {
             }
             world.create(spec);
         }
-        world.live_for(GOOD_RUN);
-        world.lose(3);
-        world.live();
+        world.run_for(BACKOFF_RESET_AFTER);
+        world.fail_node(3);
+        world.converge();
         let problem = only(&world);
         assert_eq!(problem.title, "Node pi-3 is down");
         let symptoms = crate::health::of_cluster(&world.state, world.now);

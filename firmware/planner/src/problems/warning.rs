@@ -13,7 +13,7 @@ use super::{
     remedy::quoted,
     topic::{Scope, Topic},
 };
-use crate::{backup::protection::backup_node, why::words::because};
+use crate::{backup::protection::backup_node, why::text::cause_suffix};
 
 /// The engine label with a node's health warnings as JSON. [`PROBLEMS_LABEL`] has only their texts.
 pub const CONDITIONS_LABEL: &str = "board.conditions";
@@ -91,7 +91,7 @@ impl About {
 impl Onsets {
     /// Notes the warnings in the cluster state.
     pub fn observe(&mut self, state: &ClusterState, now: Timestamp) {
-        self.seen.retain(|_, (_, gone)| now.since(*gone.get_or_insert(now)) < SETTLE);
+        self.seen.retain(|_, (_, removed)| now.since(*removed.get_or_insert(now)) < SETTLE);
         for (node, record) in current(state) {
             self.seen.insert(record.key(node.id), (record.since, None));
         }
@@ -112,7 +112,7 @@ impl Onsets {
             let seen = self
                 .seen
                 .get(&key)
-                .filter(|(_, gone)| gone.is_none_or(|at| now.since(at) < SETTLE));
+                .filter(|(_, removed)| removed.is_none_or(|at| now.since(at) < SETTLE));
             record.since =
                 *earlier.get(&key).or_else(|| seen.map(|(since, _)| since)).unwrap_or(&now);
             self.own.insert(key, record.since);
@@ -202,7 +202,7 @@ impl Record {
         let new = |subject| Problem {
             key: self.key(node.id),
             severity: topic.severity,
-            cause: format!("Node {host} reports{}.", because(self.text.trim_end_matches('.'))),
+            cause: format!("Node {host} reports{}.", cause_suffix(self.text.trim_end_matches('.'))),
             reporter: match topic.scope {
                 Scope::Node(_) => Reporter::Node(node.id),
                 Scope::Cluster { .. } => Reporter::Leader,

@@ -13,8 +13,8 @@ use bramble_cluster::{
 
 use super::{applications, choose_target};
 use crate::{
-    heard::SessionView,
     scheduler::filter::group_obstacle,
+    session_view::SessionView,
     view::{NodeInfo, View},
 };
 
@@ -283,8 +283,8 @@ impl Plan {
         if primaries.is_empty() {
             return;
         }
-        let heard = SessionView::default();
-        let view = View::new(state, &heard, &BTreeMap::new(), Timestamp::default());
+        let sessions = SessionView::default();
+        let view = View::new(state, &sessions, &BTreeMap::new(), Timestamp::default());
         let all = state.services_of(stack).map(|service| &**service);
         let services = Vec::from_iter(all.filter(|service| service.spec.task.writes_data()));
         // Each node may need a copy of everything.
@@ -297,7 +297,7 @@ impl Plan {
         let capable = view
             .nodes
             .iter()
-            .filter(|node| node.is_open() && node.node.replication_obstacle().is_none());
+            .filter(|node| node.accepts_tasks() && node.node.replication_obstacle().is_none());
         let rank = |node: &&NodeInfo<'_>| {
             let has_copy = volumes
                 .iter()

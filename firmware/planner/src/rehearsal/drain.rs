@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{Availability, ClusterState, Command, NodeId, NodeSpec, Timestamp};
 
-use super::{Rehearsal, stage::Stage};
+use super::{Rehearsal, sandbox::Sandbox};
 
 /// The tasks that would move, wait or end. The quorum and the volumes are not evaluated.
 pub fn rehearse_drain(
@@ -16,12 +16,12 @@ pub fn rehearse_drain(
 ) -> Rehearsal {
     let mut rehearsal = Rehearsal::default();
     let Some(node) = state.node(id) else { return rehearsal };
-    let mut stage = Stage::new(state, voters, leader, now, &BTreeSet::new());
+    let mut sandbox = Sandbox::new(state, voters, leader, now, &BTreeSet::new());
     let spec = NodeSpec { availability: Availability::Drain, ..node.spec.clone() };
-    stage.apply(vec![Command::UpdateNode { id, version: node.version, spec }]);
-    stage.play();
-    rehearsal.compare(state, &stage.state, &BTreeSet::from([id]));
-    rehearsal.moves.retain(|it| it.place.node == id);
-    rehearsal.waits.retain(|it| it.place.node == id);
+    sandbox.apply(vec![Command::UpdateNode { id, version: node.version, spec }]);
+    sandbox.converge();
+    rehearsal.compare(state, &sandbox.state, &BTreeSet::from([id]));
+    rehearsal.moves.retain(|it| it.origin.node == id);
+    rehearsal.waits.retain(|it| it.origin.node == id);
     rehearsal
 }

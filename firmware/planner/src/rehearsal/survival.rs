@@ -78,8 +78,8 @@ fn effect_on_tasks(
 ) -> Option<(Verdict, String)> {
     let tasks = || state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running);
     let task = tasks().find(|task| task.node == Some(lost))?;
-    let moved = rehearsal.moves.iter().find(|it| it.place.service == service.id);
-    let waiting = rehearsal.waits.iter().find(|it| it.place.service == service.id);
+    let moved = rehearsal.moves.iter().find(|it| it.origin.service == service.id);
+    let waiting = rehearsal.waits.iter().find(|it| it.origin.service == service.id);
     if state.task_nodes().count() == 1 {
         return Some((Verdict::Stops, "no node is left to run it".to_owned()));
     }

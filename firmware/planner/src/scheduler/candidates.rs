@@ -9,7 +9,7 @@ use bramble_cluster::TaskSpec;
 
 use super::{
     filter::Demand,
-    rank::{self, OwnKey, own_key},
+    rank::{self, NodeKey, node_key},
     task_counts::TaskCounts,
     tournament::Tournament,
 };
@@ -19,20 +19,20 @@ use crate::view::{NodeInfo, View};
 #[derive(Debug)]
 pub(super) struct Candidates<'a> {
     spec: &'a TaskSpec,
-    nodes: Tournament<OwnKey>,
+    nodes: Tournament<NodeKey>,
     /// The cached reason why no node fits, with the number of tasks placed when it was computed.
     explanation: Option<(usize, String)>,
 }
 
 impl<'a> Candidates<'a> {
     pub(super) fn new(spec: &'a TaskSpec, view: &View<'_>, counts: &TaskCounts) -> Self {
-        let keys = (0..view.nodes.len()).map(|index| Some(own_key(index, &view.nodes, counts)));
+        let keys = (0..view.nodes.len()).map(|index| Some(node_key(index, &view.nodes, counts)));
         let spread = rank::spread(view, &spec.placement, &counts.claims);
         let nodes = Tournament::new(spread, keys.collect(), Ordering::Less);
         Self { spec, nodes, explanation: None }
     }
 
-    pub(super) fn are_for(&self, spec: &TaskSpec) -> bool {
+    pub(super) fn matches_spec(&self, spec: &TaskSpec) -> bool {
         std::ptr::eq(self.spec, spec) || self.spec == spec
     }
 
@@ -61,21 +61,21 @@ impl<'a> Candidates<'a> {
         counts: &TaskCounts,
     ) -> Option<usize> {
         // A node that already has a task of this slot may filter it differently from other slots.
-        let ask_again = |ranked: &mut Tournament<OwnKey>| {
+        let refresh_occupied = |ranked: &mut Tournament<NodeKey>| {
             for index in &demand.occupied {
-                ranked.set(*index, Some(own_key(*index, nodes, counts)));
+                ranked.set(*index, Some(node_key(*index, nodes, counts)));
             }
         };
-        ask_again(&mut self.nodes);
+        refresh_occupied(&mut self.nodes);
         let best = loop {
             let Some((index, known)) = self.nodes.winner() else { break None };
-            let key = demand.fits(nodes, index, counts).then(|| own_key(index, nodes, counts));
+            let key = demand.fits(nodes, index, counts).then(|| node_key(index, nodes, counts));
             if key == Some(known) {
                 break Some(index);
             }
             self.nodes.set(index, key);
         };
-        ask_again(&mut self.nodes);
+        refresh_occupied(&mut self.nodes);
         best
     }
 

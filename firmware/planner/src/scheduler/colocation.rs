@@ -13,12 +13,12 @@ use bramble_cluster::{
 use super::filter::group_obstacle;
 use crate::{
     draft::Draft,
-    heard::SessionView,
     orchestrator::{
         restart,
         update::{is_equivalent, is_in_progress},
     },
     plan::Subject,
+    session_view::SessionView,
     sidecars::{self, Sidecars},
     view::{NodeInfo, View, host_ports},
     volumes::location::{Locator, Wait},
@@ -62,22 +62,22 @@ pub fn separations(
     now: Timestamp,
     is_selected: impl Fn(&Service) -> bool,
 ) -> BTreeMap<String, String> {
-    let (links, heard, mut found) = (Links::of(state), SessionView::default(), BTreeMap::new());
+    let (links, sessions, mut found) = (Links::of(state), SessionView::default(), BTreeMap::new());
     if links.0.is_empty() {
         return found;
     }
-    let view = View::new(state, &heard, &BTreeMap::new(), now);
+    let view = View::new(state, &sessions, &BTreeMap::new(), now);
     let colocation = links.resolve(&view, &Sidecars::of(state));
     for Link { service, peer, is_proxy } in links.0 {
         let [Some(own), Some(other)] = [service, peer].map(|it| colocation.index(it)) else {
             continue;
         };
-        let [here, there] = [own, other].map(|index| {
+        let [here, hostname] = [own, other].map(|index| {
             let nodes = colocation.0[index].nodes.iter().filter_map(|node| view.node(*node));
             Vec::from_iter(nodes.map(NodeInfo::name)).join(" or ")
         });
         // A service that cannot run at all has its own explanation.
-        let is_apart = own != other && !here.is_empty() && !there.is_empty();
+        let is_apart = own != other && !here.is_empty() && !hostname.is_empty();
         if !is_apart || !(is_selected(service) || is_selected(peer)) {
             continue;
         }
@@ -86,7 +86,7 @@ pub fn separations(
             false => ("they will not reach each other on the host network", ""),
         };
         let text = format!(
-            "can run on {here}, but not together with {} on {there}, so {effect}: align their \
+            "can run on {here}, but not together with {} on {hostname}, so {effect}: align their \
              constraints, ports and reservations, or run `bramble volume move`{alternative}",
             peer.spec.name
         );
@@ -131,9 +131,9 @@ impl<'a> Links<'a> {
         }
         for service in backends {
             let nearest = proxies.iter().min_by_key(|proxy| {
-                let (ours, theirs) = (&service.spec.task.networks, &proxy.spec.task.networks);
+                let (ours, others) = (&service.spec.task.networks, &proxy.spec.task.networks);
                 let is_connected =
-                    ours.iter().any(|one| theirs.iter().any(|it| it.target == one.target));
+                    ours.iter().any(|one| others.iter().any(|it| it.target == one.target));
                 (proxy.spec.stack() != service.spec.stack(), !is_connected)
             });
             links.extend(nearest.map(|&peer| Link { service, peer, is_proxy: true }));
@@ -176,7 +176,7 @@ impl Colocation<'_> {
     pub(crate) fn reunite(&self, view: &View<'_>, draft: &mut Draft<'_>) {
         for group in self.0.iter().filter(|group| group.wait.is_none()) {
             let home = group.home.and_then(|node| view.node(node));
-            let Some(home) = home.filter(|node| node.is_open()) else { continue };
+            let Some(home) = home.filter(|node| node.accepts_tasks()) else { continue };
             for service in &group.services {
                 if let [task] = Vec::from_iter(claims(view.state, service))[..]
                     && view
@@ -204,10 +204,10 @@ impl<'a> Group<'a> {
     fn single(view: &View<'_>, sidecars: &Sidecars<'_>, service: &'a Service) -> Self {
         let (state, spec) = (view.state, &*service.spec.task);
         let usable = view.nodes.iter().filter(|node| {
-            let is_there =
+            let is_on_node =
                 claims(state, service).any(|it| it.node == Some(node.id) && it.is_alive());
-            let can_stay = is_there && node.state != NodeState::Down && !node.is_leaving;
-            (node.is_open() || can_stay) && group_obstacle(node, &[service]).is_none()
+            let can_stay = is_on_node && node.state != NodeState::Down && !node.is_leaving;
+            (node.accepts_tasks() || can_stay) && group_obstacle(node, &[service]).is_none()
         });
         let nodes = usable.map(|node| node.id).collect();
         let mut group = Self { services: vec![service], nodes, ..Self::default() };
@@ -255,14 +255,14 @@ impl<'a> Group<'a> {
     }
 
     fn join(&self, view: &View<'_>, other: &Self) -> Option<Self> {
-        let [ours, theirs] = [self, other]
+        let [ours, others] = [self, other]
             .map(|group| BTreeSet::from_iter(group.services.iter().flat_map(|it| host_ports(it))));
         let services = [&self.services[..], &other.services].concat();
         let mut nodes = &self.nodes & &other.nodes;
         nodes.retain(|node| {
             view.node(*node).is_some_and(|it| group_obstacle(it, &services).is_none())
         });
-        (ours.is_disjoint(&theirs) && !nodes.is_empty()).then(|| Self {
+        (ours.is_disjoint(&others) && !nodes.is_empty()).then(|| Self {
             services,
             nodes,
             apart_from_backups: [&self.apart_from_backups[..], &other.apart_from_backups].concat(),

@@ -23,9 +23,9 @@ pub(crate) fn needed<'a>(
     state: &'a ClusterState,
     service: &'a Service,
 ) -> impl Iterator<Item = &'a Service> {
-    let words =
+    let entries =
         service.spec.labels.get(DEPENDS_LABEL).into_iter().flat_map(|it| it.split_whitespace());
-    let named = words.filter_map(|word| state.service_by_name(word.split('=').next()?));
+    let named = entries.filter_map(|entry| state.service_by_name(entry.split('=').next()?));
     named.chain(state.network_owner(&service.spec.task))
 }
 
@@ -60,7 +60,7 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
                     && is_equivalent(&task.spec, &other.spec.task))
         });
         // A task with a health check is running only once healthy.
-        let (is_met, what) = match condition {
+        let (is_met, description) = match condition {
             "done" => (is_done(state, other), "to complete successfully"),
             "healthy" => (tasks.any(|task| state.runs(task)), "to be healthy"),
             _ => (tasks.any(|task| has_started(other, task)), "to start"),
@@ -68,7 +68,7 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<Wait> {
         let is_off =
             other.is_stopped || other.spec.mode == (ServiceMode::Replicated { replicas: 0 });
         let wait = if is_off { Wait::Outage } else { Wait::Step };
-        (!is_met).then(|| wait(format!("waits for {name} {what}")))
+        (!is_met).then(|| wait(format!("waits for {name} {description}")))
     })
 }
 
@@ -114,12 +114,12 @@ pub(crate) fn is_done(state: &ClusterState, service: &Service) -> bool {
     let completed = state.tasks_of(service.id).filter(|task: &&std::sync::Arc<Task>| {
         task.status.state == TaskState::Complete && task.spec_version == service.spec_version
     });
-    let wanted = match service.spec.mode {
-        ServiceMode::Replicated { replicas: wanted }
-        | ServiceMode::ReplicatedJob { completions: wanted, .. } => wanted,
+    let desired = match service.spec.mode {
+        ServiceMode::Replicated { replicas: desired }
+        | ServiceMode::ReplicatedJob { completions: desired, .. } => desired,
         ServiceMode::Global | ServiceMode::GlobalJob => 1,
     };
-    u32::try_from(completed.count()).unwrap_or(u32::MAX) >= wanted.max(1)
+    u32::try_from(completed.count()).unwrap_or(u32::MAX) >= desired.max(1)
 }
 
 #[cfg(test)]
@@ -141,7 +141,7 @@ mod tests {
     fn dependencies_delay_only_the_first_start() {
         let mut world = World::new(2);
         let web = world.create(waiting("web", "db=healthy setup=done"));
-        world.live();
+        world.converge();
         let error = |world: &World| world.claims(web)[0].status.error.clone();
         assert_eq!(error(&world), "waits for db, which does not exist");
         let database = world.create(spec("db", 1));
@@ -149,15 +149,15 @@ mod tests {
         setup.mode = ServiceMode::ReplicatedJob { completions: 1, concurrent: 1 };
         Arc::make_mut(&mut setup.task).restart.condition = RestartCondition::OnFailure;
         let setup = world.create(setup);
-        world.live_for(crate::timing::EXPLAIN_INTERVAL);
+        world.run_for(crate::timing::EXPLAIN_INTERVAL);
         assert_eq!(error(&world), "waits for setup to complete successfully");
         let task = world.alive(setup)[0].clone();
         world.report(&task, TaskState::Complete);
-        world.live();
+        world.converge();
         assert_eq!(world.alive(web).len(), 1);
         world.scale(database, 0);
         world.scale(web, 2);
-        world.live();
+        world.converge();
         assert_eq!(world.alive(web).len(), 2, "it has started once");
     }
 }

@@ -81,14 +81,14 @@ impl<'a> Demand<'a> {
     }
 
     /// Why a node rejects the task (`it is drained`); `None` if it fits.
-    pub(crate) fn objection(
+    pub(crate) fn rejection_reason(
         &self,
         nodes: &[NodeInfo<'_>],
         index: usize,
         counts: &TaskCounts,
     ) -> Option<String> {
         let refusal = self.refusal(nodes, index, counts)?;
-        Some(clause(refusal, None, nodes[index].free(), self.spec))
+        Some(describe(refusal, None, nodes[index].free(), self.spec))
     }
 
     /// Explains in one line why no node can run the task.
@@ -107,7 +107,7 @@ impl<'a> Demand<'a> {
         }
         let parts: Vec<String> = refused
             .into_iter()
-            .map(|(refusal, (count, free))| clause(refusal, Some(count), free, self.spec))
+            .map(|(refusal, (count, free))| describe(refusal, Some(count), free, self.spec))
             .collect();
         format!("no suitable node: {}", parts.join(", "))
     }
@@ -123,14 +123,14 @@ impl<'a> Demand<'a> {
         if matches!(self.slot, Slot::Node(node) if node != node_info.node.id) {
             return Some(Refusal::NotReady);
         }
-        condition(node_info).or_else(|| hindrance(node_info, spec)).or_else(|| {
+        check_availability(node_info).or_else(|| check_host(node_info, spec)).or_else(|| {
             let free = node_info.free();
             let limit = spec.placement.max_replicas_per_node;
             let in_slot: u32 = self.occupied.iter().map(|it| u32::from(*it == index)).sum();
-            let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
+            let is_stop_first = service.spec.update.order == UpdateOrder::StopFirst;
             if lacks_encryption(node_info, spec) {
                 Some(Refusal::Encryption)
-            } else if is_alone && in_slot > 0 && spec.writes_data() {
+            } else if is_stop_first && in_slot > 0 && spec.writes_data() {
                 Some(Refusal::Volume)
             } else if spec.resources.reserved_memory_bytes > free.memory_bytes {
                 Some(Refusal::Memory)
@@ -151,7 +151,7 @@ impl<'a> Demand<'a> {
 pub(crate) fn fits_in_place_of(node_info: &NodeInfo<'_>, spec: &TaskSpec, old: &TaskSpec) -> bool {
     let free = node_info.free();
     let (new, old) = (&spec.resources, &old.resources);
-    condition(node_info).is_none()
+    check_availability(node_info).is_none()
         && can_host(node_info, spec)
         && !lacks_encryption(node_info, spec)
         && new.reserved_memory_bytes <= free.memory_bytes.saturating_add(old.reserved_memory_bytes)
@@ -181,9 +181,12 @@ pub(crate) fn group_obstacle(node: &NodeInfo<'_>, services: &[&Service]) -> Opti
             let taken = host_ports(service).find(|port| node.ports.contains(port));
             taken.map(|(port, protocol)| Refusal::Port(port, protocol))
         };
-        let barred = lacks_encryption(node, spec).then_some(Refusal::Encryption);
-        if let Some(refusal) = hindrance(node, spec).or(barred).or(shortage) {
-            return Some(format!("{name} cannot run there: {}", clause(refusal, None, free, spec)));
+        let encryption = lacks_encryption(node, spec).then_some(Refusal::Encryption);
+        if let Some(refusal) = check_host(node, spec).or(encryption).or(shortage) {
+            return Some(format!(
+                "{name} cannot run there: {}",
+                describe(refusal, None, free, spec)
+            ));
         }
         let is_idle = service.is_stopped || service.spec.mode.is_job();
         if node.node.is_full() && !is_idle && !own().any(|task| state.runs(task)) {
@@ -203,7 +206,7 @@ pub(crate) fn lacks_encryption(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> boo
     node_info.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
 }
 
-fn condition(node_info: &NodeInfo<'_>) -> Option<Refusal<'static>> {
+fn check_availability(node_info: &NodeInfo<'_>) -> Option<Refusal<'static>> {
     match node_info.state {
         NodeState::Down => return Some(Refusal::Down),
         NodeState::Unknown => return Some(Refusal::NotReady),
@@ -216,9 +219,9 @@ fn condition(node_info: &NodeInfo<'_>) -> Option<Refusal<'static>> {
     }
 }
 
-fn hindrance<'a>(node_info: &NodeInfo<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
+fn check_host<'a>(node_info: &NodeInfo<'a>, spec: &TaskSpec) -> Option<Refusal<'a>> {
     let unmounted = || node_info.cluster.unmounted_disk(node_info.node, spec);
-    unfitness(node_info.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
+    check_requirements(node_info.node, spec).or_else(|| unmounted().map(|name| Refusal::Disk(name)))
 }
 
 /// Why no node could run a task even if all were ready and idle.
@@ -232,44 +235,46 @@ pub fn unplaceable(state: &ClusterState, spec: &TaskSpec) -> Option<String> {
         let memory = (needs.reserved_memory_bytes > total.memory_bytes).then_some(Refusal::Memory);
         let cpu = (needs.reserved_nano_cpus > total.nano_cpus).then_some(Refusal::Cpu);
         let disk = state.unmounted_disk(node, spec).map(|name| Refusal::Disk(name));
-        *refused.entry(unfitness(node, spec).or(disk).or(memory).or(cpu)?).or_default() += 1;
+        *refused.entry(check_requirements(node, spec).or(disk).or(memory).or(cpu)?).or_default() +=
+            1;
     }
     let clauses =
-        refused.into_iter().map(|(refusal, count)| clause(refusal, Some(count), largest, spec));
+        refused.into_iter().map(|(refusal, count)| describe(refusal, Some(count), largest, spec));
     Some(format!("no node can run it: {}", Vec::from_iter(clauses).join(", ")))
 }
 
 /// Whether a node [`meets`] a task's requirements and has mounted its disks. Disks come and go, so
 /// only `meets` may decide which node's files a path refers to.
 pub(crate) fn can_host(node_info: &NodeInfo<'_>, spec: &TaskSpec) -> bool {
-    hindrance(node_info, spec).is_none()
+    check_host(node_info, spec).is_none()
 }
 
-fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal<'static>> {
+fn check_requirements(node: &Node, spec: &TaskSpec) -> Option<Refusal<'static>> {
     let placement = &spec.placement;
-    let unmet = placement.constraints.iter().position(|constraint| !holds(node, constraint));
+    let unmet = placement.constraints.iter().position(|constraint| !satisfies(node, constraint));
     if let Some(index) = unmet {
         return Some(Refusal::Constraint(index));
     }
-    let is_for = placement.platforms.is_empty()
+    let matches_platform = placement.platforms.is_empty()
         || placement.platforms.iter().any(|platform| is_platform(node, platform));
-    if !is_for {
+    if !matches_platform {
         return Some(Refusal::Platform);
     }
     if !node.has_disk() && spec.writes_data() {
         return Some(Refusal::Diskless);
     }
     let mut devices = spec.container.privileges.devices.iter();
-    let missing = devices.position(|device| !device.source.is_at(&node.description.devices));
+    let missing =
+        devices.position(|device| !device.source.is_present_in(&node.description.devices));
     missing.map(Refusal::Device)
 }
 
 /// Whether a node meets a task's constraints, platforms and device requirements.
 pub fn meets(node: &Node, spec: &TaskSpec) -> bool {
-    unfitness(node, spec).is_none()
+    check_requirements(node, spec).is_none()
 }
 
-fn holds(node: &Node, constraint: &Constraint) -> bool {
+fn satisfies(node: &Node, constraint: &Constraint) -> bool {
     let value = constraint.value.as_str();
     let description = &node.description;
     // Comparisons are case-insensitive, as in Swarm.
@@ -292,11 +297,11 @@ const fn role(role: Role) -> &'static str {
     }
 }
 
-fn is_platform(node: &Node, wanted: &Platform) -> bool {
-    let has = &node.description.platform;
-    let is_os = wanted.os.is_empty() || wanted.os == has.os;
-    let is_architecture = wanted.architecture.is_empty()
-        || architecture(&wanted.architecture) == architecture(&has.architecture);
+fn is_platform(node: &Node, required: &Platform) -> bool {
+    let actual = &node.description.platform;
+    let is_os = required.os.is_empty() || required.os == actual.os;
+    let is_architecture = required.architecture.is_empty()
+        || architecture(&required.architecture) == architecture(&actual.architecture);
     is_os && is_architecture
 }
 
@@ -311,31 +316,36 @@ fn architecture(name: &str) -> &str {
 }
 
 /// Describes a rejection by `count` nodes, or by a single node named earlier.
-fn clause(refusal: Refusal<'_>, count: Option<usize>, free: Resources, spec: &TaskSpec) -> String {
-    let is_one = count.is_none_or(|count| count == 1);
+fn describe(
+    refusal: Refusal<'_>,
+    count: Option<usize>,
+    free: Resources,
+    spec: &TaskSpec,
+) -> String {
+    let is_singular = count.is_none_or(|count| count == 1);
     let nodes = count.map_or_else(|| "this node".to_owned(), |count| counted(count, "node"));
-    let at_most = if is_one { "" } else { "at most " };
-    let (they, are) = match count {
+    let at_most = if is_singular { "" } else { "at most " };
+    let (subject, subject_is) = match count {
         Some(count) => (count.to_string(), count.to_string()),
         None => ("it".to_owned(), "it is".to_owned()),
     };
     match refusal {
-        Refusal::Down => format!("{are} down"),
-        Refusal::NotReady => format!("{are} not ready yet"),
-        Refusal::Leaving => format!("{are} leaving"),
-        Refusal::Drained => format!("{are} drained"),
-        Refusal::Paused => format!("{are} paused"),
+        Refusal::Down => format!("{subject_is} down"),
+        Refusal::NotReady => format!("{subject_is} not ready yet"),
+        Refusal::Leaving => format!("{subject_is} leaving"),
+        Refusal::Drained => format!("{subject_is} drained"),
+        Refusal::Paused => format!("{subject_is} paused"),
         Refusal::Constraint(index) => match spec.placement.constraints.get(index) {
-            Some(constraint) => format!("{they} {}", unmet(constraint, is_one)),
-            None => format!("{are} ineligible"),
+            Some(constraint) => format!("{subject} {}", unmet(constraint, is_singular)),
+            None => format!("{subject_is} ineligible"),
         },
         Refusal::Platform => {
             let platforms: Vec<String> = spec.placement.platforms.iter().map(platform).collect();
-            format!("{are} not {}", platforms.join(" or "))
+            format!("{subject_is} not {}", platforms.join(" or "))
         }
         Refusal::Device(index) => match spec.container.privileges.devices.get(index) {
             Some(device) => format!("device {} is missing on {nodes}", device.source),
-            None => format!("{are} ineligible"),
+            None => format!("{subject_is} ineligible"),
         },
         Refusal::Disk(name) => format!("disk {name} is not mounted on {nodes}"),
         Refusal::Encryption => {
@@ -355,7 +365,7 @@ fn clause(refusal: Refusal<'_>, count: Option<usize>, free: Resources, spec: &Ta
         ),
         Refusal::TooMany => {
             let limit = spec.placement.max_replicas_per_node;
-            format!("{are} at the limit of {limit} per node")
+            format!("{subject_is} at the limit of {limit} per node")
         }
         Refusal::Port(port, protocol) => {
             format!("port {port}/{protocol} is in use on {nodes}")
@@ -364,15 +374,15 @@ fn clause(refusal: Refusal<'_>, count: Option<usize>, free: Resources, spec: &Ta
 }
 
 /// Describes how a node fails a constraint.
-fn unmet(constraint: &Constraint, is_one: bool) -> String {
+fn unmet(constraint: &Constraint, is_singular: bool) -> String {
     let value = &constraint.value;
-    let is_wanted = constraint.operator == ConstraintOperator::Equal;
+    let is_equality = constraint.operator == ConstraintOperator::Equal;
     let named = constraint
         .attribute
         .strip_prefix("node.labels.")
         .or_else(|| constraint.attribute.strip_prefix("engine.labels."));
     if let Some(name) = named {
-        let verb = match (is_wanted, is_one) {
+        let verb = match (is_equality, is_singular) {
             (true, true) => "does not have",
             (true, false) => "do not have",
             (false, true) => "has",
@@ -380,19 +390,19 @@ fn unmet(constraint: &Constraint, is_one: bool) -> String {
         };
         return format!("{verb} label {name}={value}");
     }
-    let verb = match (is_wanted, is_one) {
+    let verb = match (is_equality, is_singular) {
         (true, true) => "is not",
         (true, false) => "are not",
         (false, true) => "is",
         (false, false) => "are",
     };
-    let what = match constraint.attribute.as_str() {
+    let prefix = match constraint.attribute.as_str() {
         "node.hostname" => "named ",
         "node.id" => "node ",
         "node.role" => "of role ",
         _ => "",
     };
-    format!("{verb} {what}{value}")
+    format!("{verb} {prefix}{value}")
 }
 
 fn platform(platform: &Platform) -> String {
@@ -416,13 +426,13 @@ fn cores(billionths: u64) -> String {
     decimal(hundredths, 2, if hundredths == 100 { "core" } else { "cores" })
 }
 
-fn decimal(value: u128, places: u32, unit: &str) -> String {
-    let scale = 10u128.pow(places);
+fn decimal(value: u128, precision: u32, unit: &str) -> String {
+    let scale = 10u128.pow(precision);
     let (whole, part) = (value / scale, value % scale);
     if part == 0 {
         return format!("{whole} {unit}");
     }
-    let width = usize::try_from(places).unwrap_or(0);
+    let width = usize::try_from(precision).unwrap_or(0);
     let digits = format!("{part:0width$}");
     format!("{whole}.{} {unit}", digits.trim_end_matches('0'))
 }

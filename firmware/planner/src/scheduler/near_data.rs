@@ -32,7 +32,7 @@ pub(super) fn find(
     let choices = choices?;
     if choices.len() > 1 {
         let spread = rank::spread(view, &demand.spec.placement, &counts.claims);
-        let key = |index| rank::own_key(index, members, counts);
+        let key = |index| rank::node_key(index, members, counts);
         return choices.into_iter().min_by(|one, other| spread.compare(*one, *other, key)).map(Ok);
     }
     Some(choices.first().copied().ok_or_else(|| {
@@ -48,7 +48,8 @@ fn explain(
 ) -> Option<String> {
     let (nodes, name) = location.required.as_ref()?;
     let index = index_of(&view.nodes, *nodes.first()?)?;
-    let (host, reason) = (view.nodes[index].name(), demand.objection(&view.nodes, index, counts)?);
+    let (host, reason) =
+        (view.nodes[index].name(), demand.rejection_reason(&view.nodes, index, counts)?);
     let remedy = if name.starts_with('/') {
         format!("copy the files and run `bramble volume use {name} --node NODE`")
     } else {

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The number of recent failures that lowers a node's rank.
-const FAILURES: u32 = 5;
+const FAILURE_THRESHOLD: u32 = 5;
 
 /// The distribution of a service's tasks over its spread groups.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct Spread {
 }
 
 /// The tie-breaker between nodes with equal groups. Lower is better.
-pub(crate) type OwnKey = (u32, u32, u32);
+pub(crate) type NodeKey = (u32, u32, u32);
 
 /// The benefit of a move; greater is better. Compared by level, preferences first, then by amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,19 +41,19 @@ const NODE_LEVEL: usize = usize::MAX;
 /// Sums the service's per-node task counts by group.
 pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> Spread {
     let grouping = view.grouping(&placement.preferences);
-    let nodes = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
+    let nodes = grouping.bounds.iter().map(|[first, last]| &grouping.order[*first..=*last]);
     let tasks = nodes.map(|nodes| nodes.iter().map(|index| claims[*index]).sum()).collect();
     Spread { grouping, tasks }
 }
 
 /// A node's sort key, ignoring spread preferences.
-pub(crate) fn own_key(index: usize, nodes: &[NodeInfo<'_>], task_counts: &TaskCounts) -> OwnKey {
-    let failures = task_counts.failures[index] / FAILURES;
+pub(crate) fn node_key(index: usize, nodes: &[NodeInfo<'_>], task_counts: &TaskCounts) -> NodeKey {
+    let failures = task_counts.failures[index] / FAILURE_THRESHOLD;
     (failures, task_counts.claims[index], nodes[index].tasks)
 }
 
 /// If the `best` node lacks a task's image: the nodes that have it and spread the service as well.
-pub(super) fn holders_as_good(
+pub(super) fn equally_ranked_holders(
     view: &View<'_>,
     spec: &TaskSpec,
     counts: &TaskCounts,
@@ -65,7 +65,7 @@ pub(super) fn holders_as_good(
     }
     let spread = spread(view, &spec.placement, &counts.claims);
     let key = |index| {
-        let (failures, claims, _) = own_key(index, &view.nodes, counts);
+        let (failures, claims, _) = node_key(index, &view.nodes, counts);
         (failures, claims, index == best)
     };
     let indexes = holders.iter().filter_map(|node| index_of(&view.nodes, *node));
@@ -104,7 +104,7 @@ impl Spread {
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
-        let key = |index| own_key(index, nodes, counts);
+        let key = |index| node_key(index, nodes, counts);
         demand.nodes(nodes).fold(None, |best, index| {
             let is_better = best.is_none_or(|best| self.compare(index, best, key).is_lt());
             if is_better && demand.fits(nodes, index, counts) { Some(index) } else { best }
@@ -124,16 +124,16 @@ impl Spread {
     ) -> Option<Gain> {
         let groups = self.grouping.of(from).iter().zip(self.grouping.of(to)).enumerate();
         let groups = groups
-            .filter(|(_, (here, there))| here != there)
-            .map(|(level, (here, there))| (level, self.tasks[*here], self.tasks[*there]));
+            .filter(|(_, (source, target))| source != target)
+            .map(|(level, (source, target))| (level, self.tasks[*source], self.tasks[*target]));
         let counts = groups.chain([
             (SERVICE_LEVEL, task_counts.claims[from], task_counts.claims[to]),
             (NODE_LEVEL, nodes[from].tasks, nodes[to].tasks),
         ]);
-        for (level, here, there) in counts {
-            match here.checked_sub(there) {
+        for (level, source, target) in counts {
+            match source.checked_sub(target) {
                 Some(1) => {}
-                Some(more @ 2..) => return Some(Gain(Reverse(level), more)),
+                Some(difference @ 2..) => return Some(Gain(Reverse(level), difference)),
                 _ => return None,
             }
         }

@@ -4,7 +4,7 @@ use bramble_cluster::{DesiredState, NodeState, Service, Slot, Task, Timestamp};
 
 use crate::{
     draft::Draft,
-    timing::FAILURE_MEMORY,
+    timing::FAILURE_WINDOW,
     view::{View, index_of},
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct TaskCounts {
 impl TaskCounts {
     pub(crate) fn of(view: &View<'_>, service: &Service) -> Self {
         let (nodes, tally) = (&view.nodes, view.tally.service(service.id));
-        let place = |task: &Task| index_of(nodes, task.node?);
+        let node_index = |task: &Task| index_of(nodes, task.node?);
         // Both lists are sorted by node ID.
         let (mut claims, mut index) = (vec![0; nodes.len()], 0);
         for (node, count) in &tally.claims {
@@ -38,19 +38,19 @@ impl TaskCounts {
         let mut failures = vec![0; nodes.len()];
         let failed = tally.failed.keys().filter_map(|id| view.state.task(*id)).filter(|task| {
             task.spec_version == service.spec_version
-                && view.now.since(task.status.since) < FAILURE_MEMORY
+                && view.now.since(task.status.since) < FAILURE_WINDOW
         });
-        let failed = Vec::from_iter(failed.filter(|task| place(task).is_some()));
+        let failed = Vec::from_iter(failed.filter(|task| node_index(task).is_some()));
         let next_failure_expiry =
-            failed.iter().map(|task| task.status.since + FAILURE_MEMORY).min();
-        failed.into_iter().filter_map(place).for_each(|index| failures[index] += 1);
+            failed.iter().map(|task| task.status.since + FAILURE_WINDOW).min();
+        failed.into_iter().filter_map(node_index).for_each(|index| failures[index] += 1);
         let mut alive = claims.clone();
         // Tasks that are being replaced elsewhere do not count towards the spread.
         if !service.spec.task.writes_data() || service.spec.may_leave_volumes() {
             let down = claims.iter_mut().zip(nodes).filter(|(_, it)| it.state == NodeState::Down);
             down.for_each(|(count, _)| *count = 0);
         }
-        for (node, count) in &tally.ending {
+        for (node, count) in &tally.stopping {
             index_of(nodes, *node).inspect(|index| alive[*index] += count);
         }
         Self { claims, alive, failures, next_failure_expiry, added: Vec::new() }

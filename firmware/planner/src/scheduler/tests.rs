@@ -17,11 +17,11 @@ fn create(
     let mut spec = spec(name, replicas);
     change(Arc::make_mut(&mut spec.task));
     let service = world.create(spec);
-    world.live();
+    world.converge();
     service
 }
 
-fn why(world: &World, service: ServiceId) -> String {
+fn pending_reason(world: &World, service: ServiceId) -> String {
     let waiting = world.claims(service).into_iter().find(|task| task.node.is_none());
     waiting.expect("a waiting task").status.error.to_string()
 }
@@ -53,7 +53,7 @@ fn every_filter_gives_a_one_line_reason() {
         task.placement.constraints = vec![room("kitchen")];
     });
     assert_eq!(
-        why(&world, service),
+        pending_reason(&world, service),
         "no suitable node: 2 drained, 1 does not have label room=kitchen, insufficient memory on \
          1 node (needs 512 MiB, 100 MiB free)"
     );
@@ -64,9 +64,12 @@ fn a_waiting_task_runs_as_soon_as_a_node_fits() {
     let mut world = World::new(1);
     let service =
         create(&mut world, "web", 1, |task| task.placement.constraints = vec![room("attic")]);
-    assert_eq!(why(&world, service), "no suitable node: 1 does not have label room=attic");
+    assert_eq!(
+        pending_reason(&world, service),
+        "no suitable node: 1 does not have label room=attic"
+    );
     world.label(1, "room", "attic");
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [1]);
     assert_eq!(world.claims(service)[0].status.error, "");
 }
@@ -76,13 +79,13 @@ fn an_explanation_follows_the_cluster_but_not_faster_than_once_a_second() {
     let mut world = World::new(2);
     let service =
         create(&mut world, "web", 1, |task| task.placement.constraints = vec![room("attic")]);
-    assert_eq!(why(&world, service), "no suitable node: 2 do not have label room=attic");
+    assert_eq!(pending_reason(&world, service), "no suitable node: 2 do not have label room=attic");
     world.drain(2);
     world.settle();
-    world.pass(Duration::from_secs(1));
+    world.advance_clock(Duration::from_secs(1));
     world.settle();
     assert_eq!(
-        why(&world, service),
+        pending_reason(&world, service),
         "no suitable node: 1 drained, 1 does not have label room=attic"
     );
 }
@@ -95,7 +98,7 @@ fn reservations_fill_a_node_and_not_more() {
     });
     assert_eq!(world.spread(service), [3, 3]);
     assert_eq!(
-        why(&world, service),
+        pending_reason(&world, service),
         "no suitable node: insufficient memory on 2 nodes (needs 300 MiB, at most 124 MiB free)"
     );
 }
@@ -108,7 +111,7 @@ fn cpu_is_reserved_like_memory() {
     });
     assert_eq!(world.spread(service), [2]);
     assert_eq!(
-        why(&world, service),
+        pending_reason(&world, service),
         "no suitable node: insufficient CPU on 1 node (needs 1.75 cores, 0.5 cores free)"
     );
 }
@@ -118,7 +121,7 @@ fn there_are_no_more_replicas_on_a_node_than_allowed() {
     let mut world = World::new(2);
     let service = create(&mut world, "web", 5, |task| task.placement.max_replicas_per_node = 2);
     assert_eq!(world.spread(service), [2, 2]);
-    assert_eq!(why(&world, service), "no suitable node: 2 at the limit of 2 per node");
+    assert_eq!(pending_reason(&world, service), "no suitable node: 2 at the limit of 2 per node");
 }
 
 #[test]
@@ -134,9 +137,12 @@ fn tasks_with_the_same_host_port_go_to_different_nodes() {
         host_ips: Vec::new(),
     });
     let service = world.create(web);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [1, 1]);
-    assert_eq!(why(&world, service), "no suitable node: port 8080/tcp is in use on 2 nodes");
+    assert_eq!(
+        pending_reason(&world, service),
+        "no suitable node: port 8080/tcp is in use on 2 nodes"
+    );
 }
 
 #[test]
@@ -179,8 +185,8 @@ fn a_node_where_a_service_keeps_failing_is_avoided() {
         if task.node == bad && !task.status.state.is_terminal() {
             world.report(&task, TaskState::Failed);
         }
-        world.pass(Duration::from_millis(500));
-        world.live();
+        world.advance_clock(Duration::from_millis(500));
+        world.converge();
     }
     assert_ne!(world.claims(service)[0].node, bad);
     assert_eq!(world.spread(service).iter().sum::<usize>(), 1);
@@ -194,7 +200,7 @@ fn older_tasks_get_freed_resources_first() {
     let second = create(&mut world, "second", 1, big);
     let third = create(&mut world, "third", 1, big);
     world.scale(first, 0);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(second), [1]);
     assert_eq!(world.spread(third), [0]);
 }
@@ -218,14 +224,14 @@ fn a_node_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() {
     assert!(world.claims(plain).iter().all(|task| task.node.is_some()));
     for service in [by_name, by_id] {
         assert_eq!(
-            why(&world, service),
+            pending_reason(&world, service),
             "no suitable node: its encrypted network needs WireGuard, which is missing on 3 nodes"
         );
     }
     let mut description = world.state.node(id(2)).unwrap().description.clone();
     description.tunnel_key = Some([7; 32]);
     world.apply(vec![Command::DescribeNode { id: id(2), description }]);
-    world.live();
+    world.converge();
     for service in [by_name, by_id] {
         assert!(world.claims(service).iter().all(|task| task.node == Some(id(2))));
     }
@@ -243,25 +249,25 @@ fn a_task_follows_its_device_to_another_node() {
         let description = world.state.node(id(number)).unwrap().description.clone();
         let description = NodeDescription { devices, ..description };
         world.apply(vec![Command::DescribeNode { id: id(number), description }]);
-        world.live();
+        world.converge();
     };
     let service = create(&mut world, "zigbee", 1, |task| {
         let device = "usb:10c4:ea60:/dev/zigbee".parse().expect("a device");
         task.container.privileges.devices = vec![device];
     });
     assert_eq!(
-        why(&world, service),
+        pending_reason(&world, service),
         "no suitable node: device usb:10c4:ea60 is missing on 3 nodes"
     );
     plug(&mut world, 2, vec![stick.clone()]);
-    let place =
+    let nodes =
         |world: &World| world.claims(service).iter().map(|task| task.node).collect::<Vec<_>>();
-    assert_eq!(place(&world), [Some(id(2))]);
+    assert_eq!(nodes(&world), [Some(id(2))]);
     plug(&mut world, 2, Vec::new());
-    assert_eq!(place(&world), [None], "it cannot run without its device");
+    assert_eq!(nodes(&world), [None], "it cannot run without its device");
     assert!(world.alive(service).is_empty());
     plug(&mut world, 3, vec![stick]);
-    assert_eq!(place(&world), [Some(id(3))]);
+    assert_eq!(nodes(&world), [Some(id(3))]);
 }
 
 #[test]
@@ -275,15 +281,15 @@ fn a_node_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
             task.placement.constraints.push(room(&node.to_string()));
         });
     }
-    let places = |world: &World| {
+    let placements = |world: &World| {
         BTreeSet::from_iter(world.claims(service).iter().map(|task| (task.slot, task.node)))
     };
-    let before = places(&world);
+    let before = placements(&world);
     world.change(service, |spec| {
         (spec.update.order, spec.update.parallelism) = (UpdateOrder::StartFirst, 0);
         Arc::make_mut(&mut spec.task).force_update += 1;
     });
     world.step();
     assert_eq!(world.claims(service).len(), 8);
-    assert_eq!(places(&world), before);
+    assert_eq!(placements(&world), before);
 }

@@ -49,7 +49,7 @@ impl<K: Ord + Copy> Tournament<K> {
     pub(crate) fn count(&mut self, index: usize, step: i32) {
         self.spread.count(index, step);
         let grouping = self.spread.grouping.clone();
-        for position in grouping.of(index).iter().flat_map(|group| grouping.ends[*group]) {
+        for position in grouping.of(index).iter().flat_map(|group| grouping.bounds[*group]) {
             self.decide_above(position);
         }
     }
@@ -98,7 +98,7 @@ mod tests {
             }
             let by = |level| SpreadPreference { attribute: format!("node.labels.{level}") };
             let placement = Placement { preferences: (0..levels).map(by).collect(), ..Placement::default() };
-            let view = View::new(&world.state, &world.heard, &BTreeMap::new(), world.now);
+            let view = View::new(&world.state, &world.sessions, &BTreeMap::new(), world.now);
             let (mut claims, mut keys) = (vec![1_u32; labels.len()], vec![Some(1); labels.len()]);
             let winning = if is_least { Ordering::Less } else { Ordering::Greater };
             let spread = rank::spread(&view, &placement, &claims);

@@ -15,7 +15,7 @@ fn sidecar(world: &mut World, name: &str, owner: &str) -> ServiceId {
 fn a_sidecar_waits_for_its_owner_and_draws_it_to_a_suitable_node() {
     let mut world = World::new(3);
     let app = sidecar(&mut world, "app", "vpn");
-    world.live();
+    world.converge();
     assert!(world.claims(app)[0].status.error.contains("does not exist"));
     let vpn = world.create(spec("vpn", 1));
     for node in 1..=3 {
@@ -24,7 +24,7 @@ fn a_sidecar_waits_for_its_owner_and_draws_it_to_a_suitable_node() {
             task.placement.constraints =
                 vec![Constraint { attribute, operator: ConstraintOperator::Equal, value }];
         });
-        world.live_for(Duration::from_secs(10));
+        world.run_for(Duration::from_secs(10));
         assert_eq!([app, vpn].map(|it| world.claims(it)[0].node), [Some(id(node)); 2]);
     }
 }
@@ -38,12 +38,12 @@ fn check_faults(faults: &[(u8, u128)]) {
     for &(fault, node) in faults {
         let service = group[usize::try_from(node).unwrap() - 1];
         match fault {
-            0 => world.lose(node),
+            0 => world.fail_node(node),
             1 => world.record_heartbeat(node),
             2 => world.alive(service).iter().for_each(|it| world.report(it, TaskState::Failed)),
             3 => world.change_task(service, |task| task.force_update += 1),
-            4 => world.pass(Duration::from_secs(2)),
-            _ => drop(world.work()),
+            4 => world.advance_clock(Duration::from_secs(2)),
+            _ => drop(world.run_agents()),
         }
         world.step();
         for task in group[1..].iter().flat_map(|it| world.alive(*it)) {
@@ -53,10 +53,10 @@ fn check_faults(faults: &[(u8, u128)]) {
         }
     }
     (1..=3).for_each(|node| world.record_heartbeat(node));
-    world.live_for(Duration::from_secs(30));
-    let places =
+    world.run_for(Duration::from_secs(30));
+    let nodes =
         group.map(|it| Vec::from_iter(world.alive(it).iter().map(|it| (it.node, it.status.state))));
-    assert!(places.iter().all(|it| *it == [(places[0][0].0, TaskState::Running)]), "{places:?}");
+    assert!(nodes.iter().all(|it| *it == [(nodes[0][0].0, TaskState::Running)]), "{nodes:?}");
 }
 
 proptest! {

@@ -12,54 +12,58 @@ use crate::{
 };
 
 /// A service whose tasks must not run twice.
-fn bound(name: &str, replicas: u32) -> ServiceSpec {
+fn exclusive(name: &str, replicas: u32) -> ServiceSpec {
     let mut spec = spec(name, replicas);
     Arc::make_mut(&mut spec.task).on_partition = OnPartition::Stop;
     spec
 }
 
 /// The numbers of the nodes that the service's tasks should run on.
-fn places(world: &World, service: ServiceId) -> Vec<u128> {
+fn node_numbers(world: &World, service: ServiceId) -> Vec<u128> {
     let nodes = world.claims(service).into_iter().filter_map(|task| task.node);
-    let mut places: Vec<u128> = nodes.map(|node| node.bits()).collect();
-    places.sort_unstable();
-    places
+    let mut numbers: Vec<u128> = nodes.map(|node| node.bits()).collect();
+    numbers.sort_unstable();
+    numbers
 }
 
 #[test]
 fn exclusive_tasks_are_replaced_only_after_node_down_commits() {
     let mut world = World::new(2);
-    let service = world.create(bound("web", 2));
-    world.live();
-    world.lose(2);
+    let service = world.create(exclusive("web", 2));
+    world.converge();
+    world.fail_node(2);
     world.step();
     assert_eq!(world.state.node(id(2)).unwrap().status.state, NodeState::Down);
-    assert_eq!(places(&world, service), [1, 2], "replaced by the plan that marked the node down");
+    assert_eq!(
+        node_numbers(&world, service),
+        [1, 2],
+        "replaced by the plan that marked the node down"
+    );
     world.settle();
-    assert_eq!(places(&world, service), [1, 1]);
+    assert_eq!(node_numbers(&world, service), [1, 1]);
 }
 
 #[test]
 fn ordinary_tasks_are_replaced_by_the_plan_that_marks_the_node_down() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 2));
-    world.live();
-    world.lose(2);
+    world.converge();
+    world.fail_node(2);
     world.step();
-    assert_eq!(places(&world, service), [1, 1, 2], "the lost task may yet return");
-    world.live();
-    assert_eq!(places(&world, service), [1, 1]);
+    assert_eq!(node_numbers(&world, service), [1, 1, 2], "the lost task may yet return");
+    world.converge();
+    assert_eq!(node_numbers(&world, service), [1, 1]);
 }
 
 #[test]
 fn a_node_that_returns_during_the_commit_keeps_exclusive_tasks() {
     let mut world = World::new(2);
-    let service = world.create(bound("web", 2));
-    world.live();
-    world.lose(2);
+    let service = world.create(exclusive("web", 2));
+    world.converge();
+    world.fail_node(2);
     world.step();
     world.record_heartbeat(2);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [1, 1]);
     assert_eq!(world.state.tasks().len(), 2, "nothing was replaced");
 }
@@ -67,42 +71,46 @@ fn a_node_that_returns_during_the_commit_keeps_exclusive_tasks() {
 #[test]
 fn the_previous_leader_gets_the_full_timeout_to_stop_exclusive_tasks() {
     let mut world = World::new(3);
-    let service = world.create(bound("web", 3));
-    world.live();
-    world.heard.leader = id(2);
-    world.heard.leading_since = world.now;
-    world.heard.former_leader = Some(id(1));
-    world.heard.contacts.remove(&id(1));
-    world.pass(SUSPECT_AFTER);
+    let service = world.create(exclusive("web", 3));
+    world.converge();
+    world.sessions.leader = id(2);
+    world.sessions.leading_since = world.now;
+    world.sessions.former_leader = Some(id(1));
+    world.sessions.contacts.remove(&id(1));
+    world.advance_clock(SUSPECT_AFTER);
     world.settle();
     assert_eq!(world.state.node(id(1)).unwrap().status.state, NodeState::Down);
     assert_eq!(world.spread(service), [1, 1, 1]);
-    let rest = DOWN_AFTER - SUSPECT_AFTER;
-    assert_eq!(world.plan().wake_at.map(|at| at.since(world.now) <= rest), Some(true));
-    world.pass(rest);
-    world.live();
+    let remaining = DOWN_AFTER - SUSPECT_AFTER;
+    assert_eq!(world.plan().wake_at.map(|at| at.since(world.now) <= remaining), Some(true));
+    world.advance_clock(remaining);
+    world.converge();
     assert_eq!(world.spread(service)[0], 0);
 }
 
 #[test]
 fn a_new_leader_waits_out_the_timeout_of_an_already_down_node() {
     let mut world = World::new(3);
-    let service = world.create(bound("web", 3));
-    world.live();
-    world.lose(3);
+    let service = world.create(exclusive("web", 3));
+    world.converge();
+    world.fail_node(3);
     world.step();
     assert_eq!(world.state.node(id(3)).unwrap().status.state, NodeState::Down);
-    world.heard.leader = id(2);
-    world.heard.former_leader = Some(id(1));
-    world.heard.leading_since = world.now;
+    world.sessions.leader = id(2);
+    world.sessions.former_leader = Some(id(1));
+    world.sessions.leading_since = world.now;
     world.record_heartbeat(1);
     world.record_heartbeat(2);
-    world.heard.contacts.remove(&id(3));
+    world.sessions.contacts.remove(&id(3));
     world.settle();
-    assert_eq!(places(&world, service), [1, 2, 3], "the last leader may have just confirmed it");
-    world.pass(DOWN_AFTER);
+    assert_eq!(
+        node_numbers(&world, service),
+        [1, 2, 3],
+        "the last leader may have just confirmed it"
+    );
+    world.advance_clock(DOWN_AFTER);
     world.settle();
-    assert!(!places(&world, service).contains(&3));
+    assert!(!node_numbers(&world, service).contains(&3));
 }
 
 #[test]
@@ -132,14 +140,14 @@ fn exclusive_tasks_are_withheld_from_a_down_node() {
 fn exclusive_tasks_drain_stop_first() {
     for (order, both) in [(UpdateOrder::StopFirst, false), (UpdateOrder::StartFirst, true)] {
         let mut world = World::new(2);
-        let mut spec = bound("web", 2);
+        let mut spec = exclusive("web", 2);
         spec.update.order = order;
         let service = world.create(spec);
-        world.live();
+        world.converge();
         world.change_node(2, |spec| spec.availability = Availability::Drain);
         world.settle();
         assert_eq!(world.claims(service).len(), if both { 3 } else { 1 }, "{order:?}");
-        world.live();
+        world.converge();
         assert_eq!(world.spread(service), [2, 0]);
     }
 }
@@ -147,11 +155,11 @@ fn exclusive_tasks_drain_stop_first() {
 #[test]
 fn exclusive_tasks_are_not_rebalanced() {
     let mut world = World::new(2);
-    let service = world.create(bound("web", 4));
-    world.live();
+    let service = world.create(exclusive("web", 4));
+    world.converge();
     world.change_node(2, |spec| spec.availability = Availability::Drain);
-    world.live();
+    world.converge();
     world.change_node(2, |spec| spec.availability = Availability::Active);
-    world.live_for(Duration::from_secs(120));
+    world.run_for(Duration::from_secs(120));
     assert_eq!(world.spread(service), [4, 0]);
 }

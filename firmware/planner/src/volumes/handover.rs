@@ -131,12 +131,12 @@ pub(crate) fn rename_problem(state: &ClusterState, service: &Service) -> Option<
     let stack = service.spec.stack().filter(|stack| !state.stacks().contains_key(*stack))?;
     let own = &service.spec.task.container;
     twin_warning(state, &service.spec, |other| {
-        let theirs = &other.spec.task.container;
+        let candidate = &other.spec.task.container;
         other.spec.stack() != Some(stack)
             || other.created_at > service.created_at
             || other.spec.task.placement != service.spec.task.placement
             || (&own.entrypoint, &own.arguments, &own.environment)
-                != (&theirs.entrypoint, &theirs.arguments, &theirs.environment)
+                != (&candidate.entrypoint, &candidate.arguments, &candidate.environment)
     })
 }
 

@@ -180,8 +180,8 @@ impl<'a> Locator<'a> {
                     format!("copy the files and run `bramble volume use {other} --node {host}`")
                 } else if other.starts_with('/') {
                     let node = others.first().and_then(|node| self.state.node(*node));
-                    let there = node.map_or("NODE", |node| &node.description.hostname);
-                    format!("run `bramble volume move {name} {there}`")
+                    let hostname = node.map_or("NODE", |node| &node.description.hostname);
+                    format!("run `bramble volume move {name} {hostname}`")
                 } else {
                     format!("run `bramble volume move {other} {host}`")
                 };
@@ -345,11 +345,11 @@ impl<'a> Locator<'a> {
             .collect();
         let mut nodes: Vec<_> = self.state.task_nodes().collect();
         let is_local = |name: &str| !self.volumes.named(name).any(|it| it.copy.is_shared);
-        while let Some(index) = rest.iter().position(|(_, theirs)| {
-            theirs.iter().any(|it| names.iter().any(|name| it.overlaps(name)) && is_local(&it.name))
+        while let Some(index) = rest.iter().position(|(_, others)| {
+            others.iter().any(|it| names.iter().any(|name| it.overlaps(name)) && is_local(&it.name))
         }) {
-            let (service, theirs) = rest.swap_remove(index);
-            names.extend(theirs.into_iter().map(|source| source.name));
+            let (service, others) = rest.swap_remove(index);
+            names.extend(others.into_iter().map(|source| source.name));
             let spec = &service.spec.task;
             nodes.retain(|node| {
                 meets(node, spec) && self.state.unmounted_disk(node, spec).is_none()

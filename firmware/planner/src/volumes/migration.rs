@@ -154,7 +154,7 @@ pub(super) fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec
     while let Some(current) = group.get(next).copied() {
         next += 1;
         for user in &current.users {
-            let theirs: Vec<&Volume> = match state.service_by_name(&user.service) {
+            let others: Vec<&Volume> = match state.service_by_name(&user.service) {
                 Some(service) => {
                     let sources = volumes.sources(service, &service.spec.task, user.slot);
                     let names = sources.iter().map(|source| &source.name);
@@ -166,8 +166,8 @@ pub(super) fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec
                     all.filter(|it| it.users.contains(user) && !it.copy.is_path()).collect()
                 }
             };
-            if theirs.iter().any(|it| it.copy.id == current.copy.id) {
-                group.extend(theirs.into_iter().filter(|it| seen.insert(it.copy.id)));
+            if others.iter().any(|it| it.copy.id == current.copy.id) {
+                group.extend(others.into_iter().filter(|it| seen.insert(it.copy.id)));
             }
         }
     }

@@ -332,8 +332,8 @@ impl Situation<'_> {
             return Some(Step::Enlarge(needed));
         }
         let has_recovered = copy.failure.is_some() && !copy.is_in_sync;
-        let is_news = copy.id != Some(id) || copy.size != size || has_recovered;
-        is_news.then_some(Step::Propose(ReplicationStep::Register { node, copy: id, size }))
+        let is_changed = copy.id != Some(id) || copy.size != size || has_recovered;
+        is_changed.then_some(Step::Propose(ReplicationStep::Register { node, copy: id, size }))
     }
 
     fn export(&self, image: Image) -> Option<Step> {

@@ -64,7 +64,7 @@ impl Site {
 
     fn run(&mut self) {
         for _ in 0..8 {
-            self.world.live_for(Duration::from_secs(1));
+            self.world.run_for(Duration::from_secs(1));
             let map = network_map(&self.world.state, 1);
             for (&node, _) in map.nodes.iter().filter(|(_, it)| it.is_ready && map.survey.is_some())
             {
@@ -97,7 +97,7 @@ impl Site {
     }
 
     fn destroy(&mut self, node: u128) {
-        self.world.lose(node);
+        self.world.fail_node(node);
         self.run();
         self.world.apply(vec![Command::RemoveNode { id: id(node), is_forced: true }]);
         self.run();
@@ -130,7 +130,7 @@ fn with(name: &str, replicas: u32, sources: &[&str]) -> ServiceSpec {
             false => MountKind::Volume {
                 name,
                 labels: Labels::new(),
-                is_not_filled: false,
+                no_copy: false,
                 options: Labels::new(),
             },
         };
@@ -220,8 +220,8 @@ fn a_lost_volume_blocks_its_services_until_it_is_restored_or_discarded() {
     let mut site = Site::new();
     site.put(2, "one");
     let db = site.deploy(with("db", 1, &["one", "two"]));
-    let World { state, heard, now, .. } = &site.world;
-    let rehearsal = rehearse(state, &heard.voters, id(1), *now, &[id(2)].into());
+    let World { state, sessions, now, .. } = &site.world;
+    let rehearsal = rehearse(state, &sessions.voters, id(1), *now, &[id(2)].into());
     assert!(rehearsal.waits[0].reason.contains("volume restore one --latest"), "{rehearsal:?}");
     assert_eq!(rehearsal.volumes.len(), 2);
     site.destroy(2);
@@ -330,7 +330,7 @@ fn system_paths_network_file_systems_and_the_leave_label_do_not_pin() {
         }
         let app = site.deploy(spec);
         assert_eq!(site.nodes(app), [2], "{source}");
-        site.world.lose(2);
+        site.world.fail_node(2);
         site.run();
         assert_eq!(site.nodes(app), [3], "{source}");
     }

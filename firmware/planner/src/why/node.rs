@@ -10,24 +10,24 @@ use bramble_cluster::{
 use super::{
     Explanation, display_name, fact,
     task::status_summary,
-    words::{because, span},
+    text::{cause_suffix, format_duration},
 };
-use crate::{health, heard::SessionView, timing::REBALANCE_AFTER, view::View};
+use crate::{health, session_view::SessionView, timing::REBALANCE_AFTER, view::View};
 
 /// Explains whether a node accepts tasks, and the effect on its current ones.
 pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
-    let heard = SessionView::default();
-    let view = View::new(state, &heard, &BTreeMap::new(), now);
+    let sessions = SessionView::default();
+    let view = View::new(state, &sessions, &BTreeMap::new(), now);
     let name = node.description.hostname.clone();
-    let for_long = span(now.since(node.status.since));
-    let message = because(&node.status.message);
+    let elapsed = format_duration(now.since(node.status.since));
+    let message = cause_suffix(&node.status.message);
     let running = state.running_on(node.id);
     let tasks = counted(running, "task");
     let (is_fine, answer) = match (node.status.state, node.spec.availability) {
         _ if node.has_left => {
             (false, format!("{name} has left the cluster; remove it with `docker node rm {name}`."))
         }
-        (NodeState::Down, _) => (false, format!("{name} has been down for {for_long}{message}.")),
+        (NodeState::Down, _) => (false, format!("{name} has been down for {elapsed}{message}.")),
         (NodeState::Unknown, _) => {
             (false, format!("{name} has joined but has not sent a heartbeat yet."))
         }
@@ -57,7 +57,7 @@ pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanatio
         let text = "became ready recently: tasks will be rebalanced to it one at a time";
         facts.push(fact(&name, text));
     }
-    facts.push(fact(&name, vote(state, node)));
+    facts.push(fact(&name, describe_role(state, node)));
     let claims = state.tasks_on(node.id).filter(|task| task.desired == DesiredState::Running);
     for task in claims {
         let status_summary = status_summary(&view, task);
@@ -69,14 +69,14 @@ pub fn why_node(state: &ClusterState, now: Timestamp, node: &Node) -> Explanatio
 }
 
 /// Explains why a node is or is not a voter.
-fn vote(state: &ClusterState, node: &Node) -> String {
+fn describe_role(state: &ClusterState, node: &Node) -> String {
     let managers = state.nodes().values().filter(|node| node.role == Role::Manager).count();
-    let by_hand = if node.spec.role.is_some() { " (set manually)" } else { "" };
+    let suffix = if node.spec.role.is_some() { " (set manually)" } else { "" };
     let nodes = counted(state.nodes().len(), "node");
     match node.role {
         Role::Manager => {
-            format!("is a manager{by_hand}: the voters are {managers} of {nodes}")
+            format!("is a manager{suffix}: the voters are {managers} of {nodes}")
         }
-        Role::Worker => format!("is a worker{by_hand}: the voters are {managers} of {nodes}"),
+        Role::Worker => format!("is a worker{suffix}: the voters are {managers} of {nodes}"),
     }
 }

@@ -9,31 +9,31 @@ use bramble_cluster::{
 
 use super::{
     Explanation, Fact, before, display_name, fact,
-    task::{objections, status_summary},
-    words::{because, span},
+    task::{rejection_reasons, status_summary},
+    text::{cause_suffix, format_duration},
 };
 use crate::{
     health::{self, Kind},
-    heard::SessionView,
     ingress::{self, RouteState},
+    session_view::SessionView,
     view::{Group, NodeInfo, View},
 };
 
 /// The maximum number of tasks that are listed by name for each node.
-const NAMED: usize = 4;
+const MAX_LISTED_TASKS: usize = 4;
 
 /// Explains why a service is or is not running.
 pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> Explanation {
-    let heard = SessionView::default();
-    let view = View::new(state, &heard, &BTreeMap::new(), now);
+    let sessions = SessionView::default();
+    let view = View::new(state, &sessions, &BTreeMap::new(), now);
     let name = service.spec.name.clone();
     let mut slots = Slots::of(&view, service);
     let replicas = state.replicas(service);
-    let is_running = replicas.running >= replicas.desired && slots.troubles.is_empty();
+    let is_running = replicas.running >= replicas.desired && slots.issues.is_empty();
     let problems = health::of_service(state, now, service);
     let crash =
         problems.iter().find(|it| matches!(it.kind, Kind::CrashLoop | Kind::RestartsExhausted));
-    let lasting =
+    let persistent =
         problems.iter().find(|problem| matches!(problem.kind, Kind::TaskFailed | Kind::DataAtRisk));
     let stopped = service
         .update_status
@@ -49,14 +49,14 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         };
         (true, format!("{name} is {condition}: see `bramble operation ls`."))
     } else if let Some(status) = stopped {
-        let (message, of_all) = (because(&status.message), of_all(replicas, &name));
-        (false, format!("The update of {name} is paused{message}. {of_all}"))
+        let (message, summary) = (cause_suffix(&status.message), replica_summary(replicas, &name));
+        (false, format!("The update of {name} is paused{message}. {summary}"))
     } else if let Some(problem) = crash {
         (false, format!("{name} {}.", problem.text))
-    } else if let Some(problem) = lasting.filter(|_| slots.troubles.is_empty()) {
+    } else if let Some(problem) = persistent.filter(|_| slots.issues.is_empty()) {
         (false, format!("{name} {}.", problem.text))
     } else if service.spec.mode.is_job() {
-        (slots.troubles.is_empty(), job(&view, service, replicas.completed, replicas.running))
+        (slots.issues.is_empty(), job(&view, service, replicas.completed, replicas.running))
     } else if replicas.desired == 0 {
         let is_global = service.spec.mode.is_global();
         let why = if is_global { "no node is eligible" } else { "it is scaled to 0" };
@@ -64,19 +64,19 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     } else if is_running {
         let tasks = counted(replicas.desired, "task");
         (true, format!("{name} is running normally: {} of {tasks}.", replicas.running))
-    } else if problems.is_empty() && slots.troubles.is_empty() {
+    } else if problems.is_empty() && slots.issues.is_empty() {
         let completed = counted(replicas.desired - replicas.running, "task");
         let cause = "Its restart policy does not restart a task that exits with status 0";
-        (true, format!("{} {completed} completed. {cause}.", of_all(replicas, &name)))
+        (true, format!("{} {completed} completed. {cause}.", replica_summary(replicas, &name)))
     } else {
-        let trouble = (!slots.troubles.is_empty()).then(|| slots.troubles.remove(0));
-        let why = trouble.map(|fact| format!(" {} {}.", fact.about, fact.text));
-        (false, format!("{}{}", of_all(replicas, &name), why.unwrap_or_default()))
+        let issue = (!slots.issues.is_empty()).then(|| slots.issues.remove(0));
+        let why = issue.map(|fact| format!(" {} {}.", fact.about, fact.text));
+        (false, format!("{}{}", replica_summary(replicas, &name), why.unwrap_or_default()))
     };
-    let mut facts = slots.troubles;
+    let mut facts = slots.issues;
     facts.extend(slots.running.into_iter().map(|(node_info, tasks)| {
         let text = match tasks.len() {
-            ..=NAMED => format!("runs {}", tasks.join(", ")),
+            ..=MAX_LISTED_TASKS => format!("runs {}", tasks.join(", ")),
             number => format!("runs {number} tasks"),
         };
         fact(node_info, text)
@@ -115,7 +115,7 @@ fn node_warnings(state: &ClusterState, service: &Service) -> Vec<Fact> {
 /// The status of a service's slots.
 #[derive(Default)]
 struct Slots {
-    troubles: Vec<Fact>,
+    issues: Vec<Fact>,
     /// The running tasks, by node name.
     running: BTreeMap<String, Vec<String>>,
 }
@@ -123,7 +123,7 @@ struct Slots {
 impl Slots {
     fn of(view: &View<'_>, service: &Service) -> Self {
         let mut slots = Self::default();
-        for tasks in Group::whole(view.state, service.id).kept_slots() {
+        for tasks in Group::of_service(view.state, service.id).active_slots() {
             let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running);
             let Some(task) = claim else { continue };
             let name = display_name(task);
@@ -133,7 +133,7 @@ impl Slots {
                 slots.running.entry(node_info.to_owned()).or_default().push(name);
             } else if !status_summary.is_fine {
                 let text = format!("{}{}", status_summary.text, last_failure(view, task));
-                slots.troubles.push(fact(name, text));
+                slots.issues.push(fact(name, text));
             }
         }
         slots
@@ -144,11 +144,11 @@ impl Slots {
 fn last_failure(view: &View<'_>, task: &Task) -> String {
     let is_unexplained = task.status.error.is_empty() && task.status.state != TaskState::Running;
     let before = before(view.state, task).filter(|_| is_unexplained);
-    let error = before.map(|before| because(&before.status.error)).unwrap_or_default();
+    let error = before.map(|before| cause_suffix(&before.status.error)).unwrap_or_default();
     if error.is_empty() { error } else { format!("; the previous task exited{error}") }
 }
 
-fn of_all(replicas: Replicas, name: &str) -> String {
+fn replica_summary(replicas: Replicas, name: &str) -> String {
     format!("{name} has {} of {} running.", replicas.running, counted(replicas.desired, "task"))
 }
 
@@ -158,22 +158,22 @@ fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> 
         (&service.spec.name, Schedule::of_job(&service.spec.labels, view.state.settings()));
     let next =
         next.and_then(|schedule| schedule.next(service.updated_at).max(schedule.next(view.now)));
-    let next = next.map(|at| format!(" It runs again in {}.", span(at.since(view.now))));
-    let wanted = match service.spec.mode {
+    let next = next.map(|at| format!(" It runs again in {}.", format_duration(at.since(view.now))));
+    let desired = match service.spec.mode {
         ServiceMode::ReplicatedJob { completions, .. } => format!(" of {completions}"),
         _ => String::new(),
     };
     let next = next.unwrap_or_default();
-    format!("{name} is a job: {completed}{wanted} completed, {running} running.{next}")
+    format!("{name} is a job: {completed}{desired} completed, {running} running.{next}")
 }
 
 /// Why no node has a task of a global service.
 fn refusals(view: &View<'_>, service: &Service) -> Vec<Fact> {
     let refused = view.nodes.iter().filter_map(|node_info| {
         let slot = Slot::Node(node_info.node.id);
-        let mut found = objections(view, service, slot);
-        let (_, objection) = found.find(|(candidate, _)| candidate.node.id == node_info.node.id)?;
-        Some(fact(node_info.name(), objection?))
+        let mut found = rejection_reasons(view, service, slot);
+        let (_, rejection) = found.find(|(candidate, _)| candidate.node.id == node_info.node.id)?;
+        Some(fact(node_info.name(), rejection?))
     });
     refused.collect()
 }

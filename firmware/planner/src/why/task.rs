@@ -9,28 +9,28 @@ use bramble_cluster::{
 
 use super::{
     Explanation, Fact, before, display_name, fact,
-    words::{because, span},
+    text::{cause_suffix, format_duration},
 };
 use crate::{
     health::{CrashLoop, crash_loop},
-    heard::SessionView,
     orchestrator::restart,
     scheduler::{colocation::Links, filter::Demand, task_counts::TaskCounts},
+    session_view::SessionView,
     view::{NodeInfo, View},
     volumes::{data_name, handover, location::Locator},
 };
 
 /// Explains a task's placement, wait or failure.
 pub fn why_task(state: &ClusterState, now: Timestamp, task: &Task) -> Explanation {
-    let heard = SessionView::default();
-    let view = View::new(state, &heard, &BTreeMap::new(), now);
+    let sessions = SessionView::default();
+    let view = View::new(state, &sessions, &BTreeMap::new(), now);
     let name = display_name(task);
     let status_summary = status_summary(&view, task);
     let mut facts = Vec::new();
     facts.extend(origin(&view, task).map(|text| fact(&name, text)));
     let is_current = task.desired == DesiredState::Running && !task.status.state.is_terminal();
     if let Some(service) = state.service(task.service).filter(|_| is_current) {
-        facts.extend(places(&view, service, task));
+        facts.extend(placement_facts(&view, service, task));
     }
     let answer = format!("{name} {}.", status_summary.text);
     Explanation { name, answer, is_fine: status_summary.is_fine, facts }
@@ -47,27 +47,28 @@ pub(super) struct StatusSummary {
 pub(super) fn status_summary(view: &View<'_>, task: &Task) -> StatusSummary {
     let status = &task.status;
     let node_info = view.node_of(task);
-    let on = node_info.map_or("a removed node", NodeInfo::name);
-    let (span, error) = (span(view.now.since(status.since)), because(&status.error));
-    let is_wanted = task.desired == DesiredState::Running;
+    let host = node_info.map_or("a removed node", NodeInfo::name);
+    let (elapsed, error) =
+        (format_duration(view.now.since(status.since)), cause_suffix(&status.error));
+    let is_desired = task.desired == DesiredState::Running;
     let is_down = node_info.is_some_and(|node_info| node_info.state == NodeState::Down);
     let (is_fine, text) = match status.state {
-        state if state.is_terminal() => return ended(view, task, on),
-        _ if is_down && !is_wanted => (true, format!("was on {on}, which is down")),
-        _ if is_down => (false, kept(view, task, on)),
-        _ if !is_wanted => (true, format!("is about to stop on {on}")),
+        state if state.is_terminal() => return describe_exit(view, task, host),
+        _ if is_down && !is_desired => (true, format!("was on {host}, which is down")),
+        _ if is_down => (false, describe_unreplaced(view, task, host)),
+        _ if !is_desired => (true, format!("is about to stop on {host}")),
         TaskState::Running => match crash_loop(view.state, view.now, task) {
             Some(CrashLoop { text, .. }) => {
-                (false, format!("restarted on {on} {span} ago and {text}"))
+                (false, format!("restarted on {host} {elapsed} ago and {text}"))
             }
-            None => (true, format!("has been running on {on} for {span}")),
+            None => (true, format!("has been running on {host} for {elapsed}")),
         },
         TaskState::New | TaskState::Pending if status.error.is_empty() => {
             (false, "is waiting to be scheduled".to_owned())
         }
         TaskState::New | TaskState::Pending => (false, format!("is pending{error}")),
         _ => {
-            let what = match status.message.as_str() {
+            let verb = match status.message.as_str() {
                 "" => "has been waiting to start",
                 "preparing" => "has been preparing",
                 "starting" => "has been starting",
@@ -76,14 +77,14 @@ pub(super) fn status_summary(view: &View<'_>, task: &Task) -> StatusSummary {
             let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
             let wait = volumes.find_map(|volume| view.state.replication_wait(volume));
             let wait = wait.or_else(|| handover::explain_wait(view.state, task));
-            (false, wait.unwrap_or_else(|| format!("{what} on {on} for {span}{error}")))
+            (false, wait.unwrap_or_else(|| format!("{verb} on {host} for {elapsed}{error}")))
         }
     };
     StatusSummary { is_fine, text }
 }
 
 /// Why a task on a lost node was not replaced.
-fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
+fn describe_unreplaced(view: &View<'_>, task: &Task, host: &str) -> String {
     let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
     let outage = volumes.find_map(|volume| view.state.volume_outage(volume));
     if let Some(outage) = outage.filter(|_| view.state.is_kept_by_volume(task)) {
@@ -91,43 +92,47 @@ fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
     }
     let volume = data_name(view.state, task).filter(|_| view.state.is_kept_by_volume(task));
     match (volume, task.slot) {
-        (Some(volume), _) => format!("waits for {on}, which is down and has its volume {volume}"),
+        (Some(volume), _) => format!("waits for {host}, which is down and has its volume {volume}"),
         (None, Slot::Node(_)) => {
-            format!("is on {on}, which is down, and resumes when that node returns")
+            format!("is on {host}, which is down, and resumes when that node returns")
         }
         (None, Slot::Replica(_)) => {
-            format!("is on {on}, which is down: another task will replace it")
+            format!("is on {host}, which is down: another task will replace it")
         }
     }
 }
 
 /// Describes how a task ended, and whether it will be replaced.
-fn ended(view: &View<'_>, task: &Task, on: &str) -> StatusSummary {
+fn describe_exit(view: &View<'_>, task: &Task, host: &str) -> StatusSummary {
     let status = &task.status;
-    let is_good = matches!(status.state, TaskState::Complete | TaskState::Shutdown);
-    let what = match status.state {
+    let is_success = matches!(status.state, TaskState::Complete | TaskState::Shutdown);
+    let verb = match status.state {
         TaskState::Complete => "completed on",
         TaskState::Shutdown => "was stopped on",
         TaskState::Rejected => "was rejected by",
         TaskState::Orphaned => "was orphaned on",
         _ => "failed on",
     };
-    let error = because(&status.error);
+    let error = cause_suffix(&status.error);
     let next = if task.desired != DesiredState::Running {
         String::new()
     } else if let Some(at) = restart::next_at(task) {
         let wait = at.since(view.now);
-        let soon = if wait.is_zero() { "now".to_owned() } else { format!("in {}", span(wait)) };
-        format!("; a replacement starts {soon}")
-    } else if is_good {
+        let delay =
+            if wait.is_zero() { "now".to_owned() } else { format!("in {}", format_duration(wait)) };
+        format!("; a replacement starts {delay}")
+    } else if is_success {
         String::new()
     } else {
         "; its restart policy allows no restart".to_owned()
     };
     if let Some(CrashLoop { text, .. }) = crash_loop(view.state, view.now, task) {
-        return StatusSummary { is_fine: false, text: format!("exited on {on} and {text}{next}") };
+        return StatusSummary {
+            is_fine: false,
+            text: format!("exited on {host} and {text}{next}"),
+        };
     }
-    StatusSummary { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
+    StatusSummary { is_fine: is_success, text: format!("{verb} {host}{error}{next}") }
 }
 
 /// Why the task was created, unless its slot was new.
@@ -139,9 +144,11 @@ fn origin(view: &View<'_>, task: &Task) -> Option<String> {
         TaskCause::Created => return None,
         TaskCause::Updated => format!("was recreated because {} was updated", task.service_name),
         TaskCause::Balanced => format!("moved from {name} to rebalance the cluster"),
-        TaskCause::Moved => format!("moved from {name}{}", from.map(departure).unwrap_or_default()),
+        TaskCause::Moved => {
+            format!("moved from {name}{}", from.map(eviction_reason).unwrap_or_default())
+        }
         TaskCause::Restarted => {
-            let error = before.map(|before| because(&before.status.error)).unwrap_or_default();
+            let error = before.map(|before| cause_suffix(&before.status.error)).unwrap_or_default();
             let in_a_row = match task.restarts.in_a_row {
                 0 | 1 => String::new(),
                 number => format!(" ({number} in a row)"),
@@ -152,18 +159,18 @@ fn origin(view: &View<'_>, task: &Task) -> Option<String> {
 }
 
 /// Why tasks leave a node, if the state still shows it.
-fn departure(node_info: &NodeInfo<'_>) -> String {
+fn eviction_reason(node_info: &NodeInfo<'_>) -> String {
     let node = node_info.node;
     match (node_info.state, node.spec.availability) {
         _ if node.has_left => ", which left the cluster".to_owned(),
-        (NodeState::Down, _) => format!(", which is down{}", because(&node.status.message)),
+        (NodeState::Down, _) => format!(", which is down{}", cause_suffix(&node.status.message)),
         (_, Availability::Drain) => ", which is drained".to_owned(),
         _ => ", which was unavailable at the time".to_owned(),
     }
 }
 
 /// Why a task is on its node, and whether the other nodes could run it.
-fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
+fn placement_facts(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     let own = view.node_of(task);
     if let (Slot::Node(_), Some(node_info)) = (task.slot, own) {
         let text = format!("runs one task of {}, like every eligible node", service.spec.name);
@@ -176,18 +183,19 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         return Vec::new();
     }
     let mut facts = Vec::new();
-    let mut could = 0;
+    let mut eligible = 0;
     // A slot that is pinned by a volume or is global has only one candidate.
-    let only = match task.slot {
+    let pinned_node = match task.slot {
         Slot::Node(node) => Some(node),
         Slot::Replica(_) => view.state.required_node(service, task.slot).map(|node| node.id),
     };
-    let others = objections(view, service, task.slot).filter(|(node_info, _)| {
-        Some(node_info.node.id) != task.node && only.is_none_or(|only| only == node_info.node.id)
+    let others = rejection_reasons(view, service, task.slot).filter(|(node_info, _)| {
+        Some(node_info.node.id) != task.node
+            && pinned_node.is_none_or(|pinned_node| pinned_node == node_info.node.id)
     });
-    for (node_info, objection) in others {
-        could += usize::from(objection.is_none());
-        let text = objection.unwrap_or_else(|| "is also eligible".to_owned());
+    for (node_info, rejection) in others {
+        eligible += usize::from(rejection.is_none());
+        let text = rejection.unwrap_or_else(|| "is also eligible".to_owned());
         facts.push(fact(node_info.name(), text));
     }
     let Some(node_info) = own else { return facts };
@@ -202,7 +210,9 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {
             format!("has its volume {volume}, so the task stays there")
         }
-        _ if could == 0 && view.nodes.len() > 1 => "is currently the only eligible node".to_owned(),
+        _ if eligible == 0 && view.nodes.len() > 1 => {
+            "is currently the only eligible node".to_owned()
+        }
         _ if Links::of(state).members().contains_key(&service.id) => {
             "was best for it and its colocated services".to_owned()
         }
@@ -217,7 +227,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
 }
 
 /// Each node's reason to reject another task for a slot; `None` if it fits.
-pub(super) fn objections<'v, 'a>(
+pub(super) fn rejection_reasons<'v, 'a>(
     view: &'v View<'a>,
     service: &'v Service,
     slot: Slot,
@@ -225,5 +235,7 @@ pub(super) fn objections<'v, 'a>(
     let counts = TaskCounts::of(view, service);
     let demand = Demand::new(view, service, &service.spec.task, slot, &counts);
     let nodes = view.nodes.iter().enumerate();
-    nodes.map(move |(index, node_info)| (node_info, demand.objection(&view.nodes, index, &counts)))
+    nodes.map(move |(index, node_info)| {
+        (node_info, demand.rejection_reason(&view.nodes, index, &counts))
+    })
 }

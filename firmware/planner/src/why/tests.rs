@@ -30,13 +30,13 @@ fn of_node(world: &World, number: u128) -> Explanation {
 fn a_running_service_lists_its_nodes() {
     let mut world = World::new(2);
     let service = world.create(spec("web", 3));
-    world.live();
+    world.converge();
     let why = of_service(&world, service);
     assert!(why.is_fine);
     assert_eq!(why.answer, "web is running normally: 3 of 3 tasks.");
     assert_eq!(facts(&why), ["pi-1: runs web.1, web.3", "pi-2: runs web.2"]);
     world.scale(service, 0);
-    world.live();
+    world.converge();
     assert_eq!(of_service(&world, service).answer, "web has no tasks: it is scaled to 0.");
 }
 
@@ -47,7 +47,7 @@ fn a_pending_task_lists_each_nodes_obstacle() {
     let mut large = spec("large", 1);
     Arc::make_mut(&mut large.task).resources.reserved_memory_bytes = 2_048 * MIB;
     let service = world.create(large);
-    world.live();
+    world.converge();
     let why = of_task(&world, service);
     assert!(!why.is_fine);
     assert!(why.answer.starts_with("large.1 is pending: no suitable node: "), "{}", why.answer);
@@ -70,11 +70,11 @@ fn a_task_explains_its_origin_and_alternative_nodes() {
     world.drain(1);
     world.drain(3);
     let service = world.create(spec("web", 1));
-    world.live();
+    world.converge();
     assert_eq!(world.claims(service)[0].node, Some(id(2)));
     world.change_node(1, |spec| spec.availability = Availability::Active);
-    world.lose(2);
-    world.live();
+    world.fail_node(2);
+    world.converge();
     let why = of_task(&world, service);
     assert_eq!(why.answer, "web.1 has been running on pi-1 for 0 s.");
     assert_eq!(
@@ -117,7 +117,7 @@ fn a_failed_task_explains_its_exit_and_restart() {
     let mut slow = spec("slow", 1);
     Arc::make_mut(&mut slow.task).restart.delay = Some(Duration::from_secs(90));
     let slow = world.create(slow);
-    world.live();
+    world.converge();
     for service in [once, slow] {
         let task = world.claims(service)[0].clone();
         world.report(&task, TaskState::Failed);
@@ -135,20 +135,20 @@ fn a_failed_task_explains_its_exit_and_restart() {
 #[test]
 fn a_global_service_without_eligible_nodes_is_explained() {
     let mut world = World::new(1);
-    let mut everywhere = spec("everywhere", 1);
-    everywhere.mode = ServiceMode::Global;
-    Arc::make_mut(&mut everywhere.task).placement.constraints = vec![Constraint {
+    let mut global_spec = spec("everywhere", 1);
+    global_spec.mode = ServiceMode::Global;
+    Arc::make_mut(&mut global_spec.task).placement.constraints = vec![Constraint {
         attribute: "node.labels.room".to_owned(),
         operator: ConstraintOperator::Equal,
         value: "attic".to_owned(),
     }];
-    let service = world.create(everywhere);
-    world.live();
+    let service = world.create(global_spec);
+    world.converge();
     let why = of_service(&world, service);
     assert_eq!(why.answer, "everywhere has no tasks: no node is eligible.");
     assert_eq!(facts(&why), ["pi-1: it does not have label room=attic"]);
     world.label(1, "room", "attic");
-    world.live();
+    world.converge();
     assert!(of_service(&world, service).is_fine);
     assert_eq!(of_task(&world, service).answer, "everywhere has been running on pi-1 for 0 s.");
 }
@@ -156,16 +156,16 @@ fn a_global_service_without_eligible_nodes_is_explained() {
 #[test]
 fn a_node_explains_its_state_and_waiting_tasks() {
     let mut world = World::new(2);
-    let mut everywhere = spec("everywhere", 1);
-    everywhere.mode = ServiceMode::Global;
-    world.create(everywhere);
-    world.live();
+    let mut global_spec = spec("everywhere", 1);
+    global_spec.mode = ServiceMode::Global;
+    world.create(global_spec);
+    world.converge();
     assert_eq!(of_node(&world, 2).answer, "pi-2 is active and runs 1 task.");
     world.change_node(2, |spec| spec.availability = Availability::Pause);
     let paused = "pi-2 is paused: it accepts no new tasks. It runs 1 task.";
     assert_eq!(of_node(&world, 2).answer, paused);
-    world.lose(2);
-    world.live();
+    world.fail_node(2);
+    world.converge();
     let why = of_node(&world, 2);
     assert!(!why.is_fine);
     assert_eq!(why.answer, "pi-2 has been down for 0 s: no heartbeat received for 61.5 s.");

@@ -1,6 +1,6 @@
 //! The health of a volume's backups, as a warning and as metrics.
 
-use bramble_cluster::{BACKUP_TARGET_LABEL, BackupHistory, Metric, whole};
+use bramble_cluster::{BACKUP_TARGET_LABEL, BackupHistory, Metric, to_f64};
 use bramble_planner::problems::{About, Warning};
 
 #[derive(Debug, Clone, Default)]
@@ -48,7 +48,7 @@ pub(super) fn metrics(statuses: &[Status]) -> Vec<Metric> {
     }
     let gauge = |name: &str, help: &str, value: fn(&Status) -> u64| {
         statuses.iter().fold(Metric::gauge(name, help), |metric, status| {
-            metric.with(&[("volume", &status.volume)], whole(value(status)))
+            metric.with(&[("volume", &status.volume)], to_f64(value(status)))
         })
     };
     vec![

@@ -21,7 +21,7 @@ fn merge(spec: &mut ContainerSpec, image: ImageConfig) -> BTreeSet<String> {
 
 fn own_volume(target: String) -> Mount {
     let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
-    let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+    let kind = MountKind::Volume { name, labels, no_copy: false, options };
     Mount { kind, target, is_read_only: false }
 }
 

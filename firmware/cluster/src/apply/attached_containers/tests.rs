@@ -11,7 +11,7 @@ fn address(last: u8) -> Address {
 }
 
 /// The sample cluster with a second node and attachable network 1 (10.1.0.0/24).
-fn open() -> ClusterState {
+fn with_network() -> ClusterState {
     let mut state = bootstrapped();
     let create = |number: u128, is_attachable| {
         let spec =
@@ -33,11 +33,11 @@ fn open() -> ClusterState {
 fn attached_container(number: u128, network: u128, ips: &[Address]) -> AttachedContainer {
     let names = vec![format!("shop-{number}")];
     let ips = ips.iter().map(|address| address.ip).collect();
-    let places = vec![OverlayAttachment { network: network_id(network), names, ips }];
+    let attachments = vec![OverlayAttachment { network: network_id(network), names, ips }];
     AttachedContainer {
         id: ContainerId::from_random(number),
         node: node_id(2),
-        places,
+        attachments,
         ..AttachedContainer::default()
     }
 }
@@ -46,7 +46,7 @@ fn put(state: &mut ClusterState, attached: AttachedContainer) -> Outcome {
     apply_one(state, 2_000, Command::PutAttachedContainer(Box::new(attached)))
 }
 
-fn settle(state: &mut ClusterState, number: u128, addresses: &[Address]) -> Outcome {
+fn set_addresses(state: &mut ClusterState, number: u128, addresses: &[Address]) -> Outcome {
     let (id, version) = (ContainerId::from_random(number), Version(0));
     let (addresses, error) = (addresses.to_vec(), String::new());
     apply_one(state, 2_000, Command::SettleAttachedContainer { id, version, addresses, error })
@@ -58,14 +58,14 @@ fn addresses(state: &ClusterState, number: u128) -> Vec<Address> {
 
 #[test]
 fn container_addresses_are_reserved_until_removal() {
-    let mut state = open();
+    let mut state = with_network();
     assert_eq!(put(&mut state, attached_container(1, 1, &[])), Ok(Applied::Done));
     assert_eq!(put(&mut state, attached_container(1, 1, &[])), Ok(Applied::Unchanged));
-    assert_eq!(settle(&mut state, 1, &[address(5)]), Ok(Applied::Done));
+    assert_eq!(set_addresses(&mut state, 1, &[address(5)]), Ok(Applied::Done));
     let taken = Err(Rejection::AddressTaken { address: address(5).ip });
     assert_eq!(put(&mut state, attached_container(2, 1, &[address(5)])), taken);
     assert_eq!(put(&mut state, attached_container(2, 1, &[address(6)])), Ok(Applied::Done));
-    assert_eq!(settle(&mut state, 2, &[address(6), address(5)]), taken);
+    assert_eq!(set_addresses(&mut state, 2, &[address(6), address(5)]), taken);
     assert!(state.is_taken(&address(5)));
     let remove = Command::RemoveAttachedContainer { id: ContainerId::from_random(1) };
     assert_eq!(apply_one(&mut state, 2_000, remove.clone()), Ok(Applied::Done));
@@ -79,9 +79,10 @@ fn container_addresses_are_reserved_until_removal() {
 
 #[test]
 fn only_attachable_networks_accept_containers() {
-    let refused = put(&mut open(), attached_container(1, 2, &[])).expect_err("not attachable");
+    let rejection =
+        put(&mut with_network(), attached_container(1, 2, &[])).expect_err("not attachable");
     assert_eq!(
-        refused.to_string(),
+        rejection.to_string(),
         "Could not attach to network n2: rpc error: code = PermissionDenied desc = network n2 not \
          manually attachable"
     );
@@ -89,11 +90,11 @@ fn only_attachable_networks_accept_containers() {
 
 #[test]
 fn an_updated_container_keeps_its_valid_addresses() {
-    let mut state = open();
+    let mut state = with_network();
     put(&mut state, attached_container(1, 1, &[])).expect("it is accepted");
-    settle(&mut state, 1, &[address(5)]).expect("it is free");
+    set_addresses(&mut state, 1, &[address(5)]).expect("it is free");
     let mut renamed = attached_container(1, 1, &[]);
-    renamed.places[0].names.push("db".to_owned());
+    renamed.attachments[0].names.push("db".to_owned());
     put(&mut state, renamed).expect("it is the same one");
     assert_eq!(addresses(&state, 1), [address(5)]);
     put(&mut state, attached_container(1, 1, &[address(9)])).expect("it is free");
@@ -104,19 +105,19 @@ fn an_updated_container_keeps_its_valid_addresses() {
 
 #[test]
 fn containers_on_live_nodes_block_network_removal() {
-    let mut state = open();
+    let mut state = with_network();
     put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNetwork { id: network_id(1) };
-    let refused = apply_one(&mut state, 2_000, remove.clone()).expect_err("it is in use");
-    assert!(refused.to_string().contains("container shop-1 on pi-2"), "{refused}");
-    judge(&mut state, node_id(2), NodeState::Down);
+    let rejection = apply_one(&mut state, 2_000, remove.clone()).expect_err("it is in use");
+    assert!(rejection.to_string().contains("container shop-1 on pi-2"), "{rejection}");
+    set_node_state(&mut state, node_id(2), NodeState::Down);
     assert_eq!(apply_one(&mut state, 2_000, remove), Ok(Applied::Done));
     assert!(state.attached_containers().is_empty());
 }
 
 #[test]
 fn removing_a_node_removes_its_containers() {
-    let mut state = open();
+    let mut state = with_network();
     put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNode { id: node_id(2), is_forced: true };
     apply_one(&mut state, 2_000, remove).expect("it is removed");
@@ -124,17 +125,17 @@ fn removing_a_node_removes_its_containers() {
     assert!(put(&mut state, attached_container(1, 1, &[])).is_err(), "its node was removed");
 }
 
-fn judge(state: &mut ClusterState, id: NodeId, verdict: NodeState) {
+fn set_node_state(state: &mut ClusterState, id: NodeId, node_state: NodeState) {
     let (version, message) = (Version(0), String::new());
-    let command = Command::SetNodeState { id, version, state: verdict, message };
+    let command = Command::SetNodeState { id, version, state: node_state, message };
     apply_one(state, 2_000, command).expect("it is known");
 }
 
 #[test]
 fn a_snapshot_preserves_containers_and_addresses() {
-    let mut state = open();
+    let mut state = with_network();
     put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
-    let again = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it decodes");
-    assert_eq!(again, state);
-    assert!(again.is_taken(&address(5)));
+    let repeated = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it decodes");
+    assert_eq!(repeated, state);
+    assert!(repeated.is_taken(&address(5)));
 }

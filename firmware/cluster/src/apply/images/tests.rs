@@ -30,12 +30,12 @@ fn a_name_resolves_to_the_last_tagged_image() {
     let mut state = bootstrapped();
     report(&mut state, 1, vec![image(1, "web", 100)]).unwrap();
     report(&mut state, 2, vec![image(2, "web", 200)]).unwrap();
-    let meant = |state: &ClusterState| state.image_by_name("web").unwrap().digest.as_bytes()[0];
-    assert_eq!(meant(&state), 2);
+    let resolve = |state: &ClusterState| state.image_by_name("web").unwrap().digest.as_bytes()[0];
+    assert_eq!(resolve(&state), 2);
     report(&mut state, 2, vec![image(1, "web", 0), image(2, "web", 200)]).unwrap();
-    assert_eq!(meant(&state), 2, "fetching an older image does not retag it");
+    assert_eq!(resolve(&state), 2, "fetching an older image does not retag it");
     report(&mut state, 1, vec![image(1, "web", 300)]).unwrap();
-    assert_eq!(meant(&state), 1, "loading it again does");
+    assert_eq!(resolve(&state), 1, "loading it again does");
 }
 
 #[test]

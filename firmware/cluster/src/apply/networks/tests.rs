@@ -10,13 +10,13 @@ use crate::{
 };
 
 fn network(name: &str, subnets: &[&str]) -> NetworkSpec {
-    let wanted = |text: &&str| SubnetSpec {
+    let requested = |text: &&str| SubnetSpec {
         subnet: subnet(text),
         range: None,
         gateway: None,
         reserved: Default::default(),
     };
-    let subnets = subnets.iter().map(wanted).collect();
+    let subnets = subnets.iter().map(requested).collect();
     NetworkSpec { name: name.to_owned(), subnets, ..NetworkSpec::default() }
 }
 
@@ -34,7 +34,7 @@ fn address(last: u8) -> Address {
 }
 
 /// The sample cluster with network 1, `back` (10.1.0.0/24).
-fn networked() -> ClusterState {
+fn with_network() -> ClusterState {
     let mut state = bootstrapped();
     create(&mut state, 1, network("back", &[])).unwrap();
     set_subnet(&mut state, 1, "10.1.0.0/24").unwrap();
@@ -54,7 +54,7 @@ fn with_addresses(number: u128, slot: u32, addresses: &[Address]) -> Command {
 
 #[test]
 fn an_address_is_reserved_until_its_task_ends() {
-    let mut state = networked();
+    let mut state = with_network();
     assert!(apply_one(&mut state, 2_000, with_addresses(1, 1, &[address(5)])).is_ok());
     let taken = Err(Rejection::AddressTaken { address: address(5).ip });
     assert_eq!(apply_one(&mut state, 2_000, with_addresses(2, 2, &[address(5)])), taken);
@@ -78,18 +78,18 @@ fn an_address_is_reserved_until_its_task_ends() {
 
 #[test]
 fn a_subnet_overlap_error_names_the_other_network() {
-    let mut state = networked();
-    let refused = create(&mut state, 2, network("front", &["10.1.0.128/25"])).unwrap_err();
+    let mut state = with_network();
+    let rejection = create(&mut state, 2, network("front", &["10.1.0.128/25"])).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        rejection.to_string(),
         "the subnet 10.1.0.128/25 overlaps 10.1.0.0/24 of network back"
     );
     let mut description = state.node(node_id(2)).unwrap().description.clone();
     description.networks = vec![subnet("192.168.1.0/24")];
     let id = node_id(2);
     apply_one(&mut state, 2_000, Command::DescribeNode { id, description }).unwrap();
-    let refused = create(&mut state, 2, network("front", &["192.168.0.0/16"])).unwrap_err();
-    assert!(refused.to_string().ends_with("of the LAN of node pi-2"), "{refused}");
+    let rejection = create(&mut state, 2, network("front", &["192.168.0.0/16"])).unwrap_err();
+    assert!(rejection.to_string().ends_with("of the LAN of node pi-2"), "{rejection}");
     create(&mut state, 2, network("front", &[])).unwrap();
     assert!(set_subnet(&mut state, 2, "10.1.0.0/24").is_err());
     assert!(set_subnet(&mut state, 2, "10.2.0.0/24").is_ok());
@@ -98,15 +98,15 @@ fn a_subnet_overlap_error_names_the_other_network() {
 
 #[test]
 fn removing_a_used_network_fails_and_lists_its_users() {
-    let mut state = networked();
+    let mut state = with_network();
     let mut named = spec("db");
     let attachment = NetworkAttachment { target: "back".to_owned(), aliases: Vec::new() };
     std::sync::Arc::make_mut(&mut named.task).networks = vec![attachment];
     let id = service_id(8);
     apply_one(&mut state, 2_000, Command::CreateService { id, spec: Box::new(named) }).unwrap();
     let remove = Command::RemoveNetwork { id: network_id(1) };
-    let refused = apply_one(&mut state, 2_000, remove.clone()).unwrap_err();
-    assert_eq!(refused.to_string(), "network back is in use by service db");
+    let rejection = apply_one(&mut state, 2_000, remove.clone()).unwrap_err();
+    assert_eq!(rejection.to_string(), "network back is in use by service db");
     apply_one(&mut state, 2_000, Command::RemoveService { id }).unwrap();
     assert_eq!(apply_one(&mut state, 2_000, remove.clone()), Ok(Applied::Done));
     assert!(matches!(apply_one(&mut state, 2_000, remove), Err(Rejection::NotFound { .. })));

@@ -4,11 +4,11 @@ use crate::{
     sample::{admission, apply_one, at, bootstrapped, image, new_task, node_id, task_id},
 };
 
-fn set_state(state: &mut ClusterState, number: u128, verdict: NodeState) -> Outcome {
+fn set_state(state: &mut ClusterState, number: u128, node_state: NodeState) -> Outcome {
     let command = Command::SetNodeState {
         id: node_id(number),
         version: Version(0),
-        state: verdict,
+        state: node_state,
         message: "because".to_owned(),
     };
     apply_one(state, 5_000, command)
@@ -21,16 +21,16 @@ fn remove(state: &mut ClusterState, number: u128, is_forced: bool) -> Outcome {
 #[test]
 fn readmitting_a_member_only_updates_its_description() {
     let mut state = bootstrapped();
-    let mut again = admission(2);
-    again.spec.role = Some(Role::Manager);
-    "renamed".clone_into(&mut again.description.hostname);
+    let mut readmission = admission(2);
+    readmission.spec.role = Some(Role::Manager);
+    "renamed".clone_into(&mut readmission.description.hostname);
     let admit = |admission| Command::AdmitNode(Box::new(admission));
-    assert_eq!(apply_one(&mut state, 2_000, admit(again.clone())), Ok(Applied::Done));
+    assert_eq!(apply_one(&mut state, 2_000, admit(readmission.clone())), Ok(Applied::Done));
     let node = state.node(node_id(2)).unwrap();
     assert_eq!(node.description.hostname, "renamed");
     assert_eq!(node.spec.role, None, "readmission must not change the spec");
     assert_eq!(node.created_at, at(1_000));
-    assert_eq!(apply_one(&mut state, 2_000, admit(again)), Ok(Applied::Unchanged));
+    assert_eq!(apply_one(&mut state, 2_000, admit(readmission)), Ok(Applied::Unchanged));
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_node_that_left_is_down_and_empty_until_removed() {
     apply_one(&mut state, 2_000, new_task(1, 7, 1, Some(2))).unwrap();
     let images = vec![image(1, "web", 1)];
     apply_one(&mut state, 2_000, Command::ReportImages { node: node_id(2), images }).unwrap();
-    let command = Command::LetNodeGo { id: node_id(2) };
+    let command = Command::MarkNodeLeft { id: node_id(2) };
     assert_eq!(apply_one(&mut state, 3_000, command.clone()), Ok(Applied::Done));
     let node = state.node(node_id(2)).unwrap();
     assert!(node.has_left && node.status.state == NodeState::Down);

@@ -63,7 +63,7 @@ fn a_restore_keeps_the_objects_and_takes_neither_identity_nor_members() {
     )
     .unwrap();
     let bytes = format::encode(&old.backup(at(3_600)).unwrap());
-    let mut new = restored(&format::decode_whole(&bytes).unwrap());
+    let mut new = restored(&format::decode_strict(&bytes).unwrap());
 
     assert_eq!(
         (new.services(), new.secrets_and_configs()),
@@ -95,8 +95,8 @@ fn a_restore_is_refused_if_it_is_incomplete_replaced_or_the_cluster_has_content(
         Command::CreateService { id: service_id(1), spec: Box::new(spec("mine")) },
     )
     .unwrap();
-    for refused in [commit, RestoreStep::Begin(backup.version)] {
-        let error = step(&mut state, 3, refused).unwrap_err().to_string();
+    for rejection in [commit, RestoreStep::Begin(backup.version)] {
+        let error = step(&mut state, 3, rejection).unwrap_err().to_string();
         assert!(error.contains("not empty (service mine)"), "{error}");
     }
     assert_eq!((state.services().len(), state.credentials().len()), (1, 0));

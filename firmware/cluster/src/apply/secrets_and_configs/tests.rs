@@ -90,8 +90,8 @@ fn secret_and_config_sizes_are_limited() {
 fn a_secret_in_use_cannot_be_removed() {
     let mut state = with_user();
     let remove = Command::RemoveSecretOrConfig { id: secret_or_config_id(1) };
-    let refused = apply_one(&mut state, 3_000, remove.clone()).unwrap_err().to_string();
-    assert_eq!(refused, "secret password is in use by the following service: db");
+    let rejection = apply_one(&mut state, 3_000, remove.clone()).unwrap_err().to_string();
+    assert_eq!(rejection, "secret password is in use by the following service: db");
     apply_one(&mut state, 3_000, Command::RemoveService { id: service_id(8) }).unwrap();
     assert_eq!(apply_one(&mut state, 3_000, remove), Ok(Applied::Done));
     let spec = Box::new(user(&with_user()));

@@ -24,7 +24,7 @@ fn task_state(state: &ClusterState) -> TaskState {
     state.task(task_id(1)).unwrap().status.state
 }
 
-fn desire(state: &mut ClusterState, desired: DesiredState) -> Outcome {
+fn set_desired(state: &mut ClusterState, desired: DesiredState) -> Outcome {
     apply_one(state, 3_000, Command::SetDesiredState { id: task_id(1), desired })
 }
 
@@ -69,9 +69,9 @@ fn a_slot_must_be_valid_for_its_service() {
     for slot in [0, limits::REPLICAS + 1] {
         assert!(apply_one(&mut state, 2_000, new_task(1, 7, slot, None)).is_err());
     }
-    let mut everywhere = spec("everywhere");
-    everywhere.mode = ServiceMode::Global;
-    let (id, spec) = (service_id(8), Box::new(everywhere));
+    let mut global = spec("everywhere");
+    global.mode = ServiceMode::Global;
+    let (id, spec) = (service_id(8), Box::new(global));
     apply_one(&mut state, 2_000, Command::CreateService { id, spec }).unwrap();
     let new = |slot, node| {
         Command::CreateTask(Box::new(NewTask {
@@ -86,10 +86,10 @@ fn a_slot_must_be_valid_for_its_service() {
             addresses: Vec::new(),
         }))
     };
-    let here = Slot::Node(node_id(2));
+    let node_slot = Slot::Node(node_id(2));
     assert!(apply_one(&mut state, 2_000, new(Slot::Replica(1), None)).is_err());
-    assert!(apply_one(&mut state, 2_000, new(here, Some(node_id(1)))).is_err());
-    assert!(apply_one(&mut state, 2_000, new(here, Some(node_id(2)))).is_ok());
+    assert!(apply_one(&mut state, 2_000, new(node_slot, Some(node_id(1)))).is_err());
+    assert!(apply_one(&mut state, 2_000, new(node_slot, Some(node_id(2)))).is_ok());
 }
 
 #[test]
@@ -116,7 +116,10 @@ fn reservations_respect_capacity_and_are_released() {
     apply_one(&mut state, 2_000, new_task(1, 8, 1, Some(2))).unwrap();
     assert_eq!(state.reserved_on(node_id(2)).memory_bytes, 600 * MIB);
     let error = apply_one(&mut state, 2_000, new_task(2, 8, 2, Some(2))).unwrap_err();
-    assert_eq!(error, Rejection::NoRoom { node: node_id(2), what: "memory".to_owned() });
+    assert_eq!(
+        error,
+        Rejection::InsufficientResources { node: node_id(2), what: "memory".to_owned() }
+    );
     apply_one(&mut state, 2_000, new_task(2, 8, 2, None)).unwrap();
     let assign = Command::AssignTask {
         id: task_id(2),
@@ -171,10 +174,10 @@ fn reported_times_are_clamped() {
 #[test]
 fn a_desired_state_only_goes_forward() {
     let mut state = with_task();
-    assert_eq!(desire(&mut state, DesiredState::Running), Ok(Applied::Unchanged));
-    assert_eq!(desire(&mut state, DesiredState::Remove), Ok(Applied::Done));
-    let error = desire(&mut state, DesiredState::Shutdown).unwrap_err();
-    assert_eq!(error, Rejection::Backwards { id: task_id(1) });
+    assert_eq!(set_desired(&mut state, DesiredState::Running), Ok(Applied::Unchanged));
+    assert_eq!(set_desired(&mut state, DesiredState::Remove), Ok(Applied::Done));
+    let error = set_desired(&mut state, DesiredState::Shutdown).unwrap_err();
+    assert_eq!(error, Rejection::StateRegression { id: task_id(1) });
 }
 
 #[test]

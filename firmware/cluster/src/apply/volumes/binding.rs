@@ -95,15 +95,15 @@ impl ClusterState {
         }
         for source in self.volumes.sources(service, spec, slot) {
             let bound = self.volumes.bound(&source.name, &service.spec.name, slot);
-            let meant = bound.or_else(|| self.volumes.replicated_named(&source.name));
-            if meant.is_some_and(|it| it.replication.is_some() && it.node != node) {
+            let expected = bound.or_else(|| self.volumes.replicated_named(&source.name));
+            if expected.is_some_and(|it| it.replication.is_some() && it.node != node) {
                 return Err(misplaced());
             }
             let is_allowed = match bound {
                 Some(bound) => bound.node == node && bound.state != VolumeState::Missing,
                 None if self.volumes.local(&source.name, node).is_some() => true,
                 None if self.volumes.all().len() >= limits::VOLUMES => {
-                    return Err(Rejection::over("volumes", limits::VOLUMES));
+                    return Err(Rejection::over_limit("volumes", limits::VOLUMES));
                 }
                 None => {
                     let attracts = |it: &Volume| !it.is_superseded && !it.copy.is_path();

@@ -16,7 +16,7 @@ impl ClusterState {
         to: NodeId,
         stamp: Stamp,
     ) -> Result<(), Rejection> {
-        self.member(to).ok_or_else(|| self.no_node(to))?;
+        self.member(to).ok_or_else(|| self.missing_node_error(to))?;
         for id in ids {
             let volume = self.available_volume(*id)?;
             if volume.replication.is_none()
@@ -101,7 +101,7 @@ impl ClusterState {
                 }
                 MigrationStep::Abort(reason) => {
                     volume.migration = None;
-                    volume.migration_error = limits::bounded(reason).to_owned();
+                    volume.migration_error = limits::truncated(reason).to_owned();
                 }
             });
         }

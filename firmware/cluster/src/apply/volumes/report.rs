@@ -14,10 +14,10 @@ impl ClusterState {
         report: &VolumeReport,
         stamp: Stamp,
     ) -> Result<(), Rejection> {
-        self.member(report.node).ok_or_else(|| self.no_node(report.node))?;
+        self.member(report.node).ok_or_else(|| self.missing_node_error(report.node))?;
         let unknown = report.copies.iter().filter(|it| self.volumes.get(it.id).is_none()).count();
         if self.volumes.all().len() + unknown > limits::VOLUMES {
-            return Err(Rejection::over("volumes", limits::VOLUMES));
+            return Err(Rejection::over_limit("volumes", limits::VOLUMES));
         }
         self.track_volumes(stamp);
         let known = self.volumes.on_node(report.node).filter(|it| it.version <= report.seen);

@@ -42,7 +42,7 @@ pub(super) fn assign(
         let is_mounted = mounts.iter().any(|it| Path::new(&it.target) == Path::new(target));
         if target.starts_with('/') && !is_mounted {
             let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
-            let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+            let kind = MountKind::Volume { name, labels, no_copy: false, options };
             mounts.push(Mount { kind, target: target.to_owned(), is_read_only: false });
         }
     }

@@ -122,7 +122,7 @@ impl<'a> Root<'a> {
             let (name, mut labels, options) = (name.to_owned(), labels.clone(), Labels::new());
             let subpath = Some(subpath(it)).filter(|subpath| !subpath.is_empty());
             labels.extend(subpath.map(|subpath| (SUBPATH_LABEL.to_owned(), subpath)));
-            (source_of(it.mount), MountKind::Volume { name, labels, is_not_filled: true, options })
+            (source_of(it.mount), MountKind::Volume { name, labels, no_copy: true, options })
         };
         Ok(members.iter().map(replacement).collect())
     }

@@ -39,10 +39,10 @@ fn map(attached_containers: &[(u128, u8)]) -> NetworkMap {
     };
     let mapped = |(number, last): &(u128, u8)| {
         let ip = [10, 0, 1, *last].into();
-        let place = Attachment { network: SHOP, ip, subnet: subnet(), has_way_out: true };
+        let place = Attachment { network: SHOP, ip, subnet: subnet(), has_egress: true };
         let places = if *last == 0 { Vec::new() } else { vec![place] };
         let (names, error) = (names(&attached_container(*number)), String::new());
-        (run(*number), MappedAttachedContainer { node: ME, places, names, error, is_there: true })
+        (run(*number), MappedAttachedContainer { node: ME, places, names, error, is_node_up: true })
     };
     NetworkMap {
         generation: Generation { term: 1, version: Version(1) },
@@ -82,7 +82,7 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
         network: SHOP,
         ip: [10, 0, 1, last].into(),
         subnet: subnet(),
-        has_way_out: true,
+        has_egress: true,
     };
     let linked = LinkedContainer {
         places: vec![place(5)],

@@ -117,7 +117,7 @@ fn remote_standalone_containers_get_routes() {
         network: INGRESS,
         ip: [10, 0, 5, 1].into(),
         subnet: "10.0.0.0/16".parse().expect("a subnet"),
-        has_way_out: true,
+        has_egress: true,
     };
     let (places, names) = (vec![place], Default::default());
     let attached = MappedAttachedContainer {
@@ -125,7 +125,7 @@ fn remote_standalone_containers_get_routes() {
         places,
         names,
         error: String::new(),
-        is_there: true,
+        is_node_up: true,
     };
     map.attached_containers.insert(ContainerId::from_random(9), attached);
     assert_eq!(plan(&map, &[]).routes.get(&[10, 0, 5, 1].into()), Some(&3));

@@ -284,17 +284,17 @@ fn reverse_lookups_of_other_lan_devices_are_forwarded() {
 
 #[test]
 fn standalone_containers_resolve_while_their_node_is_up() {
-    let attached = |number: u8, is_there| MappedAttachedContainer {
+    let attached = |number: u8, is_node_up| MappedAttachedContainer {
         node: NodeId::from_random(5),
-        places: vec![Attachment {
+        attachments: vec![Attachment {
             network: BACKEND,
             ip: [10, 0, 1, number].into(),
             subnet: "10.0.1.0/24".parse().expect("a subnet"),
-            has_way_out: true,
+            has_egress: true,
         }],
         names: [(BACKEND, vec![format!("shop-{number}"), "Shop".to_owned()])].into(),
         error: String::new(),
-        is_there,
+        is_node_up,
     };
     let attached_containers = [attached(51, true), attached(52, true), attached(53, false)];
     let ids = (1..).map(bramble_cluster::ContainerId::from_random);

@@ -13,7 +13,7 @@ use crate::backup::{
 pub fn contents<'a>(state: &'a ClusterState, excluded: &BTreeSet<String>) -> Vec<Group<'a>> {
     let targets: Vec<_> =
         targets(state).iter().filter_map(|target| BackupTarget::parse(target)).collect();
-    let is_wanted = |volume: &&Volume| {
+    let is_desired = |volume: &&Volume| {
         let name = &volume.copy.name;
         let is_target = |target: &BackupTarget| matches!(target, BackupTarget::Volume { name: to, .. } if to == name);
         let is_included = match mounts(state, volume).next() {
@@ -29,7 +29,7 @@ pub fn contents<'a>(state: &'a ClusterState, excluded: &BTreeSet<String>) -> Vec
             && mounts(state, volume)
                 .all(|(_, slot, source)| matches!(slot, Slot::Node(_)) || source.mount.is_read_only)
     };
-    let volumes = state.volumes().all().values().map(|volume| &**volume).filter(is_wanted);
+    let volumes = state.volumes().all().values().map(|volume| &**volume).filter(is_desired);
     let (dispensable, others): (Vec<_>, Vec<_>) = volumes.partition(is_dispensable);
     groups(state, others).into_iter().chain(groups(state, dispensable)).collect()
 }

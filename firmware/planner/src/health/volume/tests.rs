@@ -48,7 +48,7 @@ fn syncing() -> (World, ServiceId) {
     let kind = MountKind::Volume {
         name: "data".into(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     Arc::make_mut(&mut db.task).container.mounts.push(Mount {
@@ -85,7 +85,7 @@ fn syncing() -> (World, ServiceId) {
     expect(&world, Condition::Degraded, Some(Kind::VolumeDegraded), "no second copy");
     step(&mut world, Step::Place(id(3)));
     step(&mut world, Step::Register { node: id(3), copy: CopyId::from_random(2), size: SIZE });
-    world.live();
+    world.converge();
     (world, service)
 }
 
@@ -109,7 +109,7 @@ fn the_condition_follows_the_copies() {
     assert_eq!(why.facts[0].text, "has the primary copy of its volume data");
     step(&mut world, Step::Fail { node: id(3), reason: "I/O\nerror".into() });
     expect(&world, Condition::Degraded, Some(Kind::VolumeDegraded), "pi-3 failed: I/O error");
-    world.lose(2);
+    world.fail_node(2);
     world.settle();
     expect(
         &world,
@@ -149,7 +149,7 @@ fn a_rehearsal_fails_over_only_to_a_current_copy_with_a_quorum() {
         value: "pi-2".into(),
     };
     world.change_task(service, |task| task.placement.constraints.push(pin));
-    world.live();
+    world.converge();
     check(&without(&world, &[1, 2, 3], 2), false, "cannot run on pi-3");
 }
 

@@ -12,7 +12,7 @@ use bramble_cluster::{
 
 use crate::{
     node::{Health, NodePlan, Observed, Phase, StopReason, plan_node},
-    timing::{GOOD_RUN, RESTART_FIRST, RESTART_MAX},
+    timing::{BACKOFF_RESET_AFTER, RESTART_MAX, RESTART_MIN},
 };
 
 /// Lower than any generation that a leader sends.
@@ -148,12 +148,12 @@ impl Attempts {
             Phase::Ended { at, .. } | Phase::Failed { at, .. } | Phase::Refused { at, .. } => *at,
             _ => return None,
         };
-        if self.started_at.take().is_some_and(|at| ended_at.since(at) >= GOOD_RUN) {
+        if self.started_at.take().is_some_and(|at| ended_at.since(at) >= BACKOFF_RESET_AFTER) {
             self.in_a_row = 0;
         }
         self.is_exhausted = policy.condition == RestartCondition::None
             || (1..=self.total).contains(&policy.max_attempts);
-        let backoff = RESTART_FIRST.saturating_mul(2_u32.saturating_pow(self.in_a_row));
+        let backoff = RESTART_MIN.saturating_mul(2_u32.saturating_pow(self.in_a_row));
         let delay = policy.delay.unwrap_or_else(|| backoff.min(RESTART_MAX));
         Some(if self.is_exhausted { ended_at } else { ended_at + delay })
     }

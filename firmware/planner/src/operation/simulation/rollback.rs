@@ -64,16 +64,16 @@ fn pruning(world: &World, specs: Vec<ServiceSpec>) -> Box<StackDeployment> {
 }
 
 /// Tasks with the image `bad` fail, and all others run.
-fn pass(world: &mut World, seconds: u64) {
+fn advance_clock(world: &mut World, seconds: u64) {
     for _ in 0..seconds {
-        world.pass(Duration::from_secs(1));
+        world.advance_clock(Duration::from_secs(1));
         world.settle();
         for task in Vec::from_iter(world.state.tasks().values().cloned()) {
             if task.is_alive() && task.spec.container.image.name == "bad" {
                 world.report(&task, TaskState::Failed);
             }
         }
-        world.work();
+        world.run_agents();
         finish_pulls(world);
     }
 }
@@ -108,7 +108,7 @@ fn deployed() -> World {
         world.apply(vec![Command::AdmitNode(Box::new(node))]);
     }
     world.apply(vec![Command::DeployStack(pruning(&world, good()))]);
-    pass(&mut world, 5);
+    advance_clock(&mut world, 5);
     world
 }
 
@@ -138,7 +138,7 @@ fn next_command(world: &mut World) -> Option<Command> {
             Next::Record(step, _) => step,
             Next::Revert => OperationStep::Revert(pruning(world, good())),
             _ => {
-                pass(world, 1);
+                advance_clock(world, 1);
                 continue;
             }
         };
@@ -180,7 +180,7 @@ fn interrupt(world: &mut World, interruption: Interruption) -> bool {
             return false;
         }
         Interruption::NodeFails => {
-            world.lose(2);
+            world.fail_node(2);
             return false;
         }
         Interruption::Deploy => Command::DeployStack(pruning(world, vec![running("web", "fixed")])),
@@ -234,7 +234,7 @@ fn failed_revisions_are_skipped_and_do_not_displace_the_last_good_one() {
     for number in 0..limits::STACK_REVISIONS + 2 {
         let specs = vec![running(&format!("web{number}"), "bad")];
         world.apply(vec![Command::DeployStack(pruning(&world, specs))]);
-        pass(&mut world, 100);
+        advance_clock(&mut world, 100);
     }
     assert_eq!(outcomes(&world), "SFFFFFFFFF");
     assert_eq!(world.state.stacks()["shop"].previous_revision().unwrap().number, 1);

@@ -132,8 +132,8 @@ impl Run {
         observed
     }
 
-    fn pass(&mut self, seconds: u64) {
-        self.cluster.pass(seconds);
+    fn advance_clock(&mut self, seconds: u64) {
+        self.cluster.advance_clock(seconds);
         for (index, task) in self.tasks() {
             assert!(
                 is_new(&task) || !self.files[index].is_migrated,
@@ -201,7 +201,7 @@ impl Run {
         let seconds = if outcome.is_some() { 0 } else { 20 };
         self.cluster.conclude(&operation, outcome, fault);
         if self.cluster.operation().phase != Phase::Stopping || seconds > 0 {
-            self.pass(seconds);
+            self.advance_clock(seconds);
         }
         assert_eq!(self.files.map(|files| files.writes), self.acknowledged, "writes were lost");
     }
@@ -216,14 +216,14 @@ fn run(behaviour: Behaviour, faults: &[(usize, Fault)]) -> (usize, Option<String
         run.step(faults.iter().find(|(at, _)| *at == steps).map(|(_, fault)| *fault));
         steps += 1;
     }
-    (0..3).for_each(|_| run.pass(50));
+    (0..3).for_each(|_| run.advance_clock(50));
     let (error, before) = (run.cluster.operation().error, run.acknowledged);
     assert_eq!(run.files.map(|files| files.is_migrated), [error.is_none(); 2]);
     assert_eq!(
         run.cluster.world.state.checkpoint_of("shop", run.cluster.world.now).is_some(),
         error.is_none()
     );
-    run.pass(CHECKPOINT_LIFETIME.as_secs());
+    run.advance_clock(CHECKPOINT_LIFETIME.as_secs());
     assert_eq!(run.acknowledged, before.map(|writes| writes + 1), "clients are admitted again");
     (0..2).for_each(|_| run.step(None));
     assert!(run.cluster.operation().is_settled() && run.checkpoints == [None; 2]);

@@ -20,7 +20,7 @@ use crate::{
 pub const EXCLUDE_LABEL: &str = "bramble.update.exclude";
 
 /// A volume or bind source, and a relative path in it.
-type Place = (String, String);
+type DataPath = (String, String);
 
 /// The data that a stack update can roll back.
 #[derive(Debug, Clone, Default)]
@@ -44,11 +44,11 @@ impl Coverage {
         stack: &str,
         excluded: &BTreeSet<String>,
     ) -> Result<Self, String> {
-        let mut places = labelled_exclusions(after, stack)?;
-        places.extend(
+        let mut excluded_paths = labelled_exclusions(after, stack)?;
+        excluded_paths.extend(
             excluded
                 .iter()
-                .flat_map(|word| [before, after].map(|state| resolve(state, stack, word)))
+                .flat_map(|entry| [before, after].map(|state| resolve(state, stack, entry)))
                 .flatten(),
         );
         let (mut this, mut volumes) = (Self::default(), Vec::new());
@@ -71,10 +71,10 @@ impl Coverage {
         volumes.dedup_by_key(|volume| volume.copy.id);
         for volume in volumes {
             require_usable(before, volume)?;
-            this.add(before, volume, &places);
+            this.add(before, volume, &excluded_paths);
         }
         let unsaved =
-            this.shares.iter().find(|share| places.iter().all(|place| place.0 != **share));
+            this.shares.iter().find(|share| excluded_paths.iter().all(|path| path.0 != **share));
         this.risk = after
             .services_of(stack)
             .find_map(|service| exposure::of(after, service))
@@ -95,7 +95,7 @@ impl Coverage {
         operation(state, Update { parts: self.parts, risk: self.risk.or(work.risk), ..work })
     }
 
-    fn add(&mut self, state: &ClusterState, volume: &Volume, places: &BTreeSet<Place>) {
+    fn add(&mut self, state: &ClusterState, volume: &Volume, excluded_paths: &BTreeSet<DataPath>) {
         let name = &volume.copy.name;
         let is_in_parent =
             self.parts.iter().filter(|other| other.node == volume.node).any(|other| {
@@ -107,7 +107,7 @@ impl Coverage {
                 }
             });
         // A mount inside an excluded one is left out only if the administrator names it too.
-        let own = places.iter().filter(|(root, _)| Path::new(root).starts_with(name));
+        let own = excluded_paths.iter().filter(|(root, _)| Path::new(root).starts_with(name));
         let excluded = own.filter_map(|(root, path)| {
             Some(relative(Path::new(root).join(path).strip_prefix(name).ok()?))
         });
@@ -135,8 +135,8 @@ impl Coverage {
 
 /// Resolves a user's argument: a volume, bind source, relative directory or path in a container, or
 /// a directory below one.
-pub fn resolve(state: &ClusterState, stack: &str, word: &str) -> BTreeSet<Place> {
-    state.services_of(stack).flat_map(|service| resolve_in(state, service, word)).collect()
+pub fn resolve(state: &ClusterState, stack: &str, entry: &str) -> BTreeSet<DataPath> {
+    state.services_of(stack).flat_map(|service| resolve_in(state, service, entry)).collect()
 }
 
 pub(super) fn operation(state: &ClusterState, work: Update) -> Operation {
@@ -181,31 +181,31 @@ fn volumes_of<'a>(
     Ok(if bound.is_empty() { Vec::from_iter(current(state, name, None)?) } else { bound })
 }
 
-fn labelled_exclusions(state: &ClusterState, stack: &str) -> Result<BTreeSet<Place>, String> {
-    let mut places = BTreeSet::new();
+fn labelled_exclusions(state: &ClusterState, stack: &str) -> Result<BTreeSet<DataPath>, String> {
+    let mut excluded_paths = BTreeSet::new();
     for service in state.services_of(stack) {
-        let words =
+        let entries =
             service.spec.labels.get(EXCLUDE_LABEL).into_iter().flat_map(|list| list.split(','));
-        for word in words.map(str::trim).filter(|word| !word.is_empty()) {
-            let found = resolve_in(state, service, word);
+        for entry in entries.map(str::trim).filter(|entry| !entry.is_empty()) {
+            let found = resolve_in(state, service, entry);
             if found.is_empty() {
                 return Err(format!(
-                    "invalid {EXCLUDE_LABEL}: service {} has no mount `{word}`",
+                    "invalid {EXCLUDE_LABEL}: service {} has no mount `{entry}`",
                     service.spec.name
                 ));
             }
-            places.extend(found);
+            excluded_paths.extend(found);
         }
     }
-    Ok(places)
+    Ok(excluded_paths)
 }
 
 /// With nested mounts, the innermost has the files.
-fn resolve_in(state: &ClusterState, service: &Service, word: &str) -> Vec<Place> {
+fn resolve_in(state: &ClusterState, service: &Service, entry: &str) -> Vec<DataPath> {
     let stack = service.spec.stack().unwrap_or_default();
     let mounted = data_of(state, service.id, &service.spec);
     let found = Vec::from_iter(
-        mounted.iter().filter_map(|(_, data)| Some((inside(data, stack, word)?, &data.name))),
+        mounted.iter().filter_map(|(_, data)| Some((inside(data, stack, entry)?, &data.name))),
     );
     let nearest = found.iter().map(|((depth, _), _)| *depth).min();
     found
@@ -215,8 +215,8 @@ fn resolve_in(state: &ClusterState, service: &Service, word: &str) -> Vec<Place>
         .collect()
 }
 
-/// How far `word` is below a name of the mount, and its path in the volume.
-fn inside(data: &MountedData<'_>, stack: &str, word: &str) -> Option<(usize, String)> {
+/// How far `entry` is below a name of the mount, and its path in the volume.
+fn inside(data: &MountedData<'_>, stack: &str, entry: &str) -> Option<(usize, String)> {
     let short = data.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
     let roots =
         [Some(&*data.name), short, data.mount.label(DIRECTORY_LABEL), data.mount.label(PATH_LABEL)];
@@ -226,7 +226,7 @@ fn inside(data: &MountedData<'_>, stack: &str, word: &str) -> Option<(usize, Str
         .map(|root| (root, ""))
         .chain([(&*data.mount.target, data.subpath)]);
     names.find_map(|(name, subpath)| {
-        let rest = Path::new(word).strip_prefix(name).ok()?;
+        let rest = Path::new(entry).strip_prefix(name).ok()?;
         let is_below = rest.components().all(|part| matches!(part, Component::Normal(_)));
         is_below.then(|| (rest.components().count(), relative(&Path::new(subpath).join(rest))))
     })

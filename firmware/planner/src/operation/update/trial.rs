@@ -18,7 +18,7 @@ use bramble_cluster::{
 use crate::{
     orchestrator::{restart, update::is_equivalent},
     scheduler::dependency::depends_on,
-    why::words::because,
+    why::text::cause_suffix,
 };
 
 /// The exits after which a service has failed.
@@ -187,7 +187,7 @@ impl Trial {
             let exits = self.exits.entry(service.id).or_default();
             for task in state.tasks_of(service.id).filter(|task| has_crashed(service, task)) {
                 if self.exited.insert(task.id) && !is_excused {
-                    exits.push(because(&task.status.error));
+                    exits.push(cause_suffix(&task.status.error));
                 }
             }
             let (name, cause) = (&service.spec.name, exits.last().cloned().unwrap_or_default());
@@ -292,7 +292,7 @@ fn claims<'a>(state: &'a ClusterState, service: &'a Service) -> impl Iterator<It
 }
 
 fn is_periodic(task: &Task) -> bool {
-    task.spec.restart.delay.is_some_and(|delay| delay >= crate::timing::GOOD_RUN)
+    task.spec.restart.delay.is_some_and(|delay| delay >= crate::timing::BACKOFF_RESET_AFTER)
 }
 
 fn is_done(task: &Task) -> bool {

@@ -22,7 +22,7 @@ fn cluster() -> World {
 
 fn start(world: &mut World, spec: ServiceSpec) -> Arc<Task> {
     let service = world.create(spec);
-    world.live();
+    world.converge();
     world.claims(service).remove(0)
 }
 
@@ -30,20 +30,20 @@ fn disconnect(world: &mut World, has_spare_node: bool) {
     if has_spare_node {
         world.change_node(1, |spec| spec.availability = Availability::Active);
     }
-    world.lose(2);
+    world.fail_node(2);
     world.settle();
-    world.pass(MOMENT);
+    world.advance_clock(MOMENT);
 }
 
 fn reconnect(world: &mut World) {
     world.record_heartbeat(2);
     world.settle();
-    world.pass(MOMENT);
+    world.advance_clock(MOMENT);
 }
 
 /// The tasks that remain once the cluster has settled.
 fn survivors(world: &mut World, service: ServiceId) -> Vec<TaskId> {
-    world.live_for(RETURN_GRACE * 3);
+    world.run_for(RETURN_GRACE * 3);
     world.alive(service).iter().map(|task| task.id).collect()
 }
 
@@ -89,7 +89,7 @@ fn a_sidecar_stays_or_moves_with_its_owner_even_if_its_own_replacement_ran() {
             assert!(replacement.node.is_some() && replacement.node != old[index].node);
             world.report(&replacement, state);
             world.settle();
-            world.pass(MOMENT);
+            world.advance_clock(MOMENT);
             replacement
         });
         if owner_moves {
@@ -133,7 +133,7 @@ fn a_task_outlives_replacements_that_cannot_start() {
     disconnect(&mut world, true);
     for _ in 0..3 {
         world.report(&world.claims(task.service)[1], TaskState::Rejected);
-        world.pass(Duration::from_secs(40));
+        world.advance_clock(Duration::from_secs(40));
         world.settle();
     }
     reconnect(&mut world);
@@ -178,14 +178,14 @@ fn an_update_begins_while_a_lost_task_cannot_be_replaced() {
     let service = start(&mut world, web).service;
     disconnect(&mut world, false);
     world.change_task(service, |task| task.force_update = 1);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     let claims = world.claims(service);
     let running: Vec<_> =
         claims.iter().filter(|it| it.status.state == TaskState::Running).collect();
     assert_eq!(running.len(), 2);
     assert!(running.iter().any(|task| task.spec.force_update == 1));
     reconnect(&mut world);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     let versions = Vec::from_iter(world.alive(service).iter().map(|task| task.spec.force_update));
     assert_eq!(versions, [1; 3]);
 }

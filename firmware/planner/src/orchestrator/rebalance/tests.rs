@@ -11,32 +11,32 @@ use crate::{
 fn returned(replicas: u32) -> (World, bramble_cluster::ServiceId) {
     let mut world = World::new(2);
     let service = world.create(spec("web", replicas));
-    world.live();
-    world.lose(2);
-    world.live();
+    world.converge();
+    world.fail_node(2);
+    world.converge();
     world.record_heartbeat(2);
-    world.live();
+    world.converge();
     (world, service)
 }
 
 #[test]
 fn a_returning_node_gets_no_tasks_until_it_is_stable() {
     let (mut world, service) = returned(4);
-    world.live_for(REBALANCE_AFTER - Duration::from_millis(500));
+    world.run_for(REBALANCE_AFTER - Duration::from_millis(500));
     assert_eq!(world.spread(service), [4, 0]);
 }
 
 #[test]
 fn a_returning_node_gets_its_share_one_task_at_a_time() {
     let (mut world, service) = returned(4);
-    world.live_for(REBALANCE_AFTER);
+    world.run_for(REBALANCE_AFTER);
     assert_eq!(world.spread(service), [3, 1]);
-    world.live_for(REBALANCE_COOL_DOWN - Duration::from_millis(500));
+    world.run_for(REBALANCE_COOL_DOWN - Duration::from_millis(500));
     assert_eq!(world.spread(service), [3, 1], "the cooldown applies");
-    world.live_for(Duration::from_millis(500));
+    world.run_for(Duration::from_millis(500));
     assert_eq!(world.spread(service), [2, 2]);
     let tasks = world.state.tasks().len();
-    world.live_for(Duration::from_secs(120));
+    world.run_for(Duration::from_secs(120));
     assert_eq!(world.spread(service), [2, 2], "rebalancing ends");
     assert_eq!(world.state.tasks().len(), tasks);
 }
@@ -44,7 +44,7 @@ fn a_returning_node_gets_its_share_one_task_at_a_time() {
 #[test]
 fn rebalancing_is_start_first() {
     let (mut world, service) = returned(4);
-    world.pass(REBALANCE_AFTER);
+    world.advance_clock(REBALANCE_AFTER);
     world.settle();
     assert_eq!(world.spread(service), [4, 0]);
     assert_eq!(world.alive(service).len(), 5);
@@ -55,12 +55,12 @@ fn rebalancing_is_start_first() {
 #[test]
 fn a_failed_move_is_abandoned_and_the_node_avoided() {
     let (mut world, service) = returned(4);
-    world.pass(REBALANCE_AFTER);
+    world.advance_clock(REBALANCE_AFTER);
     world.settle();
     let moved =
         world.claims(service).into_iter().find(|task| task.cause == TaskCause::Balanced).unwrap();
     world.report(&moved, TaskState::Rejected);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     assert_eq!(world.spread(service), [4, 0]);
     assert_eq!(world.claims(service).len(), 4);
 }
@@ -75,9 +75,9 @@ fn a_single_replica_is_not_rebalanced_unless_it_may_overlap() {
             single.update.order = order;
             world.create(single)
         });
-        world.live();
+        world.converge();
         world.change_node(2, |spec| spec.availability = bramble_cluster::Availability::Active);
-        world.live_for(Duration::from_secs(60));
+        world.run_for(Duration::from_secs(60));
         let sum: Vec<usize> = (0..2)
             .map(|node| services.iter().map(|service| world.spread(*service)[node]).sum())
             .collect();
@@ -90,9 +90,9 @@ fn nodes_are_balanced_across_services_too() {
     let mut world = World::new(3);
     world.drain(3);
     let services = ["a", "b", "c"].map(|name| world.create(spec(name, 2)));
-    world.live();
+    world.converge();
     world.change_node(3, |spec| spec.availability = bramble_cluster::Availability::Active);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     let sum: Vec<usize> = (0..3)
         .map(|node| services.iter().map(|service| world.spread(*service)[node]).sum())
         .collect();
@@ -114,8 +114,8 @@ fn rebalancing_respects_spread_preferences() {
         .preferences
         .push(SpreadPreference { attribute: "node.labels.room".to_owned() });
     let service = world.create(web);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [1, 1, 2]);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     assert_eq!(world.spread(service), [1, 1, 2]);
 }

@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use bramble_cluster::{RestartCondition, RestartPolicy, ServiceId, TaskState};
 
 use crate::{
-    timing::{GOOD_RUN, RESTART_MAX},
+    timing::{BACKOFF_RESET_AFTER, RESTART_MAX},
     world::{World, spec},
 };
 
@@ -12,12 +12,12 @@ fn world(policy: RestartPolicy) -> (World, ServiceId) {
     let mut spec = spec("web", 1);
     Arc::make_mut(&mut spec.task).restart = policy;
     let service = world.create(spec);
-    world.live();
+    world.converge();
     (world, service)
 }
 
 /// Makes the service's task exit, and returns the delay until its replacement, if any.
-fn end(world: &mut World, service: ServiceId, state: TaskState) -> Option<Duration> {
+fn exit_with(world: &mut World, service: ServiceId, state: TaskState) -> Option<Duration> {
     let task = world.claims(service).last().unwrap().clone();
     world.report(&task, state);
     world.settle();
@@ -27,11 +27,11 @@ fn end(world: &mut World, service: ServiceId, state: TaskState) -> Option<Durati
         if wake > start + RESTART_MAX * 2 {
             return None;
         }
-        world.pass(wake.since(world.now).min(Duration::from_secs(1)));
+        world.advance_clock(wake.since(world.now).min(Duration::from_secs(1)));
         world.settle();
     }
     let waited = world.now.since(start);
-    world.live();
+    world.converge();
     Some(waited)
 }
 
@@ -39,7 +39,7 @@ fn is_replaced(condition: RestartCondition, state: TaskState) -> bool {
     let (mut world, service) = world(RestartPolicy { condition, ..RestartPolicy::default() });
     let task = world.claims(service)[0].clone();
     world.report(&task, state);
-    world.live_for(Duration::from_secs(2));
+    world.run_for(Duration::from_secs(2));
     world.claims(service)[0].id != task.id
 }
 
@@ -47,7 +47,7 @@ fn is_replaced(condition: RestartCondition, state: TaskState) -> bool {
 fn back_off_doubles_from_a_tenth_of_a_second_to_half_a_minute() {
     let (mut world, service) = world(RestartPolicy::default());
     let waits: Vec<u128> = (0..11)
-        .filter_map(|_| end(&mut world, service, TaskState::Failed))
+        .filter_map(|_| exit_with(&mut world, service, TaskState::Failed))
         .map(|wait| wait.as_millis())
         .collect();
     assert_eq!(waits, [100, 200, 400, 800, 1_600, 3_200, 6_400, 12_800, 25_600, 30_000, 30_000]);
@@ -57,11 +57,11 @@ fn back_off_doubles_from_a_tenth_of_a_second_to_half_a_minute() {
 fn a_good_run_resets_the_back_off() {
     let (mut world, service) = world(RestartPolicy::default());
     for _ in 0..4 {
-        end(&mut world, service, TaskState::Failed);
+        exit_with(&mut world, service, TaskState::Failed);
     }
-    world.pass(GOOD_RUN);
-    assert_eq!(end(&mut world, service, TaskState::Failed), Some(Duration::from_millis(100)));
-    assert_eq!(end(&mut world, service, TaskState::Failed), Some(Duration::from_millis(200)));
+    world.advance_clock(BACKOFF_RESET_AFTER);
+    assert_eq!(exit_with(&mut world, service, TaskState::Failed), Some(Duration::from_millis(100)));
+    assert_eq!(exit_with(&mut world, service, TaskState::Failed), Some(Duration::from_millis(200)));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn an_explicit_delay_does_not_grow() {
     let delay = Some(Duration::from_secs(3));
     let (mut world, service) = world(RestartPolicy { delay, ..RestartPolicy::default() });
     for _ in 0..3 {
-        assert_eq!(end(&mut world, service, TaskState::Failed), delay);
+        assert_eq!(exit_with(&mut world, service, TaskState::Failed), delay);
     }
 }
 
@@ -100,9 +100,9 @@ fn a_task_stopped_by_its_node_is_always_replaced() {
 fn restart_attempts_are_limited() {
     let policy = RestartPolicy { max_attempts: 2, ..RestartPolicy::default() };
     let (mut world, service) = world(policy);
-    assert!(end(&mut world, service, TaskState::Failed).is_some());
-    assert!(end(&mut world, service, TaskState::Failed).is_some());
-    assert_eq!(end(&mut world, service, TaskState::Failed), None);
+    assert!(exit_with(&mut world, service, TaskState::Failed).is_some());
+    assert!(exit_with(&mut world, service, TaskState::Failed).is_some());
+    assert_eq!(exit_with(&mut world, service, TaskState::Failed), None);
 }
 
 #[test]
@@ -113,21 +113,24 @@ fn attempts_before_the_window_do_not_count() {
         ..RestartPolicy::default()
     };
     let (mut world, service) = world(policy);
-    assert!(end(&mut world, service, TaskState::Failed).is_some());
-    world.pass(Duration::from_secs(61));
-    assert!(end(&mut world, service, TaskState::Failed).is_some());
-    assert_eq!(end(&mut world, service, TaskState::Failed), None);
+    assert!(exit_with(&mut world, service, TaskState::Failed).is_some());
+    world.advance_clock(Duration::from_secs(61));
+    assert!(exit_with(&mut world, service, TaskState::Failed).is_some());
+    assert_eq!(exit_with(&mut world, service, TaskState::Failed), None);
 }
 
 #[test]
 fn a_new_leader_backs_off_as_the_old_one_did() {
     let (mut world, service) = world(RestartPolicy::default());
     for _ in 0..5 {
-        end(&mut world, service, TaskState::Failed);
+        exit_with(&mut world, service, TaskState::Failed);
     }
-    world.heard.leading_since = world.now;
+    world.sessions.leading_since = world.now;
     world.record_heartbeat(1);
-    assert_eq!(end(&mut world, service, TaskState::Failed), Some(Duration::from_millis(3_200)));
+    assert_eq!(
+        exit_with(&mut world, service, TaskState::Failed),
+        Some(Duration::from_millis(3_200))
+    );
 }
 
 #[test]
@@ -137,10 +140,10 @@ fn a_completed_task_runs_again_only_when_the_service_changes() {
     let (mut world, service) = world(policy);
     let task = world.claims(service)[0].clone();
     world.report(&task, TaskState::Complete);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     assert_eq!(world.claims(service)[0].id, task.id);
     world.change_task(service, |task| task.force_update = 1);
-    world.live();
+    world.converge();
     assert_eq!(world.claims(service)[0].status.state, TaskState::Running);
 }
 
@@ -149,8 +152,8 @@ fn power_cuts_neither_use_nor_restore_attempts() {
     let (mut world, service) = world(RestartPolicy { max_attempts: 2, ..RestartPolicy::default() });
     for is_restarted in [true, true, false] {
         for _ in 0..3 {
-            assert!(end(&mut world, service, TaskState::Shutdown).is_some());
+            assert!(exit_with(&mut world, service, TaskState::Shutdown).is_some());
         }
-        assert_eq!(end(&mut world, service, TaskState::Failed).is_some(), is_restarted);
+        assert_eq!(exit_with(&mut world, service, TaskState::Failed).is_some(), is_restarted);
     }
 }

@@ -17,7 +17,7 @@ fn with_volume(name: &str, replicas: u32) -> bramble_cluster::ServiceSpec {
     let kind = MountKind::Volume {
         name: "data".to_owned(),
         labels: Labels::new(),
-        is_not_filled: false,
+        no_copy: false,
         options: Labels::new(),
     };
     let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
@@ -30,9 +30,9 @@ fn database() -> (World, ServiceId) {
     let mut world = World::new(3);
     world.change_node(1, |spec| spec.availability = Availability::Pause);
     let service = world.create(with_volume("db", 1));
-    world.live();
+    world.converge();
     world.change_node(1, |spec| spec.availability = Availability::Active);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [0, 1, 0]);
     (world, service)
 }
@@ -43,7 +43,7 @@ fn only_claim(world: &World, service: ServiceId) -> Arc<Task> {
     claims[0].clone()
 }
 
-fn let_leave(world: &mut World, service: ServiceId, value: &str) {
+fn set_volume_label(world: &mut World, service: ServiceId, value: &str) {
     world.change(service, |spec| {
         spec.labels.insert(VOLUME_LABEL.to_owned(), value.to_owned());
     });
@@ -53,13 +53,13 @@ fn let_leave(world: &mut World, service: ServiceId, value: &str) {
 fn a_task_with_a_local_volume_reports_waiting_for_its_lost_node() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
-    world.lose(2);
-    world.live_for(Duration::from_secs(60));
+    world.fail_node(2);
+    world.run_for(Duration::from_secs(60));
     let waiting = only_claim(&world, service);
     assert_eq!((waiting.id, waiting.node), (before.id, Some(id(2))), "nothing runs elsewhere");
     assert_eq!(waiting.status.error, "waits for pi-2, which has its volume data: it is down");
     world.record_heartbeat(2);
-    world.live();
+    world.converge();
     let after = only_claim(&world, service);
     assert_eq!((after.id, after.status.error.as_str()), (before.id, ""), "it was only partitioned");
 }
@@ -68,12 +68,12 @@ fn a_task_with_a_local_volume_reports_waiting_for_its_lost_node() {
 fn a_task_whose_node_lost_power_starts_there_again_with_its_volume() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
-    world.lose(2);
-    world.live_for(Duration::from_secs(10));
+    world.fail_node(2);
+    world.run_for(Duration::from_secs(10));
     world.record_heartbeat(2);
     // The report of a node that no longer finds the container.
     world.report(&before, TaskState::Shutdown);
-    world.live_for(Duration::from_secs(1));
+    world.run_for(Duration::from_secs(1));
     assert_ne!(only_claim(&world, service).id, before.id);
     assert_eq!(world.spread(service), [0, 1, 0]);
 }
@@ -81,10 +81,10 @@ fn a_task_whose_node_lost_power_starts_there_again_with_its_volume() {
 #[test]
 fn a_task_with_a_volume_on_a_lost_node_is_never_orphaned() {
     let (mut world, service) = database();
-    world.lose(2);
-    world.live();
-    world.pass(ORPHAN_AFTER);
-    world.live();
+    world.fail_node(2);
+    world.converge();
+    world.advance_clock(ORPHAN_AFTER);
+    world.converge();
     assert_eq!(only_claim(&world, service).status.state, TaskState::Running);
 }
 
@@ -92,31 +92,31 @@ fn a_task_with_a_volume_on_a_lost_node_is_never_orphaned() {
 fn a_task_leaves_its_volume_only_if_the_user_allows_it() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
-    world.lose(2);
-    world.live();
-    let_leave(&mut world, service, "leave");
-    world.live();
+    world.fail_node(2);
+    world.converge();
+    set_volume_label(&mut world, service, "leave");
+    world.converge();
     let moved = only_claim(&world, service);
     assert_ne!(moved.node, Some(id(2)));
     // The slot's data is now on the new node.
-    let_leave(&mut world, service, "keep");
+    set_volume_label(&mut world, service, "keep");
     world.record_heartbeat(2);
-    world.live();
+    world.converge();
     assert_eq!(world.state.task(before.id).unwrap().status.state, TaskState::Shutdown);
     world.scale(service, 0);
-    world.live();
+    world.converge();
     world.scale(service, 1);
-    world.live();
+    world.converge();
     assert_eq!(only_claim(&world, service).node, moved.node);
 }
 
 #[test]
 fn a_task_that_may_leave_its_volume_stays_with_it_while_it_can() {
     let (mut world, service) = database();
-    let_leave(&mut world, service, "leave");
+    set_volume_label(&mut world, service, "leave");
     let task = only_claim(&world, service);
     world.report(&task, TaskState::Failed);
-    world.live_for(Duration::from_secs(30));
+    world.run_for(Duration::from_secs(30));
     assert_eq!(world.spread(service), [0, 1, 0]);
 }
 
@@ -124,18 +124,18 @@ fn a_task_that_may_leave_its_volume_stays_with_it_while_it_can() {
 fn a_task_waits_after_its_node_was_removed_until_it_may_leave() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
-    world.lose(2);
-    world.live();
+    world.fail_node(2);
+    world.converge();
     world.apply(vec![Command::RemoveNode { id: id(2), is_forced: false }]);
-    world.heard.contacts.remove(&id(2));
+    world.sessions.contacts.remove(&id(2));
     let error = world.state.task(before.id).unwrap().status.error.clone();
     assert_eq!(error, "its board was removed from the cluster, with its volume data");
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [0, 0]);
     assert!(only_claim(&world, service).status.error.contains("bramble.volume=leave"));
-    let_leave(&mut world, service, "leave");
+    set_volume_label(&mut world, service, "leave");
 
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [1, 0]);
 }
 
@@ -143,12 +143,12 @@ fn a_task_waits_after_its_node_was_removed_until_it_may_leave() {
 fn a_task_stops_on_a_drained_node_and_starts_there_when_it_is_active_again() {
     let (mut world, service) = database();
     world.drain(2);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     assert_eq!(world.alive(service).len(), 0);
     let waiting = only_claim(&world, service);
     assert!(waiting.status.error.starts_with("waits for volume data on pi-2: it is drained;"));
     world.change_node(2, |spec| spec.availability = Availability::Active);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [0, 1, 0]);
 }
 
@@ -158,13 +158,13 @@ fn a_slot_finds_its_volume_without_task_history() {
     let spec = ClusterSpec { task_history_limit: 0, ..ClusterSpec::default() };
     world.apply(vec![Command::UpdateCluster { version: Version(0), spec }]);
     world.scale(service, 0);
-    world.live();
+    world.converge();
     assert!(world.state.tasks().is_empty());
     // A new leader gets the volume's location from the log.
-    world.heard.leader = id(3);
-    world.heard.leading_since = world.now;
+    world.sessions.leader = id(3);
+    world.sessions.leading_since = world.now;
     world.scale(service, 1);
-    world.live();
+    world.converge();
     assert_eq!(world.spread(service), [0, 1, 0]);
 }
 
@@ -172,16 +172,16 @@ fn a_slot_finds_its_volume_without_task_history() {
 fn every_replica_returns_to_its_own_volume() {
     let mut world = World::new(3);
     let service = world.create(with_volume("db", 3));
-    world.live();
-    let places = |world: &World| -> Vec<_> {
+    world.converge();
+    let placements = |world: &World| -> Vec<_> {
         world.claims(service).iter().map(|task| (task.slot, task.node)).collect()
     };
-    let before = places(&world);
+    let before = placements(&world);
     for replicas in [1, 3, 0, 3] {
         world.scale(service, replicas);
-        world.live();
+        world.converge();
     }
-    assert_eq!(places(&world), before);
+    assert_eq!(placements(&world), before);
 }
 
 #[test]
@@ -189,7 +189,7 @@ fn a_new_version_starts_where_the_volume_is() {
     let (mut world, service) = database();
     for revision in 1..4 {
         world.change_task(service, |task| task.force_update = revision);
-        world.live_for(Duration::from_secs(1));
+        world.run_for(Duration::from_secs(1));
         assert_eq!(world.spread(service), [0, 1, 0]);
         assert_eq!(only_claim(&world, service).spec.force_update, revision);
     }
@@ -199,11 +199,11 @@ fn a_new_version_starts_where_the_volume_is() {
 fn a_rollout_skips_a_lost_node_and_completes_when_it_returns() {
     let mut world = World::new(3);
     let service = world.create(with_volume("db", 3));
-    world.live();
-    world.lose(2);
-    world.live();
+    world.converge();
+    world.fail_node(2);
+    world.converge();
     world.change_task(service, |task| task.force_update = 1);
-    world.live_for(Duration::from_secs(5));
+    world.run_for(Duration::from_secs(5));
     let revisions = |world: &World| -> Vec<u64> {
         world.claims(service).iter().map(|task| task.spec.force_update).collect()
     };
@@ -212,7 +212,7 @@ fn a_rollout_skips_a_lost_node_and_completes_when_it_returns() {
     assert_eq!(revisions(&world).iter().sum::<u64>(), 2);
     assert_eq!(status(&world), UpdateState::Updating);
     world.record_heartbeat(2);
-    world.live_for(Duration::from_secs(5));
+    world.run_for(Duration::from_secs(5));
     assert_eq!(world.spread(service), [1, 1, 1]);
     assert_eq!(revisions(&world), [1, 1, 1]);
     assert_eq!(status(&world), UpdateState::Completed);
@@ -223,9 +223,9 @@ fn rebalancing_keeps_a_task_with_its_volume() {
     let mut world = World::new(2);
     world.change_node(2, |spec| spec.availability = Availability::Pause);
     let service = world.create(with_volume("db", 4));
-    world.live();
+    world.converge();
     world.change_node(2, |spec| spec.availability = Availability::Active);
-    world.live_for(Duration::from_secs(60));
+    world.run_for(Duration::from_secs(60));
     assert_eq!(world.spread(service), [4, 0]);
 }
 
@@ -235,7 +235,7 @@ fn a_plan_that_predates_the_volume_is_rejected() {
     let service = world.create(with_volume("db", 1));
     world.step();
     let task = only_claim(&world, service);
-    let (here, other) = (task.node.unwrap(), if task.node == Some(id(1)) { id(2) } else { id(1) });
+    let (node, other) = (task.node.unwrap(), if task.node == Some(id(1)) { id(2) } else { id(1) });
     let new = bramble_cluster::NewTask {
         id: bramble_cluster::TaskId::from_random(1),
         service,
@@ -252,6 +252,6 @@ fn a_plan_that_predates_the_volume_is_rejected() {
     let commands = vec![Command::CreateTask(Box::new(new.clone()))];
     let outcomes = world.state.apply(&bramble_cluster::Entry { at: world.now, commands });
     assert!(outcomes[0].is_err(), "{outcomes:?}");
-    let new = bramble_cluster::NewTask { node: Some(here), ..new };
+    let new = bramble_cluster::NewTask { node: Some(node), ..new };
     world.apply(vec![Command::CreateTask(Box::new(new))]);
 }

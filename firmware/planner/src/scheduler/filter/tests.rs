@@ -21,7 +21,7 @@ fn node() -> Node {
         number: 1,
         has_left: false,
         configured_name: String::new(),
-        wanted_since: Version::default(),
+        spec_changed: Version::default(),
     };
     node.spec.labels.insert("room".to_owned(), "Kitchen".to_owned());
     node.description.engine_labels.insert("disk".to_owned(), "ssd".to_owned());
@@ -36,7 +36,7 @@ fn meets_placement(placement: Placement) -> bool {
     meets(&node(), &TaskSpec { placement, ..TaskSpec::default() })
 }
 
-fn holds(attribute: &str, operator: ConstraintOperator, value: &str) -> bool {
+fn satisfies(attribute: &str, operator: ConstraintOperator, value: &str) -> bool {
     let constraints = vec![constraint(attribute, operator, value)];
     meets_placement(Placement { constraints, ..Placement::default() })
 }
@@ -55,36 +55,36 @@ fn every_attribute_can_be_constrained_both_ways() {
         ("node.labels.room", "kitchen"),
         ("engine.labels.disk", "ssd"),
     ] {
-        assert!(holds(attribute, ConstraintOperator::Equal, value), "{attribute}=={value}");
-        assert!(!holds(attribute, ConstraintOperator::NotEqual, value), "{attribute}!={value}");
-        assert!(!holds(attribute, ConstraintOperator::Equal, "else"), "{attribute}==else");
-        assert!(holds(attribute, ConstraintOperator::NotEqual, "else"), "{attribute}!=else");
+        assert!(satisfies(attribute, ConstraintOperator::Equal, value), "{attribute}=={value}");
+        assert!(!satisfies(attribute, ConstraintOperator::NotEqual, value), "{attribute}!={value}");
+        assert!(!satisfies(attribute, ConstraintOperator::Equal, "else"), "{attribute}==else");
+        assert!(satisfies(attribute, ConstraintOperator::NotEqual, "else"), "{attribute}!=else");
     }
 }
 
 #[test]
 fn a_missing_label_is_unequal_to_every_value() {
-    assert!(!holds("node.labels.none", ConstraintOperator::Equal, ""));
-    assert!(holds("node.labels.none", ConstraintOperator::NotEqual, "x"));
+    assert!(!satisfies("node.labels.none", ConstraintOperator::Equal, ""));
+    assert!(satisfies("node.labels.none", ConstraintOperator::NotEqual, "x"));
 }
 
 #[test]
 fn one_platform_must_match_the_node() {
     let platform =
         |os: &str, name: &str| Platform { os: os.to_owned(), architecture: name.to_owned() };
-    let is_for =
+    let matches_platform =
         |platforms: Vec<Platform>| meets_placement(Placement { platforms, ..Placement::default() });
-    assert!(is_for(vec![]));
-    assert!(is_for(vec![platform("linux", "amd64"), platform("linux", "arm64")]));
-    assert!(is_for(vec![platform("", "aarch64")]));
-    assert!(!is_for(vec![platform("linux", "amd64")]));
-    assert!(!is_for(vec![platform("windows", "")]));
+    assert!(matches_platform(vec![]));
+    assert!(matches_platform(vec![platform("linux", "amd64"), platform("linux", "arm64")]));
+    assert!(matches_platform(vec![platform("", "aarch64")]));
+    assert!(!matches_platform(vec![platform("linux", "amd64")]));
+    assert!(!matches_platform(vec![platform("windows", "")]));
 }
 
 #[test]
 fn unmet_constraints_read_as_sentences() {
     use ConstraintOperator::{Equal, NotEqual};
-    for (attribute, operator, is_one, expected) in [
+    for (attribute, operator, is_singular, expected) in [
         ("node.labels.room", Equal, true, "does not have label room=x"),
         ("node.labels.room", Equal, false, "do not have label room=x"),
         ("node.labels.room", NotEqual, true, "has label room=x"),
@@ -95,7 +95,7 @@ fn unmet_constraints_read_as_sentences() {
         ("node.id", NotEqual, true, "is node x"),
         ("node.platform.arch", Equal, true, "is not x"),
     ] {
-        assert_eq!(unmet(&constraint(attribute, operator, "x"), is_one), expected);
+        assert_eq!(unmet(&constraint(attribute, operator, "x"), is_singular), expected);
     }
 }
 

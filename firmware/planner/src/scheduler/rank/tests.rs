@@ -36,8 +36,8 @@ fn task_counts(claims: &[u32]) -> TaskCounts {
 /// Runs a check on the nodes of a world.
 fn with_nodes(world: &World, check: impl FnOnce(&View<'_>)) {
     let mut draft = Draft::new(&world.state, world.now);
-    let verdicts = liveness::judge(&world.state, &world.heard, &mut draft);
-    check(&View::new(&world.state, &world.heard, &verdicts, world.now));
+    let node_states = liveness::node_states(&world.state, &world.sessions, &mut draft);
+    check(&View::new(&world.state, &world.sessions, &node_states, world.now));
 }
 
 #[test]

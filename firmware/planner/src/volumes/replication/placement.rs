@@ -88,7 +88,7 @@ impl<'a> Placement<'a> {
                 node.state == NodeState::Ready && !node.is_leaving && primaries(node.id) > 0;
             let mut copies =
                 self.group.iter().filter_map(|it| it.replication.as_ref()?.copies.get(&node.id));
-            (node.is_open() || keeps_tasks)
+            (node.accepts_tasks() || keeps_tasks)
                 && copies.all(|copy| copy.failure.is_none())
                 && self.can_run(node)
                 && plain.all(|it| it.migration.map_or(it.node, |migration| migration.to) == node.id)
@@ -197,7 +197,7 @@ impl<'a> Placement<'a> {
 
     fn can_hold(&self, node: &NodeInfo<'_>) -> bool {
         let local = self.view.state.volumes().local(&self.volume.copy.name, node.id);
-        node.is_open()
+        node.accepts_tasks()
             && node.node.replication_obstacle().is_none()
             && local.is_none_or(|it| it.copy.id == self.volume.copy.id)
     }

@@ -17,7 +17,7 @@ fn a_service_goes_to_the_data_of_its_peer_and_returns_after_an_outage() {
     let db = site.deploy(role("host", with("db", 1, &["data"])));
     assert_eq!([site.nodes(app), site.nodes(db)], [[3], [3]]);
     assert_eq!(site.world.state.tasks_of(app).count(), 1);
-    site.world.lose(3);
+    site.world.fail_node(3);
     site.run();
     assert!(matches!(site.nodes(app)[..], [1 | 2]));
     site.world.record_heartbeat(3);
@@ -55,20 +55,20 @@ fn check_faults(faults: &[(u8, u128)]) {
     for &(fault, node) in faults {
         let service = group[usize::try_from(node).unwrap() - 1];
         match fault {
-            0 => world.lose(node),
+            0 => world.fail_node(node),
             1 => world.record_heartbeat(node),
             2 => world.alive(service).iter().for_each(|it| world.report(it, TaskState::Failed)),
             3 => world.change_task(service, |task| task.force_update += 1),
-            4 => world.pass(Duration::from_secs(2)),
+            4 => world.advance_clock(Duration::from_secs(2)),
             5 => world.drain(node.min(2)),
-            _ => drop(world.work()),
+            _ => drop(world.run_agents()),
         }
         world.step();
     }
     (1..=3).for_each(|node| world.record_heartbeat(node));
-    world.live_for(Duration::from_secs(40));
-    let places = group.map(|it| Vec::from_iter(world.alive(it).iter().map(|it| it.node)));
-    assert!(places.iter().all(|it| *it == [places[0][0]]), "{places:?}");
+    world.run_for(Duration::from_secs(40));
+    let nodes = group.map(|it| Vec::from_iter(world.alive(it).iter().map(|it| it.node)));
+    assert!(nodes.iter().all(|it| *it == [nodes[0][0]]), "{nodes:?}");
 }
 
 proptest! {

@@ -47,7 +47,7 @@ fn a_new_writer_waits_until_the_departing_one_has_stopped() {
         for depart in departures {
             let mut world = World::new(1);
             let old = world.create(old.clone());
-            world.live();
+            world.converge();
             let holder = world.claims(old).remove(0);
             depart(&mut world, old);
             let service = world.create(with("new", 1, &[new]));
@@ -65,7 +65,7 @@ fn a_share_is_held_from_another_node_and_services_may_share_on_purpose() {
     let mut world = World::new(2);
     let on_share = |name| on_device(with(name, 1, &["nas"]), "nfs", ":/export");
     let old = world.create(on_share("old"));
-    world.live();
+    world.converge();
     let (holder, new) = (world.claims(old).remove(0), world.create(on_share("new")));
     world.settle();
     assert!(world.claims(new)[0].node != holder.node && !is_withheld(&world, new));
@@ -95,7 +95,7 @@ fn a_single_writer_of_a_stored_stack_stops_first_unless_it_allows_the_overlap() 
         let found = order_warning(&world.state, &spec);
         assert_eq!(found.map(|text| text.contains(warning.unwrap())), warning.map(|_| true));
         for is_rollback in [false, true] {
-            world.live();
+            world.converge();
             let (version, message) = (Default::default(), String::new());
             match is_rollback {
                 true => world.apply(vec![Command::RollbackService {
@@ -144,8 +144,8 @@ fn a_server_that_exits_cleanly_is_a_problem_and_a_setup_command_is_not() {
         let (mut world, mut spec) = (World::new(1), with("db", 1, &["data"]));
         Arc::make_mut(&mut spec.task).restart.condition = RestartCondition::OnFailure;
         let service = world.create(spec);
-        world.live();
-        world.pass(Duration::from_secs(seconds));
+        world.converge();
+        world.advance_clock(Duration::from_secs(seconds));
         world.report(&world.claims(service)[0], TaskState::Complete);
         assert_eq!(health::of_cluster(&world.state, world.now).len(), problems);
         assert!(answer(&world, service).contains("with status 0"));

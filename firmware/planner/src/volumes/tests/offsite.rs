@@ -22,14 +22,14 @@ fn destination(
     may_stop: bool,
 ) -> Result<RestorePart, String> {
     let source = RestoreSource::Uploaded { is_dump: false };
-    let wanted = WantedVolume {
+    let requested = WantedVolume {
         name: name.to_owned(),
         saved: Some(saved),
         source,
         ..WantedVolume::default()
     };
     let mut planner = RestorePlanner::new(&site.world.state, None);
-    Ok(planner.plan(&[wanted], Restore { may_stop, ..Restore::default() })?.parts()[0].clone())
+    Ok(planner.plan(&[requested], Restore { may_stop, ..Restore::default() })?.parts()[0].clone())
 }
 
 #[test]

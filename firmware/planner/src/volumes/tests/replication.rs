@@ -45,9 +45,9 @@ impl Site {
 
     fn replicate(&mut self) {
         for _ in 0..30 {
-            self.world.live_for(Duration::from_millis(500));
+            self.world.run_for(Duration::from_millis(500));
             let volumes = self.world.state.volumes().clone();
-            let contacts = self.world.heard.contacts.clone();
+            let contacts = self.world.sessions.contacts.clone();
             let is_up = |node: NodeId| contacts[&node].is_connected;
             for (volume, record) in volumes.replicated() {
                 let step =
@@ -197,11 +197,11 @@ fn unavailable_drbd_and_a_failed_import_are_explained() {
 fn volumes_fail_over_together_and_are_rebuilt_after_ten_minutes() {
     let (mut site, service) = Site::mirrored(&["a", "b"]);
     assert_ne!(site.record("a").port(), site.record("b").port());
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.replicate();
     site.run();
     assert_eq!([site.nodes(service), site.pair("a"), site.pair("b")], [[1]; 3]);
-    site.world.pass(REBUILD_AFTER);
+    site.world.advance_clock(REBUILD_AFTER);
     site.replicate();
     assert_eq!([site.pair("a"), site.pair("b")], [[1, 3]; 2]);
     assert!(site.world.state.volumes().survey().is_retiring(id(2), site.named("a").copy.id));
@@ -214,7 +214,7 @@ fn companions_follow_a_volume_whose_disk_failed() {
     site.assert_rejects(site.step("a", Step::Drop(image(2))), "not its primary");
     site.replicate();
     assert_eq!(site.nodes(service), [1]);
-    site.world.pass(REBUILD_AFTER);
+    site.world.advance_clock(REBUILD_AFTER);
     site.replicate();
     assert_eq!([site.pair("a"), site.pair("b")], [[1, 3]; 2]);
 }
@@ -269,7 +269,7 @@ fn a_recovered_cluster_trusts_neither_copy() {
 #[test]
 fn a_returning_primary_cancels_the_nomination() {
     let (mut site, _) = Site::mirrored(&["a"]);
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.run();
     assert!(site.named("a").may_claim(id(1)));
     site.world.record_heartbeat(2);
@@ -360,7 +360,7 @@ fn host_network_services_fail_over_to_the_same_node() {
     site.replicate();
     assert_eq!(services.map(|it| site.nodes(it)), [[2]; 3]);
     let second = site.pair("a")[1];
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.replicate();
     assert_eq!(services.map(|it| site.nodes(it)), [[second]; 3]);
 }

@@ -158,9 +158,9 @@ async fn redirect(
             subpath.extend(found.map(|(_, below)| below.to_string_lossy()));
             (found.map(|(volume, _)| volume), path.exists(), Some(path))
         }
-        MountKind::Volume { name, options, is_not_filled, .. } => {
+        MountKind::Volume { name, options, no_copy, .. } => {
             *options = plain_options(options);
-            seed = (!*is_not_filled && subpath.is_empty())
+            seed = (!*no_copy && subpath.is_empty())
                 .then(|| (rootfs.to_owned(), PathBuf::from(&mount.target)));
             let found = backups.engine.volumes().find(name).await;
             let exists = has_shared_options(options) || found.is_some();
@@ -196,8 +196,7 @@ async fn redirect(
         }
         (None, None) => {
             let (labels, options) = (Labels::new(), Labels::new());
-            mount.kind =
-                MountKind::Volume { name: String::new(), labels, is_not_filled: false, options };
+            mount.kind = MountKind::Volume { name: String::new(), labels, no_copy: false, options };
             return Ok(());
         }
     };

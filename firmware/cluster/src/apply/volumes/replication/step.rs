@@ -77,7 +77,7 @@ pub(super) fn take(
         }
         Step::CancelMove(reason) => {
             it.next.move_to = None;
-            it.volume.migration_error = limits::bounded(reason).to_owned();
+            it.volume.migration_error = limits::truncated(reason).to_owned();
             it.cancel_repair();
         }
         Step::Verify => it.request_verification()?,
@@ -184,7 +184,7 @@ impl Transition<'_> {
         let now = self.stamp.at;
         let copy = self.replica(node)?;
         let at = copy.failure.as_ref().map_or(now, |failure| failure.at);
-        copy.failure = Some(ReplicaFailure { at, reason: limits::bounded(reason).to_owned() });
+        copy.failure = Some(ReplicaFailure { at, reason: limits::truncated(reason).to_owned() });
         copy.is_in_sync &= is_last;
         self.next.is_mounted &= node != self.volume.node;
         self.withdraw(node);
@@ -196,7 +196,7 @@ impl Transition<'_> {
             self.next.size = self.next.usable_size;
         }
         self.next.phase = Phase::Active;
-        self.volume.replication_error = limits::bounded(reason).to_owned();
+        self.volume.replication_error = limits::truncated(reason).to_owned();
     }
 
     fn imported(&mut self, id: CopyId) -> Checked {

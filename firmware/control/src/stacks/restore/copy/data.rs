@@ -115,7 +115,7 @@ impl Sources {
                 );
                 renamer.relabel(&mut labels);
                 mount.kind =
-                    MountKind::Volume { name, labels, is_not_filled: true, options: Labels::new() };
+                    MountKind::Volume { name, labels, no_copy: true, options: Labels::new() };
             }
             _ => {
                 renamer

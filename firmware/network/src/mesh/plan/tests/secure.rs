@@ -73,7 +73,7 @@ fn container(number: u8, networks: &[NetworkId]) -> LinkMap {
         network: *network,
         ip: address(*network, number).ip,
         subnet: subnet(*network),
-        has_way_out: *network == PLAIN,
+        has_egress: *network == PLAIN,
     };
     let places = networks.iter().map(place).collect();
     let container = LinkedContainer { places, ..LinkedContainer::default() };

@@ -20,7 +20,7 @@ fn a_group_with_one_stale_copy_does_not_fail_over() {
     for stale in NAMES {
         let (mut site, service) = Site::mirrored(&NAMES);
         take(&mut site, stale, Step::Drop(image(2)));
-        site.world.lose(2);
+        site.world.fail_node(2);
         site.replicate();
         assert_eq!(primaries(&site), [2; 3]);
         site.world.record_heartbeat(2);
@@ -33,7 +33,7 @@ fn a_group_with_one_stale_copy_does_not_fail_over() {
 fn a_group_does_not_fail_over_to_a_drained_node() {
     let (mut site, _) = Site::mirrored(&NAMES);
     site.world.drain(1);
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.replicate();
     assert_eq!(primaries(&site), [2; 3]);
 }
@@ -49,7 +49,7 @@ fn set_full(site: &mut Site, node: u128, is_full: bool) {
 fn a_group_waits_for_a_full_node_and_leaves_one_where_it_cannot_restart() {
     let (mut site, service) = Site::mirrored(&NAMES);
     set_full(&mut site, 1, true);
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.replicate();
     assert_eq!(primaries(&site), [2; 3]);
     set_full(&mut site, 1, false);
@@ -63,7 +63,7 @@ fn a_group_waits_for_a_full_node_and_leaves_one_where_it_cannot_restart() {
     assert_eq!(site.nodes(service), [1], "a running task stays");
     let task = site.world.claims(service).remove(0);
     site.world.report(&task, bramble_cluster::TaskState::Failed);
-    site.world.pass(std::time::Duration::from_secs(60));
+    site.world.advance_clock(std::time::Duration::from_secs(60));
     site.replicate();
     assert_eq!(primaries(&site), [2; 3]);
 }
@@ -71,7 +71,7 @@ fn a_group_waits_for_a_full_node_and_leaves_one_where_it_cannot_restart() {
 #[test]
 fn a_split_group_reunites_on_the_first_node_with_all_its_data() {
     let (mut site, _) = Site::mirrored(&NAMES);
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.run();
     for name in ["a", "b"] {
         take(&mut site, name, Step::Claim(image(1)));
@@ -102,7 +102,7 @@ fn a_takeover_is_reverted_only_if_it_has_served_no_write() {
     for (has_served, has_failed) in [(false, false), (false, true), (true, false), (true, true)] {
         let (mut site, service) = Site::mirrored(&["a"]);
         let placed = site.record("a").copies[&id(1)].placed;
-        site.world.lose(2);
+        site.world.fail_node(2);
         site.run();
         take(&mut site, "a", Step::Claim(image(1)));
         if has_served {
@@ -111,8 +111,8 @@ fn a_takeover_is_reverted_only_if_it_has_served_no_write() {
         if has_failed {
             take(&mut site, "a", Step::Fail { node: id(1), reason: "bad magic".to_owned() });
         } else {
-            site.world.heard.leader = id(3);
-            site.world.lose(1);
+            site.world.sessions.leader = id(3);
+            site.world.fail_node(1);
         }
         site.world.record_heartbeat(2);
         site.run();
@@ -134,7 +134,7 @@ fn a_mismatch_keeps_both_copies_until_one_is_chosen() {
         let (mut site, service) = Site::mirrored(&NAMES);
         site.assert_rejects(site.step("a", Step::Keep(id(kept))), "no verification has found");
         assert_eq!(site.record("a").pending_verification(), None);
-        site.world.pass(VERIFY_INTERVAL);
+        site.world.advance_clock(VERIFY_INTERVAL);
         site.run();
         assert!(site.record("a").pending_verification().is_some());
         let found = Mismatch { bytes: 4096, files: vec!["photo.jpg".to_owned()] };
@@ -144,10 +144,10 @@ fn a_mismatch_keeps_both_copies_until_one_is_chosen() {
         let gap = |site: &Site| site.world.state.redundancy_gap(site.named("a"));
         assert!(gap(&site).unwrap().contains("4 KiB of photo.jpg"));
         if is_stale {
-            site.world.heard.leader = id(3);
-            site.world.lose(1);
+            site.world.sessions.leader = id(3);
+            site.world.fail_node(1);
             site.replicate();
-            site.world.pass(REBUILD_AFTER);
+            site.world.advance_clock(REBUILD_AFTER);
             site.replicate();
             assert!(site.record("a").copies.contains_key(&id(1)));
             site.assert_rejects(site.step("a", Step::Keep(id(1))), "missed later writes");

@@ -89,7 +89,7 @@ fn a_volume_and_a_path_are_replicated_with_one_stop_and_fail_over() {
 
     site.request(policy());
     for _ in 0..8 {
-        site.world.live_for(Duration::from_secs(1));
+        site.world.run_for(Duration::from_secs(1));
         assert!(site.runnable().is_empty());
     }
     site.converge();
@@ -98,7 +98,7 @@ fn a_volume_and_a_path_are_replicated_with_one_stop_and_fail_over() {
     assert_eq!((pair.len(), &pair), (2, &site.pair(PATH_VOLUME)));
     assert_ne!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-2/backups:");
 
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.converge();
     assert_eq!(site.nodes(service), [pair[1]]);
 }
@@ -149,7 +149,7 @@ fn an_excluded_volume_ties_the_stack_and_a_cache_does_not() {
     site.converge();
     assert_eq!(site.world.state.volumes().replicated().count(), 1);
     let second = site.pair("rows")[1];
-    site.world.lose(2);
+    site.world.fail_node(2);
     site.converge();
     assert_eq!(site.nodes(service), [second]);
 }
@@ -162,10 +162,10 @@ fn backups_wait_for_a_reboot_of_their_node_but_not_for_a_lost_one() {
     // Node 1 is the leader, which is never down.
     let target = ProtectionCommand::SetTarget("shop".to_owned(), Some("pi-3/backups:".to_owned()));
     site.world.apply(vec![Command::Protection(target)]);
-    site.world.lose(3);
+    site.world.fail_node(3);
     site.run();
     assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-3/backups:");
-    site.world.pass(REBUILD_AFTER);
+    site.world.advance_clock(REBUILD_AFTER);
     site.run();
     assert_eq!(site.backup_label(service, BACKUP_TARGET_LABEL).unwrap(), "pi-1/backups:");
 }
@@ -174,7 +174,8 @@ fn backups_wait_for_a_reboot_of_their_node_but_not_for_a_lost_one() {
 fn a_volume_that_no_service_mounts_is_restored_beside_its_stack() {
     let (site, _) = Site::shop(&["rows"]);
     let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
-    let wanted = WantedVolume { name: "photos".to_owned(), labels, ..WantedVolume::default() };
-    let planned = RestorePlanner::new(&site.world.state, None).plan(&[wanted], Restore::default());
+    let requested = WantedVolume { name: "photos".to_owned(), labels, ..WantedVolume::default() };
+    let planned =
+        RestorePlanner::new(&site.world.state, None).plan(&[requested], Restore::default());
     assert_eq!(planned.unwrap().parts()[0].node, id(2));
 }

@@ -23,7 +23,7 @@ impl Transition<'_> {
 
     pub(super) fn differs(&mut self, found: &Mismatch) -> Checked {
         let files = found.files.iter().take(Mismatch::FILES);
-        let files = files.map(|path| limits::bounded(path).to_owned()).collect();
+        let files = files.map(|path| limits::truncated(path).to_owned()).collect();
         self.integrity()?.mismatch = Some(Mismatch { bytes: found.bytes, files });
         Ok(())
     }

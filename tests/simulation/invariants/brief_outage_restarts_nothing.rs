@@ -6,18 +6,18 @@
 use bramble_cluster::{Availability, ClusterState, DesiredState, OnPartition, TaskState, Version};
 
 use super::{
-    change::{Change, Committed},
+    change::{Change, CommitInfo},
+    check_result::{CheckResult, violation},
     constraints::meets,
-    verdict::{Verdict, broken},
 };
 
 const NAME: &str = "hiccup_restarts_nothing";
 
-pub(super) fn check(state: &ClusterState, entry: &Committed, change: &Change<'_>) -> Verdict {
+pub(super) fn check(state: &ClusterState, entry: &CommitInfo, change: &Change<'_>) -> CheckResult {
     let task = change.task;
     let is_stopped = task.status.state == TaskState::Running
         && task.desired == DesiredState::Shutdown
-        && change.past.is_some_and(|past| past.desired == DesiredState::Running);
+        && change.previous.is_some_and(|previous| previous.desired == DesiredState::Running);
     if !is_stopped || entry.planned_at.map(|at| Version(at.0 + 1)) != Some(state.version()) {
         return Ok(());
     }
@@ -36,7 +36,7 @@ pub(super) fn check(state: &ClusterState, entry: &Committed, change: &Change<'_>
         other.id != task.id && was_claim && (has_run || other.created < task.created)
     });
     if may_stay && is_current && !is_exempt && !is_replaced {
-        return broken(NAME, format!("{} is stopped although no replacement has run", task.id));
+        return violation(NAME, format!("{} is stopped although no replacement has run", task.id));
     }
     Ok(())
 }

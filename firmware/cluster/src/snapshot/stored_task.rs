@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Address, DesiredState, NodeId, Origin, Restarts, ServiceId, Slot, Task, TaskCause, TaskId,
-    TaskSpec, TaskStatus, Timestamp, Version, task::words,
+    TaskSpec, TaskStatus, Timestamp, Version, task::intern_message,
 };
 
 /// The most recently decoded origin for each service and entry.
@@ -14,7 +14,7 @@ pub(crate) type Origins = BTreeMap<(ServiceId, Version), Option<Arc<Origin>>>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Task")]
-pub(crate) struct WrittenTask {
+pub(crate) struct StoredTask {
     pub(crate) id: TaskId,
     pub(crate) version: Version,
     pub(crate) created_at: Timestamp,
@@ -34,7 +34,7 @@ pub(crate) struct WrittenTask {
     pub(crate) addresses: Box<[Address]>,
 }
 
-impl WrittenTask {
+impl StoredTask {
     /// Converts a task, substituting the given spec for its own.
     pub(crate) fn of(task: &Task, spec: Arc<TaskSpec>) -> Self {
         Self {
@@ -74,7 +74,7 @@ impl WrittenTask {
             restarts,
         };
         let origin = origin.shared(origins.entry((service, created)).or_default());
-        let status = TaskStatus { message: words(&status.message), ..status };
+        let status = TaskStatus { message: intern_message(&status.message), ..status };
         Task { id, origin, version, updated_at, slot, node, desired, status, started_at, addresses }
     }
 }

@@ -14,7 +14,7 @@ use super::super::{BootstrapStep, ClusterFacts, ClusterStatus, Neighbour, decide
 /// The poll interval, in milliseconds.
 const STEP: u64 = 20;
 /// How long an admission takes, in milliseconds.
-const JOINING: u64 = 100;
+const JOIN_TIME: u64 = 100;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NetworkConditions {
@@ -65,7 +65,7 @@ struct Packet {
 
 impl SimulatedLan {
     pub(super) fn new(seed: u64, nodes: usize, conditions: NetworkConditions) -> Self {
-        let mut ether = Self {
+        let mut lan = Self {
             now: 0,
             random: seed,
             conditions,
@@ -75,8 +75,8 @@ impl SimulatedLan {
             bootstrapped: 0,
         };
         for _ in 0..nodes {
-            let id = NodeId::from_random(u128::from(ether.draw(u64::MAX)));
-            let started_at = ether.draw(1_000);
+            let id = NodeId::from_random(u128::from(lan.random_below(u64::MAX)));
+            let started_at = lan.random_below(1_000);
             let node = TestNode {
                 started_at,
                 cluster: None,
@@ -88,9 +88,9 @@ impl SimulatedLan {
                 query_at: started_at,
                 query_interval: 1_000,
             };
-            ether.nodes.insert(id, node);
+            lan.nodes.insert(id, node);
         }
-        ether
+        lan
     }
 
     pub(super) fn run_until(&mut self, end: Duration) {
@@ -119,7 +119,7 @@ impl SimulatedLan {
     }
 
     /// A random number below `bound`, from splitmix64.
-    fn draw(&mut self, bound: u64) -> u64 {
+    fn random_below(&mut self, bound: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -147,11 +147,11 @@ impl SimulatedLan {
         for to in self.nodes.keys().copied().collect::<Vec<_>>() {
             let is_split =
                 self.now < self.conditions.split_until && (from.bits() ^ to.bits()) % 2 == 1;
-            if to != from && !is_split && self.draw(100) >= self.conditions.loss_percent {
-                let at = self.now + self.draw(self.conditions.delay_max) + 1;
+            if to != from && !is_split && self.random_below(100) >= self.conditions.loss_percent {
+                let at = self.now + self.random_below(self.conditions.delay_max) + 1;
                 self.sent += 1;
-                let mail = Packet { from, to, cluster, is_manager, is_query };
-                self.packets.insert((at, self.sent), mail);
+                let packet = Packet { from, to, cluster, is_manager, is_query };
+                self.packets.insert((at, self.sent), packet);
             }
         }
     }
@@ -159,22 +159,22 @@ impl SimulatedLan {
     fn deliver(&mut self) {
         while let Some(entry) = self.packets.first_entry().filter(|entry| entry.key().0 <= self.now)
         {
-            let mail = entry.remove();
+            let packet = entry.remove();
             let now = self.now;
-            let node = self.nodes.get_mut(&mail.to).expect("a node");
+            let node = self.nodes.get_mut(&packet.to).expect("a node");
             if node.started_at > now {
                 continue;
             }
             let first_seen = Duration::from_millis(now - node.started_at);
-            let known = node.neighbours.entry(mail.from).or_insert(Neighbour {
+            let known = node.neighbours.entry(packet.from).or_insert(Neighbour {
                 cluster: None,
                 is_manager: false,
                 first_seen,
                 refusals: 0,
             });
-            known.cluster = mail.cluster;
-            known.is_manager = mail.is_manager;
-            if mail.is_query {
+            known.cluster = packet.cluster;
+            known.is_manager = packet.is_manager;
+            if packet.is_query {
                 node.announce_at.push(now + 20);
             }
         }
@@ -203,9 +203,9 @@ impl SimulatedLan {
             BootstrapStep::Wait { .. } | BootstrapStep::Stay { .. } => {}
             BootstrapStep::Bootstrap => {
                 let cluster = ClusterFacts {
-                    id: ClusterId::from_random(u128::from(self.draw(u64::MAX))),
+                    id: ClusterId::from_random(u128::from(self.random_below(u64::MAX))),
                     // Boards have no reliable clock, so the time is arbitrary.
-                    bootstrapped_at: Timestamp::from_millis(self.draw(1_000)),
+                    bootstrapped_at: Timestamp::from_millis(self.random_below(1_000)),
                     is_used: false,
                 };
                 self.bootstrapped += 1;
@@ -213,7 +213,7 @@ impl SimulatedLan {
             }
             BootstrapStep::Join { via, cluster } => {
                 self.nodes.get_mut(&id).expect("a node").joining =
-                    Some((self.now + JOINING, via, cluster));
+                    Some((self.now + JOIN_TIME, via, cluster));
             }
             BootstrapStep::Dissolve { via, into } => {
                 // Dissolve only if the other cluster would admit this node now.
@@ -224,29 +224,30 @@ impl SimulatedLan {
         }
     }
 
-    fn finish_joining(&mut self, id: NodeId, via: NodeId, wanted: ClusterId) {
-        let cluster = self.nodes[&via].cluster.filter(|cluster| cluster.id == wanted);
-        let leads = |node: &TestNode| node.is_leader && node.cluster == cluster;
-        let has_leader = cluster.is_some() && self.nodes.values().any(leads);
-        let is_refused = self.draw(100) < self.conditions.refusal_percent;
+    fn finish_joining(&mut self, id: NodeId, via: NodeId, expected: ClusterId) {
+        let cluster = self.nodes[&via].cluster.filter(|cluster| cluster.id == expected);
+        let is_leader = |node: &TestNode| node.is_leader && node.cluster == cluster;
+        let has_leader = cluster.is_some() && self.nodes.values().any(is_leader);
+        let is_refused = self.random_below(100) < self.conditions.refusal_percent;
         if has_leader && !is_refused {
             self.change(id, cluster, false);
         } else {
             // The response carries the peer's current state.
-            let (now_cluster, is_manager) = (self.nodes[&via].cluster, self.nodes[&via].is_leader);
+            let (current_cluster, is_manager) =
+                (self.nodes[&via].cluster, self.nodes[&via].is_leader);
             let node = self.nodes.get_mut(&id).expect("a node");
             node.joining = None;
             let neighbour = node.neighbours.get_mut(&via).expect("a known neighbour");
             neighbour.refusals += 1;
-            neighbour.cluster = now_cluster;
+            neighbour.cluster = current_cluster;
             neighbour.is_manager = is_manager;
         }
     }
 
     fn watch_leader(&mut self, id: NodeId) {
         let cluster = self.nodes[&id].cluster;
-        let leads = |node: &TestNode| node.is_leader && node.cluster == cluster;
-        let has_leader = self.nodes.values().any(leads);
+        let is_leader = |node: &TestNode| node.is_leader && node.cluster == cluster;
+        let has_leader = self.nodes.values().any(is_leader);
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node");
         if cluster.is_none() || has_leader {

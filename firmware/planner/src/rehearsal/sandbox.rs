@@ -9,7 +9,7 @@ use bramble_cluster::{
 
 use crate::{
     cluster::plan_cluster,
-    heard::{Contact, SessionView},
+    session_view::{Contact, SessionView},
     timing::{DOWN_AFTER, LEADER_GRACE, extended_timeout},
 };
 
@@ -17,13 +17,13 @@ use crate::{
 const ROUNDS: usize = 200;
 
 /// The copied state and its leader's session data.
-pub(super) struct Stage {
+pub(super) struct Sandbox {
     pub(super) state: ClusterState,
-    pub(super) heard: SessionView,
+    pub(super) sessions: SessionView,
     now: Timestamp,
 }
 
-impl Stage {
+impl Sandbox {
     /// Starts at the moment when the nodes in `lost` are detected as down.
     pub(super) fn new(
         state: &ClusterState,
@@ -33,10 +33,10 @@ impl Stage {
         lost: &BTreeSet<NodeId>,
     ) -> Self {
         let now = now + DOWN_AFTER;
-        let is_there = |node: &NodeId| !lost.contains(node);
+        let survives = |node: &NodeId| !lost.contains(node);
         let ready = state.nodes().values().filter(|node| node.status.state == NodeState::Ready);
         let contact = Contact { last_contact: now, is_connected: true, is_leaving: false };
-        let heard = SessionView {
+        let sessions = SessionView {
             leader,
             // Long enough ago that every node without a heartbeat is down.
             leading_since: now - LEADER_GRACE.max(extended_timeout(state).unwrap_or_default()),
@@ -44,26 +44,26 @@ impl Stage {
             voters: voters.clone(),
             contacts: ready
                 .map(|node| node.id)
-                .filter(is_there)
+                .filter(survives)
                 .map(|node| (node, contact))
                 .collect(),
         };
-        Self { state: state.clone(), heard, now }
+        Self { state: state.clone(), sessions, now }
     }
 
     /// Plans and executes until the cluster converges.
-    pub(super) fn play(&mut self) {
+    pub(super) fn converge(&mut self) {
         for _ in 0..ROUNDS {
-            let plan = plan_cluster(&self.state, &self.heard, self.now);
-            let is_over = plan.is_empty();
+            let plan = plan_cluster(&self.state, &self.sessions, self.now);
+            let is_converged = plan.is_empty();
             self.apply(plan.commands);
-            self.heard.voters = plan.voters.unwrap_or_else(|| self.heard.voters.clone());
-            if !is_over {
+            self.sessions.voters = plan.voters.unwrap_or_else(|| self.sessions.voters.clone());
+            if !is_converged {
                 continue;
             }
-            let there = self.heard.contacts.keys();
+            let connected = self.sessions.contacts.keys();
             let steps = self.state.volumes().replicated().filter_map(|(it, _)| self.take_over(it));
-            let reports: Vec<Command> = there
+            let reports: Vec<Command> = connected
                 .filter_map(|node| instant_report(&self.state, *node, self.now))
                 .chain(steps)
                 .collect();
@@ -80,7 +80,7 @@ impl Stage {
         let node = replication.nominee.unwrap_or(volume.node);
         let copy = replication.copies.get(&node).filter(|it| it.failure.is_none())?.id?;
         let step = match replication.is_mounted {
-            _ if !self.heard.contacts.contains_key(&node) => return None,
+            _ if !self.sessions.contacts.contains_key(&node) => return None,
             true if replication.handover == Some(Handover::Releasing) && node == volume.node => {
                 ReplicationStep::Released(copy)
             }

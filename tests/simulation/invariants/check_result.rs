@@ -10,8 +10,8 @@ pub struct Violation {
 }
 
 /// The result of an invariant check.
-pub(in super::super) type Verdict = Result<(), Violation>;
+pub(in super::super) type CheckResult = Result<(), Violation>;
 
-pub(in super::super) fn broken(invariant: &'static str, text: String) -> Verdict {
+pub(in super::super) fn violation(invariant: &'static str, text: String) -> CheckResult {
     Err(Violation { invariant, text })
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Formats a duration: `12 s`, `4 min`, `3 h`, `2 days`.
-pub(super) fn span(duration: Duration) -> String {
+pub(super) fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         0..120 => format!("{seconds} s"),
@@ -14,8 +14,8 @@ pub(super) fn span(duration: Duration) -> String {
 }
 
 /// Formats `: text` on one line without control characters; empty if the text is.
-pub(crate) fn because(text: &str) -> String {
-    let is_gap = |letter: char| letter.is_whitespace() || letter.is_control();
-    let words: Vec<&str> = text.split(is_gap).filter(|word| !word.is_empty()).collect();
+pub(crate) fn cause_suffix(text: &str) -> String {
+    let is_separator = |character: char| character.is_whitespace() || character.is_control();
+    let words: Vec<&str> = text.split(is_separator).filter(|word| !word.is_empty()).collect();
     if words.is_empty() { String::new() } else { format!(": {}", words.join(" ")) }
 }

@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DirtySet {
     /// The dirty services, with the affected slots for those in `filled`.
-    due: BTreeMap<ServiceId, BTreeSet<Slot>>,
+    dirty: BTreeMap<ServiceId, BTreeSet<Slot>>,
     /// Services whose slots can be planned independently: they have no rollout, and are global or
     /// have one slot per replica.
     filled: BTreeSet<ServiceId>,
@@ -31,12 +31,12 @@ pub(crate) struct DirtySet {
 impl DirtySet {
     /// Marks a whole service dirty. Returns whether the dirty set grew.
     pub(crate) fn add(&mut self, service: ServiceId) -> bool {
-        let was_at_rest = self.due.insert(service, BTreeSet::new()).is_none();
-        self.filled.remove(&service) || was_at_rest
+        let was_converged = self.dirty.insert(service, BTreeSet::new()).is_none();
+        self.filled.remove(&service) || was_converged
     }
 
     fn add_slot_of(&mut self, task: &Task) {
-        let slots = self.due.entry(task.service).or_default();
+        let slots = self.dirty.entry(task.service).or_default();
         if self.filled.contains(&task.service) {
             slots.insert(task.slot);
         }
@@ -44,7 +44,7 @@ impl DirtySet {
 
     /// Records a service change. Returns whether it took or released resources that other services'
     /// tasks could use.
-    pub(crate) fn note_service(&mut self, change: &Change<'_, Service>) -> bool {
+    pub(crate) fn on_service_change(&mut self, change: &Change<'_, Service>) -> bool {
         let id = change.object().id;
         self.add(id);
         self.balanced.remove(&id);
@@ -59,7 +59,7 @@ impl DirtySet {
     }
 
     /// Records a task change between two states.
-    pub(crate) fn note_task(&mut self, change: &Change<'_, Task>, states: [&ClusterState; 2]) {
+    pub(crate) fn on_task_change(&mut self, change: &Change<'_, Task>, states: [&ClusterState; 2]) {
         let task = change.object();
         let has_slot = |state: &ClusterState| {
             state.tasks_in(task.service, task.slot).any(|it| it.desired != DesiredState::Remove)
@@ -78,16 +78,16 @@ impl DirtySet {
     }
 
     /// Records changes to nodes or their liveness.
-    pub(crate) fn note_nodes(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
+    pub(crate) fn on_node_changes(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
         if nodes.is_empty() {
             return;
         }
         self.balanced.clear();
         for (id, service) in state.services() {
             if !self.filled.contains(id) {
-                self.due.entry(*id).or_default();
+                self.dirty.entry(*id).or_default();
             } else if service.spec.mode == ServiceMode::Global {
-                self.due.entry(*id).or_default().extend(nodes.iter().copied().map(Slot::Node));
+                self.dirty.entry(*id).or_default().extend(nodes.iter().copied().map(Slot::Node));
             }
         }
         if !state.images().is_empty() {
@@ -102,12 +102,12 @@ impl DirtySet {
     /// Marks every service's prefetches dirty. They depend on nodes and images, not on slots.
     pub(crate) fn add_prefetches(&mut self, state: &ClusterState) {
         for service in state.services().keys() {
-            self.due.entry(*service).or_default();
+            self.dirty.entry(*service).or_default();
         }
     }
 
     /// Records the volume changes between two states.
-    pub(crate) fn note_volumes(&mut self, [before, after]: [&ClusterState; 2]) {
+    pub(crate) fn on_volume_changes(&mut self, [before, after]: [&ClusterState; 2]) {
         // These depend on the nodes of both copies, so they are always dirty.
         for service in dependents(after) {
             self.add(service);
@@ -133,22 +133,22 @@ impl DirtySet {
 
     /// The tasks to plan, grouped by service.
     pub(crate) fn groups<'a>(&self, state: &'a ClusterState) -> Vec<Group<'a>> {
-        let groups = self.due.iter().map(|(id, slots)| match self.filled.contains(id) {
+        let groups = self.dirty.iter().map(|(id, slots)| match self.filled.contains(id) {
             true => Group::of_slots(state, *id, slots),
-            false => Group::whole(state, *id),
+            false => Group::of_service(state, *id),
         });
         groups.collect()
     }
 
     /// Marks a group as converged.
-    pub(crate) fn rest(&mut self, group: &Group<'_>) {
-        self.due.remove(&group.id);
+    pub(crate) fn mark_converged(&mut self, group: &Group<'_>) {
+        self.dirty.remove(&group.id);
         let service = group
             .service
-            .filter(|it| group.only.is_none() && !is_in_progress(it) && !is_paused(it));
+            .filter(|it| group.selected_slots.is_none() && !is_in_progress(it) && !is_paused(it));
         let is_filled = service.is_some_and(|service| match service.spec.mode {
             ServiceMode::Replicated { replicas } => {
-                u32::try_from(group.kept_slots().count()) == Ok(replicas)
+                u32::try_from(group.active_slots().count()) == Ok(replicas)
             }
             mode => mode == ServiceMode::Global,
         });
