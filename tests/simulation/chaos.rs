@@ -6,7 +6,7 @@ use bramble_cluster::OnPartition;
 
 use super::{
     invariants::CheckResult,
-    leadership::copied,
+    leadership::snapshot_round_trip,
     node::{Agent, Container, Effect, NodeIndex, Replica},
     world::{Event, World, node},
 };
@@ -82,16 +82,16 @@ impl World {
     }
 
     fn new_partition(&mut self) -> u32 {
-        u32::try_from(self.consensus.next_number() % 1_000_000).expect("below a million") + 1
+        u32::try_from(self.consensus.next_number() % 1_000_000).expect("the value fits a u32") + 1
     }
 
     pub(super) fn move_to(&mut self, node_index: NodeIndex, partition: u32) {
-        self.trace(|| format!("board {node_index} is on side {partition}"));
+        self.trace(|| format!("node {node_index} is in partition {partition}"));
         self.change_links(|world| world.nodes[node_index].partition = partition);
     }
 
     pub(super) fn power_off(&mut self, node_index: NodeIndex) {
-        self.trace(|| format!("board {node_index} loses power"));
+        self.trace(|| format!("node {node_index} loses power"));
         self.change_links(|world| {
             world.stop_daemon(node_index);
             let node = &mut world.nodes[node_index];
@@ -116,7 +116,7 @@ impl World {
         if !self.nodes[node_index].is_up {
             return;
         }
-        self.trace(|| format!("the daemon of board {node_index} crashes"));
+        self.trace(|| format!("the daemon of node {node_index} crashes"));
         self.kill_daemon(node_index, 3_000);
         for leadership in self.consensus.leaderships.values_mut() {
             if let Some(contact) = leadership.contacts.get_mut(&node_index) {
@@ -128,7 +128,7 @@ impl World {
     /// Hangs a daemon. Its connections stay open until the supervisor kills it.
     fn hang(&mut self, node_index: NodeIndex) {
         if self.nodes[node_index].is_up {
-            self.trace(|| format!("the daemon of board {node_index} hangs"));
+            self.trace(|| format!("the daemon of node {node_index} hangs"));
             self.kill_daemon(node_index, 20_000);
         }
     }
@@ -192,7 +192,8 @@ impl World {
             node.start_daemon(has_record, world.now);
             // A voter that restarts reads its snapshot and its log.
             if let Some(replica) = node.replica.as_mut().filter(|_| reloads_snapshot) {
-                *replica = Replica { state: copied(&replica.state), is_applying: false };
+                *replica =
+                    Replica { state: snapshot_round_trip(&replica.state), is_applying: false };
             }
         });
     }
@@ -217,7 +218,7 @@ impl World {
         else {
             return;
         };
-        self.trace(|| format!("board {node_index} says goodbye"));
+        self.trace(|| format!("node {node_index} announces its shutdown"));
         let leadership = self.consensus.leaderships.get_mut(&session.term);
         if let Some(contact) = leadership.and_then(|it| it.contacts.get_mut(&node_index)) {
             contact.is_leaving = true;
@@ -239,7 +240,7 @@ impl World {
         if voters.contains(&id) && others * 2 <= voters.len() {
             return;
         }
-        self.trace(|| format!("board {node_index} gets a fresh card"));
+        self.trace(|| format!("node {node_index} gets a blank SD card"));
         self.power_off(node_index);
         let old = &self.nodes[node_index];
         self.checkers.history.destroyed.extend(old.disk.0.values().map(|stored| stored.lineage));
@@ -261,7 +262,7 @@ impl World {
 
     /// Stops injecting faults and heals the existing ones.
     pub(super) fn heal(&mut self) {
-        self.trace(|| "everything is made good".to_owned());
+        self.trace(|| "all faults are healed".to_owned());
         self.is_healing = true;
         for node_index in 0..self.nodes.len() {
             self.power_on(node_index);

@@ -51,7 +51,7 @@ impl World {
         let before = self.consensus.former_leader.replace(self.nodes[node_index].id);
         self.consensus.term += 1;
         let (now, term) = (self.now, self.consensus.term);
-        self.trace(|| format!("board {node_index} leads in term {term}"));
+        self.trace(|| format!("node {node_index} leads in term {term}"));
         let behind = self.consensus.last_at.as_millis().saturating_sub(now);
         let clock_offset = self.nodes[node_index].skew.max(behind);
         // An earlier leadership on this node ends immediately.
@@ -202,7 +202,8 @@ impl World {
         match self.leader().map(|(term, ..)| term) {
             Some(term) if term == proposal.term => return self.commit_up_to(term, ticket),
             Some(term) if is_late => {
-                let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
+                let proposal =
+                    self.consensus.proposals.remove(&ticket).expect("the proposal is pending");
                 return self.commit(term, ticket, &proposal);
             }
             _ => {}
@@ -225,7 +226,8 @@ impl World {
 
     fn commit_up_to(&mut self, term: u64, ticket: u64) -> CheckResult {
         for ticket in self.tickets_of(term).into_iter().filter(|it| *it <= ticket) {
-            let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
+            let proposal =
+                self.consensus.proposals.remove(&ticket).expect("the proposal is pending");
             self.commit(term, ticket, &proposal)?;
             if self.leader().is_none_or(|(leading, ..)| leading != term) {
                 break;
@@ -240,7 +242,8 @@ impl World {
         let tickets = self.tickets_of(before);
         let inherited = self.random.index(tickets.len() + 1);
         for ticket in tickets.into_iter().take(inherited) {
-            let proposal = self.consensus.proposals.remove(&ticket).expect("it exists");
+            let proposal =
+                self.consensus.proposals.remove(&ticket).expect("the proposal is pending");
             self.commit(term, ticket, &Proposal { is_late: true, ..proposal })?;
         }
         Ok(())
@@ -276,7 +279,7 @@ impl World {
         };
         let is_fully_applied = outcomes.iter().all(Result::is_ok);
         let info = CommitInfo { leaving, planned_at, is_fully_applied };
-        let state = &self.nodes[leader].replica.as_ref().expect("it exists").state;
+        let state = &self.nodes[leader].replica.as_ref().expect("a leader has a replica").state;
         self.checkers.check_commit(state, &info)?;
         self.after_volume_commit(ticket, [&before, &after]);
         self.after_commit(term, ticket, proposal);
@@ -324,7 +327,8 @@ impl World {
         }
         self.trace(|| format!("voters are {voters:?}"));
         self.consensus.voters.clone_from(voters);
-        let state = self.nodes[leader].replica.as_ref().map(|replica| copied(&replica.state));
+        let state =
+            self.nodes[leader].replica.as_ref().map(|replica| snapshot_round_trip(&replica.state));
         for node in &mut self.nodes {
             if !voters.contains(&node.id) {
                 node.replica = None;
@@ -349,8 +353,9 @@ impl World {
         }
         self.catch_up(node_index)?;
         if self.is_healing || self.random.percent(10) {
-            let replica =
-                |node_index: NodeIndex| self.nodes[node_index].replica.as_ref().expect("it votes");
+            let replica = |node_index: NodeIndex| {
+                self.nodes[node_index].replica.as_ref().expect("a voter has a replica")
+            };
             self.checkers.check_replica(&replica(node_index).state, &replica(leader).state)?;
         }
         Ok(())
@@ -366,8 +371,8 @@ impl World {
 }
 
 /// Round-trips a state through a snapshot.
-pub(super) fn copied(state: &ClusterState) -> ClusterState {
-    snapshot::decode(&snapshot::encode(state)).expect("a snapshot reads back")
+pub(super) fn snapshot_round_trip(state: &ClusterState) -> ClusterState {
+    snapshot::decode(&snapshot::encode(state)).expect("decode the snapshot")
 }
 
 fn format_plan(plan: &planner::Plan) -> String {

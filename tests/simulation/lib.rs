@@ -62,11 +62,11 @@ pub struct Options {
     /// Whether heartbeat responses can overtake a changed assignment. This shows why the product
     /// forbids it.
     pub responses_overtake: bool,
-    /// Whether the nodes track volumes, and people deploy, move and restore stateful services.
+    /// Whether the nodes track volumes, and users deploy, move and restore stateful services.
     pub tracks_volumes: bool,
-    /// Whether the checker ignores that a person gave up a volume. This shows that it can fail.
+    /// Whether the checker ignores that a user abandoned a volume. This shows that it can fail.
     pub ignores_consent: bool,
-    /// Whether people also pass a volume from service to service. Needs `tracks_volumes`.
+    /// Whether users also pass a volume from service to service. Needs `tracks_volumes`.
     pub renames_services: bool,
     /// Whether nodes start a task as soon as its volumes are ready. This shows why they must not.
     pub skips_handover: bool,
@@ -239,7 +239,7 @@ fn heal_and_converge(world: &mut World) -> CheckResult {
     healed_cluster_converges::check(world)?;
     drained_node_becomes_empty::check(world)?;
     converged_plan_is_empty::check(world)?;
-    let (_, _, state) = world.leader().expect("it converged");
+    let (_, _, state) = world.leader().expect("a converged cluster has a leader");
     for replica in world.nodes.iter().filter_map(|node| node.replica.as_ref()) {
         if replica.state.version() != state.version() {
             let text =

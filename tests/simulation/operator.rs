@@ -158,7 +158,7 @@ fn attachment_command(state: &ClusterState, number: u64) -> Option<Command> {
     }
     let node_index = usize::try_from(number).ok()? % state.nodes().len().max(1);
     let node = *state.nodes().keys().nth(node_index)?;
-    let names = vec![format!("guest-{number}")];
+    let names = vec![format!("container-{number}")];
     let attachments = vec![OverlayAttachment { network: network.id, names, ips: Vec::new() }];
     let id = ContainerId::from_random(number.into());
     Some(Command::PutAttachedContainer(Box::new(AttachedContainer {

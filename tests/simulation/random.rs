@@ -33,7 +33,7 @@ impl Random {
 
     /// An index below `length`, which is not 0.
     pub fn index(&mut self, length: usize) -> usize {
-        usize::try_from(self.next_u64() % length as u64).expect("it fits a usize")
+        usize::try_from(self.next_u64() % length as u64).expect("the index fits a usize")
     }
 
     pub fn pick<T: Clone>(&mut self, choices: &[T]) -> T {

@@ -147,7 +147,7 @@ impl World {
     fn open_session(&mut self, term: u64, node_index: NodeIndex, node: NodeId) {
         self.record_confirmations();
         let (number, now) = (self.consensus.next_number(), self.now);
-        self.trace(|| format!("board {node_index} opens session {number} in term {term}"));
+        self.trace(|| format!("node {node_index} opens session {number} in term {term}"));
         let contact = Contact {
             node,
             number,
@@ -353,7 +353,7 @@ pub(super) fn admission(
         id: node.id,
         spec: NodeSpec::default(),
         description: NodeDescription {
-            hostname: format!("board-{node_index}"),
+            hostname: format!("node-{node_index}"),
             platform: Platform { os: "linux".into(), architecture: "arm64".into() },
             resources: node.resources,
             capabilities: if tracks_volumes {

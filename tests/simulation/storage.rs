@@ -97,12 +97,12 @@ impl World {
         match &step {
             StorageStep::Create { copy, .. } => node.disk.create(&copy.name, id),
             StorageStep::Reidentify(copy) => {
-                let stored = node.disk.0.get_mut(&copy.name).expect("it was listed");
+                let stored = node.disk.0.get_mut(&copy.name).expect("the copy is on disk");
                 (stored.local.copy.id, stored.local.copy.epoch, stored.lineage) = (id, 0, id);
                 stored.writes = 0;
             }
             StorageStep::Delete(copy) => {
-                let stored = node.disk.0.remove(&copy.name).expect("it was listed");
+                let stored = node.disk.0.remove(&copy.name).expect("the copy is on disk");
                 return self.checkers.history.deleted(&self.nodes, stored.lineage, stored.writes);
             }
             StorageStep::Send { copy, to, epoch, started } => {
@@ -183,7 +183,7 @@ impl World {
                 None if new.node == old.node => Point::Aborted,
                 None => Point::Committed,
             };
-            let migration = new.migration.or(old.migration).expect("they differ");
+            let migration = new.migration.or(old.migration).expect("one version has a migration");
             self.inject_fault_at(point, [old.node, migration.to]);
         }
     }

@@ -147,14 +147,15 @@ fn run(worlds: &[(u64, u64)]) -> Summary {
 
 /// The time as a seed. Milliseconds are short to type, and keep runs on one day from overlapping.
 fn now() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("it is after 1970");
-    u64::try_from(since.as_millis()).expect("before the year 500 million")
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("the clock is after 1970");
+    u64::try_from(since.as_millis()).expect("the time fits a u64")
 }
 
 fn seed_files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let entries = fs::read_dir(directory).expect("tests/simulation/seeds exists");
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    let mut paths: Vec<PathBuf> =
+        entries.map(|entry| entry.expect("read the directory entry").path()).collect();
     paths.sort();
     paths
 }

@@ -397,7 +397,7 @@ impl World {
 pub(super) fn newest_state(nodes: &[SimulatedNode]) -> &ClusterState {
     let replicas = nodes.iter().filter_map(|node| node.replica.as_ref());
     let newest = replicas.max_by_key(|replica| replica.state.version());
-    &newest.expect("there is a voter").state
+    &newest.expect("at least one voter exists").state
 }
 
 /// A node with a blank SD card.

@@ -115,7 +115,7 @@ impl BackupRule {
 }
 
 impl BackupTarget {
-    /// The same place on another node or, with `None`, as its own node sees it.
+    /// The same target on another node or, with `None`, as its own node sees it.
     #[must_use]
     pub fn on_node(&self, node: Option<&str>) -> Self {
         match self.clone() {

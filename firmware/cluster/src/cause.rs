@@ -19,14 +19,14 @@ mod tests {
     use super::*;
 
     #[derive(Debug, thiserror::Error)]
-    #[error("the board cannot be reached")]
+    #[error("the node cannot be reached")]
     struct Unreachable(#[source] std::fmt::Error);
 
     #[test]
     fn the_cause_follows_the_error() {
         let error = Unreachable(std::fmt::Error);
         let text = chain(&error);
-        assert_eq!(text, format!("the board cannot be reached: {}", std::fmt::Error));
+        assert_eq!(text, format!("the node cannot be reached: {}", std::fmt::Error));
         assert_eq!(chain(&std::fmt::Error), std::fmt::Error.to_string());
     }
 }

@@ -221,20 +221,21 @@ mod tests {
 
     #[test]
     fn devices_parse_as_docker_paths_or_usb_ids() {
-        let device = read("/dev/ttyUSB0").expect("a device");
+        let device = read("/dev/ttyUSB0").expect("a valid device");
         assert_eq!(
             (device.source.to_string().as_str(), &*device.target, &*device.access),
             ("/dev/ttyUSB0", "", "rwm")
         );
-        let device = read("/dev/a:/dev/b:r").expect("a device");
+        let device = read("/dev/a:/dev/b:r").expect("a valid device");
         assert_eq!(
             (device.source.to_string().as_str(), &*device.target, &*device.access),
             ("/dev/a", "/dev/b", "r")
         );
-        let device = read("usb:10C4:ea60/0001:/dev/zigbee:rw").expect("a device");
+        let device = read("usb:10C4:ea60/0001:/dev/zigbee:rw").expect("a valid device");
         assert_eq!(device.source.to_string(), "usb:10c4:ea60/0001");
         assert_eq!((&*device.target, &*device.access), ("/dev/zigbee", "rw"));
-        let device = read("/dev/serial/by-id/usb-Silicon:Labs_1-if00:/dev/tty9").expect("a device");
+        let device =
+            read("/dev/serial/by-id/usb-Silicon:Labs_1-if00:/dev/tty9").expect("a valid device");
         assert_eq!(device.source.to_string(), "/dev/serial/by-id/usb-Silicon:Labs_1-if00");
         for invalid in [
             "",
@@ -256,7 +257,7 @@ mod tests {
         let bus = NodeDevice { path: "/dev/bus/usb/001/004".to_owned(), ..usb_device("", "7") };
         let devices = [bus, usb_device("/dev/ttyUSB1", "7"), usb_device("/dev/ttyUSB0", "8")];
         let find = |text: &str| {
-            let source: DeviceSource = text.parse().expect("a device");
+            let source: DeviceSource = text.parse().expect("a valid device");
             source.find(&devices).map(str::to_owned)
         };
         assert_eq!(find("usb:10c4:ea60").as_deref(), Some("/dev/ttyUSB0"));

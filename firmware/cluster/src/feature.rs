@@ -153,7 +153,7 @@ impl Feature {
         }
     }
 
-    /// Whether a node is assumed to have the feature because it has announced no vocabulary.
+    /// Whether a node is assumed to have the feature because it has announced no capabilities.
     fn exempts(self, node: &Node) -> bool {
         matches!(self, Self::Stacks) && node.description.capabilities.is_empty()
     }
@@ -220,7 +220,7 @@ impl ClusterState {
         self.members_lacking(&used).find(|node| !feature.exempts(node))
     }
 
-    /// The members whose release does not support `used`, or that have announced no vocabulary.
+    /// The members whose release does not support `used`, or that have announced no capabilities.
     pub fn members_lacking<'a>(&'a self, used: &SchemaUsage) -> impl Iterator<Item = &'a Node> {
         let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
         members.filter(|node| node.description.capabilities.lacks(used).is_some())

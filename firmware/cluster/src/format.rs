@@ -143,7 +143,7 @@ macro_rules! embedded {
 
 embedded!(
     /// Rejects unknown fields; see [`decode_strict`].
-    embedded_whole,
+    embedded_strict,
     super::decode_strict
 );
 embedded!(

@@ -4,10 +4,9 @@
 //! every manager applies the same entries in the same order and must end with the same bytes.
 //!
 //! # Terms
-//! - **node**: a cluster member, called a **board** in some identifiers.
+//! - **node**: a cluster member.
 //! - **manager**: a Raft voter, which holds the log; **worker**: any other node.
-//! - **leader**: the manager that plans and dispatches. **founder**: the node that bootstrapped the
-//!   cluster.
+//! - **leader**: the manager that plans and dispatches.
 //! - **service**: a desired workload; **task**: one run of its container on one node; **slot**: a
 //!   task's position (a number for replicated services, a node for global ones). A task is replaced
 //!   in its slot, never restarted.
@@ -19,13 +18,12 @@
 //!   node's tasks; **network map**: the routing and DNS data shared by all nodes.
 //! - **address**: a container's IP or a service's virtual IP on a **network**; **endpoint**: a
 //!   service's virtual IPs and ports.
-//! - **guest**: a standalone container attached to overlay networks.
-//! - **document**: a secret or config. Its **revision** is the entry that last changed its content.
+//! - **attached container**: a standalone container attached to overlay networks.
+//! - **revision** of a secret or config: the entry that last changed its content.
 //! - **volume**: one data set on one node, which outlives the services that are **bound** to it.
 //! - **device**: a file under `/dev` that only some nodes have.
 //! - **authority**: the CA that signs node certificates. After a rotation, *former* CAs are trusted
 //!   until no node needs them.
-//! - **access**: the credentials of an API client.
 //! - **image**: identified by its manifest digest; **holder**: a node that has all its blobs.
 //!
 //! # Invariants

@@ -65,21 +65,21 @@ mod tests {
 
     #[test]
     fn labels_set_privileges_that_swarm_lacks() {
-        assert!(read(PRIVILEGED_LABEL, "true").expect("valid").is_privileged);
-        assert!(!read(PRIVILEGED_LABEL, "false").expect("valid").is_privileged);
-        assert!(read(PID_MODE_LABEL, "host").expect("valid").shares_processes);
-        assert!(read(IPC_MODE_LABEL, "host").expect("valid").shares_memory);
+        assert!(read(PRIVILEGED_LABEL, "true").expect("a valid label").is_privileged);
+        assert!(!read(PRIVILEGED_LABEL, "false").expect("a valid label").is_privileged);
+        assert!(read(PID_MODE_LABEL, "host").expect("a valid label").shares_processes);
+        assert!(read(IPC_MODE_LABEL, "host").expect("a valid label").shares_memory);
         let devices =
-            read(DEVICES_LABEL, "usb:1a86:7523:/dev/zigbee  /dev/gpiomem").expect("valid");
+            read(DEVICES_LABEL, "usb:1a86:7523:/dev/zigbee  /dev/gpiomem").expect("a valid label");
         assert_eq!(devices.devices.len(), 2);
-        assert!(read("another", "true").expect("valid") == TaskPrivileges::default());
+        assert!(read("another", "true").expect("a valid label") == TaskPrivileges::default());
     }
 
     #[test]
     fn errors_name_the_invalid_label() {
         let error = read(PID_MODE_LABEL, "service:web").expect_err("invalid mode").to_string();
         assert!(error.contains("bramble.pid") && error.contains("host"), "{error}");
-        let error = read(DEVICES_LABEL, "ttyUSB0").expect_err("no path").to_string();
+        let error = read(DEVICES_LABEL, "ttyUSB0").expect_err("invalid device").to_string();
         assert!(error.contains("bramble.devices") && error.contains("ttyUSB0"), "{error}");
     }
 }

@@ -91,7 +91,7 @@ mod tests {
         ];
         assert!(apply(&mut state, 1_000, commands).iter().all(Result::is_ok));
         let replicas = |state: &crate::ClusterState| {
-            state.replicas(state.service(service_id(7)).expect("it exists"))
+            state.replicas(state.service(service_id(7)).expect("the service exists"))
         };
         assert_eq!(
             replicas(&state),
@@ -102,7 +102,7 @@ mod tests {
         let shutdown = Command::SetDesiredState { id: task_id(1), desired: DesiredState::Shutdown };
         assert!(apply(&mut state, 2_000, vec![shutdown]).iter().all(Result::is_ok));
         assert_eq!(replicas(&state).running, 1);
-        assert_eq!(state.running_on(node_id(1)), 1, "it counts until it exits");
+        assert_eq!(state.running_on(node_id(1)), 1, "a task counts until it exits");
         let lost = Command::SetNodeState {
             id: node_id(2),
             version: Version(0),

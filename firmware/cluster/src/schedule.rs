@@ -223,8 +223,8 @@ mod tests {
         let labels: Labels = [(SCHEDULE_LABEL, schedule), (TIME_ZONE_LABEL, zone)]
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .into();
-        let schedule = Schedule::of(&labels).expect("it is valid").expect("it exists");
-        let after: Instant = after.parse().expect("an instant");
+        let schedule = Schedule::of(&labels).expect("a valid schedule").expect("the label is set");
+        let after: Instant = after.parse().expect("a valid timestamp");
         let after = Timestamp::from_millis(u64::try_from(after.as_millisecond()).unwrap());
         let next = schedule.next(after).expect("a next run").as_millis();
         Instant::from_millisecond(i64::try_from(next).unwrap()).unwrap().to_string()

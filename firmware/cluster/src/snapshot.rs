@@ -74,7 +74,7 @@ struct Snapshot {
 }
 
 impl SchemaCapabilities {
-    /// This firmware's vocabulary: all fields and variants of commands and state.
+    /// This firmware's capabilities: all fields and variants of commands and state.
     pub fn own() -> &'static Self {
         // One survey of both would build a whole snapshot for each variant of each command.
         static OWN: LazyLock<SchemaCapabilities> =

@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     fn subnet(text: &str) -> Subnet {
-        text.parse().expect("a subnet")
+        text.parse().expect("a valid subnet")
     }
 
     proptest! {

@@ -36,7 +36,7 @@ pub struct Task {
     pub addresses: Box<[Address]>,
 }
 
-/// A task's immutable fields, shared by IDentical tasks from one entry.
+/// A task's immutable fields, shared by identical tasks from one entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// The entry that created the task; orders the tasks of a slot.

@@ -110,12 +110,12 @@ fn measure_halving() {
     let mut leader = Leader::of(1_000);
     leader.create(1, 1_000, spread_over_racks);
     leader.run_all(1_000);
-    let service = leader.state.service(ServiceId::from_random(0)).expect("it was created");
+    let service = leader.state.service(ServiceId::from_random(0)).expect("the service exists");
     let mode = ServiceMode::Replicated { replicas: 500 };
     let spec = Box::new(ServiceSpec { mode, ..service.spec.clone() });
     leader.apply(vec![Command::UpdateService { id: service.id, version: service.version, spec }]);
     leader.planning_millis = 0.0;
-    assert!(leader.step(), "tasks are ended");
+    assert!(leader.step(), "the plan stops tasks");
     println!("plan-scale-down|{:.2}|ms", leader.planning_millis);
 }
 
@@ -142,7 +142,7 @@ impl Leader {
         };
         // The default ingress subnet has only 65,536 addresses.
         let subnet = SubnetSpec {
-            subnet: "10.0.0.0/14".parse().expect("a subnet"),
+            subnet: "10.0.0.0/14".parse().expect("a valid subnet"),
             gateway: None,
             range: None,
             reserved: Default::default(),
@@ -165,7 +165,7 @@ impl Leader {
 
     fn apply(&mut self, commands: Vec<Command>) {
         for outcome in self.state.apply(&Entry { at: self.now, commands }) {
-            outcome.expect("it is accepted");
+            outcome.expect("the command is accepted");
         }
     }
 

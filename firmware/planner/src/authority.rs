@@ -34,7 +34,7 @@ mod tests {
     }
 
     fn issue_certificate(world: &mut World, number: u128, digest: Digest) {
-        let description = &world.state.node(id(number)).expect("a node").description;
+        let description = &world.state.node(id(number)).expect("the node exists").description;
         let description =
             NodeDescription { authority: Some(digest), ..NodeDescription::clone(description) };
         world.apply(vec![Command::DescribeNode { id: id(number), description }]);
@@ -46,7 +46,7 @@ mod tests {
         let mut world = World::new(3);
         let new = |byte| Digest::from_bytes([byte; 32]);
         for byte in [1, 2] {
-            let version = world.state.cluster().expect("a cluster").version;
+            let version = world.state.cluster().expect("the cluster exists").version;
             let authority =
                 CertificateAuthority { certificate: vec![byte], private_key: vec![byte] };
             let (authority, digest, successor) = (Box::new(authority), new(byte), Vec::new());

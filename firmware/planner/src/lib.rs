@@ -31,7 +31,6 @@
 //! - **vacant**: a slot whose tasks are all terminal, unassigned or lost.
 //! - **dirty**: a task whose spec differs from its service's.
 //! - **busy**: a slot that a rollout has begun to update and that is not running again yet.
-//! - **open**: a node that accepts tasks: ready, active and not leaving.
 //! - **lost**: a task on a down node; it is replaced immediately.
 //! - **draft**: a plan under construction; **view**: the state as indexed for planning.
 //!

@@ -205,7 +205,7 @@ impl World {
     }
 
     pub(crate) fn change_node(&mut self, number: u128, change: impl FnOnce(&mut NodeSpec)) {
-        let mut spec = self.state.node(id(number)).expect("a node").spec.clone();
+        let mut spec = self.state.node(id(number)).expect("the node exists").spec.clone();
         change(&mut spec);
         self.apply(vec![Command::UpdateNode { id: id(number), version: Version(0), spec }]);
     }
@@ -227,7 +227,7 @@ impl World {
     }
 
     pub(crate) fn change(&mut self, id: ServiceId, change: impl FnOnce(&mut ServiceSpec)) {
-        let mut spec = self.state.service(id).expect("a service").spec.clone();
+        let mut spec = self.state.service(id).expect("the service exists").spec.clone();
         change(&mut spec);
         let spec = Box::new(spec);
         self.apply(vec![Command::UpdateService { id, version: Version(0), spec }]);
@@ -283,7 +283,7 @@ impl World {
     }
 
     pub(crate) fn node_state(&self, number: u128) -> NodeState {
-        self.state.node(id(number)).expect("a node").status.state
+        self.state.node(id(number)).expect("the node exists").status.state
     }
 }
 

@@ -1,5 +1,5 @@
-//! **A hiccup restarts nothing.** A running, up-to-date task that may stay on its node is told to
-//! stop only when another task of its slot has run, whether its node is down or has returned.
+//! **A brief outage restarts nothing.** A running, up-to-date task that may stay on its node is
+//! stopped only when another task of its slot has run, whether its node is down or has returned.
 //!
 //! Tasks with mounts or `on_partition: stop` are exempt, and so are plans made from an older state.
 
@@ -11,7 +11,7 @@ use super::{
     constraints::meets,
 };
 
-const NAME: &str = "hiccup_restarts_nothing";
+const NAME: &str = "brief_outage_restarts_nothing";
 
 pub(super) fn check(state: &ClusterState, entry: &CommitInfo, change: &Change<'_>) -> CheckResult {
     let task = change.task;

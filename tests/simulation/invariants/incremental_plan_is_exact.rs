@@ -5,7 +5,7 @@ use bramble_planner::{Plan, Planner, SessionView};
 
 use super::check_result::{Violation, violation};
 
-const NAME: &str = "kept_planner_is_exact";
+const NAME: &str = "incremental_plan_is_exact";
 
 /// The leader's next plan.
 pub(in super::super) fn plan(

@@ -1,5 +1,5 @@
 //! **A task finds its data.** No task starts on another volume than its predecessor's, unless a
-//! person gave that volume up, and none runs on a copy that lacks a write.
+//! user abandoned that volume, and none runs on a copy that lacks a write.
 //!
 //! The check reads the simulated disks, not the catalog. The predecessor is the last task of the
 //! same service name and slot, or of any service for a volume that single replicas share.
@@ -19,9 +19,9 @@ pub(crate) struct DataHistory {
     predecessors: BTreeMap<(String, Slot), VolumeId>,
     /// The number of writes to each lineage.
     writes: BTreeMap<VolumeId, u64>,
-    /// The lineages that a person discarded or replaced.
+    /// The lineages that a user discarded or replaced.
     pub(crate) abandoned: BTreeSet<VolumeId>,
-    /// The lineages of which a fault or a person destroyed a copy.
+    /// The lineages of which a fault or a user destroyed a copy.
     pub(crate) destroyed: BTreeSet<VolumeId>,
 }
 

@@ -34,7 +34,7 @@ impl ExclusiveTasks {
         }
     }
 
-    /// Checks `task`, which has just started at `node_index`.
+    /// Checks `task`, which has just started on `node_index`.
     pub(super) fn check(
         &self,
         nodes: &[SimulatedNode],

@@ -15,7 +15,7 @@ const NAME: &str = "task_starts_once";
 pub(super) struct Starts(BTreeSet<(NodeIndex, u64, TaskId)>);
 
 impl Starts {
-    /// Checks `task`, which has just started at `node_index`.
+    /// Checks `task`, which has just started on `node_index`.
     pub(super) fn check(
         &mut self,
         nodes: &[SimulatedNode],

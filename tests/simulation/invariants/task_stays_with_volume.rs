@@ -1,7 +1,7 @@
-//! **A volume is not left.** Once the log records that a slot's container has run with a local
-//! volume, the slot is scheduled on no other node, unless the service allows it or the node was
-//! removed. This is the rule for clusters that do not track volumes yet; `task_finds_its_data`
-//! covers the others.
+//! **A task stays with its volume.** Once the log records that a slot's container has run with a
+//! local volume, the slot is scheduled on no other node, unless the service allows it or the node
+//! was removed. This is the rule for clusters that do not track volumes yet;
+//! `task_finds_its_data` covers the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::{
     check_result::{CheckResult, violation},
 };
 
-const NAME: &str = "volume_is_not_left";
+const NAME: &str = "task_stays_with_volume";
 
 /// The locations of local volumes.
 #[derive(Debug, Default)]

@@ -38,7 +38,7 @@ impl Site {
             worker.memory.record(&request.step, &request.basis, outcome, now);
         }
         let Some(known) = daemon.known.clone() else { return };
-        let volume = known.0.volumes().get(volume_id(index)).expect("a volume is never forgotten");
+        let volume = known.0.volumes().get(volume_id(index)).expect("the volume exists");
         self.run_tasks(host, &known.0, &known.1, receives_state);
         let it = &mut self.hosts[host];
         if it.daemon.workers[index].request.is_some() {
@@ -222,8 +222,7 @@ impl Site {
     ) {
         let (it, mut has_files) = (&mut self.hosts[host], true);
         for (index, copy) in VOLUMES.zip(&mut it.copies) {
-            let volume =
-                known.volumes().get(volume_id(index)).expect("a volume is never forgotten");
+            let volume = known.volumes().get(volume_id(index)).expect("the volume exists");
             let Some(record) = &volume.replication else { continue };
             if let Some(device) = &mut copy.device {
                 device.withheld.take_if(|claim| {

@@ -197,7 +197,7 @@ impl Site {
     }
 
     pub(super) fn volume(&self, volume: usize) -> &Volume {
-        self.state.volumes().get(volume_id(volume)).expect("a volume is never forgotten")
+        self.state.volumes().get(volume_id(volume)).expect("the volume exists")
     }
 
     pub(super) fn copy(&mut self, (host, volume): CopyIndex) -> &mut Replica {

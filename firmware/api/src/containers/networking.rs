@@ -34,7 +34,7 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
         };
         let own = id.and_then(|id| has.own_networks.get(&id)).filter(|own| !own.is_nameless);
         let is_there = place(true).or_else(|| place(false)).is_some();
-        let attached = has.attached_container.iter().flat_map(|attached| &attached.places);
+        let attached = has.attached_container.iter().flat_map(|attached| &attached.attachments);
         let mut names =
             attached.filter(|place| Some(place.network) == id).map(|place| &place.names);
         let names = own.map(|own| &own.names).or_else(|| names.next_back());

@@ -95,7 +95,7 @@ mod tests {
         assert_eq!(state.cluster().and_then(crate::Cluster::authority_digest), None);
         assert_eq!(replace(&mut state, 7), Ok(Applied::Done));
         assert_eq!(replace(&mut state, 8), Ok(Applied::Done));
-        let cluster = state.cluster().expect("a cluster");
+        let cluster = state.cluster().expect("the cluster exists");
         assert_eq!(cluster.authority.certificate, [8]);
         let former: Vec<_> =
             cluster.former_authorities.iter().map(|it| it.certificate.as_slice()).collect();
@@ -109,7 +109,7 @@ mod tests {
             "a stale plan"
         );
         assert_eq!(apply_one(&mut state, 6_000, distrust(8)), Ok(Applied::Done));
-        let cluster = state.cluster().expect("a cluster");
+        let cluster = state.cluster().expect("the cluster exists");
         assert!(!cluster.is_authority_changing());
         assert_eq!(cluster.former_authorities.len(), 2, "kept for peers that trust only those");
     }

@@ -217,6 +217,7 @@ impl ClusterState {
             self.change_task(task.id, stamp, |task| {
                 task.status.state = TaskState::Orphaned;
                 task.status.since = stamp.at;
+                // These messages are replicated state, so every release must write the same text.
                 task.status.set_error(&match task.spec.local_volume() {
                     Some(volume) => {
                         format!("its board {verb} the cluster, with its volume {volume}")

@@ -24,7 +24,7 @@ impl SchemaCapabilities {
         *known = (*known).max(u16::try_from(count).unwrap_or(u16::MAX));
     }
 
-    /// Everything that either vocabulary supports.
+    /// The union of two sets of capabilities.
     pub(crate) fn union(mut self, other: Self) -> Self {
         for (name, count) in other.0 {
             let known = self.0.entry(name).or_default();
@@ -33,7 +33,7 @@ impl SchemaCapabilities {
         self
     }
 
-    /// A used field or variant that this vocabulary does not support, if any.
+    /// A used field or variant that is not supported, if any.
     pub fn lacks(&self, used: &SchemaUsage) -> Option<Unknown> {
         used.0.iter().find_map(|(name, (count, last))| {
             let known = self.0.get(&name.fnv1a()).copied().unwrap_or_default();

@@ -117,7 +117,7 @@ fn capabilities_detect_unsupported_fields() {
     for (lamp, unknown) in
         [(shaded, "Colour.Shade.green"), (wired, "Lamp.wiring"), (rainbow, "Colour.Rainbow")]
     {
-        assert_eq!(old.lacks(&used(&lamp)).expect("unknown").to_string(), unknown);
+        assert_eq!(old.lacks(&used(&lamp)).expect("an unsupported field").to_string(), unknown);
         assert_eq!(new.lacks(&used(&lamp)), None);
     }
 }
@@ -128,7 +128,7 @@ fn this_firmware_supports_all_its_commands() {
         assert_eq!(SchemaCapabilities::own().lacks(&used(&command)), None, "{command:?}");
     }
     let size = encode(SchemaCapabilities::own()).len();
-    assert!(size < 1_600, "the vocabulary takes {size} bytes in every node description");
+    assert!(size < 1_600, "the capabilities take {size} bytes in every node description");
 }
 
 proptest! {

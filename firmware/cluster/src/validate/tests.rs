@@ -11,7 +11,7 @@ use crate::{
 fn error(change: impl FnOnce(&mut ServiceSpec)) -> String {
     let mut spec = full_spec();
     change(&mut spec);
-    service_spec(&spec).expect_err("refused").to_string()
+    service_spec(&spec).expect_err("the spec is invalid").to_string()
 }
 
 fn task_error(change: impl FnOnce(&mut TaskSpec)) -> String {

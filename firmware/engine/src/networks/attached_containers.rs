@@ -209,11 +209,11 @@ impl ClusterView {
         let is_settled = |id: &NetworkId| {
             let subnets = self.map.networks.get(id).map(|network| network.subnets.as_slice());
             let has = |subnet: &Subnet| {
-                known.places.iter().any(|it| it.network == *id && it.subnet == *subnet)
+                known.attachments.iter().any(|it| it.network == *id && it.subnet == *subnet)
             };
             subnets.is_some_and(|all| !all.is_empty() && all.iter().all(has))
         };
-        known.names.keys().all(is_settled).then(|| Ok(known.places.clone()))
+        known.names.keys().all(is_settled).then(|| Ok(known.attachments.clone()))
     }
 
     /// A running container's new endpoints, if the cluster has changed its addresses. After a long
@@ -237,7 +237,7 @@ impl ClusterView {
 
 /// A container's DNS names on each network.
 fn names(attached: &AttachedContainer) -> BTreeMap<NetworkId, Vec<String>> {
-    attached.places.iter().map(|place| (place.network, place.names.clone())).collect()
+    attached.attachments.iter().map(|place| (place.network, place.names.clone())).collect()
 }
 
 /// The commands that bring the cluster's list of this node's overlay containers up to date.

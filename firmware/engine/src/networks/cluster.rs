@@ -49,7 +49,7 @@ impl Networks {
         &self,
         container: &Joining,
     ) -> Result<Option<AttachedContainer>, JoinError> {
-        let mut places = Vec::new();
+        let mut attachments = Vec::new();
         let wanted = container.request.places.iter();
         for place in wanted.filter(|place| self.find(&place.network).is_none()) {
             let Some((network, mapped)) = self.0.attached_containers.network(&place.network).await
@@ -60,13 +60,13 @@ impl Networks {
                 return Err(JoinError::Lan { name: mapped.name });
             }
             let names = container.names_on(place);
-            places.push(OverlayAttachment { network, names, ips: place.ips.clone() });
+            attachments.push(OverlayAttachment { network, names, ips: place.ips.clone() });
         }
         let node = (self.0.environment)().node;
         let (id, container) = (container.run, container.container.clone());
         let attached =
-            AttachedContainer { id, node, container, places, ..AttachedContainer::default() };
-        Ok((!attached.places.is_empty()).then_some(attached))
+            AttachedContainer { id, node, container, attachments, ..AttachedContainer::default() };
+        Ok((!attached.attachments.is_empty()).then_some(attached))
     }
 
     /// Waits until all these networks are known. After boot, overlay networks appear later than
@@ -120,8 +120,10 @@ fn with_places_of(
     had: Option<&AttachedContainer>,
 ) -> AttachedContainer {
     let mut both = attached.clone();
-    let is_new =
-        |it: &&OverlayAttachment| attached.places.iter().all(|place| place.network != it.network);
-    both.places.extend(had.into_iter().flat_map(|had| &had.places).filter(is_new).cloned());
+    let is_new = |it: &&OverlayAttachment| {
+        attached.attachments.iter().all(|place| place.network != it.network)
+    };
+    both.attachments
+        .extend(had.into_iter().flat_map(|had| &had.attachments).filter(is_new).cloned());
     both
 }

@@ -42,7 +42,7 @@ impl From<u64> for Voter {
 /// rejects the entry instead of applying a part.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal(
-    #[serde(with = "bramble_cluster::format::embedded_whole")] pub(crate) Arc<Entry>,
+    #[serde(with = "bramble_cluster::format::embedded_strict")] pub(crate) Arc<Entry>,
 );
 
 /// The whole state after an entry that was imported from storage format 1.

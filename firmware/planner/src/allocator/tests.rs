@@ -12,7 +12,7 @@ use crate::{
 };
 
 fn subnet(text: &str) -> Subnet {
-    text.parse().expect("a subnet")
+    text.parse().expect("a valid subnet")
 }
 
 fn create(world: &mut World, number: u128, name: &str, requested: Option<&str>) {
@@ -46,7 +46,7 @@ fn nodes_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
     let world = World::new(3);
     let numbers: Vec<u16> = world.state.nodes().values().map(|node| node.number).collect();
     assert_eq!(numbers, [1, 2, 3]);
-    let ingress = world.state.ingress().expect("it exists");
+    let ingress = world.state.ingress().expect("the ingress network exists");
     assert_eq!(ingress.subnets, [subnet("10.228.0.0/16")]);
     let map = network_map(&world.state, 1);
     let ips: Vec<String> =
@@ -61,12 +61,12 @@ fn a_new_subnet_overlaps_no_node_or_other_network() {
     description.networks = vec![subnet("10.229.0.0/23")];
     let id = crate::world::id(1);
     world.apply(vec![Command::DescribeNode { id, description }]);
-    create(&mut world, 1, "asked", Some("10.229.2.0/24"));
-    create(&mut world, 2, "found", None);
+    create(&mut world, 1, "requested", Some("10.229.2.0/24"));
+    create(&mut world, 2, "allocated", None);
     world.settle();
     let subnets = |name: &str| world.state.network(name).unwrap().subnets.clone();
-    assert_eq!(subnets("asked"), [subnet("10.229.2.0/24")]);
-    assert_eq!(subnets("found"), [subnet("10.229.3.0/24")]);
+    assert_eq!(subnets("requested"), [subnet("10.229.2.0/24")]);
+    assert_eq!(subnets("allocated"), [subnet("10.229.3.0/24")]);
 }
 
 #[test]

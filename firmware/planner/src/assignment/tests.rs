@@ -97,7 +97,7 @@ fn a_name_resolves_to_the_last_tagged_image_and_lists_its_holders() {
     assert_eq!(assigned.tasks[0].image, Some(Digest::from_bytes([2; 32])));
     assert_eq!(assigned.tasks[0].image_holders, [Peer { id: id(3), addresses: vec![address] }]);
     let own = assignment(&world.state, id(3), 1);
-    assert!(own.tasks[0].image_holders.is_empty(), "it holds the image itself");
+    assert!(own.tasks[0].image_holders.is_empty(), "the node has the image");
 }
 
 #[test]

@@ -155,7 +155,7 @@ fn three_nodes_on_a_good_network_form_a_cluster_within_four_seconds() {
         let mut lan = SimulatedLan::new(seed, 3, NetworkConditions::GOOD);
         lan.run_until(millis(4_000));
         assert!(lan.is_one_cluster(), "seed {seed}: {lan:#?}");
-        assert_eq!(lan.bootstrapped(), 1, "seed {seed}: more than one founder on a good network");
+        assert_eq!(lan.bootstrapped(), 1, "seed {seed}: more than one node bootstrapped");
     }
 }
 

@@ -56,7 +56,7 @@ fn dead_nodes_do_not_raise_the_voter_count() {
         world.fail_node(number);
         world.settle();
     }
-    assert_eq!(world.sessions.voters.len(), 5, "they may be back soon");
+    assert_eq!(world.sessions.voters.len(), 5, "recently failed nodes still count");
     assert!(world.plan().wake_at.is_some(), "a wake-up is scheduled");
     world.advance_clock(DEAD_AFTER);
     world.settle();

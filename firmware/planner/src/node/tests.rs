@@ -366,7 +366,7 @@ fn a_withheld_task_neither_starts_nor_stops() {
         |phase| plan_node(&assignment(vec![withheld.clone()]), &observed(phase), NOW).reports;
     assert_eq!(reports(running())[0].status.state, TaskState::Running);
     assert_eq!(reports(ended(0, Some(StopReason::CutOff)))[0].status.state, TaskState::Shutdown);
-    assert_eq!(reports(Phase::Nothing), [], "it may start yet");
+    assert_eq!(reports(Phase::Nothing), [], "the task may still start");
     let unwanted = AssignedTask { desired: DesiredState::Shutdown, ..withheld.clone() };
     assert_eq!(actions(Some(unwanted), running()), [signal(StopReason::Ordered)]);
 }

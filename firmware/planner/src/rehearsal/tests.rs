@@ -49,7 +49,7 @@ fn a_rehearsal_predicts_the_failover_without_changing_the_cluster() {
     world.fail_node(3);
     world.converge();
     let moved = world.claims(web).into_iter().find(|task| task.created > before.version());
-    assert_eq!(rehearsal.moves[0].to, moved.and_then(|task| task.node).expect("it moved"));
+    assert_eq!(rehearsal.moves[0].to, moved.and_then(|task| task.node).expect("the task moved"));
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn data_on_a_lost_node_is_named_and_its_service_waits_unless_it_may_leave() {
     let mut world = World::new(2);
     let service = world.create(with_volume("db"));
     world.converge();
-    let node = world.claims(service)[0].node.expect("a node");
+    let node = world.claims(service)[0].node.expect("the node exists");
     let lost = BTreeSet::from([node]);
     let rehearse_with_two =
         |world: &World| rehearse(&world.state, &[id(1), id(2)].into(), id(1), world.now, &lost);

@@ -158,6 +158,6 @@ mod tests {
         world.scale(database, 0);
         world.scale(web, 2);
         world.converge();
-        assert_eq!(world.alive(web).len(), 2, "it has started once");
+        assert_eq!(world.alive(web).len(), 2, "later starts do not wait");
     }
 }

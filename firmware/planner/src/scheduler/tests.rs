@@ -252,7 +252,7 @@ fn a_task_follows_its_device_to_another_node() {
         world.converge();
     };
     let service = create(&mut world, "zigbee", 1, |task| {
-        let device = "usb:10c4:ea60:/dev/zigbee".parse().expect("a device");
+        let device = "usb:10c4:ea60:/dev/zigbee".parse().expect("a valid device");
         task.container.privileges.devices = vec![device];
     });
     assert_eq!(

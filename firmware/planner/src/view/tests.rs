@@ -131,7 +131,7 @@ fn exclusive_tasks_are_withheld_from_a_down_node() {
             assert_eq!(tasks.len(), 2, "it may have started, and unlisted tasks are removed");
             let free: Vec<_> = tasks.iter().filter(|task| !task.is_withheld).collect();
             assert_eq!(free.len(), may_run, "{on_partition:?} {state:?}");
-            assert!(free.iter().any(|task| task.id == first.id), "it runs already");
+            assert!(free.iter().any(|task| task.id == first.id), "a running task is not withheld");
         }
     }
 }

@@ -15,7 +15,7 @@ fn facts(explanation: &Explanation) -> Vec<String> {
 }
 
 fn of_service(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
-    why_service(&world.state, world.now, world.state.service(service).expect("it exists"))
+    why_service(&world.state, world.now, world.state.service(service).expect("the service exists"))
 }
 
 fn of_task(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
@@ -23,7 +23,7 @@ fn of_task(world: &World, service: bramble_cluster::ServiceId) -> Explanation {
 }
 
 fn of_node(world: &World, number: u128) -> Explanation {
-    why_node(&world.state, world.now, world.state.node(id(number)).expect("it exists"))
+    why_node(&world.state, world.now, world.state.node(id(number)).expect("the node exists"))
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn a_pending_task_lists_each_nodes_obstacle() {
         "{}",
         why.answer
     );
-    assert!(why.facts.is_empty(), "it appears once");
+    assert!(why.facts.is_empty(), "the reason is not repeated");
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn with_network() -> ClusterState {
         create(2, false),
         Command::SetSubnets { id, version, subnets: vec![subnet("10.1.0.0/24")] },
     ] {
-        apply_one(&mut state, 2_000, command).expect("it applies");
+        apply_one(&mut state, 2_000, command).expect("apply the command");
     }
     state
 }
@@ -91,13 +91,13 @@ fn only_attachable_networks_accept_containers() {
 #[test]
 fn an_updated_container_keeps_its_valid_addresses() {
     let mut state = with_network();
-    put(&mut state, attached_container(1, 1, &[])).expect("it is accepted");
-    set_addresses(&mut state, 1, &[address(5)]).expect("it is free");
+    put(&mut state, attached_container(1, 1, &[])).expect("the command is accepted");
+    set_addresses(&mut state, 1, &[address(5)]).expect("the address is free");
     let mut renamed = attached_container(1, 1, &[]);
     renamed.attachments[0].names.push("db".to_owned());
-    put(&mut state, renamed).expect("it is the same one");
+    put(&mut state, renamed).expect("update the container");
     assert_eq!(addresses(&state, 1), [address(5)]);
-    put(&mut state, attached_container(1, 1, &[address(9)])).expect("it is free");
+    put(&mut state, attached_container(1, 1, &[address(9)])).expect("the address is free");
     assert_eq!(addresses(&state, 1), [address(9)]);
     let elsewhere = AttachedContainer { node: node_id(1), ..attached_container(1, 1, &[]) };
     assert!(put(&mut state, elsewhere).is_err(), "a run belongs to one node");
@@ -106,9 +106,10 @@ fn an_updated_container_keeps_its_valid_addresses() {
 #[test]
 fn containers_on_live_nodes_block_network_removal() {
     let mut state = with_network();
-    put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
+    put(&mut state, attached_container(1, 1, &[address(5)])).expect("the address is free");
     let remove = Command::RemoveNetwork { id: network_id(1) };
-    let rejection = apply_one(&mut state, 2_000, remove.clone()).expect_err("it is in use");
+    let rejection =
+        apply_one(&mut state, 2_000, remove.clone()).expect_err("the network is in use");
     assert!(rejection.to_string().contains("container shop-1 on pi-2"), "{rejection}");
     set_node_state(&mut state, node_id(2), NodeState::Down);
     assert_eq!(apply_one(&mut state, 2_000, remove), Ok(Applied::Done));
@@ -118,9 +119,9 @@ fn containers_on_live_nodes_block_network_removal() {
 #[test]
 fn removing_a_node_removes_its_containers() {
     let mut state = with_network();
-    put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
+    put(&mut state, attached_container(1, 1, &[address(5)])).expect("the address is free");
     let remove = Command::RemoveNode { id: node_id(2), is_forced: true };
-    apply_one(&mut state, 2_000, remove).expect("it is removed");
+    apply_one(&mut state, 2_000, remove).expect("remove the node");
     assert!(state.attached_containers().is_empty() && !state.is_taken(&address(5)));
     assert!(put(&mut state, attached_container(1, 1, &[])).is_err(), "its node was removed");
 }
@@ -128,14 +129,15 @@ fn removing_a_node_removes_its_containers() {
 fn set_node_state(state: &mut ClusterState, id: NodeId, node_state: NodeState) {
     let (version, message) = (Version(0), String::new());
     let command = Command::SetNodeState { id, version, state: node_state, message };
-    apply_one(state, 2_000, command).expect("it is known");
+    apply_one(state, 2_000, command).expect("the node exists");
 }
 
 #[test]
 fn a_snapshot_preserves_containers_and_addresses() {
     let mut state = with_network();
-    put(&mut state, attached_container(1, 1, &[address(5)])).expect("it is free");
-    let repeated = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it decodes");
-    assert_eq!(repeated, state);
-    assert!(repeated.is_taken(&address(5)));
+    put(&mut state, attached_container(1, 1, &[address(5)])).expect("the address is free");
+    let decoded =
+        crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("decode the snapshot");
+    assert_eq!(decoded, state);
+    assert!(decoded.is_taken(&address(5)));
 }

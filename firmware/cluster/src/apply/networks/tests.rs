@@ -93,7 +93,7 @@ fn a_subnet_overlap_error_names_the_other_network() {
     create(&mut state, 2, network("front", &[])).unwrap();
     assert!(set_subnet(&mut state, 2, "10.1.0.0/24").is_err());
     assert!(set_subnet(&mut state, 2, "10.2.0.0/24").is_ok());
-    assert!(set_subnet(&mut state, 2, "10.3.0.0/24").is_err(), "it has its addresses");
+    assert!(set_subnet(&mut state, 2, "10.3.0.0/24").is_err(), "the subnet is already set");
 }
 
 #[test]

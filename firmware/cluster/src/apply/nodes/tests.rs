@@ -183,7 +183,7 @@ fn a_manager_is_not_removed_if_that_loses_quorum() {
     }
     set_state(&mut state, 3, NodeState::Down).unwrap();
     assert!(matches!(remove(&mut state, 2, true), Err(Rejection::WouldLoseQuorum { .. })));
-    assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "it was already down");
+    assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "the node was down");
 }
 
 /// The two remaining managers could never regain quorum.

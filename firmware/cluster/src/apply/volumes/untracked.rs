@@ -132,7 +132,11 @@ mod tests {
     fn a_late_command_of_an_aborted_move_is_rejected() {
         let mut state = database();
         let planned_at = state.version();
-        assert_eq!(move_volume(&mut state, 2, planned_at), Ok(Applied::Done), "it stays");
+        assert_eq!(
+            move_volume(&mut state, 2, planned_at),
+            Ok(Applied::Done),
+            "the move is aborted"
+        );
         assert!(matches!(move_volume(&mut state, 1, planned_at), Err(Rejection::Stale { .. })));
         assert_eq!(volume_node(&state), Some(node_id(2)));
         assert_eq!(state.task(task_id(1)).unwrap().desired, DesiredState::Running);

@@ -23,7 +23,7 @@ fn attached_container(number: u128) -> AttachedContainer {
     AttachedContainer {
         id: run(number),
         node: ME,
-        places: vec![place],
+        attachments: vec![place],
         ..AttachedContainer::default()
     }
 }
@@ -40,9 +40,12 @@ fn map(attached_containers: &[(u128, u8)]) -> NetworkMap {
     let mapped = |(number, last): &(u128, u8)| {
         let ip = [10, 0, 1, *last].into();
         let place = Attachment { network: SHOP, ip, subnet: subnet(), has_egress: true };
-        let places = if *last == 0 { Vec::new() } else { vec![place] };
+        let attachments = if *last == 0 { Vec::new() } else { vec![place] };
         let (names, error) = (names(&attached_container(*number)), String::new());
-        (run(*number), MappedAttachedContainer { node: ME, places, names, error, is_node_up: true })
+        (
+            run(*number),
+            MappedAttachedContainer { node: ME, attachments, names, error, is_node_up: true },
+        )
     };
     NetworkMap {
         generation: Generation { term: 1, version: Version(1) },
@@ -131,8 +134,9 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     let attached_containers = Arc::new(AttachedContainers::new());
     attached_containers.take_over(Wanted::new());
     let cluster = with_cluster(&attached_containers, false).await;
-    let places = attached_containers.enter(attached_container(1)).await.expect("it is accepted");
-    assert_eq!(places[0].ip.to_string(), "10.0.1.7");
+    let attachments =
+        attached_containers.enter(attached_container(1)).await.expect("it is accepted");
+    assert_eq!(attachments[0].ip.to_string(), "10.0.1.7");
     assert!(
         attached_containers.network("shop").await.is_some()
             && attached_containers.known("other").is_none()

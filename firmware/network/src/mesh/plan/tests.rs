@@ -119,10 +119,10 @@ fn remote_standalone_containers_get_routes() {
         subnet: "10.0.0.0/16".parse().expect("a subnet"),
         has_egress: true,
     };
-    let (places, names) = (vec![place], Default::default());
+    let (attachments, names) = (vec![place], Default::default());
     let attached = MappedAttachedContainer {
         node: node(3),
-        places,
+        attachments,
         names,
         error: String::new(),
         is_node_up: true,

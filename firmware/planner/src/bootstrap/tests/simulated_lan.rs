@@ -128,7 +128,7 @@ impl SimulatedLan {
 
     fn send_due(&mut self, id: NodeId) {
         let now = self.now;
-        let node = self.nodes.get_mut(&id).expect("a node");
+        let node = self.nodes.get_mut(&id).expect("the node exists");
         let announces = node.announce_at.iter().any(|at| *at <= now);
         node.announce_at.retain(|at| *at > now);
         let queries = node.query_at <= now;
@@ -161,7 +161,7 @@ impl SimulatedLan {
         {
             let packet = entry.remove();
             let now = self.now;
-            let node = self.nodes.get_mut(&packet.to).expect("a node");
+            let node = self.nodes.get_mut(&packet.to).expect("the node exists");
             if node.started_at > now {
                 continue;
             }
@@ -212,7 +212,7 @@ impl SimulatedLan {
                 self.change(id, Some(cluster), true);
             }
             BootstrapStep::Join { via, cluster } => {
-                self.nodes.get_mut(&id).expect("a node").joining =
+                self.nodes.get_mut(&id).expect("the node exists").joining =
                     Some((self.now + JOIN_TIME, via, cluster));
             }
             BootstrapStep::Dissolve { via, into } => {
@@ -235,7 +235,7 @@ impl SimulatedLan {
             // The response carries the peer's current state.
             let (current_cluster, is_manager) =
                 (self.nodes[&via].cluster, self.nodes[&via].is_leader);
-            let node = self.nodes.get_mut(&id).expect("a node");
+            let node = self.nodes.get_mut(&id).expect("the node exists");
             node.joining = None;
             let neighbour = node.neighbours.get_mut(&via).expect("a known neighbour");
             neighbour.refusals += 1;
@@ -249,7 +249,7 @@ impl SimulatedLan {
         let is_leader = |node: &TestNode| node.is_leader && node.cluster == cluster;
         let has_leader = self.nodes.values().any(is_leader);
         let now = self.now;
-        let node = self.nodes.get_mut(&id).expect("a node");
+        let node = self.nodes.get_mut(&id).expect("the node exists");
         if cluster.is_none() || has_leader {
             node.leader_lost_at = None;
         } else {
@@ -259,7 +259,7 @@ impl SimulatedLan {
 
     fn change(&mut self, id: NodeId, cluster: Option<ClusterFacts>, is_leader: bool) {
         let now = self.now;
-        let node = self.nodes.get_mut(&id).expect("a node");
+        let node = self.nodes.get_mut(&id).expect("the node exists");
         node.cluster = cluster;
         node.is_leader = is_leader;
         node.joining = None;

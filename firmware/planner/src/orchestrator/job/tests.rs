@@ -28,7 +28,7 @@ fn a_job_completes_every_slot_within_its_concurrency_limit() {
         (0..4).map(|_| exit_with(&mut world, service, TaskState::Complete)).collect();
     assert_eq!(batches, [2, 2, 1, 0]);
     world.converge();
-    let object = world.state.service(service).expect("it exists");
+    let object = world.state.service(service).expect("the service exists");
     assert_eq!(world.state.replicas(object).completed, 5);
     assert_eq!(world.slots(service), [1, 2, 3, 4, 5]);
 }
@@ -59,7 +59,7 @@ fn a_changed_job_runs_again_regardless_of_its_last_run() {
         }
         assert_eq!(ended, 3, "round {round}");
     }
-    let object = world.state.service(service).expect("it exists");
+    let object = world.state.service(service).expect("the service exists");
     assert_eq!(object.update_status, None);
 }
 
@@ -97,7 +97,7 @@ fn a_scheduled_job_runs_when_due() {
     spec.labels.insert(bramble_cluster::SCHEDULE_LABEL.to_owned(), "*/10 * * * *".to_owned());
     let service = world.create(spec);
     world.converge();
-    assert!(world.claims(service).is_empty(), "it is not time yet");
+    assert!(world.claims(service).is_empty(), "the job is not due");
     let ten_minutes = std::time::Duration::from_secs(600);
     for _ in 0..2 {
         world.advance_clock(ten_minutes);

@@ -287,7 +287,7 @@ fn only_failures_within_the_monitor_period_count() {
         let mut world = World::new(1);
         let service = rolling(&mut world, 1, |config| config.monitor = Duration::from_secs(5));
         world.converge();
-        assert_eq!(state(&world, service), UpdateState::Updating, "it is monitored first");
+        assert_eq!(state(&world, service), UpdateState::Updating, "the monitor period applies");
         world.run_for(Duration::from_secs(after));
         let task = world.claims(service)[0].clone();
         world.report(&task, TaskState::Failed);
@@ -358,7 +358,7 @@ fn a_global_rollout_skips_a_down_node() {
     assert_eq!(state(&world, service), UpdateState::Completed);
     world.record_heartbeat(3);
     world.converge();
-    assert_eq!(updated(&world, service), 3, "it is updated on return");
+    assert_eq!(updated(&world, service), 3, "the returning node is updated");
 }
 
 #[test]
