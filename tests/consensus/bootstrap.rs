@@ -12,18 +12,18 @@ fn a_bootstrap_node_leads_commits_and_recovers_its_state() {
     assert!(nodes.consensus(0).is_dormant());
     assert!(!nodes.directory(0).exists(), "a dormant node has nothing on its disk");
     nodes.bootstrap(0);
-    let began = Instant::now();
+    let started_at = Instant::now();
     for service in 0..100 {
         nodes.create(0, service);
     }
-    let each = began.elapsed() / 100;
-    println!("a commit of one board: {each:?}");
+    let per_commit = started_at.elapsed() / 100;
+    println!("a commit of one board: {per_commit:?}");
     let before = nodes.state(0);
     nodes.kill(0);
-    let began = Instant::now();
+    let started_at = Instant::now();
     nodes.start(0);
     wait_until("it leads again", || nodes.leadership(0).is_leader_here);
-    println!("led again after {:?}", began.elapsed());
+    println!("led again after {:?}", started_at.elapsed());
     assert_eq!(nodes.state(0), before);
 }
 
@@ -75,16 +75,16 @@ fn corruption_before_the_tail_stops_the_node_and_a_torn_tail_does_not() {
     }
     nodes.kill(0);
     let path = nodes.directory(0).join("log/0000000000000001.log");
-    let sound = std::fs::read(&path).expect("the log");
-    let end = sound.iter().rposition(|byte| *byte != 0).expect("not empty");
+    let valid = std::fs::read(&path).expect("the log");
+    let end = valid.iter().rposition(|byte| *byte != 0).expect("not empty");
 
-    let mut damaged = sound.clone();
-    damaged[end / 2] ^= 0x10;
-    std::fs::write(&path, &damaged).expect("written");
+    let mut corrupt = valid.clone();
+    corrupt[end / 2] ^= 0x10;
+    std::fs::write(&path, &corrupt).expect("written");
     let refused = nodes.try_start(0).expect_err("corruption is an error");
     assert!(matches!(refused, StartError::Log(LogError::Damaged { .. })), "{refused}");
 
-    let mut torn = sound.clone();
+    let mut torn = valid.clone();
     torn[end - 3..].fill(0);
     std::fs::write(&path, &torn).expect("written");
     nodes.start(0);

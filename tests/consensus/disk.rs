@@ -65,8 +65,8 @@ impl Shared {
         let started = Instant::now();
         let mut state = self.state.lock().unwrap();
         state.waiting += 1;
-        while let Some(left) = state.delay.checked_sub(started.elapsed()) {
-            state = self.changed.wait_timeout(state, left).unwrap().0;
+        while let Some(remaining) = state.delay.checked_sub(started.elapsed()) {
+            state = self.changed.wait_timeout(state, remaining).unwrap().0;
         }
         state.waiting -= 1;
     }

@@ -29,7 +29,7 @@ pub struct Fabric {
     nodes: Arc<Mutex<BTreeMap<NodeId, (Consensus, Handle)>>>,
     cut: Arc<watch::Sender<BTreeSet<NodeId>>>,
     slow: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
-    parted: Arc<Mutex<Vec<[NodeId; 2]>>>,
+    partitions: Arc<Mutex<Vec<[NodeId; 2]>>>,
     unknown: Arc<Mutex<BTreeMap<NodeId, Command>>>,
 }
 
@@ -65,8 +65,8 @@ impl Fabric {
     }
 
     /// Partitions two nodes from each other.
-    pub fn part(&self, one: NodeId, other: NodeId) {
-        self.parted.lock().unwrap().extend([[one, other], [other, one]]);
+    pub fn partition(&self, one: NodeId, other: NodeId) {
+        self.partitions.lock().unwrap().extend([[one, other], [other, one]]);
     }
 
     /// Removes the added latency from a node's link.
@@ -93,26 +93,26 @@ impl Fabric {
     }
 
     /// Whether either end of a link is in `nodes`.
-    fn is_at(nodes: &BTreeSet<NodeId>, from: NodeId, to: NodeId) -> bool {
+    fn involves(nodes: &BTreeSet<NodeId>, from: NodeId, to: NodeId) -> bool {
         nodes.contains(&from) || nodes.contains(&to)
     }
 
     async fn connect(&self, from: NodeId, to: NodeId) -> io::Result<BoxedStream> {
         let mut cut = self.cut.subscribe();
         // A cut link never responds, so the dialler times out.
-        let _ = cut.wait_for(|cut| !Self::is_at(cut, from, to)).await;
+        let _ = cut.wait_for(|cut| !Self::involves(cut, from, to)).await;
         let Some((consensus, runtime)) = self.nodes.lock().unwrap().get(&to).cloned() else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
-        let (mine, near) = tokio::io::duplex(PIPE);
-        let (far, theirs) = tokio::io::duplex(PIPE);
+        let (local, near) = tokio::io::duplex(PIPE);
+        let (far, remote) = tokio::io::duplex(PIPE);
         let (near_read, near_write) = tokio::io::split(near);
         let (far_read, far_write) = tokio::io::split(far);
         // Each direction lives on the receiving node's runtime, and dies with either.
         runtime.spawn(self.clone().relay(near_read, far_write, from, to));
         tokio::spawn(self.clone().relay(far_read, near_write, from, to));
-        runtime.spawn(async move { consensus.serve(from, Box::new(theirs)).await });
-        Ok(Box::new(mine))
+        runtime.spawn(async move { consensus.serve(from, Box::new(remote)).await });
+        Ok(Box::new(local))
     }
 
     async fn relay(
@@ -125,7 +125,7 @@ impl Fabric {
         let mut cut = self.cut.subscribe();
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(length @ 1..) = read.read(&mut buffer).await {
-            if self.parted.lock().unwrap().contains(&[from, to]) {
+            if self.partitions.lock().unwrap().contains(&[from, to]) {
                 continue;
             }
             if let Some(command) = self.unknown.lock().unwrap().get(&to) {
@@ -135,7 +135,7 @@ impl Fabric {
             if let Some(delay) = delay(from).max(delay(to)) {
                 tokio::time::sleep(delay).await;
             }
-            let _ = cut.wait_for(|cut| !Self::is_at(cut, from, to)).await;
+            let _ = cut.wait_for(|cut| !Self::involves(cut, from, to)).await;
             if write.write_all(&buffer[..length]).await.is_err() {
                 break;
             }

@@ -6,19 +6,19 @@ use crate::test_node::{TestNodes, missing, node, wait_until};
 
 #[test]
 fn a_killed_leader_is_replaced_and_rejoins_as_a_follower() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     for service in 0..20 {
         nodes.create(service % 3, service);
     }
     let leader = nodes.await_leader();
     let term = nodes.leadership(leader).term;
     nodes.kill(leader);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let successor = nodes.await_leader();
-    println!("a killed leader was replaced after {:?}", began.elapsed());
-    let seen = nodes.leadership(successor);
-    assert!(seen.term > term);
-    assert_eq!(seen.former_leader, Some(node(leader)));
+    println!("a killed leader was replaced after {:?}", started_at.elapsed());
+    let leadership = nodes.leadership(successor);
+    assert!(leadership.term > term);
+    assert_eq!(leadership.former_leader, Some(node(leader)));
     assert!(missing(&nodes.state(successor), 0..20).is_empty());
     nodes.create(successor, 20);
     nodes.start(leader);
@@ -29,20 +29,20 @@ fn a_killed_leader_is_replaced_and_rejoins_as_a_follower() {
 
 #[test]
 fn a_disconnected_leader_steps_down_and_is_replaced() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.fabric.cut(node(leader));
-    let began = Instant::now();
+    let started_at = Instant::now();
     wait_until("the old leader steps down", || !nodes.leadership(leader).is_leader_here);
-    println!("the cut leader stopped leading after {:?}", began.elapsed());
+    println!("the cut leader stopped leading after {:?}", started_at.elapsed());
     wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
-    println!("a cut leader was replaced after {:?}", began.elapsed());
+    println!("a cut leader was replaced after {:?}", started_at.elapsed());
     let successor = nodes.await_leader();
     nodes.create(successor, 1);
     nodes.fabric.heal(node(leader));
-    let began = Instant::now();
+    let started_at = Instant::now();
     nodes.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
-    println!("the healed board followed after {:?}", began.elapsed());
+    println!("the healed board followed after {:?}", started_at.elapsed());
     assert!(missing(&nodes.await_agreement(0..3), [1]).is_empty());
     // Write through the node that rejoined.
     nodes.create(leader, 2);
@@ -50,14 +50,14 @@ fn a_disconnected_leader_steps_down_and_is_replaced() {
 
 #[test]
 fn ten_leaders_in_a_row_are_replaced() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let mut slowest = Duration::ZERO;
     for round in 0..10 {
         let leader = nodes.await_leader();
         nodes.kill(leader);
-        let began = Instant::now();
+        let started_at = Instant::now();
         let successor = nodes.await_leader();
-        slowest = slowest.max(began.elapsed());
+        slowest = slowest.max(started_at.elapsed());
         nodes.create(successor, round);
         nodes.start(leader);
         nodes.await_all([leader], "it follows", |_, it| it.leader.is_some());
@@ -68,7 +68,7 @@ fn ten_leaders_in_a_row_are_replaced() {
 
 #[test]
 fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     let term = nodes.leadership(leader).term;
     let follower = (leader + 1) % 3;
@@ -79,48 +79,48 @@ fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     nodes.await_all([follower], "it follows", |_, it| it.leader == Some(node(leader)));
     nodes.await_agreement(0..3);
     std::thread::sleep(Duration::from_secs(1));
-    let seen = nodes.leadership(leader);
-    assert!(seen.is_leader_here && seen.term == term, "{seen:?}");
+    let leadership = nodes.leadership(leader);
+    assert!(leadership.is_leader_here && leadership.term == term, "{leadership:?}");
 }
 
 #[test]
 fn three_nodes_replicate_a_write_sent_to_any_of_them() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
-    for through in [leader, (leader + 1) % 3] {
-        let began = Instant::now();
+    for via in [leader, (leader + 1) % 3] {
+        let started_at = Instant::now();
         for service in 0..100 {
-            nodes.create(through, through * 100 + service);
+            nodes.create(via, via * 100 + service);
         }
-        let each = began.elapsed() / 100;
-        let how = if through == leader { "through the leader" } else { "through a follower" };
-        println!("a commit of three boards {how}: {each:?}");
+        let per_commit = started_at.elapsed() / 100;
+        let route = if via == leader { "through the leader" } else { "through a follower" };
+        println!("a commit of three boards {route}: {per_commit:?}");
     }
 }
 
 #[test]
 fn a_graceful_leader_shutdown_leaves_no_leadership_gap() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
     nodes.shut_down(leader);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let successor = nodes.await_leader();
-    let in_order = began.elapsed();
+    let graceful = started_at.elapsed();
     nodes.create(successor, 2);
     nodes.start(leader);
     assert!(missing(&nodes.await_agreement(0..3), [1, 2]).is_empty());
     nodes.kill(successor);
-    let began = Instant::now();
+    let started_at = Instant::now();
     nodes.await_leader();
-    let killed = began.elapsed();
-    println!("replaced after a shutdown: {in_order:?}, after a kill: {killed:?}");
-    assert!(in_order < killed, "the handover needs no election timeout");
+    let killed = started_at.elapsed();
+    println!("replaced after a shutdown: {graceful:?}, after a kill: {killed:?}");
+    assert!(graceful < killed, "the handover needs no election timeout");
 }
 
 #[test]
 fn nodes_keep_their_leader_when_latency_exceeds_the_heartbeat_interval() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     (0..3).for_each(|member| nodes.fabric.delay(node(member), Duration::from_millis(60)));
     wait_until("the leader is stable for 3 s", || {
         let leader = nodes.await_leader();
@@ -133,11 +133,11 @@ fn nodes_keep_their_leader_when_latency_exceeds_the_heartbeat_interval() {
 
 #[test]
 fn a_leader_that_reaches_one_of_four_followers_does_not_block_its_vote() {
-    let mut nodes = TestNodes::managing(5);
+    let mut nodes = TestNodes::with_managers(5);
     let leader = nodes.await_leader();
     let other = |number: usize| (leader + number) % 5;
     nodes.kill(other(1));
-    nodes.fabric.part(node(leader), node(other(2)));
-    nodes.fabric.part(node(leader), node(other(3)));
+    nodes.fabric.partition(node(leader), node(other(2)));
+    nodes.fabric.partition(node(leader), node(other(3)));
     wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
 }

@@ -26,7 +26,7 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
 
 #[test]
 fn an_idle_cluster_writes_nothing() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
     nodes.await_agreement(0..3);

@@ -4,20 +4,20 @@ use std::time::{Duration, Instant};
 
 use bramble_manager::consensus::ProposeError;
 
-use crate::test_node::{TIMEOUT, TestNodes, creation, missing, node, wait_until};
+use crate::test_node::{TIMEOUT, TestNodes, create_command, missing, node, wait_until};
 
 /// Asserts that a proposal fails promptly with a clear error.
-fn assert_no_quorum(nodes: &TestNodes, through: usize, service: usize) {
-    let began = Instant::now();
-    let error = nodes.propose(through, creation(service)).expect_err("there is no quorum");
-    println!("refused after {:?}: {error}", began.elapsed());
-    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
+fn assert_no_quorum(nodes: &TestNodes, via: usize, service: usize) {
+    let started_at = Instant::now();
+    let error = nodes.propose(via, create_command(service)).expect_err("there is no quorum");
+    println!("refused after {:?}: {error}", started_at.elapsed());
+    assert!(started_at.elapsed() < TIMEOUT, "{:?}", started_at.elapsed());
     assert_eq!(error.to_string(), "no quorum: 1 of 3 managers reachable");
 }
 
 #[test]
 fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
     for other in (0..3).filter(|it| *it != leader) {
@@ -33,9 +33,9 @@ fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads()
     assert!(missing(&nodes.state(leader), [1]).is_empty(), "reads still work");
     let other = (leader + 1) % 3;
     nodes.start(other);
-    let began = Instant::now();
+    let started_at = Instant::now();
     wait_until("there is a quorum", || nodes.leader().is_some());
-    println!("a quorum again after {:?}", began.elapsed());
+    println!("a quorum again after {:?}", started_at.elapsed());
     let leader = nodes.await_leader();
     nodes.create(leader, 3);
     assert_eq!(nodes.leadership(leader).state_age(), Duration::ZERO);
@@ -43,34 +43,35 @@ fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads()
 
 #[test]
 fn a_follower_without_a_quorum_rejects_writes_immediately() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
-    let alone = (leader + 1) % 3;
+    let survivor = (leader + 1) % 3;
     nodes.await_agreement(0..3);
-    for other in (0..3).filter(|it| *it != alone) {
+    for other in (0..3).filter(|it| *it != survivor) {
         nodes.kill(other);
     }
     wait_until("it detects the lost quorum", || {
-        nodes.leadership(alone).reachable.len() == 1 && nodes.leadership(alone).leader.is_none()
+        nodes.leadership(survivor).reachable.len() == 1
+            && nodes.leadership(survivor).leader.is_none()
     });
-    assert_no_quorum(&nodes, alone, 2);
-    assert!(missing(&nodes.state(alone), [1]).is_empty(), "reads still work");
-    assert!(nodes.leadership(alone).state_age() > Duration::ZERO);
+    assert_no_quorum(&nodes, survivor, 2);
+    assert!(missing(&nodes.state(survivor), [1]).is_empty(), "reads still work");
+    assert!(nodes.leadership(survivor).state_age() > Duration::ZERO);
 }
 
 #[test]
 fn an_in_flight_write_fails_when_the_quorum_is_lost() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     for other in (0..3).filter(|it| *it != leader) {
         nodes.fabric.cut(node(other));
     }
     // The leader has not noticed yet and accepts the proposal.
-    let began = Instant::now();
-    let error = nodes.propose(leader, creation(1)).expect_err("there is no quorum");
-    println!("refused after {:?}: {error}", began.elapsed());
-    assert!(began.elapsed() < TIMEOUT, "{:?}", began.elapsed());
+    let started_at = Instant::now();
+    let error = nodes.propose(leader, create_command(1)).expect_err("there is no quorum");
+    println!("refused after {:?}: {error}", started_at.elapsed());
+    assert!(started_at.elapsed() < TIMEOUT, "{:?}", started_at.elapsed());
     let expected = ProposeError::NoQuorum { reachable: 1, managers: 3, may_apply: true };
     assert_eq!(error, expected);
     for other in (0..3).filter(|it| *it != leader) {
@@ -83,7 +84,7 @@ fn an_in_flight_write_fails_when_the_quorum_is_lost() {
 
 #[test]
 fn a_node_that_restarts_without_a_quorum_keeps_its_state() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     for service in 0..10 {
         nodes.create(leader, service);
@@ -103,26 +104,26 @@ fn a_node_that_restarts_without_a_quorum_keeps_its_state() {
 
 #[test]
 fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
     nodes.await_agreement(0..3);
-    let (alone, returning) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (survivor, returning) = ((leader + 1) % 3, (leader + 2) % 3);
     for other in [leader, returning] {
         nodes.kill(other);
     }
-    wait_until("it detects the lost quorum", || nodes.leadership(alone).leader.is_none());
-    nodes.force_new_cluster(alone);
-    assert_eq!(nodes.await_leader(), alone);
-    nodes.create(alone, 2);
-    nodes.kill(alone);
-    nodes.start(alone);
-    assert_eq!(nodes.await_leader(), alone, "this survives a restart");
-    assert!(missing(&nodes.state(alone), [1, 2]).is_empty());
+    wait_until("it detects the lost quorum", || nodes.leadership(survivor).leader.is_none());
+    nodes.force_new_cluster(survivor);
+    assert_eq!(nodes.await_leader(), survivor);
+    nodes.create(survivor, 2);
+    nodes.kill(survivor);
+    nodes.start(survivor);
+    assert_eq!(nodes.await_leader(), survivor, "this survives a restart");
+    assert!(missing(&nodes.state(survivor), [1, 2]).is_empty());
     nodes.start(returning);
     wait_until("it detects its removal as a manager", || nodes.consensus(returning).is_dormant());
-    nodes.change_voters(alone, [alone, returning]).expect("the voters changed");
-    assert!(missing(&nodes.await_agreement([alone, returning]), [1, 2]).is_empty());
+    nodes.change_voters(survivor, [survivor, returning]).expect("the voters changed");
+    assert!(missing(&nodes.await_agreement([survivor, returning]), [1, 2]).is_empty());
 }
 
 #[test]

@@ -17,7 +17,7 @@ const STALL: Duration = Duration::from_secs(3);
 
 /// Three idle managers: the leader and its followers.
 fn cluster() -> (TestNodes, usize, [usize; 2]) {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     nodes.create(nodes.await_leader(), 0);
     nodes.await_agreement(0..3);
     let leader = nodes.await_leader();
@@ -37,8 +37,11 @@ fn throughout(duration: Duration, check: impl Fn()) {
 }
 
 fn assert_leads(nodes: &TestNodes, leader: usize, term: u64) {
-    let seen = nodes.leadership(leader);
-    assert!(seen.is_leader_here && seen.term == term, "term {term} has ended: {seen:?}");
+    let leadership = nodes.leadership(leader);
+    assert!(
+        leadership.is_leader_here && leadership.term == term,
+        "term {term} has ended: {leadership:?}"
+    );
 }
 
 #[test]
@@ -49,7 +52,7 @@ fn a_write_waits_for_stalled_followers_and_does_not_disturb_the_leader() {
         let nodes = &nodes;
         let [first, _second] = followers.map(|it| SlowDisk::stalled(&nodes.directory(it)));
         let writes = [(leader, 1), (followers[1], 2)]
-            .map(|(through, service)| scope.spawn(move || nodes.create(through, service)));
+            .map(|(via, service)| scope.spawn(move || nodes.create(via, service)));
         wait_until("a follower flushes", || first.is_flushing());
         throughout(STALL, || {
             assert_leads(nodes, leader, term);
@@ -102,7 +105,7 @@ fn a_cluster_starts_with_two_second_flushes() {
 
 #[test]
 fn five_managers_with_disks_of_different_speeds_elect_a_leader() {
-    let mut nodes = TestNodes::managing(5);
+    let mut nodes = TestNodes::with_managers(5);
     let leader = nodes.await_leader();
     nodes.kill(leader);
     let _disks = [(1, 0), (2, 0), (3, 1_000), (4, 2_000)].map(|(offset, delay)| {

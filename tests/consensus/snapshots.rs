@@ -13,9 +13,9 @@ fn rotation(number: u16) -> Command {
 }
 
 /// Concurrently writes enough entries to trigger a snapshot and a purge.
-pub(crate) fn write_until_snapshot(nodes: &TestNodes, through: usize) {
+pub(crate) fn write_until_snapshot(nodes: &TestNodes, via: usize) {
     for batch in 0..60_u16 {
-        let consensus = nodes.consensus(through);
+        let consensus = nodes.consensus(via);
         let proposals =
             (0..50).map(|number| consensus.propose(vec![rotation(batch * 50 + number)]));
         let all = futures_util::future::join_all(proposals);
@@ -24,7 +24,7 @@ pub(crate) fn write_until_snapshot(nodes: &TestNodes, through: usize) {
             outcomes.expect("it is committed").pop().expect("an outcome").expect("it is applied");
         }
     }
-    let path = nodes.directory(through).join("snapshot/snapshot");
+    let path = nodes.directory(via).join("snapshot/snapshot");
     wait_until("there is a snapshot", || path.exists());
 }
 

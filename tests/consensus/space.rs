@@ -10,7 +10,7 @@ use std::{
 use bramble_cluster::{Command as Change, NodeDescription};
 use bramble_manager::consensus::ProposeError;
 
-use crate::test_node::{TestNodes, creation, missing, node, service_id, wait_until};
+use crate::test_node::{TestNodes, create_command, missing, node, service_id, wait_until};
 
 /// A file system that is unmounted on drop.
 struct Disk(PathBuf);
@@ -25,8 +25,8 @@ impl Disk {
     fn ext4(directory: &Path, file: &Path) -> Self {
         let empty = fs::File::create(file).expect("a file");
         empty.set_len(300 * 1024 * 1024).expect("a large one");
-        let made = Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(file).status();
-        assert!(made.is_ok_and(|made| made.success()), "this test needs mkfs.ext4");
+        let created = Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(file).status();
+        assert!(created.is_ok_and(|created| created.success()), "this test needs mkfs.ext4");
         Self::mount(directory, &["-o", "loop,noatime", file.to_str().expect("a name")])
     }
 
@@ -75,7 +75,7 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
     // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
-    wait_until("it is noticed", || nodes.propose(0, creation(0)) == Err(full.clone()));
+    wait_until("it is noticed", || nodes.propose(0, create_command(0)) == Err(full.clone()));
     let text = full.to_string();
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
     assert!(nodes.leadership(0).is_leader_here, "it remains the leader");
@@ -87,7 +87,7 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     assert!(missing(&nodes.state(0), [1]).is_empty());
     fs::remove_file(&filler).expect("there is free space again");
     fs::remove_file(rest).expect("there is free space again");
-    wait_until("it is noticed", || nodes.propose(0, creation(2)).is_ok());
+    wait_until("it is noticed", || nodes.propose(0, create_command(2)).is_ok());
     nodes.kill(0);
 }
 
@@ -100,8 +100,8 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     nodes.change_voters(0, 0..3).expect("the voters changed");
     nodes.create(0, 1);
     fill(&directory);
-    nodes.await_all(0..3, "another leads", |_, seen| {
-        seen.leader.is_some_and(|leader| leader != node(0))
+    nodes.await_all(0..3, "another leads", |_, leadership| {
+        leadership.leader.is_some_and(|leader| leader != node(0))
     });
     let leader = nodes.await_leader();
     nodes.create(0, 2);
@@ -123,11 +123,11 @@ fn removals_and_failover_work_with_every_disk_full() {
         fill(&nodes.directory(number));
     }
     wait_until("it is noticed", || {
-        matches!(nodes.propose(1, creation(9)), Err(ProposeError::DiskFull { .. }))
+        matches!(nodes.propose(1, create_command(9)), Err(ProposeError::DiskFull { .. }))
     });
-    let remove = |nodes: &TestNodes, through: usize, service: usize| {
+    let remove = |nodes: &TestNodes, via: usize, service: usize| {
         let removal = Change::RemoveService { id: service_id(service) };
-        nodes.propose(through, removal).expect("it is committed").expect("it is applied");
+        nodes.propose(via, removal).expect("it is committed").expect("it is applied");
     };
     remove(&nodes, 1, 0);
     let lost = nodes.await_leader();
@@ -155,16 +155,16 @@ fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
         nodes.propose(0, Change::DescribeNode { id: node(0), description })
     };
     let full = ProposeError::DiskFull { node: node(0) };
-    let is_agreed = |time: &usize| describe(&nodes, *time).is_ok_and(|outcome| outcome.is_ok());
-    let agreed = (0..1_000).take_while(is_agreed).count();
-    assert!((40..80).contains(&agreed), "{agreed}");
+    let is_committed = |time: &usize| describe(&nodes, *time).is_ok_and(|outcome| outcome.is_ok());
+    let committed = (0..1_000).take_while(is_committed).count();
+    assert!((40..80).contains(&committed), "{committed}");
     assert_eq!(describe(&nodes, 0), Err(full.clone()));
     nodes.kill(0);
     nodes.start(0);
     wait_until("it leads again", || nodes.leadership(0).is_leader_here);
     assert_eq!(describe(&nodes, 0), Err(full));
     fs::remove_file(filler).expect("there is free space again");
-    for time in 0..agreed {
+    for time in 0..committed {
         describe(&nodes, time).expect("it is committed").expect("it is applied");
     }
     nodes.kill(0);
@@ -184,8 +184,8 @@ fn a_commit_writes_little_more_than_a_block() {
         nodes.create(0, service);
     }
     settle();
-    let each = (disk.written() - before) / COMMITS as u64;
-    println!("{each} bytes a commit reach the disk");
-    assert!(each < 8 * 1024, "{each} bytes");
+    let per_commit = (disk.written() - before) / COMMITS as u64;
+    println!("{per_commit} bytes a commit reach the disk");
+    assert!(per_commit < 8 * 1024, "{per_commit} bytes");
     nodes.kill(0);
 }

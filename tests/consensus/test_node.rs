@@ -64,11 +64,13 @@ impl TestNodes {
     }
 
     /// Starts a cluster of `count` managers, bootstrapped by the first.
-    pub fn managing(count: usize) -> Self {
+    pub fn with_managers(count: usize) -> Self {
         let nodes = Self::started(count);
         nodes.bootstrap(0);
         nodes.change_voters(0, 0..count).expect("the voters changed");
-        nodes.await_all(0..count, "all know the leader", |_, seen| seen.leader.is_some());
+        nodes.await_all(0..count, "all know the leader", |_, leadership| {
+            leadership.leader.is_some()
+        });
         nodes
     }
 
@@ -154,7 +156,7 @@ impl TestNodes {
 
     /// Creates a service through a node, and panics on failure.
     pub fn create(&self, number: usize, service: usize) {
-        let outcome = self.propose(number, creation(service)).expect("it is committed");
+        let outcome = self.propose(number, create_command(service)).expect("it is committed");
         outcome.expect("it is applied");
     }
 
@@ -170,8 +172,8 @@ impl TestNodes {
 
     /// Makes a node the only manager.
     pub fn force_new_cluster(&self, number: usize) {
-        let alone = self.run(number, self.consensus(number).force_new_cluster());
-        alone.expect("it forces a new cluster");
+        let survivor = self.run(number, self.consensus(number).force_new_cluster());
+        survivor.expect("it forces a new cluster");
     }
 
     /// A node's cluster state.
@@ -205,12 +207,12 @@ impl TestNodes {
     pub fn await_all(
         &self,
         nodes: impl IntoIterator<Item = usize>,
-        what: &str,
-        holds: impl Fn(&ClusterState, &Leadership) -> bool,
+        description: &str,
+        condition: impl Fn(&ClusterState, &Leadership) -> bool,
     ) {
         for number in nodes {
-            wait_until(&format!("node {number}: {what}"), || {
-                holds(&self.state(number), &self.leadership(number))
+            wait_until(&format!("node {number}: {description}"), || {
+                condition(&self.state(number), &self.leadership(number))
             });
         }
     }
@@ -218,31 +220,31 @@ impl TestNodes {
     /// Waits until these nodes have the same state, and returns it.
     pub fn await_agreement(&self, nodes: impl IntoIterator<Item = usize>) -> Arc<ClusterState> {
         let nodes: Vec<usize> = nodes.into_iter().collect();
-        let began = Instant::now();
+        let started_at = Instant::now();
         loop {
             let first = self.state(nodes[0]);
             if nodes.iter().all(|number| self.state(*number) == first) {
                 return first;
             }
-            assert!(began.elapsed() < TIMEOUT, "no agreement: {}", self.describe(&nodes));
+            assert!(started_at.elapsed() < TIMEOUT, "no agreement: {}", self.describe(&nodes));
             std::thread::sleep(Duration::from_millis(2));
         }
     }
 
     fn describe(&self, nodes: &[usize]) -> String {
         let describe = |number: &usize| {
-            let (state, seen) = (self.state(*number), self.leadership(*number));
-            format!("\nboard {number}: version {}, {seen:?}", state.version())
+            let (state, leadership) = (self.state(*number), self.leadership(*number));
+            format!("\nboard {number}: version {}, {leadership:?}", state.version())
         };
         nodes.iter().map(describe).collect()
     }
 }
 
 /// Waits for a condition, with a timeout.
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {what}");
+pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
+        assert!(started_at.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?}: {description}");
         std::thread::sleep(Duration::from_millis(2));
     }
 }
@@ -273,7 +275,7 @@ pub fn bootstrap_command(number: usize) -> Command {
 }
 
 /// A command that creates a service without tasks, as a write that tests can look up.
-pub fn creation(service: usize) -> Command {
+pub fn create_command(service: usize) -> Command {
     let mut task = TaskSpec::default();
     task.container.image.name = "whoami".to_owned();
     let spec = ServiceSpec {
@@ -289,7 +291,7 @@ pub fn creation(service: usize) -> Command {
     Command::CreateService { id: service_id(service), spec: Box::new(spec) }
 }
 
-/// The ID of the service that [`creation`] creates.
+/// The ID of the service that [`create_command`] creates.
 pub fn service_id(service: usize) -> ServiceId {
     ServiceId::from_random(1_000 + service as u128)
 }

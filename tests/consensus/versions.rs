@@ -17,7 +17,7 @@ use bramble_cluster::{
 };
 use bramble_manager::DiskKey;
 
-use crate::test_node::{TestNodes, creation, missing, node};
+use crate::test_node::{TestNodes, create_command, missing, node};
 
 /// The largest variant number that is encoded in one byte. No release has that many commands.
 const UNKNOWN_VARIANT: u8 = 0x7f;
@@ -86,7 +86,7 @@ fn make_unknown_in_log(path: &Path, key: &DiskKey, command: &Command) {
 
 #[test]
 fn a_command_is_rejected_until_every_ready_node_supports_it() {
-    let cluster = TestNodes::managing(3);
+    let cluster = TestNodes::with_managers(3);
     let (manager, worker) = (2, 3);
     for number in [manager, worker] {
         let admission = NodeAdmission {
@@ -99,7 +99,8 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
         set_state(&cluster, number, NodeState::Ready);
     }
     let assert_blocked_by = |number: usize| {
-        let rejection = cluster.propose(1, creation(1)).expect("a response").expect_err("rejected");
+        let rejection =
+            cluster.propose(1, create_command(1)).expect("a response").expect_err("rejected");
         let message = rejection.to_string();
         assert!(message.starts_with(&format!("update node board-{number} first")), "{message}");
     };
@@ -116,14 +117,14 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
 
 #[test]
 fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_update() {
-    let mut cluster = TestNodes::managing(3);
+    let mut cluster = TestNodes::with_managers(3);
     cluster.create(0, 1);
     cluster.await_agreement(0..3);
     cluster.shut_down(2);
     let original = contents(&cluster.directory(2));
     let is_segment = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "log");
     let segment = original.keys().rfind(is_segment).expect("a log segment");
-    make_unknown_in_log(segment, &DiskKey::derive(&2_usize.to_le_bytes()), &creation(1));
+    make_unknown_in_log(segment, &DiskKey::derive(&2_usize.to_le_bytes()), &create_command(1));
     let newer = contents(&cluster.directory(2));
 
     cluster.start(2);
@@ -142,8 +143,8 @@ fn a_node_leaves_a_log_with_an_unknown_command_unchanged_and_rejoins_after_an_up
 
 #[test]
 fn a_follower_applies_nothing_after_an_unknown_command_until_it_is_updated() {
-    let cluster = TestNodes::managing(3);
-    cluster.fabric.set_unknown_command(node(2), Some(creation(1)));
+    let cluster = TestNodes::with_managers(3);
+    cluster.fabric.set_unknown_command(node(2), Some(create_command(1)));
     cluster.create(0, 1);
     cluster.create(0, 2);
     std::thread::sleep(Duration::from_millis(500));
@@ -155,9 +156,9 @@ fn a_follower_applies_nothing_after_an_unknown_command_until_it_is_updated() {
 
 #[test]
 fn a_leader_rejects_a_forwarded_command_that_it_does_not_know() {
-    let cluster = TestNodes::managing(3);
-    cluster.fabric.set_unknown_command(node(0), Some(creation(1)));
-    let outcome = cluster.propose(1, creation(1)).expect("a response");
+    let cluster = TestNodes::with_managers(3);
+    cluster.fabric.set_unknown_command(node(0), Some(create_command(1)));
+    let outcome = cluster.propose(1, create_command(1)).expect("a response");
     assert!(matches!(&outcome, Err(Rejection::Outdated { board, .. }) if board == "board-0"));
     cluster.create(1, 2);
     assert_eq!(missing(&cluster.await_agreement(0..3), [1, 2]), [1].into());

@@ -7,11 +7,11 @@ use std::{
 
 use bramble_manager::consensus::{ELECTION, VotersError};
 
-use crate::test_node::{TestNodes, creation, missing, node, wait_until};
+use crate::test_node::{TestNodes, create_command, missing, node, wait_until};
 
 #[test]
 fn a_removed_voter_erases_its_log_and_can_rejoin() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     nodes.create(leader, 1);
     let demoted = (leader + 1) % 3;
@@ -20,11 +20,11 @@ fn a_removed_voter_erases_its_log_and_can_rejoin() {
     wait_until("it is dormant", || nodes.consensus(demoted).is_dormant());
     wait_until("it has erased its log", || nodes.state(demoted).cluster().is_none());
     assert!(!nodes.directory(demoted).join("snapshot").exists());
-    let kept: u64 = fs::read_dir(nodes.directory(demoted).join("log"))
+    let size: u64 = fs::read_dir(nodes.directory(demoted).join("log"))
         .expect("the log's directory")
         .map(|file| file.expect("a file").metadata().expect("its size").len())
         .sum();
-    assert!(kept <= 256 * 1024, "expected only a vote, found {kept} bytes");
+    assert!(size <= 256 * 1024, "expected only a vote, found {size} bytes");
     nodes.create(demoted, 2);
     nodes.change_voters(leader, 0..3).expect("the voters changed");
     let state = nodes.await_agreement(0..3);
@@ -61,7 +61,7 @@ fn new_voters_keep_their_log_if_the_bootstrap_node_becomes_unreachable_while_add
     assert!((1..3).all(|other| !nodes.consensus(other).is_dormant()));
     nodes.fabric.speed_up(node(0));
     nodes.fabric.heal(node(0));
-    wait_until("it accepts a write", || nodes.propose(0, creation(20)).is_ok());
+    wait_until("it accepts a write", || nodes.propose(0, create_command(20)).is_ok());
     assert!(missing(&nodes.await_agreement(0..3), 0..=20).is_empty());
 }
 
@@ -100,7 +100,7 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
     nodes.fabric.slow_down(node(0));
     let (consensus, runtime) = nodes.node_handle(leader);
     let all = (0..3).map(node).collect();
-    let taking_in = runtime.spawn(async move { consensus.change_voters(all).await });
+    let promotion = runtime.spawn(async move { consensus.change_voters(all).await });
     wait_until("it has a log prefix", || nodes.leadership(0).voters == [node(0)].into());
     nodes.fabric.cut(node(0));
     for is_restarted in [false, true] {
@@ -109,13 +109,13 @@ fn a_readmitted_bootstrap_node_does_not_become_leader_from_its_log_prefix() {
             nodes.start(0);
         }
         std::thread::sleep(ELECTION.1 * 4);
-        let seen = nodes.leadership(0);
-        assert_eq!(seen.voters, [node(0)].into(), "its log has not grown");
-        assert!(seen.leader != Some(node(0)) && seen.term <= term, "{seen:?}");
+        let leadership = nodes.leadership(0);
+        assert_eq!(leadership.voters, [node(0)].into(), "its log has not grown");
+        assert!(leadership.leader != Some(node(0)) && leadership.term <= term, "{leadership:?}");
     }
     nodes.fabric.heal(node(0));
     nodes.fabric.speed_up(node(0));
-    let _ = runtime.block_on(taking_in).expect("it ended");
+    let _ = runtime.block_on(promotion).expect("it ended");
     wait_until("it is a manager again", || nodes.change_voters(leader, 0..3).is_ok());
     assert!(missing(&nodes.await_agreement(0..3), 0..ITEMS).is_empty());
     assert_eq!(nodes.leadership(leader).term, term, "the leader is unchanged");
@@ -146,13 +146,13 @@ fn a_new_sole_voter_is_the_leader_before_and_after_a_restart() {
 
 #[test]
 fn a_leader_transfers_leadership_before_its_removal() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     let others: Vec<usize> = (0..3).filter(|it| *it != leader).collect();
     nodes.change_voters(leader, others.clone()).expect("the voters changed");
-    let began = Instant::now();
+    let started_at = Instant::now();
     wait_until("another leads", || nodes.leader().is_some_and(|it| it != leader));
-    println!("a dismissed leader was replaced after {:?}", began.elapsed());
+    println!("a dismissed leader was replaced after {:?}", started_at.elapsed());
     wait_until("it is dormant", || nodes.consensus(leader).is_dormant());
     nodes.create(leader, 1);
     assert!(missing(&nodes.await_agreement(others), [1]).is_empty());
@@ -160,32 +160,32 @@ fn a_leader_transfers_leadership_before_its_removal() {
 
 #[test]
 fn a_voter_removed_while_offline_detects_its_removal_on_return() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
-    let away = (leader + 1) % 3;
-    nodes.kill(away);
-    let others: Vec<usize> = (0..3).filter(|it| *it != away).collect();
+    let offline = (leader + 1) % 3;
+    nodes.kill(offline);
+    let others: Vec<usize> = (0..3).filter(|it| *it != offline).collect();
     nodes.change_voters(leader, others).expect("the voters changed");
     let term = nodes.leadership(leader).term;
-    nodes.start(away);
-    assert!(!nodes.consensus(away).is_dormant(), "it does not know yet");
-    wait_until("it is dormant", || nodes.consensus(away).is_dormant());
-    let seen = nodes.leadership(leader);
-    assert!(seen.is_leader_here && seen.term == term, "{seen:?}");
+    nodes.start(offline);
+    assert!(!nodes.consensus(offline).is_dormant(), "it does not know yet");
+    wait_until("it is dormant", || nodes.consensus(offline).is_dormant());
+    let leadership = nodes.leadership(leader);
+    assert!(leadership.is_leader_here && leadership.term == term, "{leadership:?}");
 }
 
 /// It starts no elections, which is how other voters learn of their removal.
 #[test]
 fn a_voter_removed_while_catching_up_detects_its_removal() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
-    let away = (leader + 1) % 3;
-    nodes.kill(away);
-    fs::write(nodes.directory(away).join("filling"), "").expect("marked");
-    let others: Vec<usize> = (0..3).filter(|it| *it != away).collect();
+    let offline = (leader + 1) % 3;
+    nodes.kill(offline);
+    fs::write(nodes.directory(offline).join("filling"), "").expect("marked");
+    let others: Vec<usize> = (0..3).filter(|it| *it != offline).collect();
     nodes.change_voters(leader, others).expect("the voters changed");
-    nodes.start(away);
-    wait_until("it is dormant", || nodes.consensus(away).is_dormant());
+    nodes.start(offline);
+    wait_until("it is dormant", || nodes.consensus(offline).is_dormant());
 }
 
 #[test]
@@ -196,10 +196,10 @@ fn a_dead_manager_is_replaced_by_another_node() {
     let leader = nodes.await_leader();
     let dead = (leader + 1) % 3;
     nodes.kill(dead);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let voters: Vec<usize> = (0..4).filter(|it| *it != dead).collect();
     nodes.change_voters(leader, voters.clone()).expect("the voters changed");
-    println!("a dead manager was replaced after {:?}", began.elapsed());
+    println!("a dead manager was replaced after {:?}", started_at.elapsed());
     nodes.create(leader, 1);
     assert!(missing(&nodes.await_agreement(voters), [1]).is_empty());
 }
@@ -209,10 +209,10 @@ fn an_unreachable_node_does_not_become_a_voter() {
     let nodes = TestNodes::started(2);
     nodes.bootstrap(0);
     nodes.fabric.cut(node(1));
-    let began = Instant::now();
+    let started_at = Instant::now();
     let refused = nodes.change_voters(0, 0..2).expect_err("it does not respond");
     assert!(matches!(refused, VotersError::Lagging { .. }), "{refused}");
-    assert!(began.elapsed() < Duration::from_secs(30));
+    assert!(started_at.elapsed() < Duration::from_secs(30));
     nodes.create(0, 1);
     assert_eq!(nodes.leadership(0).voters.len(), 1);
     nodes.fabric.heal(node(1));
@@ -236,15 +236,15 @@ fn a_node_erases_its_log_after_an_aborted_promotion() {
 
 #[test]
 fn a_manager_that_lost_its_log_is_readmitted() {
-    let mut nodes = TestNodes::managing(3);
+    let mut nodes = TestNodes::with_managers(3);
     let leader = nodes.await_leader();
     for service in 0..10 {
         nodes.create(leader, service);
     }
-    let poor = (leader + 1) % 3;
-    nodes.kill(poor);
-    fs::remove_dir_all(nodes.directory(poor)).expect("removed");
-    nodes.start(poor);
+    let wiped = (leader + 1) % 3;
+    nodes.kill(wiped);
+    fs::remove_dir_all(nodes.directory(wiped)).expect("removed");
+    nodes.start(wiped);
     wait_until("its vote does not count any more", || nodes.leadership(leader).voters.len() == 2);
     wait_until("it is a manager again", || match nodes.change_voters(leader, 0..3) {
         Err(VotersError::Busy) => false,
@@ -255,11 +255,11 @@ fn a_manager_that_lost_its_log_is_readmitted() {
 
 #[test]
 fn only_the_leader_changes_the_voters() {
-    let nodes = TestNodes::managing(3);
+    let nodes = TestNodes::with_managers(3);
     let follower = (nodes.await_leader() + 1) % 3;
     let refused = nodes.change_voters(follower, 0..2).expect_err("it does not lead");
     assert!(matches!(refused, VotersError::NotLeader), "{refused}");
     let leader = nodes.await_leader();
     let refused = nodes.change_voters(leader, []).expect_err("the voter set is empty");
-    assert!(matches!(refused, VotersError::Nobody), "{refused}");
+    assert!(matches!(refused, VotersError::Empty), "{refused}");
 }

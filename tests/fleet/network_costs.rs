@@ -144,7 +144,7 @@ fn a_container_gets_its_network_within_milliseconds() {
                 let (id, began) = (ContainerId::from_random(number.into()), Instant::now());
                 links.link(id, container).await.expect("it is linked");
                 times.push(began.elapsed());
-                links.cut(id).await.expect("it is truncated");
+                links.unlink(id).await.expect("it is truncated");
             }
             figures::median(times)
         })

@@ -374,7 +374,7 @@ impl Tools {
 
     /// Releases the network of an exited container.
     async fn unlink(&self, id: ContainerId) {
-        if let Err(error) = self.links.cut(id).await {
+        if let Err(error) = self.links.unlink(id).await {
             tracing::warn!(%id, error = chain(&error), "failed to remove the task's network interface");
         }
     }

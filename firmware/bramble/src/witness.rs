@@ -136,7 +136,7 @@ impl Witness {
             directory: self.data_dir.join("peering"),
             listen: self.listen,
             cluster_key: None,
-            applies: false,
+            requests_approval: false,
             discovery: Discovery::Off,
             description,
             built_at: Timestamp::from_millis(crate::built_at().as_secs() * 1000),

@@ -75,7 +75,7 @@ impl ServerCertificate {
         control: &Control,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Result<Infallible, AuthorityError> {
-        let key = ServerKey::draw()?;
+        let key = ServerKey::generate()?;
         let mut last: Option<(CertificateRequest, Option<Digest>)> = None;
         loop {
             let description = control.node.facts().description;

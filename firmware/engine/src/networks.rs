@@ -181,7 +181,7 @@ impl Networks {
     ) -> std::io::Result<Self> {
         let store = Store::new(data_dir, run_dir);
         let networks = Mutex::new(store.read()?);
-        let links = links.beside(run_dir.join(LINKS));
+        let links = links.with_directory(run_dir.join(LINKS));
         let turn = tokio::sync::Mutex::default();
         let attached_containers = AttachedContainers::new();
         let networks = Self(Arc::new(Inner {
@@ -202,7 +202,7 @@ impl Networks {
         let mut known = BTreeMap::new();
         for (run, container) in store.containers().into_iter().filter(|(run, _)| is_live(*run)) {
             known.extend(container.attached_container.clone().map(|attached| (run, attached)));
-            links.keep(run, container);
+            links.register(run, container);
         }
         attached_containers.take_over(known);
         for run in links.left_over().into_iter().filter(|run| !is_live(*run)) {
@@ -371,7 +371,7 @@ impl Networks {
 
     /// Releases a container's endpoints, if any.
     pub(crate) async fn leave(&self, run: ContainerId) {
-        let cut = self.0.links.cut(run).await;
+        let cut = self.0.links.unlink(run).await;
         self.0.attached_containers.remove(run);
         match cut {
             Ok(()) => self.0.store.forget(run),

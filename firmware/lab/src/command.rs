@@ -178,7 +178,7 @@ async fn connection_hints(directory: &LabDirectory) -> Result<Vec<String>> {
     lines.push(format!(
         "  https://{first}:7443 (dashboard) and published ports are reachable from this host"
     ));
-    for chain in Gateway::closed_chains().await? {
+    for chain in Gateway::dropping_chains().await? {
         lines.extend([
             format!(
                 "This host's firewall (`{chain}`) drops outbound traffic from the nodes. To \

@@ -112,7 +112,7 @@ impl LabDirectory {
             fs::write(directory.join("bramble.toml"), config)?;
             segment.attach(number).await?;
             if !is_isolated {
-                segment.route_out(number).await?;
+                segment.add_default_route(number).await?;
             }
         }
         Ok(())
@@ -123,7 +123,7 @@ impl LabDirectory {
     async fn connect(&self, nodes: u8) -> Result<()> {
         for gateway in Gateway::free().await? {
             let segment = Segment::new(&self.path.join("net"), gateway.network());
-            if segment.connect_machine(&gateway.interface()).await? {
+            if segment.connect_host(&gateway.interface()).await? {
                 self.write_record(&Record { nodes, gateway: Some(gateway.number()) })?;
                 return Ok(gateway.open().await?);
             }

@@ -13,7 +13,7 @@ use tokio::{
 use crate::consensus::Consensus;
 
 /// Maximum concurrent admissions.
-const ADMISSIONS: usize = 16;
+const MAX_CONCURRENT_ADMISSIONS: usize = 16;
 /// How long a follower waits to see an admission in its own state.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -25,18 +25,18 @@ pub(crate) async fn run(
 ) {
     let mut admissions = JoinSet::new();
     // Nodes with the same host name take turns, so that each sees the earlier ones.
-    let mut turns = BTreeMap::<String, Arc<Mutex<()>>>::new();
+    let mut name_locks = BTreeMap::<String, Arc<Mutex<()>>>::new();
     loop {
         tokio::select! {
-            request = requests.recv(), if admissions.len() < ADMISSIONS => {
+            request = requests.recv(), if admissions.len() < MAX_CONCURRENT_ADMISSIONS => {
                 let Some(request) = request else { return };
-                turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+                name_locks.retain(|_, name_lock| Arc::strong_count(name_lock) > 1);
                 let name = request.node.description.hostname.to_ascii_lowercase();
-                let turn = Arc::clone(turns.entry(name).or_default());
-                let admitting = admit(consensus.clone(), peering.clone(), request);
+                let name_lock = Arc::clone(name_locks.entry(name).or_default());
+                let task = admit(consensus.clone(), peering.clone(), request);
                 admissions.spawn(async move {
-                    let _turn = turn.lock().await;
-                    admitting.await;
+                    let _guard = name_lock.lock().await;
+                    task.await;
                 });
             }
             Some(_) = admissions.join_next() => {}
@@ -74,18 +74,18 @@ async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(),
             check_witness(&consensus.state().borrow(), request).map_err(JoinRefusal::Failed)?;
         }
         let command = admission(&consensus.state().borrow(), request);
-        return change(consensus, command).await;
+        return propose(consensus, command).await;
     }
     // A holder of the CA key can sign a certificate for any node ID, so a renewal must also match
     // an existing member's key.
     let id = request.node.id;
-    let known = || consensus.state().borrow().node(id).map(|node| node.key);
-    if known().is_none() {
+    let member_key = || consensus.state().borrow().node(id).map(|node| node.key);
+    if member_key().is_none() {
         // This manager may be behind.
         let description = request.node.description.clone();
-        change(consensus, Command::DescribeNode { id, description }).await?;
+        propose(consensus, Command::DescribeNode { id, description }).await?;
     }
-    match known() {
+    match member_key() {
         Some(key) if key == request.node.key => Ok(()),
         Some(_) => Err(JoinRefusal::SameIdentity),
         None => Err(JoinRefusal::Busy),
@@ -135,7 +135,7 @@ pub(crate) fn check_witness_host(
     Ok(())
 }
 
-async fn change(consensus: &Consensus, command: Command) -> Result<(), JoinRefusal> {
+async fn propose(consensus: &Consensus, command: Command) -> Result<(), JoinRefusal> {
     let outcomes = consensus
         .propose(vec![command])
         .await

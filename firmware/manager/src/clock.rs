@@ -9,26 +9,26 @@ use bramble_cluster::{Command, Timestamp};
 use bramble_planner::clock::resume;
 
 /// Reads a clock.
-type Source = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+type TimeSource = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 
 /// The leader's clock. Each term continues from the last known cluster time and follows the
 /// monotonic clock. Only the leader's loop steps it, and it never runs backwards.
 #[derive(Clone)]
 pub(crate) struct ClusterClock {
-    wall: Source,
-    reported: Source,
-    started: Arc<Mutex<Option<Start>>>,
+    wall: TimeSource,
+    reported: TimeSource,
+    started: Arc<Mutex<Option<TermStart>>>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Start {
+struct TermStart {
     term: u64,
     at: Instant,
     time: Timestamp,
 }
 
 impl ClusterClock {
-    pub(crate) fn new(wall: Source, reported: Source) -> Self {
+    pub(crate) fn new(wall: TimeSource, reported: TimeSource) -> Self {
         Self { wall, reported, started: Arc::default() }
     }
 
@@ -66,15 +66,16 @@ impl ClusterClock {
                 let time = start.time + start.at.elapsed();
                 if time < last_entry {
                     // Entries of earlier leaders are still being applied. Advance from their time.
-                    *started = Some(Start { term, at: Instant::now(), time: last_entry });
+                    *started = Some(TermStart { term, at: Instant::now(), time: last_entry });
                 }
                 time.max(last_entry)
             }
-            before => {
-                let before = before.map(|start| start.time + start.at.elapsed());
-                let known = last_entry.max((self.reported)()).max(before.unwrap_or_default());
-                let time = resume(known, (self.wall)());
-                *started = Some(Start { term, at: Instant::now(), time });
+            previous => {
+                let previous = previous.map(|start| start.time + start.at.elapsed());
+                let latest_known =
+                    last_entry.max((self.reported)()).max(previous.unwrap_or_default());
+                let time = resume(latest_known, (self.wall)());
+                *started = Some(TermStart { term, at: Instant::now(), time });
                 time
             }
         }

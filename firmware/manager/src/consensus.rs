@@ -76,7 +76,7 @@ use self::{
     full_disk::LastHandOver,
     link::Links,
     local_view::{Event, LocalView},
-    locking::Seal,
+    locking::StorageKeys,
     log::Log,
     reachability::Reachability,
     runtime::spawn_on,
@@ -85,7 +85,7 @@ use self::{
     store::LogStore,
     transport::Transport,
     types::{Types, Voter},
-    voters::Filling,
+    voters::CatchUp,
 };
 use crate::{Dial, DiskKey, Leadership, clock::ClusterClock};
 
@@ -94,7 +94,7 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long to wait for in-flight requests to release the log after Raft stops. Longer than any
 /// request takes.
-const END_TIMEOUT: Duration = Duration::from_secs(30);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The shorter wait that applies at process exit.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -141,7 +141,7 @@ pub struct Consensus {
 struct Inner {
     node: NodeId,
     directory: PathBuf,
-    seal: RwLock<Seal>,
+    seal: RwLock<StorageKeys>,
     /// The autolock file, until the log is unlocked.
     locked: watch::Sender<Option<lock_file::LockFile>>,
     trusts: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
@@ -158,11 +158,11 @@ struct Inner {
     outdated: OnceLock<String>,
     /// A member of the forced new cluster for which this node discarded its log.
     successor: watch::Sender<Option<NodeId>>,
-    running: RwLock<Option<Arc<Running>>>,
+    running: RwLock<Option<Arc<RunningRaft>>>,
     /// Held while Raft starts or stops. `false` prevents it from starting again.
     lifecycle: tokio::sync::Mutex<bool>,
     /// Held while the voters change.
-    voting: tokio::sync::Mutex<()>,
+    voter_change_lock: tokio::sync::Mutex<()>,
     /// Held during a leadership transfer caused by a full disk.
     last_hand_over: tokio::sync::Mutex<LastHandOver>,
     /// The free bytes that each other manager last reported to this leader.
@@ -194,18 +194,18 @@ impl Inner {
 }
 
 /// A running Raft instance.
-struct Running {
+struct RunningRaft {
     raft: Raft,
     log: Arc<Log>,
     space: Arc<Space>,
     /// Set during the initial catch-up with a leader.
-    filling: Mutex<Option<Filling>>,
+    catch_up: Mutex<Option<CatchUp>>,
     _observer: AbortOnDropHandle<()>,
 }
 
-impl Running {
-    fn is_filling(&self) -> bool {
-        self.filling.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+impl RunningRaft {
+    fn is_catching_up(&self) -> bool {
+        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 }
 
@@ -218,7 +218,7 @@ impl Consensus {
             inner: Arc::new(Inner {
                 node: config.node,
                 directory: config.directory,
-                seal: RwLock::new(Seal::new(config.key)),
+                seal: RwLock::new(StorageKeys::new(config.key)),
                 locked: watch::Sender::new(None),
                 trusts: config.trusts,
                 managers: config.managers,
@@ -235,7 +235,7 @@ impl Consensus {
                 successor: watch::Sender::new(None),
                 running: RwLock::new(None),
                 lifecycle: tokio::sync::Mutex::new(true),
-                voting: tokio::sync::Mutex::new(()),
+                voter_change_lock: tokio::sync::Mutex::new(()),
                 last_hand_over: tokio::sync::Mutex::default(),
                 peer_free_bytes: Mutex::default(),
             }),
@@ -261,8 +261,8 @@ impl Consensus {
         bramble_threads::spawn_blocking(move || import::run(&directory, node, &disk_key))
             .await
             .map_err(|error| StartError::Restore { reason: error.to_string() })??;
-        if directory::holds_log(&dir, node, &key)? {
-            self.begin(false).await?;
+        if directory::has_log(&dir, node, &key)? {
+            self.start_raft(false).await?;
         }
         Ok(())
     }
@@ -340,7 +340,7 @@ impl Consensus {
         if self.inner.state.borrow().cluster().is_some() {
             return Err(BootstrapError::AlreadyMember);
         }
-        let running = self.begin(false).await?;
+        let running = self.start_raft(false).await?;
         if running.log.is_empty() {
             let members = BTreeMap::from([(Voter(self.inner.node), ())]);
             running
@@ -367,7 +367,7 @@ impl Consensus {
     pub async fn shutdown(&self) {
         self.hand_over_to_best_voter().await;
         *self.inner.lifecycle.lock().await = false;
-        if !self.end(SHUTDOWN_TIMEOUT).await {
+        if !self.stop_and_close(SHUTDOWN_TIMEOUT).await {
             tracing::debug!("the Raft log is still in use");
         }
         self.inner.links.close();
@@ -377,46 +377,48 @@ impl Consensus {
     /// cluster with the same ID.
     pub async fn leave(&self) -> Result<(), LogError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
-        self.end(END_TIMEOUT).await;
+        self.stop_and_close(CLOSE_TIMEOUT).await;
         directory::remove(&self.inner.directory)?;
-        self.forget_lock();
-        self.inner.view.forget();
+        self.clear_lock();
+        self.inner.view.reset();
         self.inner.state.send_replace(Arc::default());
         self.inner.leadership.send_replace(Leadership::default());
         Ok(())
     }
 
-    fn running(&self) -> Option<Arc<Running>> {
+    fn running(&self) -> Option<Arc<RunningRaft>> {
         self.inner.running.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn set_running(&self, running: Option<Arc<Running>>) -> Option<Arc<Running>> {
+    fn set_running(&self, running: Option<Arc<RunningRaft>>) -> Option<Arc<RunningRaft>> {
         let mut slot = self.inner.running.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *slot, running)
     }
 
     /// Opens the storage and starts openraft unless it is running. With `is_woken`, a leader
     /// triggered the start and the log is marked as catching up.
-    async fn begin(&self, is_woken: bool) -> Result<Arc<Running>, StartError> {
-        let may_begin = self.inner.lifecycle.lock().await;
+    async fn start_raft(&self, is_woken: bool) -> Result<Arc<RunningRaft>, StartError> {
+        let can_start = self.inner.lifecycle.lock().await;
         if let Some(running) = self.running() {
             return Ok(running);
         }
-        if !*may_begin {
-            return Err(StartError::Closing);
+        if !*can_start {
+            return Err(StartError::ShuttingDown);
         }
         let (directory, node, key) = self.inner.disk();
         let opened = bramble_threads::spawn_blocking(move || {
             if is_woken {
-                directory::begin_filling(&directory)?;
+                directory::begin_catch_up(&directory)?;
             }
             directory::open(&directory, node, &key)
         })
         .await;
-        let restore = |reason: String| StartError::Restore { reason };
-        let directory::Opened { log, snapshots, image, is_filling } =
-            opened.map_err(|error| restore(error.to_string()))??;
-        era::enter(&log, node, image.as_ref()).await.map_err(|error| restore(error.to_string()))?;
+        let restore_error = |reason: String| StartError::Restore { reason };
+        let directory::OpenedStorage { log, snapshots, image, is_catching_up } =
+            opened.map_err(|error| restore_error(error.to_string()))??;
+        era::enter(&log, node, image.as_ref())
+            .await
+            .map_err(|error| restore_error(error.to_string()))?;
         let space = Arc::new(Space::new(self.inner.directory.clone()));
         let machine = StateMachine::new(
             snapshots,
@@ -425,33 +427,34 @@ impl Consensus {
             self.inner.state.clone(),
             self.inner.last_instant.clone(),
         )
-        .map_err(|error| restore(error.to_string()))?;
+        .map_err(|error| restore_error(error.to_string()))?;
         let (links, view) = (self.inner.links.clone(), self.inner.view.clone());
         let transport = Transport::new(links, view, log.latency().clone());
         let store = LogStore::new(Arc::clone(&log));
-        let config = config::build(is_filling).map_err(|error| restore(error.to_string()))?;
+        let config =
+            config::build(is_catching_up).map_err(|error| restore_error(error.to_string()))?;
         let raft = Raft::new(Voter(node), config, transport, store, machine);
         let raft = spawn_on(&self.inner.runtime, raft)
             .await
-            .map_err(|error| restore(error.to_string()))?
-            .map_err(|error| restore(error.to_string()))?;
-        let is_alone = is_sole_voter(&raft, node).await;
-        if is_alone.map_err(|error| restore(error.to_string()))? && !is_filling {
+            .map_err(|error| restore_error(error.to_string()))?
+            .map_err(|error| restore_error(error.to_string()))?;
+        let is_only_voter = is_sole_voter(&raft, node).await;
+        if is_only_voter.map_err(|error| restore_error(error.to_string()))? && !is_catching_up {
             // A sole voter need not wait for the election timeout.
             let elected = raft.trigger().elect(false).await;
-            elected.map_err(|error| restore(error.to_string()))?;
+            elected.map_err(|error| restore_error(error.to_string()))?;
         }
         let observer = observe::run(Arc::downgrade(&self.inner), raft.clone(), Arc::clone(&log));
         let observer = spawn_on(&self.inner.runtime, observer);
-        let filling = Mutex::new(is_filling.then(Filling::default));
-        let running = Arc::new(Running { raft, log, space, filling, _observer: observer });
+        let catch_up = Mutex::new(is_catching_up.then(CatchUp::default));
+        let running = Arc::new(RunningRaft { raft, log, space, catch_up, _observer: observer });
         self.set_running(Some(Arc::clone(&running)));
         tracing::info!(node = %node, "Raft started");
         Ok(running)
     }
 
     /// Stops openraft and waits for the log to close. Returns `false` on timeout.
-    async fn end(&self, timeout: Duration) -> bool {
+    async fn stop_and_close(&self, timeout: Duration) -> bool {
         let Some(log) = self.stop().await else { return true };
         close(log, timeout).await
     }
@@ -482,10 +485,10 @@ async fn close(log: Arc<Log>, timeout: Duration) -> bool {
 /// Queries the Raft state directly. The metrics list no voters until openraft has first read its
 /// log, which can be late on a busy node.
 async fn is_sole_voter(raft: &Raft, node: NodeId) -> Result<bool, Fatal<Types>> {
-    let is_alone = move |state: &RaftState<Types>| {
+    let is_only_voter = move |state: &RaftState<Types>| {
         state.membership_state.effective().voter_ids().eq([Voter(node)])
     };
-    raft.with_raft_state(is_alone).await
+    raft.with_raft_state(is_only_voter).await
 }
 
 type Events = mpsc::Receiver<Event>;

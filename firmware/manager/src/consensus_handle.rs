@@ -39,24 +39,24 @@ pub(crate) struct ConsensusHandle {
 
 impl ConsensusHandle {
     pub(crate) fn of(consensus: &Consensus) -> Self {
-        let (proposing, changing) = (consensus.clone(), consensus.clone());
-        let (dating, asking) = (consensus.clone(), consensus.clone());
+        let (for_proposals, for_voters) = (consensus.clone(), consensus.clone());
+        let (for_clock, for_quorum) = (consensus.clone(), consensus.clone());
         Self {
             me: consensus.node(),
             state: consensus.state(),
             leadership: consensus.leadership(),
             propose: Arc::new(move |commands| {
-                let consensus = proposing.clone();
+                let consensus = for_proposals.clone();
                 Box::pin(async move {
                     consensus.propose_here(commands).await.map_err(ProposeError::from)
                 })
             }),
             change_voters: Arc::new(move |voters| {
-                let consensus = changing.clone();
+                let consensus = for_voters.clone();
                 Box::pin(async move { consensus.change_voters(voters).await })
             }),
-            quorum_age: Arc::new(move || asking.quorum_age()),
-            now: Arc::new(move || dating.now()),
+            quorum_age: Arc::new(move || for_quorum.quorum_age()),
+            now: Arc::new(move || for_clock.now()),
         }
     }
 
@@ -74,8 +74,8 @@ impl ConsensusHandle {
 
     /// Time since the last quorum acknowledgement, if this node is the leader and it is recent.
     pub(crate) fn live_quorum_age(&self) -> Option<Duration> {
-        let is_here = self.leadership.borrow().is_leader_here;
-        is_here.then(|| (self.quorum_age)()).flatten().filter(|age| *age < MAX_QUORUM_AGE)
+        let is_leader = self.leadership.borrow().is_leader_here;
+        is_leader.then(|| (self.quorum_age)()).flatten().filter(|age| *age < MAX_QUORUM_AGE)
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 /// If a session was active within this time, another instance with the same identity is a cloned SD
 /// card rather than a restart.
-const ALIVE: Duration = Duration::from_millis(500);
+const LIVENESS_WINDOW: Duration = Duration::from_millis(500);
 
 /// The liveness of each node. Clones share state.
 #[derive(Debug, Clone)]
@@ -20,9 +20,9 @@ pub(crate) struct Contacts(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    book: Mutex<ContactTable>,
+    table: Mutex<ContactTable>,
     /// Counts connects, disconnects and leave notices, which affect plans. Excludes heartbeats.
-    edges: watch::Sender<u64>,
+    changes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -33,12 +33,12 @@ struct ContactTable {
     /// Where the clock's latest step in this term ended.
     stepped_to: Timestamp,
     former_leader: Option<NodeId>,
-    nodes: BTreeMap<NodeId, Known>,
+    nodes: BTreeMap<NodeId, NodeEntry>,
     sessions: u64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct NodeEntry {
     contact: Contact,
     sensor_readings: Option<SensorReadings>,
     session: u64,
@@ -53,7 +53,7 @@ struct Known {
     "a node with identity {node} is already connected: an SD card was cloned after its first boot; \
      erase the data partition of one of the two cards"
 )]
-pub(crate) struct CopiedIdentity {
+pub(crate) struct DuplicateIdentity {
     node: NodeId,
 }
 
@@ -67,43 +67,43 @@ pub(crate) struct OpenContact {
 
 impl Contacts {
     pub(crate) fn new() -> Self {
-        let (edges, _) = watch::channel(0);
-        Self(Arc::new(Shared { book: Mutex::default(), edges }))
+        let (changes, _) = watch::channel(0);
+        Self(Arc::new(Shared { table: Mutex::default(), changes }))
     }
 
     /// Starts `term` at `now`, unless a node's session has already started it.
-    pub(crate) fn begin(&self, term: u64, now: Timestamp, former_leader: Option<NodeId>) {
-        let mut book = self.book();
-        book.enter(term, now);
-        book.former_leader = former_leader;
-        drop(book);
+    pub(crate) fn begin_term(&self, term: u64, now: Timestamp, former_leader: Option<NodeId>) {
+        let mut table = self.table();
+        table.switch_term(term, now);
+        table.former_leader = former_leader;
+        drop(table);
         self.changed();
     }
 
     /// Moves all times forward, so that a step of the clock does not count as missed heartbeats.
     /// Call it before the step.
     pub(crate) fn shift(&self, now: Timestamp, length: Duration) {
-        let mut book = self.book();
-        book.stepped_to = now + length;
-        book.leading_since = book.leading_since + length;
-        for known in book.nodes.values_mut() {
-            known.contact.last_contact = known.contact.last_contact + length;
+        let mut table = self.table();
+        table.stepped_to = now + length;
+        table.leading_since = table.leading_since + length;
+        for entry in table.nodes.values_mut() {
+            entry.contact.last_contact = entry.contact.last_contact + length;
         }
     }
 
     /// Ends `term`.
-    pub(crate) fn end(&self, term: u64) {
-        let mut book = self.book();
-        if book.term == term {
-            book.enter(0, Timestamp::default());
+    pub(crate) fn end_term(&self, term: u64) {
+        let mut table = self.table();
+        if table.term == term {
+            table.switch_term(0, Timestamp::default());
         }
-        drop(book);
+        drop(table);
         self.changed();
     }
 
     /// Signals when a node connects, disconnects or starts to leave.
-    pub(crate) fn edges(&self) -> watch::Receiver<u64> {
-        self.0.edges.subscribe()
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
+        self.0.changes.subscribe()
     }
 
     /// Registers a session in `term`. The receiver resolves when a newer session or term replaces
@@ -113,40 +113,41 @@ impl Contacts {
         term: u64,
         (node, instance): (NodeId, u128),
         now: Timestamp,
-    ) -> Result<(OpenContact, oneshot::Receiver<()>), CopiedIdentity> {
-        let mut book = self.book();
-        if book.term < term {
-            book.enter(term, now);
+    ) -> Result<(OpenContact, oneshot::Receiver<()>), DuplicateIdentity> {
+        let mut table = self.table();
+        if table.term < term {
+            table.switch_term(term, now);
         }
         // The caller may have read the clock just before a step.
-        let now = book.stepped_to.max(now);
-        if let Some(known) = book.nodes.get(&node) {
-            let is_alive =
-                known.contact.is_connected && now.since(known.contact.last_contact) < ALIVE;
-            if is_alive && known.instance != instance {
-                return Err(CopiedIdentity { node });
+        let now = table.stepped_to.max(now);
+        if let Some(entry) = table.nodes.get(&node) {
+            let is_alive = entry.contact.is_connected
+                && now.since(entry.contact.last_contact) < LIVENESS_WINDOW;
+            if is_alive && entry.instance != instance {
+                return Err(DuplicateIdentity { node });
             }
         }
-        book.sessions += 1;
-        let session = book.sessions;
+        table.sessions += 1;
+        let session = table.sessions;
         let (replaced, is_replaced) = oneshot::channel();
         let contact = Contact { last_contact: now, is_connected: true, is_leaving: false };
-        let sensor_readings = book.nodes.remove(&node).and_then(|known| known.sensor_readings);
-        let known = Known { contact, sensor_readings, session, instance, replaced: Some(replaced) };
-        book.nodes.insert(node, known);
-        drop(book);
+        let sensor_readings = table.nodes.remove(&node).and_then(|entry| entry.sensor_readings);
+        let entry =
+            NodeEntry { contact, sensor_readings, session, instance, replaced: Some(replaced) };
+        table.nodes.insert(node, entry);
+        drop(table);
         self.changed();
         Ok((OpenContact { contacts: self.clone(), node, session }, is_replaced))
     }
 
     /// The liveness input for the planner.
     pub(crate) fn heard(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> SessionView {
-        let book = self.book();
-        let contacts = book.nodes.iter().map(|(node, known)| (*node, known.contact));
+        let table = self.table();
+        let contacts = table.nodes.iter().map(|(node, entry)| (*node, entry.contact));
         SessionView {
             leader,
-            leading_since: book.leading_since,
-            former_leader: book.former_leader,
+            leading_since: table.leading_since,
+            former_leader: table.former_leader,
             voters,
             contacts: contacts.collect(),
         }
@@ -154,29 +155,29 @@ impl Contacts {
 
     /// The current term, if this node is the leader.
     pub(crate) fn term(&self) -> Option<u64> {
-        Some(self.book().term).filter(|term| *term > 0)
+        Some(self.table().term).filter(|term| *term > 0)
     }
 
     /// The latest sensor readings of each node.
     pub(crate) fn sensor_readings(&self) -> BTreeMap<NodeId, SensorReadings> {
-        let book = self.book();
+        let table = self.table();
         let readings =
-            |(node, known): (&NodeId, &Known)| Some((*node, known.sensor_readings.clone()?));
-        book.nodes.iter().filter_map(readings).collect()
+            |(node, entry): (&NodeId, &NodeEntry)| Some((*node, entry.sensor_readings.clone()?));
+        table.nodes.iter().filter_map(readings).collect()
     }
 
     fn changed(&self) {
-        self.0.edges.send_modify(|edges| *edges += 1);
+        self.0.changes.send_modify(|changes| *changes += 1);
     }
 
-    fn book(&self) -> MutexGuard<'_, ContactTable> {
-        self.0.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn table(&self) -> MutexGuard<'_, ContactTable> {
+        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ContactTable {
     /// Resets the record if the term has changed.
-    fn enter(&mut self, term: u64, now: Timestamp) {
+    fn switch_term(&mut self, term: u64, now: Timestamp) {
         if self.term != term {
             let sessions = self.sessions;
             *self = Self { term, leading_since: now, sessions, ..Self::default() };
@@ -188,11 +189,11 @@ impl OpenContact {
     /// Records a heartbeat.
     pub(crate) fn heard(&self, now: Timestamp, readings: Option<SensorReadings>) {
         let mut has_returned = false;
-        self.change(|known| {
-            has_returned = now >= known.contact.last_contact + DOWN_AFTER;
-            known.contact.last_contact = known.contact.last_contact.max(now);
+        self.change(|entry| {
+            has_returned = now >= entry.contact.last_contact + DOWN_AFTER;
+            entry.contact.last_contact = entry.contact.last_contact.max(now);
             if readings.is_some() {
-                known.sensor_readings = readings;
+                entry.sensor_readings = readings;
             }
         });
         // The leader may still be able to cancel a failover.
@@ -202,27 +203,27 @@ impl OpenContact {
     }
 
     /// Records that the node is about to shut down.
-    pub(crate) fn leaving(&self) {
-        self.change(|known| known.contact.is_leaving = true);
+    pub(crate) fn mark_leaving(&self) {
+        self.change(|entry| entry.contact.is_leaving = true);
         self.contacts.changed();
     }
 
     /// Changes the node's entry, unless a newer session has it.
-    fn change(&self, change: impl FnOnce(&mut Known)) {
-        let mut book = self.contacts.book();
-        if let Some(known) = book.nodes.get_mut(&self.node)
-            && known.session == self.session
+    fn change(&self, change: impl FnOnce(&mut NodeEntry)) {
+        let mut table = self.contacts.table();
+        if let Some(entry) = table.nodes.get_mut(&self.node)
+            && entry.session == self.session
         {
-            change(known);
+            change(entry);
         }
     }
 }
 
 impl Drop for OpenContact {
     fn drop(&mut self) {
-        self.change(|known| {
-            known.contact.is_connected = false;
-            known.replaced = None;
+        self.change(|entry| {
+            entry.contact.is_connected = false;
+            entry.replaced = None;
         });
         self.contacts.changed();
     }

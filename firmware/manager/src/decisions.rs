@@ -19,17 +19,17 @@ impl Decisions {
     /// Records reasons. Skips one that repeats the latest for its subject. Of recurring decisions,
     /// such as for a task in a crash loop, only the last is kept.
     pub(crate) fn add(&self, at: Timestamp, reasons: Vec<Reason>) {
-        let mut known = self.lock();
+        let mut decisions = self.lock();
         for reason in reasons {
-            let last = known.iter().rev().find(|it| it.reason.subject == reason.subject);
+            let last = decisions.iter().rev().find(|it| it.reason.subject == reason.subject);
             if last.is_some_and(|last| last.reason == reason) {
                 continue;
             }
-            known.retain(|it| it.reason.text != reason.text);
-            if known.len() == MAX_DECISIONS {
-                known.pop_front();
+            decisions.retain(|it| it.reason.text != reason.text);
+            if decisions.len() == MAX_DECISIONS {
+                decisions.pop_front();
             }
-            known.push_back(Decision { at, reason });
+            decisions.push_back(Decision { at, reason });
         }
     }
 

@@ -16,10 +16,10 @@ pub(crate) async fn run(consensus: Consensus, peering: Peering) {
     let mut state = consensus.state();
     let mut leadership = consensus.leadership();
     loop {
-        let seen = Arc::clone(&state.borrow_and_update());
-        let led = leadership.borrow_and_update().clone();
-        if seen.cluster().is_some() {
-            update(&peering, &seen, &led);
+        let current_state = Arc::clone(&state.borrow_and_update());
+        let current_leadership = leadership.borrow_and_update().clone();
+        if current_state.cluster().is_some() {
+            update(&peering, &current_state, &current_leadership);
         }
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },

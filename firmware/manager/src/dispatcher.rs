@@ -4,9 +4,9 @@
 //! reports. Elsewhere it redirects to the leader. It makes no decisions: the planner marks nodes as
 //! down and places tasks.
 
+mod assignments;
 mod batch;
 mod map;
-mod orders;
 mod secrets_and_configs;
 mod session;
 
@@ -21,16 +21,16 @@ use tokio::{
 };
 
 pub(crate) use self::{
-    batch::{Batch, Taken},
+    batch::{Ack, Batch},
     map::ComputedMap,
 };
 use crate::{consensus_handle::ConsensusHandle, contacts::Contacts};
 
 /// Maximum concurrent sessions and redirects: one per node, plus one that it is replacing.
-const SESSIONS: usize = 2 * limits::NODES;
+const MAX_SESSIONS: usize = 2 * limits::NODES;
 
 /// Changes that wait to be proposed together.
-const BATCHES: usize = 1_024;
+const MAX_QUEUED_BATCHES: usize = 1_024;
 
 /// Returns the leader and managers known to a worker.
 pub(crate) type RedirectTargets = Arc<dyn Fn() -> (Option<Peer>, Vec<Peer>) + Send + Sync>;
@@ -55,7 +55,7 @@ pub(crate) struct Context {
     pub(crate) consensus: ConsensusHandle,
     pub(crate) contacts: Contacts,
     pub(crate) batches: mpsc::Sender<Batch>,
-    pub(crate) directions: RedirectTargets,
+    pub(crate) redirect_targets: RedirectTargets,
     pub(crate) maps: watch::Receiver<ComputedMap>,
 }
 
@@ -63,11 +63,12 @@ impl Dispatcher {
     pub(crate) fn new(
         consensus: ConsensusHandle,
         contacts: Contacts,
-        directions: RedirectTargets,
+        redirect_targets: RedirectTargets,
     ) -> Self {
-        let (sender, batches) = mpsc::channel(BATCHES);
-        let (maps, drawn) = watch::channel(ComputedMap::default());
-        let context = Context { consensus, contacts, batches: sender, directions, maps: drawn };
+        let (sender, batches) = mpsc::channel(MAX_QUEUED_BATCHES);
+        let (maps, computed) = watch::channel(ComputedMap::default());
+        let context =
+            Context { consensus, contacts, batches: sender, redirect_targets, maps: computed };
         Self { context, batches, maps }
     }
 
@@ -79,22 +80,22 @@ impl Dispatcher {
     ) -> Infallible {
         let Self { context, batches, maps } = self;
         let mut sessions: JoinSet<()> = JoinSet::new();
-        let proposing = batch::run(context.consensus.clone(), batches);
-        sessions.spawn(async { match proposing.await {} });
-        let drawing = map::draw(context.consensus.clone(), maps);
-        sessions.spawn(async { match drawing.await {} });
+        let batch_task = batch::run(context.consensus.clone(), batches);
+        sessions.spawn(async { match batch_task.await {} });
+        let map_task = map::publish(context.consensus.clone(), maps);
+        sessions.spawn(async { match map_task.await {} });
         loop {
-            let has_room = sessions.len() <= SESSIONS + 1;
+            let has_capacity = sessions.len() <= MAX_SESSIONS + 1;
             tokio::select! {
-                Some(stream) = remote.recv(), if has_room => {
+                Some(stream) = remote.recv(), if has_capacity => {
                     let caller = Caller { node: stream.peer(), stream };
                     sessions.spawn(session::serve(context.clone(), caller));
                 }
-                Some(caller) = local.recv(), if has_room => {
+                Some(caller) = local.recv(), if has_capacity => {
                     sessions.spawn(session::serve(context.clone(), caller));
                 }
-                Some(ended) = sessions.join_next() => {
-                    if let Err(error) = ended {
+                Some(result) = sessions.join_next() => {
+                    if let Err(error) = result {
                         tracing::error!(%error, "a session panicked");
                     }
                 }
@@ -105,12 +106,12 @@ impl Dispatcher {
 
 impl Context {
     /// The leader and managers for a redirect, from the state if any, or else from the directory.
-    pub(crate) fn directions(&self) -> (Option<Peer>, Vec<Peer>) {
+    pub(crate) fn redirect_targets(&self) -> (Option<Peer>, Vec<Peer>) {
         let state = self.consensus.state();
         let leadership = self.consensus.leadership();
         let managers = managers(&state, &leadership.voters);
         if managers.is_empty() {
-            return (self.directions)();
+            return (self.redirect_targets)();
         }
         (leadership.leader.and_then(|leader| peer(&state, leader)), managers)
     }

@@ -38,10 +38,10 @@ use crate::{
 const MAX_CONNECTIONS: usize = 1_024;
 
 /// Maximum queued sessions of the local agent, which opens one at a time.
-const OWN_SESSIONS: usize = 4;
+const MAX_LOCAL_SESSIONS: usize = 4;
 
 /// Buffer size of the local agent's session.
-const OWN_SESSION_BYTES: usize = 256 * 1024;
+const LOCAL_SESSION_BYTES: usize = 256 * 1024;
 
 /// Why bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
@@ -90,12 +90,15 @@ impl Manager {
             .with_clocks(consensus.clock().clone(), peering.clock().clone());
         let decisions = leader.decisions();
         tasks.spawn(async { match leader.run().await {} });
-        let (sessions, own) = mpsc::channel(OWN_SESSIONS);
+        let (sessions, local_sessions) = mpsc::channel(MAX_LOCAL_SESSIONS);
         if let Some(incoming) = peering.incoming(Protocol::Session) {
-            let directions = directions(peering.clone());
-            let dispatcher =
-                Dispatcher::new(ConsensusHandle::of(&consensus), contacts.clone(), directions);
-            tasks.spawn(async { match dispatcher.run(incoming, own).await {} });
+            let redirect_targets = redirect_targets(peering.clone());
+            let dispatcher = Dispatcher::new(
+                ConsensusHandle::of(&consensus),
+                contacts.clone(),
+                redirect_targets,
+            );
+            tasks.spawn(async { match dispatcher.run(incoming, local_sessions).await {} });
         }
         let tasks = Arc::new(Mutex::new(tasks));
         Ok(Self { consensus, peering, contacts, decisions, sessions, tasks })
@@ -169,7 +172,7 @@ impl Manager {
 
     /// Opens an in-process session for the local agent. It redirects unless this node is leader.
     pub fn session(&self) -> io::Result<DuplexStream> {
-        let (near, far) = tokio::io::duplex(OWN_SESSION_BYTES);
+        let (near, far) = tokio::io::duplex(LOCAL_SESSION_BYTES);
         let caller = Caller { node: self.consensus.node(), stream: far };
         match self.sessions.try_send(caller) {
             Ok(()) => Ok(near),
@@ -219,7 +222,7 @@ impl Manager {
                 Ok(reason) => reason.clone().unwrap_or_default(),
                 Err(error) => error.to_string(),
             },
-            ended = self.ended() => match ended {
+            result = self.next_task_exit() => match result {
                 Err(error) => error.to_string(),
                 Ok(()) => "a manager component exited unexpectedly".to_owned(),
             },
@@ -232,11 +235,11 @@ impl Manager {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
     }
 
-    async fn ended(&self) -> Result<(), JoinError> {
+    async fn next_task_exit(&self) -> Result<(), JoinError> {
         std::future::poll_fn(|context| {
             let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
             match tasks.poll_join_next(context) {
-                std::task::Poll::Ready(Some(ended)) => std::task::Poll::Ready(ended),
+                std::task::Poll::Ready(Some(result)) => std::task::Poll::Ready(result),
                 _ => std::task::Poll::Pending,
             }
         })
@@ -246,7 +249,7 @@ impl Manager {
 
 pub(crate) fn consensus_config(directory: PathBuf, peering: &Peering) -> ConsensusConfig {
     let clock = peering.clock().clone();
-    let (managing, dating, trusting) = (peering.clone(), peering.clone(), peering.clone());
+    let (for_managers, for_clock, for_trust) = (peering.clone(), peering.clone(), peering.clone());
     ConsensusConfig {
         node: peering.node_id(),
         directory,
@@ -256,17 +259,17 @@ pub(crate) fn consensus_config(directory: PathBuf, peering: &Peering) -> Consens
         // member. A node without a leader may have a stale member list, so it trusts any peer with
         // a certificate.
         trusts: Arc::new(move |peer| {
-            trusting.knows(peer) || trusting.directory().leader().is_none()
+            for_trust.knows(peer) || for_trust.directory().leader().is_none()
         }),
-        managers: Arc::new(move || managers(&managing)),
-        wall_clock: Arc::new(move || dating.clock().now()),
+        managers: Arc::new(move || managers(&for_managers)),
+        wall_clock: Arc::new(move || for_clock.clock().now()),
         reported_time: Arc::new(move || clock.cluster_time().unwrap_or_default()),
         runtime: peering.raft_runtime().clone(),
     }
 }
 
 /// Redirect targets from peering's directory.
-fn directions(peering: Peering) -> RedirectTargets {
+fn redirect_targets(peering: Peering) -> RedirectTargets {
     Arc::new(move || {
         let directory = peering.directory();
         let leader: Option<Peer> = directory.leader().map(|leader| directory.peer(leader));
@@ -289,20 +292,20 @@ fn managers(peering: &Peering) -> Vec<NodeId> {
 
 /// Serves incoming Raft connections.
 async fn serve_messages(consensus: Consensus, mut incoming: mpsc::Receiver<PeerStream>) {
-    let mut conversations = JoinSet::new();
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            stream = incoming.recv(), if conversations.len() < MAX_CONNECTIONS => {
+            stream = incoming.recv(), if connections.len() < MAX_CONNECTIONS => {
                 let Some(stream) = stream else { return };
                 let (consensus, peer) = (consensus.clone(), stream.peer());
-                conversations.spawn(async move {
+                connections.spawn(async move {
                     if let Err(error) = consensus.serve(peer, Box::new(stream)).await {
                         tracing::debug!(%peer, %error, "peer connection failed");
                     }
                 });
             }
-            Some(ended) = conversations.join_next() => {
-                if let Err(error) = ended {
+            Some(result) = connections.join_next() => {
+                if let Err(error) = result {
                     tracing::error!(%error, "peer connection handler panicked");
                 }
             }

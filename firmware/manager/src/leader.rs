@@ -28,14 +28,14 @@ use crate::{
 };
 
 /// Maximum consecutive rounds, far more than convergence needs. Beyond this, planning is throttled
-/// to one round per [`PAUSE`].
-const ROUNDS: u32 = 100;
+/// to one round per [`RETRY_DELAY`].
+const MAX_ROUNDS: u32 = 100;
 
 /// How long to wait after a round that achieved nothing: a rejected plan, a failed proposal.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Retry delay after a failed voter change.
-const VOTERS_PAUSE: Duration = Duration::from_secs(1);
+const VOTERS_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Proposal timeout. The next round plans again.
 const PROPOSAL_TIMEOUT: Duration = COMMIT_TIMEOUT;
@@ -51,23 +51,23 @@ pub(crate) struct Leader {
     consensus: ConsensusHandle,
     contacts: Contacts,
     decisions: Decisions,
-    edges: watch::Receiver<u64>,
+    changes: watch::Receiver<u64>,
     voters_change: Option<VotersChange>,
-    voters_again_at: Instant,
+    voters_retry_at: Instant,
     /// The cluster clock, and the nodes' clocks that it follows.
     clocks: Option<(ClusterClock, Clock)>,
 }
 
 impl Leader {
     pub(crate) fn new(consensus: ConsensusHandle, contacts: Contacts) -> Self {
-        let edges = contacts.edges();
+        let changes = contacts.changes();
         Self {
             consensus,
             contacts,
             decisions: Decisions::default(),
-            edges,
+            changes,
             voters_change: None,
-            voters_again_at: Instant::now(),
+            voters_retry_at: Instant::now(),
             clocks: None,
         }
     }
@@ -85,18 +85,18 @@ impl Leader {
     /// Leads whenever this node is the leader.
     pub(crate) async fn run(mut self) -> Infallible {
         loop {
-            let (term, former_leader) = self.until_leading().await;
+            let (term, former_leader) = self.wait_for_leadership().await;
             tracing::info!(term, ?former_leader, "this node is now the leader");
-            self.contacts.begin(term, self.consensus.now(), former_leader);
+            self.contacts.begin_term(term, self.consensus.now(), former_leader);
             self.lead(term).await;
-            self.contacts.end(term);
+            self.contacts.end_term(term);
             self.voters_change = None;
             tracing::info!(term, "this node is no longer the leader");
         }
     }
 
     /// Waits until this node is the leader. Returns the term and the previous leader.
-    async fn until_leading(&mut self) -> (u64, Option<NodeId>) {
+    async fn wait_for_leadership(&mut self) -> (u64, Option<NodeId>) {
         loop {
             let leadership = self.consensus.leadership.borrow_and_update().clone();
             if leadership.is_leader_here {
@@ -116,28 +116,28 @@ impl Leader {
                 return;
             }
             let state = self.consensus.state.borrow_and_update().clone();
-            self.edges.borrow_and_update();
-            let heard = self.contacts.heard(self.consensus.me, leadership.voters.clone());
+            self.changes.borrow_and_update();
+            let sessions = self.contacts.heard(self.consensus.me, leadership.voters.clone());
             let now = self.consensus.now();
-            if self.step_clock(&leadership, &heard, now).await {
+            if self.step_clock(&leadership, &sessions, now).await {
                 continue;
             }
-            let Plan { commands, voters, reasons, wake_at } = planner.plan(&state, &heard, now);
+            let Plan { commands, voters, reasons, wake_at } = planner.plan(&state, &sessions, now);
             for reason in &reasons {
                 tracing::debug!(subject = ?reason.subject, "{}", reason.text);
             }
             self.change_voters(voters, &leadership.voters);
             let is_idle = commands.is_empty();
-            let has_achieved = !is_idle && self.propose(term, commands).await;
-            if is_idle || has_achieved {
+            let has_progressed = !is_idle && self.propose(term, commands).await;
+            if is_idle || has_progressed {
                 self.decisions.add(now, reasons);
             }
             rounds = if is_idle { 0 } else { rounds + 1 };
-            if has_achieved && rounds < ROUNDS {
+            if has_progressed && rounds < MAX_ROUNDS {
                 continue;
             }
-            let pause = (!is_idle).then_some(PAUSE);
-            if rounds == ROUNDS {
+            let pause = (!is_idle).then_some(RETRY_DELAY);
+            if rounds == MAX_ROUNDS {
                 tracing::warn!("planning is not converging; throttling it");
             }
             self.wait(wake_at, pause).await;
@@ -148,21 +148,21 @@ impl Leader {
     async fn step_clock(
         &mut self,
         leadership: &Leadership,
-        heard: &SessionView,
+        sessions: &SessionView,
         now: Timestamp,
     ) -> bool {
         let Some((cluster, nodes)) = self.clocks.clone() else { return false };
-        let mut known = nodes.members();
-        known.insert(self.consensus.me, nodes.own());
-        known.retain(|_, time| nodes.is_plausible(*time));
-        let connected = heard.contacts.iter().filter(|(_, contact)| contact.is_connected);
+        let mut times = nodes.members();
+        times.insert(self.consensus.me, nodes.own());
+        times.retain(|_, time| nodes.is_plausible(*time));
+        let connected = sessions.contacts.iter().filter(|(_, contact)| contact.is_connected);
         // Without a quorum, the leader's clock could be a majority of one.
         let managers =
             if leadership.reaches_majority() { &leadership.reachable } else { &leadership.voters };
         let present = BTreeSet::from_iter(connected.map(|(node, _)| node).chain(managers));
-        let clocks = present.into_iter().map(|node| *known.get(node).unwrap_or(&now)).collect();
+        let clocks = present.into_iter().map(|node| *times.get(node).unwrap_or(&now)).collect();
         let state = self.consensus.state();
-        let since = nodes.first_cluster_time().map(|at| running_since(&state, heard.leader, at));
+        let since = nodes.first_cluster_time().map(|at| running_since(&state, sessions.leader, at));
         let step = plan_step(&state, clocks, since, now);
         let Some(Step { length, record }) = step else { return false };
         let planned_at = std::time::Instant::now();
@@ -185,7 +185,7 @@ impl Leader {
     async fn propose(&mut self, term: u64, commands: Vec<Command>) -> bool {
         let proposal = timeout(PROPOSAL_TIMEOUT, (self.consensus.propose)(commands.clone()));
         let mut leadership = self.consensus.leadership.clone();
-        let is_deposed = |seen: &Leadership| !seen.is_leader_here || seen.term != term;
+        let is_deposed = |current: &Leadership| !current.is_leader_here || current.term != term;
         let proposed = tokio::select! {
             proposed = proposal => proposed,
             _ = leadership.wait_for(is_deposed) => return false,
@@ -209,16 +209,16 @@ impl Leader {
         outcomes.iter().any(|outcome| outcome.as_ref().is_ok_and(|it| *it != Applied::Unchanged))
     }
 
-    /// Starts changing the voters to `wanted`, unless they match or a change is in progress.
-    fn change_voters(&mut self, wanted: Option<BTreeSet<NodeId>>, voters: &BTreeSet<NodeId>) {
-        let Some(wanted) = wanted else { return };
-        let is_due = self.voters_change.is_none() && Instant::now() >= self.voters_again_at;
-        if wanted == *voters || !is_due {
+    /// Starts changing the voters to `desired`, unless they match or a change is in progress.
+    fn change_voters(&mut self, desired: Option<BTreeSet<NodeId>>, voters: &BTreeSet<NodeId>) {
+        let Some(desired) = desired else { return };
+        let is_due = self.voters_change.is_none() && Instant::now() >= self.voters_retry_at;
+        if desired == *voters || !is_due {
             return;
         }
-        tracing::info!(?voters, ?wanted, "changing the voters");
-        let change = (self.consensus.change_voters)(wanted.clone());
-        self.voters_change = Some(Box::pin(async move { (wanted, change.await) }));
+        tracing::info!(?voters, wanted = ?desired, "changing the voters");
+        let change = (self.consensus.change_voters)(desired.clone());
+        self.voters_change = Some(Box::pin(async move { (desired, change.await) }));
     }
 
     /// Waits for a change, the plan's deadline or the end of the pause.
@@ -234,8 +234,8 @@ impl Leader {
         let now = Instant::now();
         let planned =
             wake_at.map(|at| now + at.since(self.consensus.now()).max(Duration::from_millis(1)));
-        let voters_again = (self.voters_again_at > now).then_some(self.voters_again_at);
-        let wake_at = [planned, voters_again].into_iter().flatten().min();
+        let voters_retry = (self.voters_retry_at > now).then_some(self.voters_retry_at);
+        let wake_at = [planned, voters_retry].into_iter().flatten().min();
         let voters = async {
             match &mut self.voters_change {
                 Some(change) => change.await,
@@ -245,13 +245,13 @@ impl Leader {
         tokio::select! {
             () = changed(&mut self.consensus.state) => {}
             () = changed(&mut self.consensus.leadership) => {}
-            () = changed(&mut self.edges) => {}
+            () = changed(&mut self.changes) => {}
             () = sleep_until(wake_at.unwrap_or(now)), if wake_at.is_some() => {}
-            (wanted, result) = voters => {
+            (desired, result) = voters => {
                 self.voters_change = None;
                 if let Err(error) = result {
-                    tracing::warn!(?wanted, %error, "failed to change the voters");
-                    self.voters_again_at = Instant::now() + VOTERS_PAUSE;
+                    tracing::warn!(wanted = ?desired, %error, "failed to change the voters");
+                    self.voters_retry_at = Instant::now() + VOTERS_RETRY_DELAY;
                 }
             }
         }

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::{Leadership, consensus::Consensus};
 
 /// The time allowed for each preceding manager.
-const TURN: Duration = Duration::from_millis(400);
+const STAGGER: Duration = Duration::from_millis(400);
 /// Lets the request that changed the setting complete first.
 const START_DELAY: Duration = Duration::from_millis(100);
 /// Retry delay after a failure.
@@ -22,21 +22,23 @@ pub(crate) async fn run(consensus: Consensus) {
 
 async fn follow(consensus: Consensus) -> Infallible {
     let (mut states, mut leadership) = (consensus.state(), consensus.leadership());
-    let mut seen = Version::default();
+    let mut latest_version = Version::default();
     loop {
         let version = states.borrow_and_update().version();
         // A reopened log replays from its snapshot, so the state is briefly stale.
-        let is_known = version >= seen && !consensus.is_locked();
-        seen = seen.max(version);
-        if let Some(lock) = wanted(&consensus).filter(|_| is_known)
+        let is_current = version >= latest_version && !consensus.is_locked();
+        latest_version = latest_version.max(version);
+        if let Some(lock) = desired_key(&consensus).filter(|_| is_current)
             && !consensus.has_lock(lock.as_ref())
         {
             // A key rotation is not staggered: it writes one small file, and a client is waiting.
             if lock.is_none() || !consensus.has_any_lock() {
-                let turn = turn(&consensus.leadership().borrow(), consensus.node());
-                sleep(turn).await;
+                let delay = stagger_delay(&consensus.leadership().borrow(), consensus.node());
+                sleep(delay).await;
             }
-            if wanted(&consensus).as_ref() == Some(&lock) && !set(&consensus, lock.as_ref()).await {
+            if desired_key(&consensus).as_ref() == Some(&lock)
+                && !set(&consensus, lock.as_ref()).await
+            {
                 sleep(RETRY_DELAY).await;
             }
             continue;
@@ -52,7 +54,7 @@ async fn follow(consensus: Consensus) -> Infallible {
 }
 
 /// The desired unlock key. The outer `None` means that it is not known yet.
-fn wanted(consensus: &Consensus) -> Option<Option<UnlockKey>> {
+fn desired_key(consensus: &Consensus) -> Option<Option<UnlockKey>> {
     if consensus.is_dormant() {
         // There is no log to lock.
         return Some(None);
@@ -64,10 +66,10 @@ fn wanted(consensus: &Consensus) -> Option<Option<UnlockKey>> {
     Some(cluster.unlock_key.clone())
 }
 
-async fn set(consensus: &Consensus, wanted: Option<&UnlockKey>) -> bool {
-    match consensus.set_lock(wanted).await {
+async fn set(consensus: &Consensus, key: Option<&UnlockKey>) -> bool {
+    match consensus.set_lock(key).await {
         Ok(()) => {
-            tracing::info!(is_locked = wanted.is_some(), "updated this manager's autolock state");
+            tracing::info!(is_locked = key.is_some(), "updated this manager's autolock state");
             true
         }
         Err(error) => {
@@ -79,11 +81,11 @@ async fn set(consensus: &Consensus, wanted: Option<&UnlockKey>) -> bool {
 }
 
 /// How long a manager waits until those before it are done. The leader is the last one.
-fn turn(leadership: &Leadership, me: NodeId) -> Duration {
+fn stagger_delay(leadership: &Leadership, me: NodeId) -> Duration {
     let mut voters: Vec<NodeId> = leadership.voters.iter().copied().collect();
     voters.sort_by_key(|voter| Some(*voter) == leadership.leader);
-    let place = voters.iter().position(|voter| *voter == me).unwrap_or(0);
-    START_DELAY + TURN * u32::try_from(place).unwrap_or(0)
+    let index = voters.iter().position(|voter| *voter == me).unwrap_or(0);
+    START_DELAY + STAGGER * u32::try_from(index).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -95,7 +97,7 @@ mod tests {
         let node = NodeId::from_random;
         let voters = [1, 2, 3].map(node).into();
         let leadership = Leadership { voters, leader: Some(node(1)), ..Leadership::default() };
-        let turns = [1, 2, 3].map(|number| turn(&leadership, node(number)));
-        assert!(turns[1] < turns[2] && turns[2] < turns[0], "{turns:?}");
+        let delays = [1, 2, 3].map(|number| stagger_delay(&leadership, node(number)));
+        assert!(delays[1] < delays[2] && delays[2] < delays[0], "{delays:?}");
     }
 }

@@ -29,28 +29,30 @@ async fn reconcile_within(
     let member = peering.membership().borrow().member().cloned();
     match member {
         _ if consensus.successor().borrow().is_some() => {}
-        Some(member) if consensus.is_dormant() && is_alone(&member, consensus.node()) => {
+        Some(member) if consensus.is_dormant() && is_only_manager(&member, consensus.node()) => {
             return consensus.load_successor().then_some(()).ok_or(StartError::Lost);
         }
         Some(member) if consensus.is_sole_voter().await => {
-            let own = cluster_in_log(timeout, consensus).await;
-            if own.is_ok_and(|own| own.is_some_and(|own| own.id != member.cluster)) {
-                end_dissolving(consensus, &member).await;
+            let cluster = cluster_in_log(timeout, consensus).await;
+            if cluster
+                .is_ok_and(|cluster| cluster.is_some_and(|cluster| cluster.id != member.cluster))
+            {
+                finish_merge(consensus, &member).await;
             }
         }
-        None if !consensus.is_dormant() => end_bootstrap(timeout, consensus, peering).await?,
+        None if !consensus.is_dormant() => finish_bootstrap(timeout, consensus, peering).await?,
         _ => {}
     }
     Ok(())
 }
 
-fn is_alone(member: &Member, node: NodeId) -> bool {
+fn is_only_manager(member: &Member, node: NodeId) -> bool {
     matches!(member.managers.as_slice(), [only] if only.id == node)
 }
 
 /// Completes an interrupted merge. A node joins the other cluster before deleting the log of its
 /// own unused one, and would otherwise lead that one forever.
-async fn end_dissolving(consensus: &Consensus, member: &Member) {
+async fn finish_merge(consensus: &Consensus, member: &Member) {
     tracing::info!(into = %member.cluster, "discarded the unused cluster's Raft log");
     if let Err(error) = consensus.leave().await {
         tracing::error!(%error, "failed to discard the unused cluster's Raft log");
@@ -59,7 +61,7 @@ async fn end_dissolving(consensus: &Consensus, member: &Member) {
 
 /// Completes an interrupted bootstrap, which left a log but no membership. Installs the membership
 /// if the log contains a cluster. Otherwise deletes the log, so that discovery restarts.
-async fn end_bootstrap(
+async fn finish_bootstrap(
     timeout: Duration,
     consensus: &Consensus,
     peering: &Peering,
@@ -92,10 +94,10 @@ async fn cluster_in_log(
     let is_found = async { state.wait_for(|it| it.cluster().is_some()).await.is_ok() };
     // A leader has applied its whole log. Only then is a missing cluster conclusive.
     let is_applied = async { leadership.wait_for(|it| it.is_leader_here).await.is_ok() };
-    let known = async {
-        tokio::select! { known = is_found => known, known = is_applied => known }
+    let is_ready = async {
+        tokio::select! { is_ready = is_found => is_ready, is_ready = is_applied => is_ready }
     };
-    if !timeout(time_limit, known).await.unwrap_or(false) {
+    if !timeout(time_limit, is_ready).await.unwrap_or(false) {
         let reason = format!("the Raft log was not applied within {time_limit:?}");
         return Err(StartError::Restore { reason });
     }
@@ -117,7 +119,7 @@ mod tests {
             directory: directory.join("peering"),
             listen: (Ipv4Addr::LOCALHOST, 0).into(),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
-            applies: false,
+            requests_approval: false,
             discovery: Discovery::Off,
             description: NodeDescription::default(),
             built_at: Timestamp::from_millis(1_700_000_000_000),
@@ -160,7 +162,10 @@ mod tests {
             reconcile(&consensus, &peering).await.unwrap();
             let addresses = vec![(Ipv4Addr::LOCALHOST, 1).into()];
             peering.directory().set_managers(&[Peer { id: consensus.node(), addresses }]);
-            while !is_alone(peering.membership().borrow().member().unwrap(), consensus.node()) {
+            while !is_only_manager(
+                peering.membership().borrow().member().unwrap(),
+                consensus.node(),
+            ) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             consensus.leadership().wait_for(|it| it.voters.len() == 1).await.unwrap();

@@ -34,7 +34,7 @@ struct TestNode {
     peering: Peering,
     manager: Manager,
     agent: JoinHandle<()>,
-    situation: JoinHandle<()>,
+    announcer: JoinHandle<()>,
 }
 
 impl TestNode {
@@ -47,7 +47,7 @@ impl TestNode {
             directory: directory.join("peering"),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
-            applies: false,
+            requests_approval: false,
             discovery: Discovery::Off,
             description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
             built_at: BUILT_AT,
@@ -57,8 +57,8 @@ impl TestNode {
         let config = directory.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
         let agent = tokio::spawn(maintain_session(manager.clone(), peering.clone()));
-        let situation = tokio::spawn(announce(manager.clone(), peering.clone()));
-        Self { peering, manager, agent, situation }
+        let announcer = tokio::spawn(announce(manager.clone(), peering.clone()));
+        Self { peering, manager, agent, announcer }
     }
 
     fn id(&self) -> NodeId {
@@ -70,9 +70,9 @@ impl TestNode {
     }
 
     /// Simulates a power cut: no goodbye and no leadership transfer.
-    async fn die(self) {
+    async fn kill(self) {
         self.agent.abort();
-        self.situation.abort();
+        self.announcer.abort();
         // Marking all peers as removed closes their connections and rejects new ones.
         let removed = self.peering.directory().managers().iter().map(|it| it.id).collect();
         self.peering.set_members(MemberList { removed, ..MemberList::default() });
@@ -83,11 +83,12 @@ impl TestNode {
 async fn announce(manager: Manager, peering: Peering) {
     let (mut state, mut leadership) = (manager.state(), manager.leadership());
     loop {
-        let (known, led) =
+        let (current_state, current_leadership) =
             (state.borrow_and_update().clone(), leadership.borrow_and_update().clone());
-        let is_manager = led.is_voter(peering.node_id());
+        let is_manager = current_leadership.is_voter(peering.node_id());
         peering.set_status(MemberStatus { is_manager, ..MemberStatus::default() });
-        peering.set_join_secrets(known.cluster().map(|cluster| cluster.join_secrets.clone()));
+        peering
+            .set_join_secrets(current_state.cluster().map(|cluster| cluster.join_secrets.clone()));
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
@@ -99,15 +100,15 @@ async fn announce(manager: Manager, peering: Peering) {
 async fn maintain_session(manager: Manager, peering: Peering) {
     loop {
         let stream = manager.session().expect("a local session");
-        let mut directions = session(stream, &peering).await;
+        let mut redirect_targets = session(stream, &peering).await;
         for _ in 0..3 {
-            let Some(peer) = directions.pop() else { break };
+            let Some(peer) = redirect_targets.pop() else { break };
             if let Ok(stream) = peering.connect(&peer, Protocol::Session).await {
-                directions.extend(session(stream, &peering).await);
+                redirect_targets.extend(session(stream, &peering).await);
             }
         }
-        let known = peering.directory();
-        for manager in known.managers().into_iter().filter(|it| it.id != peering.node_id()) {
+        let directory = peering.directory();
+        for manager in directory.managers().into_iter().filter(|it| it.id != peering.node_id()) {
             if let Ok(stream) = peering.connect(&manager, Protocol::Session).await {
                 session(stream, &peering).await;
             }
@@ -123,14 +124,14 @@ where
 {
     let (mut sender, mut receiver) = node_side(stream);
     let hello = Hello { instance: peering.instance().0, description: peering.description() };
-    let mut beat = interval(Duration::from_millis(200));
+    let mut ticker = interval(Duration::from_millis(200));
     let mut number = 0;
     if sender.send(NodeMessage::Hello(hello)).await.is_err() {
         return Vec::new();
     }
     loop {
         tokio::select! {
-            _ = beat.tick() => {
+            _ = ticker.tick() => {
                 number += 1;
                 let heartbeat = NodeMessage::Heartbeat { number, sensor_readings: None };
                 if sender.send(heartbeat).await.is_err() {
@@ -148,15 +149,15 @@ where
     }
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+async fn until(description: &str, mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
+        assert!(started_at.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {description}");
         sleep(Duration::from_millis(5)).await;
     }
 }
 
-fn creation(number: u128) -> Command {
+fn create_command(number: u128) -> Command {
     let mut task = TaskSpec::default();
     task.container.image.name = "whoami".to_owned();
     let spec = ServiceSpec {
@@ -173,7 +174,7 @@ fn creation(number: u128) -> Command {
 }
 
 async fn create(node: &TestNode, number: u128) {
-    let outcomes = node.manager.propose(vec![creation(number)]).await.expect("agreed");
+    let outcomes = node.manager.propose(vec![create_command(number)]).await.expect("agreed");
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
 }
 
@@ -244,11 +245,11 @@ async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
     }
 
     let dead = nodes.remove(0);
-    let began = Instant::now();
-    dead.die().await;
+    let started_at = Instant::now();
+    dead.kill().await;
     until("another node is leader", || nodes.iter().any(|node| leadership(node).is_leader_here))
         .await;
-    println!("a lost leader was replaced after {:?}", began.elapsed());
+    println!("a lost leader was replaced after {:?}", started_at.elapsed());
     create(&nodes[0], 10).await;
     create(&nodes[1], 11).await;
     until("both nodes have all entries", || {
@@ -261,25 +262,26 @@ async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
 #[tokio::test]
 async fn an_interrupted_merge_completes_at_the_next_start() {
     let directory = TempDir::new().expect("a directory");
-    let (kept, given_up) = (directory.path().join("kept"), directory.path().join("given up"));
-    let (kept, node) = (TestNode::start(&kept).await, TestNode::start(&given_up).await);
-    for bootstrap_node in [&kept, &node] {
+    let (survivor, merged_dir) = (directory.path().join("kept"), directory.path().join("given up"));
+    let (survivor, node) = (TestNode::start(&survivor).await, TestNode::start(&merged_dir).await);
+    for bootstrap_node in [&survivor, &node] {
         let draft = bootstrap_node.peering.draft_cluster().expect("a draft");
         let cluster = draft.cluster.clone();
         bootstrap_node.manager.bootstrap(draft).await.expect("founded");
         bootstrap_node.peering.adopt(&cluster).expect("a member");
     }
-    until("the other cluster admits nodes", || leadership(&kept).is_leader_here).await;
-    let place = node.peering.request_membership(&kept.peer()).await.expect("a membership");
-    node.peering.install_membership(place).expect("entered");
+    until("the other cluster admits nodes", || leadership(&survivor).is_leader_here).await;
+    let membership = node.peering.request_membership(&survivor.peer()).await.expect("a membership");
+    node.peering.install_membership(membership).expect("entered");
     // The daemon restarts for its new membership before the log is deleted.
     node.manager.shutdown().await;
-    node.die().await;
+    node.kill().await;
 
-    let node = TestNode::start(&given_up).await;
-    let of = |node: &TestNode| node.peering.membership().borrow().member().map(|it| it.cluster);
-    assert_eq!(of(&node), of(&kept), "a member of the other cluster");
-    assert!(!given_up.join("consensus").exists(), "its own cluster's log is forgotten");
+    let node = TestNode::start(&merged_dir).await;
+    let cluster_of =
+        |node: &TestNode| node.peering.membership().borrow().member().map(|it| it.cluster);
+    assert_eq!(cluster_of(&node), cluster_of(&survivor), "a member of the other cluster");
+    assert!(!merged_dir.join("consensus").exists(), "its own cluster's log is forgotten");
     assert!(node.manager.state().borrow().cluster().is_none(), "its own cluster is forgotten");
     assert!(!leadership(&node).is_leader_here, "the node is not a leader");
 }
@@ -295,21 +297,21 @@ async fn a_certificate_alone_does_not_grant_membership() {
     manager.peering.adopt(&cluster).expect("a member");
     until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 
-    let thief = TestNode::start(&directory.path().join("thief")).await;
-    thief.peering.adopt(&cluster).expect("it has the key");
-    thief.peering.directory().set_managers(&[manager.peer()]);
+    let attacker = TestNode::start(&directory.path().join("thief")).await;
+    attacker.peering.adopt(&cluster).expect("it has the key");
+    attacker.peering.directory().set_managers(&[manager.peer()]);
     // The impostor requests a renewal, as members do.
     let digest = Digest::from_bytes([1; 32]);
-    thief.peering.set_authority(Some(MappedAuthority { digest, former: 0 }));
+    attacker.peering.set_authority(Some(MappedAuthority { digest, former: 0 }));
     sleep(Duration::from_secs(1)).await;
-    assert!(manager.manager.state().borrow().node(thief.id()).is_none());
+    assert!(manager.manager.state().borrow().node(attacker.id()).is_none());
 
     // Its proposals are rejected too.
     let state = manager.manager.state().borrow().clone();
     let keys = state.nodes().values().map(|node| (node.id, node.key)).collect();
     manager.peering.set_members(MemberList { keys, ..MemberList::default() });
     until("the node is leader", || manager.peering.directory().leader().is_some()).await;
-    let refused = thief.manager.propose(vec![creation(1)]).await;
+    let refused = attacker.manager.propose(vec![create_command(1)]).await;
     assert!(refused.is_err(), "{refused:?}");
     assert!(manager.manager.state().borrow().services().is_empty());
 }

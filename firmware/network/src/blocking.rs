@@ -10,7 +10,7 @@ use tokio::{
 };
 
 /// The nice value of urgent threads. They get about 90% of a CPU shared with a normal thread.
-const URGENT: i32 = -10;
+const HIGH_PRIORITY: i32 = -10;
 
 /// Runs a future whose polls block. Other tasks move to another thread, so heartbeats are on time.
 pub(crate) async fn blocking<T>(work: impl Future<Output = T>) -> T {
@@ -26,14 +26,14 @@ pub(crate) async fn blocking<T>(work: impl Future<Output = T>) -> T {
 ///
 /// # Errors
 /// Fails if a thread or file descriptor cannot be allocated.
-pub(crate) async fn urgently(
+pub(crate) async fn run_with_priority(
     name: &str,
     work: impl Future<Output = Infallible> + Send + 'static,
 ) -> io::Result<Infallible> {
-    let (mut alive, ended) = oneshot::channel::<Infallible>();
+    let (mut alive, result) = oneshot::channel::<Infallible>();
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
         // Without permission, the thread keeps its normal priority.
-        rustix::process::setpriority_process(Some(rustix::thread::gettid()), URGENT).ok();
+        rustix::process::setpriority_process(Some(rustix::thread::gettid()), HIGH_PRIORITY).ok();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             tokio::select! {
                 never = work => match never {},
@@ -41,7 +41,7 @@ pub(crate) async fn urgently(
             }
         })
     })?;
-    drop(ended.await);
+    drop(result.await);
     thread.join().unwrap_or_else(|panic| resume_unwind(panic))
 }
 
@@ -49,31 +49,31 @@ pub(crate) async fn urgently(
 mod tests {
     use std::{sync::mpsc, time::Duration};
 
-    use super::{blocking, urgently};
+    use super::{blocking, run_with_priority};
 
     #[tokio::test]
     async fn urgent_work_runs_while_its_caller_blocks_and_stops_on_drop() {
-        let (beat, heard) = mpsc::channel();
-        let work = urgently("test", async move {
+        let (sender, receiver) = mpsc::channel();
+        let work = run_with_priority("test", async move {
             tokio::task::yield_now().await;
-            beat.send(()).expect("the receiver is open");
+            sender.send(()).expect("the receiver is open");
             std::future::pending().await
         });
         let mut work = Box::pin(work);
         assert!(tokio::time::timeout(Duration::ZERO, &mut work).await.is_err());
-        assert_eq!(heard.recv_timeout(Duration::from_secs(30)), Ok(()));
+        assert_eq!(receiver.recv_timeout(Duration::from_secs(30)), Ok(()));
         drop(work);
-        let ended = heard.recv_timeout(Duration::from_secs(30));
-        assert_eq!(ended, Err(mpsc::RecvTimeoutError::Disconnected));
+        let result = receiver.recv_timeout(Duration::from_secs(30));
+        assert_eq!(result, Err(mpsc::RecvTimeoutError::Disconnected));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_run_during_a_blocking_call() {
-        let waiting = tokio::spawn(blocking(async {
-            let (beat, heard) = mpsc::channel();
-            tokio::spawn(async move { beat.send(()) });
-            heard.recv_timeout(Duration::from_secs(30))
+        let task = tokio::spawn(blocking(async {
+            let (sender, receiver) = mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            receiver.recv_timeout(Duration::from_secs(30))
         }));
-        assert_eq!(waiting.await.expect("the work finishes"), Ok(()));
+        assert_eq!(task.await.expect("the work finishes"), Ok(()));
     }
 }

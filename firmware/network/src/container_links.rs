@@ -4,7 +4,7 @@
 //! all of its traffic.
 
 mod gate;
-mod places;
+mod veth;
 
 use std::{
     io,
@@ -26,11 +26,11 @@ use tokio::{
     sync::{Semaphore, watch},
 };
 
-use self::places::Ends;
-pub use self::places::is_assignable_link_local;
+use self::veth::VethPair;
+pub use self::veth::is_assignable_link_local;
 use crate::{
     blocking::blocking,
-    lan_links::{self, Cable, LanLinkError},
+    lan_links::{self, LanLinkError, VethEndpoints},
     linked::{LinkedContainer, LinkedContainers, MTU, PREFIX, RESOLVER, ipv4},
     sysctl,
 };
@@ -81,7 +81,7 @@ pub enum LinkError {
 }
 
 /// Limits concurrent removals. Each blocks a thread for tens of milliseconds.
-static REMOVING: Semaphore = Semaphore::const_new(4);
+static REMOVAL_PERMITS: Semaphore = Semaphore::const_new(4);
 
 /// The links of this node's containers. Clones share them.
 #[derive(Debug, Clone)]
@@ -104,7 +104,7 @@ impl ContainerLinks {
     /// Shares the container list but keeps new namespaces in another directory, so that each owner
     /// cleans up only its own.
     #[must_use]
-    pub fn beside(&self, directory: PathBuf) -> Self {
+    pub fn with_directory(&self, directory: PathBuf) -> Self {
         Self { directory, ..self.clone() }
     }
 
@@ -123,11 +123,11 @@ impl ContainerLinks {
     /// Whether a container's link has an address.
     pub fn has_address(&self, ip: IpAddr) -> bool {
         let links = self.links.borrow();
-        links.values().flat_map(|container| &container.places).any(|place| place.ip == ip)
+        links.values().flat_map(|container| &container.places).any(|attachment| attachment.ip == ip)
     }
 
     /// The network namespace of a linked container, for another container to join. After
-    /// [`Self::cut`], a process that remains in it has no link to the node or the LAN.
+    /// [`Self::unlink`], a process that remains in it has no link to the node or the LAN.
     pub fn namespace(&self, id: ContainerId) -> Option<PathBuf> {
         Some(self.directory.join(id.to_string())).filter(|path| path.exists())
     }
@@ -145,7 +145,7 @@ impl ContainerLinks {
         let has = |marker| self.directory.join(id.to_string()).with_extension(marker).exists();
         container.gate = has(GATED).then(Gate::default);
         container.identity = container.identity.filter(|_| has(REDIRECTED));
-        self.keep(id, container);
+        self.register(id, container);
     }
 
     /// Changes the clients that a linked container accepts; `None` opens it to all.
@@ -162,7 +162,7 @@ impl ContainerLinks {
     }
 
     /// Lists a container whose link exists.
-    pub fn keep(&self, id: ContainerId, container: LinkedContainer) {
+    pub fn register(&self, id: ContainerId, container: LinkedContainer) {
         self.links.send_modify(|links| {
             Arc::make_mut(links).insert(id, container);
         });
@@ -180,14 +180,14 @@ impl ContainerLinks {
     ) -> Result<PathBuf, LinkError> {
         let path = self.directory.join(id.to_string());
         if path.exists() {
-            self.cut(id).await?;
+            self.unlink(id).await?;
         }
-        if let Err(error) = blocking(make(id, &path, &container)).await {
-            self.cut(id).await?;
+        if let Err(error) = blocking(create(id, &path, &container)).await {
+            self.unlink(id).await?;
             return Err(error);
         }
         if !container.places.is_empty() {
-            self.keep(id, container);
+            self.register(id, container);
             let mut pending = self.are_rules_pending.subscribe();
             if tokio::time::timeout(RULES_TIMEOUT, pending.wait_for(|it| !it)).await.is_err() {
                 tracing::warn!(container = %id, "timed out waiting for the container network");
@@ -206,11 +206,11 @@ impl ContainerLinks {
         container: LinkedContainer,
     ) -> Result<(), LinkError> {
         let before = self.links.borrow().get(&id).cloned().unwrap_or_default();
-        let ends = Ends::open(id, &self.directory.join(id.to_string())).await?;
-        ends.remove_link_local(&before.link_local_ips).await?;
-        ends.settle(&before.places, &container.places).await?;
-        ends.add_link_local(&container.link_local_ips).await?;
-        self.keep(id, container);
+        let veth = VethPair::open(id, &self.directory.join(id.to_string())).await?;
+        veth.remove_link_local(&before.link_local_ips).await?;
+        veth.apply_attachments(&before.places, &container.places).await?;
+        veth.add_link_local(&container.link_local_ips).await?;
+        self.register(id, container);
         Ok(())
     }
 
@@ -218,7 +218,7 @@ impl ContainerLinks {
     ///
     /// # Errors
     /// Fails if the kernel rejects the removal.
-    pub async fn cut(&self, id: ContainerId) -> Result<(), LinkError> {
+    pub async fn unlink(&self, id: ContainerId) -> Result<(), LinkError> {
         let may_be_on_lan =
             self.links.borrow().get(&id).is_none_or(|it| !it.lan_interfaces.is_empty());
         if self.links.borrow().contains_key(&id) {
@@ -226,13 +226,17 @@ impl ContainerLinks {
                 Arc::make_mut(links).remove(&id);
             });
         }
-        let _turn = REMOVING.acquire().await;
+        let _permit = REMOVAL_PERMITS.acquire().await;
         blocking(remove(id, &self.directory.join(id.to_string()), may_be_on_lan)).await
     }
 }
 
-async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Result<(), LinkError> {
-    namespace::create_path(path).map_err(explain("create a network namespace", id))?;
+async fn create(
+    id: ContainerId,
+    path: &Path,
+    container: &LinkedContainer,
+) -> Result<(), LinkError> {
+    namespace::create_path(path).map_err(failed_to("create a network namespace", id))?;
     if container.places.is_empty() {
         return loopback(id, path).await.map(drop);
     }
@@ -247,7 +251,7 @@ async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Resu
 async fn set_gate(id: ContainerId, path: &Path, gate: Option<&Gate>) -> Result<(), LinkError> {
     mark(id, path, GATED)?;
     let applied = gate::apply(path, gate).boxed().await;
-    applied.map_err(explain("change the update's firewall rules", id))?;
+    applied.map_err(failed_to("change the update's firewall rules", id))?;
     if gate.is_none() {
         unmark(path, GATED);
     }
@@ -264,17 +268,17 @@ fn unmark(path: &Path, marker: &str) {
 }
 
 async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(), LinkError> {
-    let host = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
+    let host = Connection::<Route>::new().map_err(failed_to("open a netlink socket", id))?;
     let removed = host.del_link_if_exists(interface(id).as_str()).await;
-    removed.map_err(explain("remove the link", id))?;
+    removed.map_err(failed_to("remove the link", id))?;
     if path.exists() {
         // An interrupted start can leave a file that is not a namespace.
         if may_be_on_lan && let Ok(inside) = Connection::<Route>::new_in(path) {
-            lan_links::leave(&inside).await.map_err(explain("remove a LAN interface", id))?;
+            lan_links::leave(&inside).await.map_err(failed_to("remove a LAN interface", id))?;
         }
         unmark(path, GATED);
         unmark(path, REDIRECTED);
-        namespace::delete_path(path).map_err(explain("remove the network namespace", id))?;
+        namespace::delete_path(path).map_err(failed_to("remove the network namespace", id))?;
     }
     Ok(())
 }
@@ -285,7 +289,7 @@ fn interface(id: ContainerId) -> String {
     format!("{PREFIX}{}", &id[id.len().saturating_sub(ID_DIGITS)..])
 }
 
-fn explain(
+fn failed_to(
     action: &'static str,
     id: ContainerId,
 ) -> impl Fn(nlink::netlink::Error) -> LinkError + Clone {
@@ -293,8 +297,8 @@ fn explain(
 }
 
 async fn loopback(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
-    let inside = Connection::<Route>::new_in(path).map_err(explain("open the namespace", id))?;
-    inside.set_link_up("lo").await.map_err(explain("bring up the loopback", id))?;
+    let inside = Connection::<Route>::new_in(path).map_err(failed_to("open the namespace", id))?;
+    inside.set_link_up("lo").await.map_err(failed_to("bring up the loopback", id))?;
     Ok(inside)
 }
 
@@ -303,30 +307,30 @@ async fn connect(
     path: &Path,
     container: &LinkedContainer,
 ) -> Result<(), LinkError> {
-    let explain = |action| explain(action, id);
-    let host = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
-    let namespace = namespace::open_path(path).map_err(explain("open the namespace"))?;
+    let failed_to = |action| failed_to(action, id);
+    let host = Connection::<Route>::new().map_err(failed_to("open a netlink socket"))?;
+    let namespace = namespace::open_path(path).map_err(failed_to("open the namespace"))?;
     let name = interface(id);
     let link = VethLink::new(&name, INTERFACE).peer_netns_fd(namespace).address(HOST_MAC);
     let mut link = link.mtu(MTU).peer_mtu(MTU);
     if let Some(hardware) = container.hardware() {
         link = link.peer_address(hardware);
     }
-    host.add_link(link).await.map_err(explain("create the link"))?;
-    let setting = |source| LinkError::Setting { id, source };
+    host.add_link(link).await.map_err(failed_to("create the link"))?;
+    let setting_error = |source| LinkError::Setting { id, source };
     // Replies to connections from the node's loopback arrive on this interface. The firewall
     // validates source addresses, so the kernel can skip its own lookup.
     for key in ["route_localnet", "accept_local"] {
-        sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting)?;
+        sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting_error)?;
     }
-    let ends = Ends::new(id, host, enter(id, path)?).await?;
-    ends.raise().await.map_err(explain("bring up the link"))?;
-    ends.settle(&[], &container.places).await?;
+    let veth = VethPair::new(id, host, enter(id, path)?).await?;
+    veth.bring_up().await.map_err(failed_to("bring up the link"))?;
+    veth.apply_attachments(&[], &container.places).await?;
     if let Some((ingress, primary)) = container.redirection() {
-        ends.send_from(primary, ingress).await.map_err(explain("add a route"))?;
+        veth.set_source_address(primary, ingress).await.map_err(failed_to("add a route"))?;
         mark(id, path, REDIRECTED)?;
     }
-    ends.add_link_local(&container.link_local_ips).await
+    veth.add_link_local(&container.link_local_ips).await
 }
 
 /// Does all setup that needs the container's namespace in one step. Entering takes a new thread,
@@ -344,7 +348,7 @@ fn enter(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
         let thread = thread::Builder::new().spawn_scoped(scope, open)?;
         thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
-    opened.map_err(explain("open the namespace", id))
+    opened.map_err(failed_to("open the namespace", id))
 }
 
 /// Adds a linked container's macvlan and ipvlan interfaces.
@@ -355,7 +359,8 @@ async fn join_lan(
 ) -> Result<(), LinkError> {
     let ips: Vec<Ipv4Addr> = container.places.iter().filter_map(|it| ipv4(it.ip)).collect();
     let outside = interface(id);
-    let cable = Cable { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };
-    let joined = lan_links::join(path, cable, &container.lan_interfaces).await;
+    let veth =
+        VethEndpoints { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };
+    let joined = lan_links::join(path, veth, &container.lan_interfaces).await;
     joined.map_err(|source| LinkError::Lan { id, source })
 }

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::sleep};
 
 use crate::{
     KernelError,
-    blocking::urgently,
+    blocking::run_with_priority,
     container_links::{ContainerLinks, LinkError},
     floating_ip,
     linked::{LinkMap, RESOLVER},
@@ -24,9 +24,9 @@ use crate::{
 };
 
 /// Retry delay for binding the DNS server, whose address the mesh assigns.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Retry delay for starting the mesh thread.
-const PAUSE: Duration = Duration::from_secs(2);
+const MESH_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Cleaning up the container network failed.
 #[derive(Debug, thiserror::Error)]
@@ -51,15 +51,15 @@ pub async fn serve_containers(
     problem: watch::Sender<Option<String>>,
 ) -> Infallible {
     // Separate tasks, so that neither delays the other.
-    let mut beside = JoinSet::new();
-    beside.spawn(floating_ip::share_address(node, map.clone(), problem));
-    beside.spawn(serve_dns(links.clone(), map.clone(), resolv_conf));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(floating_ip::run_floating_ip(node, map.clone(), problem));
+    tasks.spawn(serve_dns(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
-        never = keep_mesh(node, &map, links, &keys, &proxy_dir) => never,
+        never = run_mesh(node, &map, links, &keys, &proxy_dir) => never,
         never = keys.renew() => never,
-        ended = beside.join_next() => match ended {
+        result = tasks.join_next() => match result {
             Some(Ok(never)) => never,
-            Some(Err(ended)) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
+            Some(Err(result)) if result.is_panic() => std::panic::resume_unwind(result.into_panic()),
             // The daemon is exiting.
             _ => std::future::pending().await,
         },
@@ -68,7 +68,7 @@ pub async fn serve_containers(
 
 /// Runs the mesh at high priority, because a node failure also causes an election and reconnects
 /// that compete for the CPU.
-async fn keep_mesh(
+async fn run_mesh(
     node: NodeId,
     map: &watch::Receiver<Arc<NetworkMap>>,
     links: &ContainerLinks,
@@ -76,12 +76,12 @@ async fn keep_mesh(
     proxy_dir: &Path,
 ) -> Infallible {
     loop {
-        let (sender, silent) = watch::channel(std::collections::BTreeSet::new());
+        let (sender, unreachable) = watch::channel(std::collections::BTreeSet::new());
         let (map, containers) = (map.clone(), links.subscribe());
         let inputs = MeshInputs {
             map: map.clone(),
             containers,
-            silent,
+            unreachable,
             keys: keys.clone(),
             proxy_dir: Some(proxy_dir.to_owned()),
             are_rules_pending: links.expect_rules(),
@@ -92,21 +92,24 @@ async fn keep_mesh(
                 never = mesh::run(node, inputs) => never,
             }
         };
-        let Err(error) = urgently("mesh", work).await;
+        let Err(error) = run_with_priority("mesh", work).await;
         tracing::warn!(%error, "failed to maintain the container network");
-        sleep(PAUSE).await;
+        sleep(MESH_RETRY_DELAY).await;
     }
 }
 
 /// Runs container networking on a standalone node, with local and outbound connectivity.
-pub async fn serve_containers_alone(links: &ContainerLinks, resolv_conf: PathBuf) -> Infallible {
+pub async fn serve_containers_standalone(
+    links: &ContainerLinks,
+    resolv_conf: PathBuf,
+) -> Infallible {
     let (_map, map) = watch::channel(Arc::default());
-    let (_silent, silent) = watch::channel(std::collections::BTreeSet::new());
+    let (_silent, unreachable) = watch::channel(std::collections::BTreeSet::new());
     let (containers, keys) = (links.subscribe(), TunnelKeys::default());
     let inputs = MeshInputs {
         map: map.clone(),
         containers,
-        silent,
+        unreachable,
         keys,
         proxy_dir: None,
         are_rules_pending: links.expect_rules(),
@@ -123,14 +126,14 @@ async fn serve_dns(
     resolv_conf: PathBuf,
 ) -> Infallible {
     let mut linked = links.subscribe();
-    let (sender, askers) = watch::channel(Arc::new(dns_clients(&linked.borrow_and_update())));
+    let (sender, clients) = watch::channel(Arc::new(dns_clients(&linked.borrow_and_update())));
     let address = SocketAddr::new(RESOLVER.0.into(), RESOLVER.1);
     let server = loop {
         match NameServer::bind(address).await {
             Ok(server) => break server,
             Err(error) => tracing::debug!(%error, "failed to start the DNS server; retrying"),
         }
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     };
     let follow = async {
         loop {
@@ -141,30 +144,30 @@ async fn serve_dns(
         }
     };
     tokio::select! {
-        never = server.serve(askers, map, resolv_conf) => never,
+        never = server.serve(clients, map, resolv_conf) => never,
         never = follow => never,
     }
 }
 
 fn dns_clients(containers: &LinkMap) -> DnsClients {
-    let mut askers = DnsClients::new();
+    let mut clients = DnsClients::new();
     let own_names = Arc::new(OwnNames::of(containers));
     for (id, container) in containers {
         let resolvers = container.resolvers.iter().map(|ip| SocketAddr::new(*ip, 53));
-        let mesh = container.places.iter().map(|place| place.network);
-        let lan = container.lan_interfaces.iter().map(|place| place.network);
-        let asker = DnsClient {
+        let mesh = container.places.iter().map(|attachment| attachment.network);
+        let lan = container.lan_interfaces.iter().map(|attachment| attachment.network);
+        let client = DnsClient {
             container: *id,
             networks: mesh.chain(lan).collect(),
             resolvers: resolvers.collect(),
-            has_egress: container.places.iter().any(|place| place.has_egress)
-                || container.lan_interfaces.iter().any(|place| place.gateway.is_some()),
+            has_egress: container.places.iter().any(|attachment| attachment.has_egress)
+                || container.lan_interfaces.iter().any(|attachment| attachment.gateway.is_some()),
             own_names: Arc::clone(&own_names),
             links: container.links.clone(),
         };
-        askers.extend(container.places.iter().map(|place| (place.ip, asker.clone())));
+        clients.extend(container.places.iter().map(|attachment| (attachment.ip, client.clone())));
     }
-    askers
+    clients
 }
 
 /// Removes all container networking once no container runs. `directory` holds the namespaces.
@@ -174,7 +177,7 @@ fn dns_clients(containers: &LinkMap) -> DnsClients {
 pub async fn clean(directory: &Path) -> Result<(), CleanError> {
     let links = ContainerLinks::new(directory.to_owned());
     for id in links.left_over() {
-        links.cut(id).await?;
+        links.unlink(id).await?;
     }
     // Release the floating IP first, so that another node takes it quickly.
     floating_ip::remove().await?;

@@ -38,11 +38,11 @@ use crate::{
 };
 
 /// Retry delay after a kernel error.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Why this node cannot hold the floating IP.
 #[derive(Debug, thiserror::Error)]
-enum ShareError {
+enum FloatingIpError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
     #[error("cannot monitor the network interfaces")]
@@ -57,7 +57,7 @@ enum ShareError {
 
 /// This node's interface and address on the floating IP's subnet.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Place {
+struct LanAttachment {
     link: Link,
     subnet: Subnet,
     own: Ipv4Addr,
@@ -65,7 +65,7 @@ struct Place {
 
 /// Takes part in electing the floating IP's holder. `problem` receives any reason that the address
 /// is unavailable.
-pub async fn share_address(
+pub async fn run_floating_ip(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
     problem: watch::Sender<Option<String>>,
@@ -75,20 +75,20 @@ pub async fn share_address(
         std::future::pending::<()>().await;
     }
     loop {
-        let done = match current(&mut map) {
+        let result = match current(&mut map) {
             Some(_) => follow(me, &mut map, &problem).await,
-            None => remove().await.map_err(ShareError::from),
+            None => remove().await.map_err(FloatingIpError::from),
         };
-        if let Err(error) = done {
+        if let Err(error) = result {
             publish(
                 &problem,
                 Some(format!("the floating IP is unavailable on this node: {}", chain(&error))),
             );
-            sleep(RETRY).await;
+            sleep(RETRY_DELAY).await;
             continue;
         }
         publish(&problem, None);
-        if map.wait_for(|map| wanted(map).is_some()).await.is_err() {
+        if map.wait_for(|map| configured_address(map).is_some()).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
@@ -99,15 +99,15 @@ pub async fn share_address(
 /// # Errors
 /// Fails if the kernel rejects the removal.
 pub(crate) async fn remove() -> Result<(), KernelError> {
-    Kernel::open()?.keep_shared(None).await
+    Kernel::open()?.retain_floating_ip(None).await
 }
 
-fn wanted(map: &NetworkMap) -> Option<Ipv4Addr> {
+fn configured_address(map: &NetworkMap) -> Option<Ipv4Addr> {
     map.floating_ip.and_then(ipv4)
 }
 
 fn current(map: &mut watch::Receiver<Arc<NetworkMap>>) -> Option<Ipv4Addr> {
-    wanted(&map.borrow_and_update())
+    configured_address(&map.borrow_and_update())
 }
 
 /// Follows map and interface changes while a floating IP is configured.
@@ -115,15 +115,22 @@ async fn follow(
     me: NodeId,
     map: &mut watch::Receiver<Arc<NetworkMap>>,
     problem: &watch::Sender<Option<String>>,
-) -> Result<(), ShareError> {
+) -> Result<(), FloatingIpError> {
     let kernel = Kernel::open()?;
     let mut events = subscribe().await?;
     while let Some(address) = current(map) {
-        let place = find(&kernel, address).await?.filter(|place| place.own != address);
+        let attachment =
+            find(&kernel, address).await?.filter(|attachment| attachment.own != address);
         // Keep the address only on the matching interface.
-        kernel.keep_shared(place.as_ref().map(|place| (place.link.index, address))).await?;
-        if let Some(place) = place {
-            Member { me, address, place, kernel: &kernel, problem }.run(map, &mut events).await?;
+        kernel
+            .retain_floating_ip(
+                attachment.as_ref().map(|attachment| (attachment.link.index, address)),
+            )
+            .await?;
+        if let Some(attachment) = attachment {
+            Candidate { me, address, attachment, kernel: &kernel, problem }
+                .run(map, &mut events)
+                .await?;
             continue;
         }
         publish(problem, None);
@@ -134,11 +141,11 @@ async fn follow(
             event = events.recv() => event?,
         }
     }
-    Ok(kernel.keep_shared(None).await?)
+    Ok(kernel.retain_floating_ip(None).await?)
 }
 
 /// The first interface with a carrier on the address's subnet.
-async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, KernelError> {
+async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<LanAttachment>, KernelError> {
     for link in kernel.links().await? {
         if link.hardware.is_none() || !link.has_carrier || link.master.is_some() {
             continue;
@@ -146,7 +153,7 @@ async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, Kerne
         for (own, prefix) in kernel.addresses(link.index).await? {
             let (IpAddr::V4(own), subnet) = (own, Subnet::new(own, prefix)) else { continue };
             if prefix < 32 && subnet.contains(address.into()) {
-                return Ok(Some(Place { link, subnet, own }));
+                return Ok(Some(LanAttachment { link, subnet, own }));
             }
         }
     }
@@ -159,43 +166,43 @@ fn candidates(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Candidates {
         let ips = node.addresses.iter().map(|address| address.ip());
         ips.filter(|ip| subnet.contains(*ip)).filter_map(ipv4).collect::<Vec<_>>()
     };
-    let place = |id: &NodeId| (map.nodes.get(id).map_or(u16::MAX, |node| node.number), *id);
+    let rank = |id: &NodeId| (map.nodes.get(id).map_or(u16::MAX, |node| node.number), *id);
     let others = map.nodes.iter().filter(|(id, _)| **id != me);
     let is_before = |(id, node): &(&NodeId, &MappedNode)| {
-        node.is_ready && place(id) < place(&me) && !addresses(node).is_empty()
+        node.is_ready && rank(id) < rank(&me) && !addresses(node).is_empty()
     };
     Candidates {
-        before: u32::try_from(others.clone().filter(is_before).count()).unwrap_or(u32::MAX),
+        preceding: u32::try_from(others.clone().filter(is_before).count()).unwrap_or(u32::MAX),
         addresses: others.flat_map(|(_, node)| addresses(node)).collect(),
     }
 }
 
 /// This node as a candidate on one interface.
-struct Member<'a> {
+struct Candidate<'a> {
     me: NodeId,
     address: Ipv4Addr,
-    place: Place,
+    attachment: LanAttachment,
     kernel: &'a Kernel,
     problem: &'a watch::Sender<Option<String>>,
 }
 
-impl Member<'_> {
+impl Candidate<'_> {
     /// Runs the election until the address or the interface changes.
     async fn run(
         &self,
         map: &mut watch::Receiver<Arc<NetworkMap>>,
         events: &mut Events,
-    ) -> Result<(), ShareError> {
-        let Link { index, name, .. } = &self.place.link;
-        let failed = |source| ShareError::Socket { interface: name.clone(), source };
+    ) -> Result<(), FloatingIpError> {
+        let Link { index, name, .. } = &self.attachment.link;
+        let failed = |source| FloatingIpError::Socket { interface: name.clone(), source };
         let socket = ArpSocket::open(*index).map_err(failed)?;
-        let is_held = self.kernel.has_shared(*index, self.address).await?;
+        let is_held = self.kernel.has_floating_ip(*index, self.address).await?;
         // Ignore packets from this node's other interfaces on the same segment.
         let links = self.kernel.links().await?;
         let own: Vec<_> = links.iter().filter_map(|link| link.hardware).collect();
-        let hardware = self.place.link.hardware.unwrap_or_default();
+        let hardware = self.attachment.link.hardware.unwrap_or_default();
         let mut claim = Claim::new(self.address, hardware, is_held, Instant::now());
-        claim.set_candidates(candidates(&map.borrow(), self.me, self.place.subnet));
+        claim.set_candidates(candidates(&map.borrow(), self.me, self.attachment.subnet));
         loop {
             let due = claim.wake_at().unwrap_or_else(Instant::now);
             tokio::select! {
@@ -204,13 +211,13 @@ impl Member<'_> {
                 bytes = socket.receive() => {
                     let arp = bytes.ok().and_then(|bytes| Arp::decode(&bytes));
                     if let Some(arp) = arp.filter(|arp| !own.contains(&arp.sender)) {
-                        let orders = claim.handle_packet(&arp, Instant::now());
-                        self.perform(&socket, orders).await?;
+                        let actions = claim.handle_packet(&arp, Instant::now());
+                        self.perform(&socket, actions).await?;
                     }
                 }
                 event = events.recv() => {
                     event?;
-                    if find(self.kernel, self.address).await?.as_ref() != Some(&self.place) {
+                    if find(self.kernel, self.address).await?.as_ref() != Some(&self.attachment) {
                         return Ok(());
                     }
                 }
@@ -219,34 +226,38 @@ impl Member<'_> {
                         std::future::pending::<()>().await;
                     }
                     let map = Arc::clone(&map.borrow_and_update());
-                    if wanted(&map) != Some(self.address) {
+                    if configured_address(&map) != Some(self.address) {
                         return Ok(());
                     }
-                    claim.set_candidates(candidates(&map, self.me, self.place.subnet));
+                    claim.set_candidates(candidates(&map, self.me, self.attachment.subnet));
                 }
                 () = sleep_until(due.into()) => {
-                    let orders = claim.tick(Instant::now());
-                    self.perform(&socket, orders).await?;
+                    let actions = claim.tick(Instant::now());
+                    self.perform(&socket, actions).await?;
                 }
             }
             self.report(&claim);
         }
     }
 
-    async fn perform(&self, socket: &ArpSocket, orders: Vec<Action>) -> Result<(), ShareError> {
+    async fn perform(
+        &self,
+        socket: &ArpSocket,
+        actions: Vec<Action>,
+    ) -> Result<(), FloatingIpError> {
         let (index, interface, address) =
-            (self.place.link.index, &self.place.link.name, self.address);
-        for order in orders {
-            match order {
+            (self.attachment.link.index, &self.attachment.link.name, self.address);
+        for action in actions {
+            match action {
                 // A failed send is treated as packet loss.
                 Action::Send { to, arp } => drop(socket.send_to(to, &arp.encode())),
-                Action::Take => {
-                    self.kernel.keep_shared(None).await?;
-                    self.kernel.add_shared(index, address).await?;
+                Action::Assign => {
+                    self.kernel.retain_floating_ip(None).await?;
+                    self.kernel.add_floating_ip(index, address).await?;
                     tracing::info!(%address, %interface, "this node now holds the floating IP");
                 }
-                Action::GiveUp => {
-                    self.kernel.keep_shared(None).await?;
+                Action::Release => {
+                    self.kernel.retain_floating_ip(None).await?;
                     tracing::info!(%address, %interface, "another node holds the floating IP");
                 }
             }
@@ -255,7 +266,7 @@ impl Member<'_> {
     }
 
     fn report(&self, claim: &Claim) {
-        let text = claim.stranger().map(|[a, b, c, d, e, f]| {
+        let text = claim.foreign_holder().map(|[a, b, c, d, e, f]| {
             format!(
                 "the floating IP {} is already used by \
                  {a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}: change that device's address, \

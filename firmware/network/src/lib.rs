@@ -53,8 +53,8 @@ pub mod uplink;
 mod wifi;
 
 pub use container_links::{ContainerLinks, LinkError, is_assignable_link_local};
-pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
-pub use floating_ip::share_address;
+pub use containers::{CleanError, clean, serve_containers, serve_containers_standalone};
+pub use floating_ip::run_floating_ip;
 pub use gateway::Gateway;
 pub use lan_links::LanLinkError;
 pub use linked::{

@@ -42,9 +42,9 @@ pub(crate) enum Action {
     /// Broadcast a packet.
     Send(Arp),
     /// Assign the address.
-    Take(Ipv4Addr),
+    Assign(Ipv4Addr),
     /// Remove the address.
-    GiveUp,
+    Release,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -65,13 +65,13 @@ impl Claim {
     }
 
     /// Whether an address is being probed or held.
-    pub(crate) fn is_made(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         !matches!(self.state, State::Idle)
     }
 
     /// Starts probing, unless the claim is already active.
-    pub(crate) fn make(&mut self, now: Instant) {
-        if !self.is_made() {
+    pub(crate) fn start(&mut self, now: Instant) {
+        if !self.is_active() {
             let next = now + self.random.below(PROBE_WAIT);
             self.state = State::Probing { sent: 0, next };
         }
@@ -79,7 +79,7 @@ impl Claim {
 
     /// Handles a new carrier, which may be on a different network. Repeats the probes or
     /// announcements to detect conflicts.
-    pub(crate) fn plugged_in(&mut self, now: Instant) {
+    pub(crate) fn handle_carrier_up(&mut self, now: Instant) {
         match &mut self.state {
             State::Idle => {}
             State::Probing { sent, next } => (*sent, *next) = (0, now),
@@ -92,7 +92,7 @@ impl Claim {
         let was_held = matches!(self.state, State::Holding { .. });
         self.state = State::Idle;
         self.conflicts = 0;
-        was_held.then_some(Action::GiveUp)
+        was_held.then_some(Action::Release)
     }
 
     /// When to call [`Claim::tick`], if ever.
@@ -117,7 +117,7 @@ impl Claim {
             State::Probing { next, .. } if next <= now => {
                 let next = Some(now + ANNOUNCE_PAUSE);
                 self.state = State::Holding { announced: 1, next, defended: None };
-                vec![Action::Take(self.candidate), self.announce()]
+                vec![Action::Assign(self.candidate), self.announce()]
             }
             State::Holding { announced, next: Some(next), defended } if next <= now => {
                 let announced = announced + 1;
@@ -144,11 +144,11 @@ impl Claim {
                 Vec::new()
             }
             State::Holding { announced, next, defended } if is_used => {
-                let is_second =
+                let is_repeated =
                     defended.is_some_and(|at| now.saturating_duration_since(at) < DEFEND_INTERVAL);
-                if is_second {
+                if is_repeated {
                     self.choose_another(now);
-                    return vec![Action::GiveUp];
+                    return vec![Action::Release];
                 }
                 self.state = State::Holding { announced, next, defended: Some(now) };
                 vec![self.announce()]
@@ -184,23 +184,23 @@ mod tests {
     use super::{Action, Claim};
     use crate::arp::Arp;
 
-    const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];
+    const OWN_MAC: [u8; 6] = [2, 0, 0, 0, 0, 1];
     const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
     /// Ticks until no timer remains. Returns the actions and the elapsed time.
     fn settle(claim: &mut Claim, now: &mut Instant) -> (Vec<Action>, Duration) {
-        let began = *now;
-        let mut orders = Vec::new();
+        let started_at = *now;
+        let mut actions = Vec::new();
         while let Some(next) = claim.wake_at() {
             *now = next;
-            orders.extend(claim.tick(next));
+            actions.extend(claim.tick(next));
         }
-        (orders, *now - began)
+        (actions, *now - started_at)
     }
 
-    fn taken(orders: &[Action]) -> Option<std::net::Ipv4Addr> {
-        orders.iter().find_map(|order| match order {
-            Action::Take(address) => Some(*address),
+    fn assigned_address(actions: &[Action]) -> Option<std::net::Ipv4Addr> {
+        actions.iter().find_map(|action| match action {
+            Action::Assign(address) => Some(*address),
             _ => None,
         })
     }
@@ -208,23 +208,26 @@ mod tests {
     #[test]
     fn an_address_is_probed_three_times_then_claimed() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
+        let mut claim = Claim::new(OWN_MAC);
         assert_eq!(claim.wake_at(), None, "an idle claim does nothing");
-        claim.make(now);
-        let (orders, took) = settle(&mut claim, &mut now);
-        let address = taken(&orders).expect("no conflict");
+        claim.start(now);
+        let (actions, elapsed) = settle(&mut claim, &mut now);
+        let address = assigned_address(&actions).expect("no conflict");
         assert!(address.is_link_local() && !matches!(address.octets(), [_, _, 0 | 255, _]));
-        let probe = Action::Send(Arp::probe(ME, address));
-        let announcement = Action::Send(Arp::announcement(ME, address));
+        let probe = Action::Send(Arp::probe(OWN_MAC, address));
+        let announcement = Action::Send(Arp::announcement(OWN_MAC, address));
         let expected =
-            [probe, probe, probe, Action::Take(address), announcement, announcement].to_vec();
-        assert_eq!(orders, expected);
-        assert!(took >= Duration::from_secs(6) && took <= Duration::from_secs(9), "{took:?}");
+            [probe, probe, probe, Action::Assign(address), announcement, announcement].to_vec();
+        assert_eq!(actions, expected);
+        assert!(
+            elapsed >= Duration::from_secs(6) && elapsed <= Duration::from_secs(9),
+            "{elapsed:?}"
+        );
 
-        let mut again = Claim::new(ME);
-        again.make(now);
+        let mut again = Claim::new(OWN_MAC);
+        again.start(now);
         assert_eq!(
-            taken(&settle(&mut again, &mut now).0),
+            assigned_address(&settle(&mut again, &mut now).0),
             Some(address),
             "the same node picks the same address"
         );
@@ -233,38 +236,39 @@ mod tests {
     #[test]
     fn an_address_in_use_is_skipped() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
-        claim.make(now);
+        let mut claim = Claim::new(OWN_MAC);
+        claim.start(now);
         now = claim.wake_at().expect("a probe is due");
         let [Action::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
         let first = probe.target_address;
-        let mine = Arp::announcement(ME, first);
+        let mine = Arp::announcement(OWN_MAC, first);
         assert_eq!(claim.handle_packet(&mine, now), [], "an echo is not a conflict");
         assert_eq!(claim.handle_packet(&Arp::announcement(OTHER, first), now), []);
-        let (orders, _) = settle(&mut claim, &mut now);
-        assert!(taken(&orders).is_some_and(|address| address != first));
+        let (actions, _) = settle(&mut claim, &mut now);
+        assert!(assigned_address(&actions).is_some_and(|address| address != first));
     }
 
     #[test]
     fn two_nodes_that_probe_the_same_address_both_abandon_it() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
-        claim.make(now);
+        let mut claim = Claim::new(OWN_MAC);
+        claim.start(now);
         now = claim.wake_at().expect("a probe is due");
         let [Action::Send(probe)] = claim.tick(now)[..] else { panic!("expected a probe") };
         claim.handle_packet(&Arp::probe(OTHER, probe.target_address), now);
-        let address = taken(&settle(&mut claim, &mut now).0);
+        let address = assigned_address(&settle(&mut claim, &mut now).0);
         assert!(address.is_some_and(|address| address != probe.target_address));
     }
 
     #[test]
     fn a_held_address_is_defended_once_then_given_up() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
-        claim.make(now);
-        let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
+        let mut claim = Claim::new(OWN_MAC);
+        claim.start(now);
+        let address =
+            assigned_address(&settle(&mut claim, &mut now).0).expect("the address is held");
         let rival = Arp::announcement(OTHER, address);
-        let defence = Action::Send(Arp::announcement(ME, address));
+        let defence = Action::Send(Arp::announcement(OWN_MAC, address));
         assert_eq!(claim.handle_packet(&rival, now), [defence]);
         now += Duration::from_secs(11);
         assert_eq!(
@@ -273,21 +277,23 @@ mod tests {
             "the address is defended again after the interval"
         );
         now += Duration::from_secs(1);
-        assert_eq!(claim.handle_packet(&rival, now), [Action::GiveUp]);
-        assert!(taken(&settle(&mut claim, &mut now).0).is_some_and(|other| other != address));
+        assert_eq!(claim.handle_packet(&rival, now), [Action::Release]);
+        assert!(
+            assigned_address(&settle(&mut claim, &mut now).0).is_some_and(|other| other != address)
+        );
     }
 
     #[test]
     fn a_segment_where_everything_is_taken_is_not_flooded() {
         let mut now = Instant::now();
-        let began = now;
-        let mut claim = Claim::new(ME);
-        claim.make(now);
+        let started_at = now;
+        let mut claim = Claim::new(OWN_MAC);
+        claim.start(now);
         let mut sent = 0;
-        while now < began + Duration::from_secs(600) {
+        while now < started_at + Duration::from_secs(600) {
             now = claim.wake_at().expect("a timer is pending");
-            for order in claim.tick(now) {
-                let Action::Send(probe) = order else { panic!("expected a probe") };
+            for action in claim.tick(now) {
+                let Action::Send(probe) = action else { panic!("expected a probe") };
                 sent += 1;
                 claim.handle_packet(&Arp::announcement(OTHER, probe.target_address), now);
             }
@@ -298,26 +304,27 @@ mod tests {
     #[test]
     fn a_new_carrier_repeats_the_announcements() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
-        claim.plugged_in(now);
-        assert!(!claim.is_made());
-        claim.make(now);
-        let address = taken(&settle(&mut claim, &mut now).0).expect("the address is held");
-        claim.plugged_in(now);
-        let announcement = Action::Send(Arp::announcement(ME, address));
+        let mut claim = Claim::new(OWN_MAC);
+        claim.handle_carrier_up(now);
+        assert!(!claim.is_active());
+        claim.start(now);
+        let address =
+            assigned_address(&settle(&mut claim, &mut now).0).expect("the address is held");
+        claim.handle_carrier_up(now);
+        let announcement = Action::Send(Arp::announcement(OWN_MAC, address));
         assert_eq!(settle(&mut claim, &mut now).0, [announcement, announcement]);
     }
 
     #[test]
     fn withdrawing_a_claim_releases_its_address() {
         let mut now = Instant::now();
-        let mut claim = Claim::new(ME);
+        let mut claim = Claim::new(OWN_MAC);
         assert_eq!(claim.withdraw(), None);
-        claim.make(now);
+        claim.start(now);
         assert_eq!(claim.withdraw(), None, "nothing was held yet");
-        claim.make(now);
+        claim.start(now);
         settle(&mut claim, &mut now);
-        assert_eq!(claim.withdraw(), Some(Action::GiveUp));
-        assert!(!claim.is_made());
+        assert_eq!(claim.withdraw(), Some(Action::Release));
+        assert!(!claim.is_active());
     }
 }

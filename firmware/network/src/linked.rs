@@ -86,7 +86,8 @@ impl LinkedContainer {
 
     /// The requested MAC address, or one derived from the first IPv4 address as in Docker.
     pub fn hardware(&self) -> Option<[u8; 6]> {
-        let first = self.places.iter().find_map(|place| ipv4(place.ip)).map(|ip| ip.octets());
+        let first =
+            self.places.iter().find_map(|attachment| ipv4(attachment.ip)).map(|ip| ip.octets());
         self.asked_hardware.or_else(|| first.map(|[a, b, c, d]| [0x02, 0x42, a, b, c, d]))
     }
 }

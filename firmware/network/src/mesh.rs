@@ -43,7 +43,7 @@ pub use self::{keys::TunnelKeys, occupied::is_own_listener, volume_tunnel::Volum
 use crate::{
     blocking::blocking,
     linked::LinkedContainers,
-    netlink::{KernelError, explain},
+    netlink::{KernelError, failed_to},
 };
 
 /// The tunnel's interface.
@@ -54,7 +54,7 @@ pub(crate) const PORT: u16 = 7420;
 pub(crate) const SECURE_PORT: u16 = 7421;
 
 /// Retry delay after a kernel error.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// Changes within this time are applied together.
 const DEBOUNCE: Duration = Duration::from_millis(2);
 
@@ -66,7 +66,7 @@ pub struct MeshInputs {
     /// The containers that have a link on this node.
     pub containers: watch::Receiver<LinkedContainers>,
     /// Unreachable nodes, which get no new connections.
-    pub silent: watch::Receiver<BTreeSet<NodeId>>,
+    pub unreachable: watch::Receiver<BTreeSet<NodeId>>,
     /// This node's WireGuard keys.
     pub keys: TunnelKeys,
     /// Set while the node has no rules, unless installing them has failed.
@@ -97,16 +97,16 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
         let map = Arc::clone(&inputs.map.borrow_and_update());
         let proxy_ports = plan::ingress::proxy_ports(&map);
         let occupied = occupied::among(&proxy_ports);
-        let silent = inputs.silent.borrow_and_update().clone();
+        let unreachable = inputs.unreachable.borrow_and_update().clone();
         let plan = {
             let containers = Arc::clone(&inputs.containers.borrow_and_update());
-            Plan::new(&map.mesh_only(), node, &containers, &silent, &applied)
+            Plan::new(&map.mesh_only(), node, &containers, &unreachable, &applied)
                 .without_ports(&occupied)
         };
-        pools.suspend(&plan, &applied, silent);
+        pools.suspend(&plan, &applied, unreachable);
         let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;
         inputs.are_rules_pending.send_replace(result.is_ok() && plan.own.is_none());
-        let done = match result {
+        let outcome = match result {
             Ok(kernel) => {
                 applied = plan;
                 last_error.clear();
@@ -118,7 +118,7 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
             }
             Err(error) => Err(error),
         };
-        match done {
+        match outcome {
             Ok(()) => sleep(DEBOUNCE).await,
             Err(error) => {
                 let text = bramble_cluster::chain(&error);
@@ -128,7 +128,7 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
                 }
                 // Read the kernel's state again on the next attempt.
                 kernel = None;
-                sleep(RETRY).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }
@@ -139,9 +139,9 @@ pub async fn run(node: NodeId, mut inputs: MeshInputs) -> Infallible {
 /// # Errors
 /// Fails if the kernel rejects a removal.
 pub async fn remove() -> Result<(), KernelError> {
-    volume_tunnel::remove_all().await.map_err(explain("remove the volumes' tunnels"))?;
-    let (mut kernel, nothing) = (None, Plan::default());
-    apply(&mut kernel, &nothing, &nothing, &TunnelKeys::default()).await.map(drop)
+    volume_tunnel::remove_all().await.map_err(failed_to("remove the volumes' tunnels"))?;
+    let (mut kernel, empty) = (None, Plan::default());
+    apply(&mut kernel, &empty, &empty, &TunnelKeys::default()).await.map(drop)
 }
 
 async fn apply<'a>(
@@ -160,16 +160,16 @@ async fn apply<'a>(
     kernel.rules.apply(plan.redirected()).await?;
     kernel.secure.trim(plan).await?;
     kernel.tunnel.trim(plan).await?;
-    let forgotten = flows::forget(&kernel.flows, plan, before).await;
-    forgotten.map_err(explain("flush a task's conntrack entries"))?;
+    let result = flows::delete_stale(&kernel.flows, plan, before).await;
+    result.map_err(failed_to("flush a task's conntrack entries"))?;
     Ok(kernel)
 }
 
 impl Kernel {
     async fn open(keys: TunnelKeys) -> Result<Self, KernelError> {
-        let socket = || Connection::<Route>::new().map_err(explain("open a netlink socket"));
-        let rules = Connection::<Nftables>::new().map_err(explain("open a netlink socket"))?;
-        let flows = Connection::<Netfilter>::new().map_err(explain("open a netlink socket"))?;
+        let socket = || Connection::<Route>::new().map_err(failed_to("open a netlink socket"));
+        let rules = Connection::<Nftables>::new().map_err(failed_to("open a netlink socket"))?;
+        let flows = Connection::<Netfilter>::new().map_err(failed_to("open a netlink socket"))?;
         let secure = SecureTunnel::new(socket()?, keys);
         let (tunnel, flushes) = (Tunnel::open(socket()?).await?, Flushes::listen().await?);
         let deletions = Deletions::listen().await?;
@@ -191,7 +191,7 @@ async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), Ker
         }
         changed = inputs.map.changed() => changed,
         changed = inputs.containers.changed() => changed,
-        changed = inputs.silent.changed() => changed,
+        changed = inputs.unreachable.changed() => changed,
     };
     if changed.is_err() {
         std::future::pending::<()>().await;

@@ -9,7 +9,7 @@ mod answer;
 mod local;
 mod message;
 mod own;
-mod places;
+mod permits;
 mod relay;
 mod resolvers;
 
@@ -36,12 +36,12 @@ use tokio::{
 
 use crate::random::Random;
 use answer::{Answer, Record, answer};
-use message::{QUERY_BYTES_MAX, Query, Relayed, Transport};
+use message::{QUERY_BYTES_MAX, Query, RelayedResponse, Transport};
 pub use own::OwnNames;
-use places::{Permits, Place};
+use permits::{Permit, Permits};
 
 /// The timeout for reading a query or writing a response over TCP.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The backoff after a socket error, such as a lack of memory or descriptors.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -93,11 +93,11 @@ struct Sources {
     resolv_conf: PathBuf,
     /// The server's address, which is never used as an upstream.
     own: IpAddr,
-    places: Permits,
+    permits: Permits,
 }
 
 /// How a query is handled.
-enum Step {
+enum Action {
     /// Respond locally.
     Answer(Vec<u8>),
     /// Forward it upstream.
@@ -139,15 +139,15 @@ impl NameServer {
         resolv_conf: PathBuf,
     ) -> Infallible {
         let own = self.address.ip();
-        let sources = Sources { clients, map, resolv_conf, own, places: Permits::default() };
+        let sources = Sources { clients, map, resolv_conf, own, permits: Permits::default() };
         tokio::select! {
-            never = answer_datagrams(Arc::new(self.datagrams), sources.clone()) => never,
-            never = answer_connections(self.connections, sources) => never,
+            never = serve_udp(Arc::new(self.datagrams), sources.clone()) => never,
+            never = serve_tcp(self.connections, sources) => never,
         }
     }
 }
 
-async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallible {
+async fn serve_udp(socket: Arc<UdpSocket>, sources: Sources) -> Infallible {
     let mut relays = JoinSet::new();
     // The extra byte detects an oversized query that would otherwise be truncated silently.
     let mut bytes = [0; QUERY_BYTES_MAX + 1];
@@ -161,18 +161,18 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
                 match sources.decide(&bytes[..length], from.ip(), Transport::Udp) {
                     None => {}
                     // A response that cannot be sent immediately is dropped, which UDP permits.
-                    Some(Step::Answer(answer)) => drop(socket.try_send_to(&answer, from)),
-                    Some(Step::Relay(relay)) => {
-                        let Some(place) = sources.places.take(Some(relay.client.container)) else {
+                    Some(Action::Answer(answer)) => drop(socket.try_send_to(&answer, from)),
+                    Some(Action::Relay(relay)) => {
+                        let Some(permit) = sources.permits.take(Some(relay.client.container)) else {
                             drop(socket.try_send_to(&relay.failure(Transport::Udp), from));
                             continue;
                         };
                         let (socket, sources) = (Arc::clone(&socket), sources.clone());
-                        // Concurrency is bounded by the permits in `places`.
+                        // Concurrency is bounded by the permits in `permits`.
                         relays.spawn(async move {
                             let answer = sources.relay(relay, Transport::Udp).await;
                             let _ = socket.send_to(&answer, from).await;
-                            drop(place);
+                            drop(permit);
                         });
                     }
                 }
@@ -182,7 +182,7 @@ async fn answer_datagrams(socket: Arc<UdpSocket>, sources: Sources) -> Infallibl
     }
 }
 
-async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallible {
+async fn serve_tcp(listener: TcpListener, sources: Sources) -> Infallible {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -192,9 +192,9 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
                     continue;
                 };
                 let container = sources.clients.borrow().get(&from.ip()).map(|it| it.container);
-                // Concurrency is bounded by the permits in `places`.
-                if let Some(place) = sources.places.take(container) {
-                    connections.spawn(serve_connection(stream, from.ip(), sources.clone(), place));
+                // Concurrency is bounded by the permits in `permits`.
+                if let Some(permit) = sources.permits.take(container) {
+                    connections.spawn(serve_connection(stream, from.ip(), sources.clone(), permit));
                 }
             }
             Some(_) = connections.join_next(), if !connections.is_empty() => {}
@@ -203,14 +203,15 @@ async fn answer_connections(listener: TcpListener, sources: Sources) -> Infallib
 }
 
 /// Serves a TCP connection's queries in order until it closes or times out.
-async fn serve_connection(mut stream: TcpStream, from: IpAddr, sources: Sources, _place: Place) {
-    while let Ok(Ok(query)) = timeout(IDLE, relay::read(&mut stream, QUERY_BYTES_MAX)).await {
+async fn serve_connection(mut stream: TcpStream, from: IpAddr, sources: Sources, _permit: Permit) {
+    while let Ok(Ok(query)) = timeout(IDLE_TIMEOUT, relay::read(&mut stream, QUERY_BYTES_MAX)).await
+    {
         let answer = match sources.decide(&query, from, Transport::Tcp) {
             None => return,
-            Some(Step::Answer(answer)) => answer,
-            Some(Step::Relay(relay)) => sources.relay(relay, Transport::Tcp).await,
+            Some(Action::Answer(answer)) => answer,
+            Some(Action::Relay(relay)) => sources.relay(relay, Transport::Tcp).await,
         };
-        if !matches!(timeout(IDLE, relay::write(&mut stream, &answer)).await, Ok(Ok(()))) {
+        if !matches!(timeout(IDLE_TIMEOUT, relay::write(&mut stream, &answer)).await, Ok(Ok(()))) {
             return;
         }
     }
@@ -218,34 +219,34 @@ async fn serve_connection(mut stream: TcpStream, from: IpAddr, sources: Sources,
 
 impl Sources {
     /// Decides how to handle a message; `None` if it is not a query.
-    fn decide(&self, bytes: &[u8], from: IpAddr, transport: Transport) -> Option<Step> {
+    fn decide(&self, bytes: &[u8], from: IpAddr, transport: Transport) -> Option<Action> {
         let query = Query::read(bytes)?;
         let Some(client) = self.clients.borrow().get(&from).cloned() else {
-            return Some(Step::Answer(query.answer(Rcode::REFUSED, &[], transport)));
+            return Some(Action::Answer(query.answer(Rcode::REFUSED, &[], transport)));
         };
         let found = query.question().map(|question| {
             if let Some(answer) = client.own_names.answer(&question, &client) {
                 return answer;
             }
             let map = Arc::clone(&self.map.borrow());
-            if let Some(answer) = client.own_names.itself(&question, &client, &map) {
+            if let Some(answer) = client.own_names.answer_own_name(&question, &client, &map) {
                 return answer;
             }
             let shared = client.networks.iter().filter(|id| !client.own_names.has(**id));
             answer(&question, &shared.copied().collect::<Vec<_>>(), &map)
         });
-        let ours = |code, records| Some(Step::Answer(query.answer(code, records, transport)));
+        let respond = |code, records| Some(Action::Answer(query.answer(code, records, transport)));
         let is_certain = match found {
-            Some(Answer::Known(records)) => return ours(Rcode::NOERROR, &shuffled(records)),
-            Some(Answer::Nobody) => return ours(Rcode::NXDOMAIN, &[]),
+            Some(Answer::Known(records)) => return respond(Rcode::NOERROR, &shuffled(records)),
+            Some(Answer::NxDomain) => return respond(Rcode::NXDOMAIN, &[]),
             Some(Answer::Foreign { is_certain }) => is_certain,
             // Not a name lookup: leave it to the upstream resolvers.
             None => true,
         };
         if !client.has_egress {
-            return ours(Rcode::SERVFAIL, &[]);
+            return respond(Rcode::SERVFAIL, &[]);
         }
-        Some(Step::Relay(Relay { query, client, is_certain }))
+        Some(Action::Relay(Relay { query, client, is_certain }))
     }
 
     /// Queries the resolvers. For a `.local` name, also queries mDNS and uses the first response
@@ -255,10 +256,10 @@ impl Sources {
         query: &Query,
         resolvers: &[SocketAddr],
         transport: Transport,
-    ) -> Option<Relayed> {
+    ) -> Option<RelayedResponse> {
         let unicast = pin!(relay::relay(query, resolvers, transport));
         let Some(question) = query.question().filter(local::is_local) else { return unicast.await };
-        let found = |records: Vec<Record>| Relayed {
+        let found = |records: Vec<Record>| RelayedResponse {
             bytes: query.answer(Rcode::NOERROR, &records, transport),
             code: Rcode::NOERROR,
             has_records: !records.is_empty(),

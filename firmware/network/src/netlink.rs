@@ -10,7 +10,9 @@ pub struct KernelError {
 }
 
 /// Attaches the failed action, such as "list the routes", to an error.
-pub(crate) fn explain(action: impl Into<String>) -> impl Fn(nlink::netlink::Error) -> KernelError {
+pub(crate) fn failed_to(
+    action: impl Into<String>,
+) -> impl Fn(nlink::netlink::Error) -> KernelError {
     let action = action.into();
     move |source| KernelError { action: action.clone(), source }
 }

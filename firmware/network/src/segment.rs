@@ -111,7 +111,7 @@ impl Segment {
     ///
     /// # Errors
     /// Fails if the kernel rejects a step.
-    pub async fn connect_machine(&self, name: &str) -> Result<bool, SegmentError> {
+    pub async fn connect_host(&self, name: &str) -> Result<bool, SegmentError> {
         const PORT: &str = "machine";
         let machine =
             self.explain("open the host's network namespace", Connection::<Route>::new())?;
@@ -136,7 +136,7 @@ impl Segment {
     ///
     /// # Errors
     /// Fails if the node does not exist or already has a default route.
-    pub async fn route_out(&self, number: u8) -> Result<(), SegmentError> {
+    pub async fn add_default_route(&self, number: u8) -> Result<(), SegmentError> {
         let node = self.open(&self.namespace(&number.to_string()))?;
         let route = Ipv4Route::new(Ipv4Addr::UNSPECIFIED, 0)
             .gateway(self.address(GATEWAY_HOST))

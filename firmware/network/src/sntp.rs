@@ -22,7 +22,7 @@ use bramble_threads::JoinSet;
 use tokio::{net::UdpSocket, time::timeout};
 
 pub use fallback::Fallback;
-pub use policy::{Policy, Verdict};
+pub use policy::{Policy, PollDecision};
 pub use vote::{Disagreement, Sample};
 
 const PORT: u16 = 123;
@@ -40,7 +40,7 @@ const ADDRESSES_MAX: usize = 2;
 pub enum QueryError {
     /// No server returned a valid response.
     #[error("no time server returned a valid time ({})", reasons.join("; "))]
-    Nobody {
+    NoValidResponse {
         /// Each server's error.
         reasons: Vec<String>,
     },
@@ -58,32 +58,32 @@ enum ServerError {
     #[error("failed to query {server}")]
     Network { server: String, source: io::Error },
     #[error("{server} did not respond")]
-    Silent { server: String },
+    Timeout { server: String },
     #[error("rejected the response from {server}")]
-    Answer { server: String, source: datagram::ResponseError },
+    Response { server: String, source: datagram::ResponseError },
 }
 
 /// Queries all servers (names or addresses, with an optional port) and returns the majority's time.
 ///
 /// # Errors
 /// Fails if there is no valid response or no majority.
-pub async fn ask(servers: &[String]) -> Result<Sample, QueryError> {
-    let mut asked = JoinSet::new();
+pub async fn query(servers: &[String]) -> Result<Sample, QueryError> {
+    let mut queries = JoinSet::new();
     for server in servers.iter().take(SERVERS_MAX) {
-        asked.spawn(query_name(server.clone()));
+        queries.spawn(query_name(server.clone()));
     }
     let mut samples = Vec::new();
     let mut reasons = Vec::new();
-    let mut unwelcome = 0;
+    let mut refused = 0;
     let mut time_limit = TIMEOUT * 2;
-    while let Ok(Some(ended)) = timeout(time_limit, asked.join_next()).await {
-        match ended {
+    while let Ok(Some(result)) = timeout(time_limit, queries.join_next()).await {
+        match result {
             Ok(Ok(sample)) => {
                 samples.push(sample);
                 time_limit = STRAGGLER_TIMEOUT;
             }
             Ok(Err(error)) => {
-                unwelcome += u32::from(error.is_unwelcome());
+                refused += u32::from(error.is_kiss_of_death());
                 reasons.push(chain(&error));
             }
             // Cannot happen: the task is never aborted and does not panic.
@@ -91,19 +91,19 @@ pub async fn ask(servers: &[String]) -> Result<Sample, QueryError> {
         }
     }
     if samples.is_empty() {
-        let all_unwelcome = unwelcome > 0 && usize::try_from(unwelcome) == Ok(reasons.len());
-        return Err(if all_unwelcome {
+        let all_refused = refused > 0 && usize::try_from(refused) == Ok(reasons.len());
+        return Err(if all_refused {
             QueryError::KissOfDeath
         } else {
-            QueryError::Nobody { reasons }
+            QueryError::NoValidResponse { reasons }
         });
     }
-    Ok(vote::agree(&samples)?)
+    Ok(vote::select_majority(&samples)?)
 }
 
 impl ServerError {
-    fn is_unwelcome(&self) -> bool {
-        matches!(self, Self::Answer { source: datagram::ResponseError::KissOfDeath { .. }, .. })
+    fn is_kiss_of_death(&self) -> bool {
+        matches!(self, Self::Response { source: datagram::ResponseError::KissOfDeath { .. }, .. })
     }
 }
 
@@ -123,9 +123,9 @@ async fn query_name(server: String) -> Result<Sample, ServerError> {
     };
     let addresses = match timeout(TIMEOUT, lookup).await {
         Ok(found) => found.map_err(network)?,
-        Err(_) => return Err(ServerError::Silent { server }),
+        Err(_) => return Err(ServerError::Timeout { server }),
     };
-    let mut last = ServerError::Silent { server: server.clone() };
+    let mut last = ServerError::Timeout { server: server.clone() };
     for address in addresses {
         match query_address(&server, address).await {
             Ok(sample) => return Ok(sample),
@@ -152,15 +152,15 @@ async fn query_address(server: &str, address: SocketAddr) -> Result<Sample, Serv
     let deadline = sent + TIMEOUT;
     let mut bytes = [0; 512];
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let Ok(received) = timeout(left, socket.recv(&mut bytes)).await else {
-            return Err(ServerError::Silent { server: server.to_owned() });
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let Ok(received) = timeout(remaining, socket.recv(&mut bytes)).await else {
+            return Err(ServerError::Timeout { server: server.to_owned() });
         };
         let length = received.map_err(network)?;
         match datagram::read(&bytes[..length], nonce, sent_at, sent.elapsed()) {
             // Possibly spoofed by an off-path attacker. Wait for the real response.
-            Err(datagram::ResponseError::Foreign) => {}
-            Err(source) => return Err(ServerError::Answer { server: server.to_owned(), source }),
+            Err(datagram::ResponseError::Mismatched) => {}
+            Err(source) => return Err(ServerError::Response { server: server.to_owned(), source }),
             Ok(sample) => return Ok(sample),
         }
     }

@@ -21,9 +21,9 @@ pub(crate) fn route_ipv6(interface: &str) -> io::Result<()> {
         return Ok(());
     }
     for entry in fs::read_dir(settings)? {
-        let listens = entry?.path().join("accept_ra");
-        if fs::read_to_string(&listens)?.trim() == "1" {
-            fs::write(&listens, "2")?;
+        let accept_ra = entry?.path().join("accept_ra");
+        if fs::read_to_string(&accept_ra)?.trim() == "1" {
+            fs::write(&accept_ra, "2")?;
         }
     }
     fs::write(forwarding, "1")

@@ -90,7 +90,7 @@ struct Uplink {
     settings: Arc<Settings>,
     kernel: Kernel,
     status: watch::Sender<Status>,
-    ports: BTreeMap<u32, Handle>,
+    ports: BTreeMap<u32, PortHandle>,
     running: JoinSet<Result<Infallible, PortError>>,
     radio: Option<RadioHandle>,
     /// The wired interfaces whose EEE setting has been handled, and the problem with each.
@@ -107,7 +107,7 @@ struct RadioHandle {
 }
 
 /// A handle to a running port.
-struct Handle {
+struct PortHandle {
     task: Option<Id>,
     link: watch::Sender<Link>,
     report: watch::Receiver<Report>,
@@ -133,9 +133,9 @@ impl Uplink {
     async fn run(mut self) -> Result<Infallible, UplinkError> {
         let mut events = subscribe().await?;
         loop {
-            let again_at = self.look().await?;
-            let again = async {
-                match again_at {
+            let retry_at = self.reconcile().await?;
+            let retry = async {
+                match retry_at {
                     Some(at) => tokio::time::sleep_until(at.into()).await,
                     None => std::future::pending().await,
                 }
@@ -143,21 +143,21 @@ impl Uplink {
             tokio::select! {
                 event = events.recv() => event?,
                 () = self.changed.notified() => {}
-                Some(ended) = self.running.join_next_with_id() => self.port_ended(ended),
-                () = again => {}
+                Some(result) = self.running.join_next_with_id() => self.handle_port_exit(result),
+                () = retry => {}
             }
         }
     }
 
     /// Reconciles all interfaces and publishes the status. Returns the time of the next retry.
-    async fn look(&mut self) -> Result<Option<Instant>, UplinkError> {
+    async fn reconcile(&mut self) -> Result<Option<Instant>, UplinkError> {
         let mut links = self.kernel.links().await?;
         let mut choice = ChosenInterfaces::new(&links, &self.settings, is_wireless);
         self.replace_placeholder(&links, &mut choice).await;
         if self.bring_up(&links, &mut choice).await {
             links = self.kernel.links().await?;
         }
-        self.keep_eee_off(&links, &mut choice).await;
+        self.disable_eee(&links, &mut choice).await;
         let carriers = self.carriers(&links, &choice);
         self.ports.retain(|index, handle| {
             // Dropping a handle closes its link channel, which stops the task.
@@ -165,15 +165,15 @@ impl Uplink {
                 .iter()
                 .any(|(link, _)| link.index == *index && link.name == handle.link.borrow().name)
         });
-        self.keep_radio(links.iter().find(|link| choice.wireless == Some(link.index)));
-        let mut again_at = None;
+        self.reconcile_radio(links.iter().find(|link| choice.wireless == Some(link.index)));
+        let mut retry_at = None;
         for (link, metric) in &carriers {
-            if let Some(at) = self.keep_port(link, *metric) {
-                again_at = Some(again_at.map_or(at, |known: Instant| known.min(at)));
+            if let Some(at) = self.reconcile_port(link, *metric) {
+                retry_at = Some(retry_at.map_or(at, |earliest: Instant| earliest.min(at)));
             }
         }
         self.publish_status(&carriers, choice.problems).await?;
-        Ok(again_at)
+        Ok(retry_at)
     }
 
     /// Gives the Wi-Fi adapter a unique MAC address before it is brought up, if it has none.
@@ -224,7 +224,7 @@ impl Uplink {
     }
 
     /// Turns EEE off once for each affected interface, before its link has negotiated.
-    async fn keep_eee_off(&mut self, links: &[Link], choice: &mut ChosenInterfaces) {
+    async fn disable_eee(&mut self, links: &[Link], choice: &mut ChosenInterfaces) {
         self.eee.retain(|index, _| choice.wired.contains(index));
         for link in links.iter().filter(|link| link.is_up && choice.wired.contains(&link.index)) {
             if let Entry::Vacant(entry) = self.eee.entry(link.index) {
@@ -256,7 +256,7 @@ impl Uplink {
     }
 
     /// Starts or stops the Wi-Fi task as needed.
-    fn keep_radio(&mut self, link: Option<&Link>) {
+    fn reconcile_radio(&mut self, link: Option<&Link>) {
         let (Some(link), Some(wifi)) = (link.filter(|link| link.is_up), &self.settings.wifi) else {
             self.radio = None;
             return;
@@ -264,10 +264,10 @@ impl Uplink {
         if self.radio.as_ref().is_some_and(|radio| radio.index == link.index) {
             return;
         }
-        let told = watch::Sender::new(None);
-        let problem = told.subscribe();
+        let sender = watch::Sender::new(None);
+        let problem = sender.subscribe();
         let mut running = JoinSet::new();
-        running.spawn(wifi::run(wifi.clone(), link.name.clone(), told));
+        running.spawn(wifi::run(wifi.clone(), link.name.clone(), sender));
         let (mut problems, changed) = (problem.clone(), Arc::clone(&self.changed));
         running.spawn(async move {
             while problems.changed().await.is_ok() {
@@ -279,11 +279,11 @@ impl Uplink {
     }
 
     /// Updates a port's link state and opens the port if necessary. Returns when to retry.
-    fn keep_port(&mut self, link: &Link, metric: u32) -> Option<Instant> {
+    fn reconcile_port(&mut self, link: &Link, metric: u32) -> Option<Instant> {
         if !link.is_up {
             return None;
         }
-        let handle = self.ports.entry(link.index).or_insert_with(|| Handle {
+        let handle = self.ports.entry(link.index).or_insert_with(|| PortHandle {
             task: None,
             link: watch::Sender::new(link.clone()),
             report: watch::channel(Report::default()).1,
@@ -313,7 +313,7 @@ impl Uplink {
                         std::future::pending::<Infallible>().await
                     };
                     tokio::select! {
-                        ended = port.run() => ended,
+                        result = port.run() => result,
                         never = follow => match never {},
                     }
                 });
@@ -328,8 +328,8 @@ impl Uplink {
         }
     }
 
-    fn port_ended(&mut self, ended: Result<(Id, Result<Infallible, PortError>), JoinError>) {
-        let (id, failure) = match ended {
+    fn handle_port_exit(&mut self, result: Result<(Id, Result<Infallible, PortError>), JoinError>) {
+        let (id, failure) = match result {
             Ok((_, Ok(never))) => match never {},
             Ok((id, Err(error))) => (id, chain(&error)),
             Err(error) => (error.id(), chain(&error)),

@@ -36,7 +36,7 @@ const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const CONTAINER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 const WITH_RESOLVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 2);
 const WITHOUT_EGRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 3);
-const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 4);
+const UNKNOWN_CLIENT: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 4);
 
 const BACKEND: NetworkId = NetworkId::from_random(1);
 const WEB: ServiceId = ServiceId::from_random(2);
@@ -45,16 +45,16 @@ const WORKER: ServiceId = ServiceId::from_random(3);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum By {
-    Datagram,
-    Stream,
+enum Transport {
+    Udp,
+    Tcp,
 }
 
 /// A node with its DNS server.
 struct TestNode {
     server: SocketAddr,
     map: watch::Sender<Arc<NetworkMap>>,
-    _askers: watch::Sender<Arc<DnsClients>>,
+    _clients: watch::Sender<Arc<DnsClients>>,
     _directory: tempfile::TempDir,
 }
 
@@ -67,7 +67,7 @@ impl TestNode {
         for resolver in resolvers {
             writeln!(file, "nameserver {resolver}").expect("it is written");
         }
-        let asker = |number, resolvers: &[SocketAddr]| DnsClient {
+        let client = |number, resolvers: &[SocketAddr]| DnsClient {
             container: ContainerId::from_random(number),
             networks: vec![BACKEND],
             resolvers: resolvers.to_vec(),
@@ -75,13 +75,13 @@ impl TestNode {
             own_names: Arc::default(),
             links: Vec::new(),
         };
-        let askers = DnsClients::from([
-            (CONTAINER.into(), asker(1, &[])),
-            (WITH_RESOLVERS.into(), asker(2, own)),
-            (WITHOUT_EGRESS.into(), DnsClient { has_egress: false, ..asker(3, own) }),
+        let clients = DnsClients::from([
+            (CONTAINER.into(), client(1, &[])),
+            (WITH_RESOLVERS.into(), client(2, own)),
+            (WITHOUT_EGRESS.into(), DnsClient { has_egress: false, ..client(3, own) }),
         ]);
-        let (askers, for_askers) = watch::channel(Arc::new(askers));
-        let (map, for_map) = watch::channel(Arc::new(map(2)));
+        let (clients, clients_receiver) = watch::channel(Arc::new(clients));
+        let (map, map_receiver) = watch::channel(Arc::new(map(2)));
         // A free UDP port may be in use for TCP.
         let server = loop {
             if let Ok(server) = NameServer::bind((SERVER, 0).into()).await {
@@ -89,15 +89,15 @@ impl TestNode {
             }
         };
         let address = server.address();
-        tokio::spawn(server.serve(for_askers, for_map, resolv_conf));
-        Self { server: address, map, _askers: askers, _directory: directory }
+        tokio::spawn(server.serve(clients_receiver, map_receiver, resolv_conf));
+        Self { server: address, map, _clients: clients, _directory: directory }
     }
 
-    async fn ask(&self, from: Ipv4Addr, by: By, name: &str) -> Message<Vec<u8>> {
+    async fn lookup(&self, from: Ipv4Addr, transport: Transport, name: &str) -> Message<Vec<u8>> {
         let query = query(name);
-        let asking = async {
-            match by {
-                By::Datagram => {
+        let exchange = async {
+            match transport {
+                Transport::Udp => {
                     let socket = UdpSocket::bind((from, 0)).await.expect("a socket");
                     socket.connect(self.server).await.expect("it is connected");
                     socket.send(query.as_slice()).await.expect("it is sent");
@@ -105,7 +105,7 @@ impl TestNode {
                     let length = socket.recv(&mut bytes).await.expect("a response");
                     bytes[..length].to_vec()
                 }
-                By::Stream => {
+                Transport::Tcp => {
                     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
                     socket.bind((from, 0).into()).expect("an address");
                     let mut stream = socket.connect(self.server).await.expect("a connection");
@@ -114,13 +114,13 @@ impl TestNode {
                 }
             }
         };
-        let bytes = timeout(TIMEOUT, asking).await.expect("a response in time");
-        let answer = Message::from_octets(bytes).expect("a message");
-        assert!(answer.is_answer(&query), "{name}: mismatched response");
-        let asked = query.sole_question().expect("a question").qname().to_string();
-        let answered = answer.sole_question().expect("a question").qname().to_string();
-        assert_eq!(answered, asked, "case is preserved");
-        answer
+        let bytes = timeout(TIMEOUT, exchange).await.expect("a response in time");
+        let response = Message::from_octets(bytes).expect("a message");
+        assert!(response.is_answer(&query), "{name}: mismatched response");
+        let query_name = query.sole_question().expect("a question").qname().to_string();
+        let response_name = response.sole_question().expect("a question").qname().to_string();
+        assert_eq!(response_name, query_name, "case is preserved");
+        response
     }
 }
 
@@ -168,8 +168,8 @@ fn query(name: &str) -> Message<Vec<u8>> {
     builder.into_message()
 }
 
-fn addresses(answer: &Message<Vec<u8>>) -> Vec<IpAddr> {
-    let records = answer.answer().expect("a section").limit_to::<A>();
+fn addresses(response: &Message<Vec<u8>>) -> Vec<IpAddr> {
+    let records = response.answer().expect("a section").limit_to::<A>();
     records.map(|record| record.expect("an address").data().addr().into()).collect()
 }
 
@@ -196,52 +196,52 @@ async fn resolver(ip: [u8; 4]) -> SocketAddr {
     tokio::spawn(async move {
         let mut bytes = [0; 512];
         while let Ok((length, from)) = datagrams.recv_from(&mut bytes).await {
-            let answer = resolve(&bytes[..length], ip, By::Datagram);
+            let response = resolve(&bytes[..length], ip, Transport::Udp);
             // Send mismatched responses first.
-            let mut guess = answer.clone();
+            let mut guess = response.clone();
             guess[1] ^= 1;
-            for answer in
-                [guess, resolve(query("other.example").as_slice(), ip, By::Datagram), answer]
+            for response in
+                [guess, resolve(query("other.example").as_slice(), ip, Transport::Udp), response]
             {
-                datagrams.send_to(&answer, from).await.expect("it is sent");
+                datagrams.send_to(&response, from).await.expect("it is sent");
             }
         }
     });
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = connections.accept().await {
             let query = read(&mut stream).await.expect("a query");
-            write(&mut stream, &resolve(&query, ip, By::Stream)).await;
+            write(&mut stream, &resolve(&query, ip, Transport::Tcp)).await;
         }
     });
     address
 }
 
 /// Responds in lower case regardless of the query.
-fn resolve(query: &[u8], ip: [u8; 4], by: By) -> Vec<u8> {
+fn resolve(query: &[u8], ip: [u8; 4], transport: Transport) -> Vec<u8> {
     let mut query = query.to_vec();
     query[12..].make_ascii_lowercase();
     let query = Message::from_octets(query).expect("a message");
     let name = query.sole_question().expect("a question").into_qname();
     let is_known = name.to_string() == "known.example";
     let code = if is_known { Rcode::NOERROR } else { Rcode::NXDOMAIN };
-    let mut answer =
+    let mut response =
         MessageBuilder::new_vec().start_answer(&query, code).expect("capacity remains");
-    answer.header_mut().set_tc(by == By::Datagram);
-    for _ in 0..if by == By::Datagram { 1 } else { 2 } {
+    response.header_mut().set_tc(transport == Transport::Udp);
+    for _ in 0..if transport == Transport::Udp { 1 } else { 2 } {
         if is_known {
-            answer.push((&name, Ttl::ZERO, A::new(ip.into()))).expect("capacity remains");
+            response.push((&name, Ttl::ZERO, A::new(ip.into()))).expect("capacity remains");
         }
     }
-    answer.finish()
+    response.finish()
 }
 
 #[tokio::test]
 async fn containers_resolve_services_and_unknown_clients_are_refused() {
     let node = TestNode::start(&[], &[]).await;
-    for by in [By::Datagram, By::Stream] {
-        let answer = node.ask(CONTAINER, by, "Web").await;
-        assert_eq!(addresses(&answer), [IpAddr::from([10, 0, 1, 2])]);
-        let refused = node.ask(STRANGER, by, "web").await;
+    for transport in [Transport::Udp, Transport::Tcp] {
+        let response = node.lookup(CONTAINER, transport, "Web").await;
+        assert_eq!(addresses(&response), [IpAddr::from([10, 0, 1, 2])]);
+        let refused = node.lookup(UNKNOWN_CLIENT, transport, "web").await;
         assert_eq!((refused.header().rcode(), addresses(&refused).len()), (Rcode::REFUSED, 0));
     }
 }
@@ -251,9 +251,9 @@ async fn map_changes_apply_to_the_next_response() {
     let node = TestNode::start(&[], &[]).await;
     for workers in [2, 5, 0, 1] {
         node.map.send_replace(Arc::new(map(workers)));
-        let answer = node.ask(CONTAINER, By::Datagram, "worker").await;
-        assert_eq!(answer.header().rcode(), Rcode::NOERROR);
-        assert_eq!(addresses(&answer).len(), usize::try_from(workers).expect("few"));
+        let response = node.lookup(CONTAINER, Transport::Udp, "worker").await;
+        assert_eq!(response.header().rcode(), Rcode::NOERROR);
+        assert_eq!(addresses(&response).len(), usize::try_from(workers).expect("few"));
     }
 }
 
@@ -263,7 +263,7 @@ async fn the_order_of_addresses_varies() {
     let mut first = BTreeSet::new();
     // Enough attempts to rule out a chance failure.
     for _ in 0..200 {
-        first.insert(addresses(&node.ask(CONTAINER, By::Datagram, "worker").await)[0]);
+        first.insert(addresses(&node.lookup(CONTAINER, Transport::Udp, "worker").await)[0]);
     }
     assert_eq!(first.len(), 2);
 }
@@ -272,10 +272,14 @@ async fn the_order_of_addresses_varies() {
 async fn a_response_truncated_over_udp_is_complete_over_tcp() {
     let node = TestNode::start(&[], &[]).await;
     node.map.send_replace(Arc::new(map(200)));
-    let cut = node.ask(CONTAINER, By::Datagram, "worker").await;
-    assert!(cut.header().tc() && cut.as_slice().len() <= 512 && !addresses(&cut).is_empty());
-    let whole = node.ask(CONTAINER, By::Stream, "worker").await;
-    assert!(!whole.header().tc() && addresses(&whole).len() == 200);
+    let truncated = node.lookup(CONTAINER, Transport::Udp, "worker").await;
+    assert!(
+        truncated.header().tc()
+            && truncated.as_slice().len() <= 512
+            && !addresses(&truncated).is_empty()
+    );
+    let full = node.lookup(CONTAINER, Transport::Tcp, "worker").await;
+    assert!(!full.header().tc() && addresses(&full).len() == 200);
 }
 
 #[tokio::test]
@@ -284,11 +288,11 @@ async fn other_names_are_forwarded_to_the_nodes_or_containers_resolvers() {
     let node = TestNode::start(&[nodes], &[own]).await;
     for (from, last) in [(CONTAINER, 1), (WITH_RESOLVERS, 2)] {
         let expected = IpAddr::from([192, 0, 2, last]);
-        let cut = node.ask(from, By::Datagram, "KNOWN.example").await;
-        assert_eq!((cut.header().tc(), addresses(&cut)), (true, vec![expected]));
-        let whole = node.ask(from, By::Stream, "KNOWN.example").await;
-        assert_eq!((whole.header().tc(), addresses(&whole)), (false, vec![expected; 2]));
-        let unknown = node.ask(from, By::Datagram, "unknown.example").await;
+        let truncated = node.lookup(from, Transport::Udp, "KNOWN.example").await;
+        assert_eq!((truncated.header().tc(), addresses(&truncated)), (true, vec![expected]));
+        let full = node.lookup(from, Transport::Tcp, "KNOWN.example").await;
+        assert_eq!((full.header().tc(), addresses(&full)), (false, vec![expected; 2]));
+        let unknown = node.lookup(from, Transport::Udp, "unknown.example").await;
         assert_eq!(unknown.header().rcode(), Rcode::NXDOMAIN);
     }
 }
@@ -297,11 +301,11 @@ async fn other_names_are_forwarded_to_the_nodes_or_containers_resolvers() {
 async fn queries_of_a_container_without_egress_are_not_forwarded() {
     let resolver = resolver([192, 0, 2, 1]).await;
     let node = TestNode::start(&[resolver], &[resolver]).await;
-    for by in [By::Datagram, By::Stream] {
-        assert_eq!(addresses(&node.ask(WITHOUT_EGRESS, by, "web").await).len(), 1);
-        let failed = node.ask(WITHOUT_EGRESS, by, "known.example").await;
+    for transport in [Transport::Udp, Transport::Tcp] {
+        assert_eq!(addresses(&node.lookup(WITHOUT_EGRESS, transport, "web").await).len(), 1);
+        let failed = node.lookup(WITHOUT_EGRESS, transport, "known.example").await;
         assert_eq!((failed.header().rcode(), addresses(&failed).len()), (Rcode::SERVFAIL, 0));
-        let known = node.ask(CONTAINER, by, "known.example").await;
+        let known = node.lookup(CONTAINER, transport, "known.example").await;
         assert_eq!(known.header().rcode(), Rcode::NOERROR, "other containers are unaffected");
     }
 }
@@ -310,22 +314,22 @@ async fn queries_of_a_container_without_egress_are_not_forwarded() {
 async fn unresponsive_resolvers_are_skipped() {
     let silent = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
     let at = silent.local_addr().expect("an address");
-    let gone = SocketAddr::from((RESOLVER, 1));
-    let node = TestNode::start(&[gone, at, resolver([192, 0, 2, 1]).await], &[]).await;
-    for by in [By::Datagram, By::Stream] {
-        let answer = node.ask(CONTAINER, by, "known.example").await;
-        assert_eq!(addresses(&answer)[0], IpAddr::from([192, 0, 2, 1]));
+    let closed = SocketAddr::from((RESOLVER, 1));
+    let node = TestNode::start(&[closed, at, resolver([192, 0, 2, 1]).await], &[]).await;
+    for transport in [Transport::Udp, Transport::Tcp] {
+        let response = node.lookup(CONTAINER, transport, "known.example").await;
+        assert_eq!(addresses(&response)[0], IpAddr::from([192, 0, 2, 1]));
     }
 }
 
 #[tokio::test]
 async fn missing_or_looping_resolvers_give_servfail() {
     let node = TestNode::start(&[], &[]).await;
-    let with_us = TestNode::start(&[node.server], &[node.server]).await;
-    for node in [&node, &with_us] {
-        for by in [By::Datagram, By::Stream] {
-            let answer = node.ask(CONTAINER, by, "known.example").await;
-            assert_eq!(answer.header().rcode(), Rcode::SERVFAIL);
+    let looping = TestNode::start(&[node.server], &[node.server]).await;
+    for node in [&node, &looping] {
+        for transport in [Transport::Udp, Transport::Tcp] {
+            let response = node.lookup(CONTAINER, transport, "known.example").await;
+            assert_eq!(response.header().rcode(), Rcode::SERVFAIL);
         }
     }
 }
@@ -334,8 +338,8 @@ async fn missing_or_looping_resolvers_give_servfail() {
 async fn no_name_is_denied_before_the_first_map() {
     let node = TestNode::start(&[resolver([192, 0, 2, 1]).await], &[]).await;
     node.map.send_replace(Arc::new(NetworkMap::default()));
-    let web = node.ask(CONTAINER, By::Datagram, "web").await;
+    let web = node.lookup(CONTAINER, Transport::Udp, "web").await;
     assert_eq!(web.header().rcode(), Rcode::SERVFAIL);
-    let known = node.ask(CONTAINER, By::Datagram, "known.example").await;
+    let known = node.lookup(CONTAINER, Transport::Udp, "known.example").await;
     assert_eq!(known.header().rcode(), Rcode::NOERROR, "external names still resolve");
 }

@@ -15,22 +15,22 @@ fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> Stri
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let name = socket.local_addr().expect("an address").to_string();
     std::thread::spawn(move || {
-        let mut question = [0; 48];
-        while let Ok((_, from)) = socket.recv_from(&mut question) {
+        let mut request = [0; 48];
+        while let Ok((_, from)) = socket.recv_from(&mut request) {
             let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("now");
             let seconds = (since.as_secs() + 2_208_988_800).wrapping_add_signed(ahead_s);
             let seconds = u32::try_from(seconds & 0xffff_ffff).expect("it fits");
             let fraction = (u64::from(since.subsec_nanos()) << 32) / 1_000_000_000;
             let fraction = u32::try_from(fraction).expect("it fits");
-            let mut answer = [0; 48];
-            answer[..2].copy_from_slice(&[4 << 3 | 4, 2]);
-            answer[24..32].copy_from_slice(&question[40..48]);
+            let mut response = [0; 48];
+            response[..2].copy_from_slice(&[4 << 3 | 4, 2]);
+            response[24..32].copy_from_slice(&request[40..48]);
             for at in [32, 40] {
-                answer[at..at + 4].copy_from_slice(&seconds.to_be_bytes());
-                answer[at + 4..at + 8].copy_from_slice(&fraction.to_be_bytes());
+                response[at..at + 4].copy_from_slice(&seconds.to_be_bytes());
+                response[at + 4..at + 8].copy_from_slice(&fraction.to_be_bytes());
             }
-            change(&mut answer);
-            if socket.send_to(&answer, from).is_err() {
+            change(&mut response);
+            if socket.send_to(&response, from).is_err() {
                 return;
             }
         }
@@ -38,37 +38,37 @@ fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> Stri
     name
 }
 
-fn sound(ahead_s: i64) -> String {
+fn valid_server(ahead_s: i64) -> String {
     server(ahead_s, |_| {})
 }
 
 #[tokio::test]
 async fn a_majority_outvotes_a_wrong_server() {
-    let servers = [sound(7), sound(86_400), sound(7)];
-    let began = Instant::now();
-    let sample = sntp::ask(&servers).await.expect("two agree");
+    let servers = [valid_server(7), valid_server(86_400), valid_server(7)];
+    let started_at = Instant::now();
+    let sample = sntp::query(&servers).await.expect("two agree");
     assert!((6_500_000_000..7_500_000_000).contains(&sample.ahead_ns), "{sample:?}");
-    assert!(began.elapsed() < Duration::from_secs(2));
+    assert!(started_at.elapsed() < Duration::from_secs(2));
 }
 
 #[tokio::test]
 async fn two_conflicting_servers_are_rejected() {
-    let outcome = sntp::ask(&[sound(0), sound(3600)]).await;
+    let outcome = sntp::query(&[valid_server(0), valid_server(3600)]).await;
     assert!(matches!(outcome, Err(QueryError::Disagreement(_))), "{outcome:?}");
 }
 
 #[tokio::test]
 async fn invalid_servers_are_ignored() {
     let implausible = [
-        server(50, |answer| answer[1] = 0),
-        server(50, |answer| answer[0] |= 0xc0),
-        server(50, |answer| answer[1] = 16),
-        server(50, |answer| answer[24] ^= 1),
-        server(50, |answer| answer[32..36].fill(0)),
+        server(50, |response| response[1] = 0),
+        server(50, |response| response[0] |= 0xc0),
+        server(50, |response| response[1] = 16),
+        server(50, |response| response[24] ^= 1),
+        server(50, |response| response[32..36].fill(0)),
         "127.0.0.1:1".to_owned(),
-        sound(3),
+        valid_server(3),
     ];
-    let sample = sntp::ask(&implausible).await.expect("one server is valid");
+    let sample = sntp::query(&implausible).await.expect("one server is valid");
     assert!((2_500_000_000..3_500_000_000).contains(&sample.ahead_ns), "{sample:?}");
 }
 
@@ -76,17 +76,17 @@ async fn invalid_servers_are_ignored() {
 async fn unresponsive_servers_time_out() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let name = silent.local_addr().expect("an address").to_string();
-    let began = Instant::now();
-    let outcome = sntp::ask(&[name]).await;
-    assert!(matches!(outcome, Err(QueryError::Nobody { .. })), "{outcome:?}");
-    assert!(began.elapsed() < Duration::from_secs(5));
-    let unwelcome = server(0, refuse);
-    assert!(matches!(sntp::ask(&[unwelcome]).await, Err(QueryError::KissOfDeath)));
+    let started_at = Instant::now();
+    let outcome = sntp::query(&[name]).await;
+    assert!(matches!(outcome, Err(QueryError::NoValidResponse { .. })), "{outcome:?}");
+    assert!(started_at.elapsed() < Duration::from_secs(5));
+    let refused = server(0, refuse);
+    assert!(matches!(sntp::query(&[refused]).await, Err(QueryError::KissOfDeath)));
 }
 
-fn refuse(answer: &mut [u8; 48]) {
-    answer[1] = 0;
-    answer[12..16].copy_from_slice(b"RATE");
+fn refuse(response: &mut [u8; 48]) {
+    response[1] = 0;
+    response[12..16].copy_from_slice(b"RATE");
 }
 
 #[tokio::test]
@@ -94,17 +94,17 @@ async fn a_time_server_that_refused_is_skipped_and_later_groups_are_spared() {
     let (sender, requests) = std::sync::mpsc::channel();
     let refusing = |name: &'static str| {
         let sender = sender.clone();
-        vec![server(0, move |answer| {
-            refuse(answer);
+        vec![server(0, move |response| {
+            refuse(response);
             sender.send(name).unwrap();
         })]
     };
-    let groups = [refusing("first"), vec![], vec![sound(0)], refusing("last")];
+    let groups = [refusing("first"), vec![], vec![valid_server(0)], refusing("last")];
     let mut fallback = Fallback::default();
     for _ in 0..2 {
-        fallback.ask(&groups).await.unwrap();
+        fallback.query(&groups).await.unwrap();
     }
-    assert!(matches!(fallback.ask(&groups[..1]).await, Err(QueryError::KissOfDeath)));
+    assert!(matches!(fallback.query(&groups[..1]).await, Err(QueryError::KissOfDeath)));
     assert_eq!(Vec::from_iter(requests.try_iter()), ["first"]);
 }
 
@@ -130,7 +130,7 @@ impl Chrony {
             .unwrap();
         let chrony = Self { process, group: vec![address.to_string()], _directory: directory };
         let started = Instant::now();
-        while let Err(error @ QueryError::Nobody { .. }) = sntp::ask(&chrony.group).await
+        while let Err(error @ QueryError::NoValidResponse { .. }) = sntp::query(&chrony.group).await
             && !error.to_string().contains("rejected the response")
         {
             assert!(started.elapsed() < Duration::from_secs(60), "{error}");
@@ -159,10 +159,10 @@ async fn time_falls_back_from_a_silent_server_and_an_unsynchronized_chrony() {
     ];
     let mut fallback = Fallback::default();
 
-    let outcome = fallback.ask(&groups[1..2]).await;
-    assert_eq!(sntp::Policy::default().judge(&outcome).pause, Duration::from_secs(5));
+    let outcome = fallback.query(&groups[1..2]).await;
+    assert_eq!(sntp::Policy::default().evaluate(&outcome).delay, Duration::from_secs(5));
     assert!(outcome.unwrap_err().to_string().contains("not synchronized"));
 
-    let sample = fallback.ask(&groups).await.unwrap();
+    let sample = fallback.query(&groups).await.unwrap();
     assert!(sample.ahead_ns.unsigned_abs() < sample.error.as_nanos() + 100_000_000, "{sample:?}");
 }

@@ -172,8 +172,8 @@ impl Discovery {
         }
         let mut neighbours = self.peering.neighbours();
         let mut leadership = self.manager.leadership();
-        let began = Instant::now();
-        let mut leaderless_since = Some(began);
+        let started_at = Instant::now();
+        let mut leaderless_since = Some(started_at);
         loop {
             if self.is_settled() {
                 self.set_merging(false);
@@ -184,16 +184,16 @@ impl Discovery {
                 }
                 continue;
             }
-            let found = neighbours.borrow_and_update().clone();
-            let led = leadership.borrow_and_update().leader.is_some();
+            let discovered = neighbours.borrow_and_update().clone();
+            let has_leader = leadership.borrow_and_update().leader.is_some();
             leaderless_since =
-                if led { None } else { leaderless_since.or_else(|| Some(Instant::now())) };
+                if has_leader { None } else { leaderless_since.or_else(|| Some(Instant::now())) };
             let status = self.status(leaderless_since);
-            let considered = self.consider(&found, began);
+            let candidates = self.planner_neighbours(&discovered, started_at);
             let me = self.peering.node_id();
-            let step = bootstrap::decide(me, &status, began.elapsed(), &considered);
+            let step = bootstrap::decide(me, &status, started_at.elapsed(), &candidates);
             self.set_merging(matches!(step, BootstrapStep::Dissolve { .. }));
-            let pause = self.carry_out(step, &found, began).await?;
+            let pause = self.execute(step, &discovered, started_at).await?;
             tokio::select! {
                 Ok(()) = neighbours.changed() => {}
                 Ok(()) = leadership.changed() => {}
@@ -225,15 +225,15 @@ impl Discovery {
     }
 
     /// Carries out a step and returns the time until the next.
-    async fn carry_out(
+    async fn execute(
         &mut self,
         step: BootstrapStep,
-        found: &Neighbours,
-        began: Instant,
+        discovered: &Neighbours,
+        started_at: Instant,
     ) -> Result<Duration, DiscoveryError> {
         match step {
-            BootstrapStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
-            BootstrapStep::Join { via, cluster } => self.join(via, cluster, found).await,
+            BootstrapStep::Wait { until } => Ok(until.saturating_sub(started_at.elapsed())),
+            BootstrapStep::Join { via, cluster } => self.join(via, cluster, discovered).await,
             BootstrapStep::Bootstrap => {
                 self.bootstrap(self.draft()?).await?;
                 Ok(POLL_INTERVAL)
@@ -248,7 +248,7 @@ impl Discovery {
                 }
                 Ok(POLL_INTERVAL)
             }
-            BootstrapStep::Dissolve { via, into } => self.merge(via, into, found).await,
+            BootstrapStep::Dissolve { via, into } => self.merge(via, into, discovered).await,
         }
     }
 
@@ -267,16 +267,16 @@ impl Discovery {
         &mut self,
         via: NodeId,
         cluster: ClusterId,
-        found: &Neighbours,
+        discovered: &Neighbours,
     ) -> Result<Duration, DiscoveryError> {
-        let Some(neighbour) = found.get(&via) else { return Ok(JOIN_RETRY) };
+        let Some(neighbour) = discovered.get(&via) else { return Ok(JOIN_RETRY) };
         match self.peering.join(&neighbour.peer()).await {
             Ok(()) => {
                 info!(%cluster, %via, "joined the cluster");
                 Ok(POLL_INTERVAL)
             }
             Err(error) => {
-                self.refused_by(via, cluster, &error);
+                self.record_refusal(via, cluster, &error);
                 Ok(JOIN_RETRY)
             }
         }
@@ -288,31 +288,32 @@ impl Discovery {
         &mut self,
         via: NodeId,
         into: ClusterId,
-        found: &Neighbours,
+        discovered: &Neighbours,
     ) -> Result<Duration, DiscoveryError> {
-        let Some(neighbour) = found.get(&via) else { return Ok(JOIN_RETRY) };
-        let place = match self.peering.request_membership(&neighbour.peer()).await {
-            Ok(place) => place,
+        let Some(neighbour) = discovered.get(&via) else { return Ok(JOIN_RETRY) };
+        let membership = match self.peering.request_membership(&neighbour.peer()).await {
+            Ok(membership) => membership,
             Err(error) => {
-                self.refused_by(via, into, &error);
+                self.record_refusal(via, into, &error);
                 return Ok(JOIN_RETRY);
             }
         };
         info!(%into, %via, "this cluster is unused; merging into the other cluster");
-        self.peering.install_membership(place).map_err(failed_to("join the other cluster"))?;
+        self.peering.install_membership(membership).map_err(failed_to("join the other cluster"))?;
         self.manager.dissolve().await.map_err(failed_to("discard the unused cluster"))?;
         Ok(POLL_INTERVAL)
     }
 
-    fn refused_by(&mut self, via: NodeId, cluster: ClusterId, error: &JoinError) {
-        let most = self.histories.values().map(|history| history.refusals).max().unwrap_or(0);
+    fn record_refusal(&mut self, via: NodeId, cluster: ClusterId, error: &JoinError) {
+        let max_refusals =
+            self.histories.values().map(|history| history.refusals).max().unwrap_or(0);
         let Some(history) = self.histories.get_mut(&via) else { return };
         let is_waiting = matches!(error, JoinError::Refused { refusal: JoinRefusal::Waiting, .. });
         if !is_waiting || history.refusals == 0 {
             info!(%cluster, %via, error = %chain(error), "not admitted yet");
         }
         // Every other neighbour is tried before this one again.
-        history.refusals = most.saturating_add(1);
+        history.refusals = max_refusals.saturating_add(1);
     }
 
     /// Presents the token until this node is a member, by the token or by a request.
@@ -348,13 +349,17 @@ impl Discovery {
     }
 
     /// The neighbours as the planner sees them.
-    fn consider(&mut self, found: &Neighbours, began: Instant) -> BTreeMap<NodeId, Neighbour> {
-        self.histories.retain(|id, _| found.contains_key(id));
+    fn planner_neighbours(
+        &mut self,
+        discovered: &Neighbours,
+        started_at: Instant,
+    ) -> BTreeMap<NodeId, Neighbour> {
+        self.histories.retain(|id, _| discovered.contains_key(id));
         let consider = |(id, neighbour): (&NodeId, &bramble_peering::Neighbour)| {
             let now = History { since: Instant::now(), refusals: 0 };
             let history = *self.histories.entry(*id).or_insert(now);
             let cluster = neighbour.announcement.cluster;
-            let considered = Neighbour {
+            let candidates = Neighbour {
                 cluster: cluster.map(|cluster| ClusterFacts {
                     id: cluster.id,
                     bootstrapped_at: cluster.bootstrapped_at,
@@ -362,12 +367,12 @@ impl Discovery {
                     is_used: cluster.is_used,
                 }),
                 is_manager: cluster.is_some_and(|cluster| cluster.is_manager),
-                first_seen: history.since.saturating_duration_since(began),
+                first_seen: history.since.saturating_duration_since(started_at),
                 refusals: history.refusals,
             };
-            (*id, considered)
+            (*id, candidates)
         };
-        found.iter().map(consider).collect()
+        discovered.iter().map(consider).collect()
     }
 }
 
@@ -386,15 +391,16 @@ pub(crate) async fn announce(
     let mut state = manager.state();
     let mut leadership = manager.leadership();
     loop {
-        let known = state.borrow_and_update().clone();
-        let leading = leadership.borrow_and_update().clone();
+        let current_state = state.borrow_and_update().clone();
+        let current_leadership = leadership.borrow_and_update().clone();
         peering.set_status(MemberStatus {
-            is_manager: leading.voters.contains(&peering.node_id()),
+            is_manager: current_leadership.voters.contains(&peering.node_id()),
             // `bramble.local` must lead to the cluster that lists this node for approval.
-            is_leader: !*is_merging.borrow_and_update() && leading.is_leader_here,
-            is_used: known.is_used() || (is_keyless && is_adopted(&known)),
+            is_leader: !*is_merging.borrow_and_update() && current_leadership.is_leader_here,
+            is_used: current_state.is_used() || (is_keyless && is_adopted(&current_state)),
         });
-        peering.set_join_secrets(known.cluster().map(|cluster| cluster.join_secrets.clone()));
+        peering
+            .set_join_secrets(current_state.cluster().map(|cluster| cluster.join_secrets.clone()));
         tokio::select! {
             Ok(()) = is_merging.changed() => {}
             changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,

@@ -21,11 +21,11 @@ pub async fn offer(
     let mut is_refused = false;
     loop {
         match offer_floating_ip(&control, address).await {
-            Ok(shared) => {
+            Ok(floating_ip) => {
                 warnings.set(SETTING, Vec::new());
-                if shared != address.to_string() {
+                if floating_ip != address.to_string() {
                     info!(
-                        "the cluster's floating IP is {shared}, but this node's configuration \
+                        "the cluster's floating IP is {floating_ip}, but this node's configuration \
                          specifies {address}"
                     );
                 }

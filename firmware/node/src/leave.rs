@@ -125,15 +125,15 @@ mod tests {
         begin(data).unwrap();
         finish(data).unwrap();
         assert!(has_left(data) && !is_in_progress(data));
-        let is_there = |file| data.join(file).exists();
-        assert!(!is_there("consensus") && !is_there("peering/identity"));
-        assert!(!is_there("peering/membership") && is_there("images/index"));
+        let exists = |file| data.join(file).exists();
+        assert!(!exists("consensus") && !exists("peering/identity"));
+        assert!(!exists("peering/membership") && exists("images/index"));
         clear(data);
         assert!(!has_left(data));
         fs::create_dir_all(data.join("consensus/log")).unwrap();
         fs::write(data.join("peering/membership"), "of the other").unwrap();
         discard_log_at_next_start(data).unwrap();
         finish(data).unwrap();
-        assert!(!is_there("consensus") && is_there("peering/membership") && !has_left(data));
+        assert!(!exists("consensus") && exists("peering/membership") && !has_left(data));
     }
 }

@@ -30,7 +30,7 @@ pub async fn run(
         let is_leader = leadership.borrow_and_update().is_leader_here;
         let has_warnings = !warnings.borrow_and_update().is_empty();
         let is_blinking = Instant::now() < blink_until;
-        let usual = sign(is_member, is_leader, has_warnings);
+        let usual = led_state(is_member, is_leader, has_warnings);
         if let Err(error) = led.show(if is_blinking { LedState::Identify } else { usual }) {
             tracing::debug!(%error, "failed to set the status LED");
         }
@@ -44,7 +44,7 @@ pub async fn run(
     }
 }
 
-fn sign(is_member: bool, is_leader: bool, has_warnings: bool) -> LedState {
+fn led_state(is_member: bool, is_leader: bool, has_warnings: bool) -> LedState {
     match (has_warnings, is_member, is_leader) {
         (true, ..) => LedState::Fault,
         (_, true, true) => LedState::Leader,

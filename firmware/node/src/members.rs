@@ -32,12 +32,12 @@ pub(crate) async fn follow_maps(
     let (mut has_agent, mut published) = (false, None::<MemberList>);
     loop {
         let cluster = peering.membership().borrow().member().map(|member| member.cluster);
-        let known = members(cluster, &states.borrow_and_update(), &maps.borrow_and_update());
-        if let Some(known) = known
-            && published.as_ref().is_none_or(|published| !is_same(published, &known))
+        let list = members(cluster, &states.borrow_and_update(), &maps.borrow_and_update());
+        if let Some(list) = list
+            && published.as_ref().is_none_or(|published| !is_same(published, &list))
         {
-            peering.set_members(known.clone());
-            published = Some(known);
+            peering.set_members(list.clone());
+            published = Some(list);
         }
         tokio::select! {
             changed = states.changed() => changed.map_err(|_| Stopped("the manager"))?,
@@ -59,9 +59,9 @@ fn members(
     map: &NetworkMap,
 ) -> Option<MemberList> {
     let cluster = cluster?;
-    let is_ours = state.cluster().is_some_and(|it| it.id == cluster);
-    let removed = state.removed_nodes().keys().filter(|_| is_ours).copied().collect();
-    let (version, keys) = if is_ours && state.version() >= map.generation.version {
+    let is_same_cluster = state.cluster().is_some_and(|it| it.id == cluster);
+    let removed = state.removed_nodes().keys().filter(|_| is_same_cluster).copied().collect();
+    let (version, keys) = if is_same_cluster && state.version() >= map.generation.version {
         let keys = state.nodes().values().map(|node| (node.id, node.key));
         (state.version(), keys.collect())
     } else {
@@ -84,7 +84,7 @@ mod tests {
         assert_eq!(members(Some(cluster), &no_log, &NetworkMap::default()), None);
         let keys = [(NodeId::from_random(9), Digest::from_bytes([7; 32]))].into();
         let map = NetworkMap { members: keys, ..NetworkMap::default() };
-        let known = members(Some(cluster), &no_log, &map).map(|known| known.keys);
-        assert_eq!(known, Some(map.members));
+        let list = members(Some(cluster), &no_log, &map).map(|list| list.keys);
+        assert_eq!(list, Some(map.members));
     }
 }

@@ -77,7 +77,7 @@ impl Membership for NodeMembership {
         match self.manager.unlock(&key).await {
             Ok(()) => Ok(true),
             Err(UnlockError::WrongKey) => Ok(false),
-            Err(error @ UnlockError::Open) => Err(NodeError::InUse(error.to_string())),
+            Err(error @ UnlockError::NotLocked) => Err(NodeError::InUse(error.to_string())),
             Err(error @ (UnlockError::Corrupt | UnlockError::Start(_))) => Err(failed(error)),
         }
     }
@@ -101,7 +101,7 @@ impl Membership for NodeMembership {
 
     async fn force_new_cluster(&self) -> Result<(), NodeError> {
         self.manager.force_new_cluster().await.map_err(|error| match error {
-            ForceNewClusterError::Led => NodeError::InUse(error.to_string()),
+            ForceNewClusterError::HasLeader => NodeError::InUse(error.to_string()),
             ForceNewClusterError::NoLog => NodeError::Invalid(error.to_string()),
             ForceNewClusterError::Log(_) => failed(error),
         })

@@ -136,7 +136,7 @@ impl LocalOs {
             Ok(opened) => opened,
             Err(error) => return OsStatus { problem: Some(error.to_string()), ..status },
         };
-        let ledger = Ledger::read(&self.data_dir);
+        let state = Ledger::read(&self.data_dir);
         status.is_appliance = true;
         status.slot = slot.to_string();
         match card.default_slot() {
@@ -147,10 +147,10 @@ impl LocalOs {
             Err(error) => status.problem = Some(chain(&error)),
         }
         status.backend = choose_try_boot(&mut card, &Sources::default()).name().to_owned();
-        status.counter = ledger.counter;
-        status.staged_counter = ledger.staged.as_ref().map(|staged| staged.counter);
-        status.staged = ledger.staged.map(|staged| staged.version.to_string());
-        status.failure = ledger.failure.map(|failure| OsFailure {
+        status.counter = state.counter;
+        status.staged_counter = state.staged.as_ref().map(|staged| staged.counter);
+        status.staged = state.staged.map(|staged| staged.version.to_string());
+        status.failure = state.failure.map(|failure| OsFailure {
             version: failure.version.to_string(),
             reason: failure.reason,
             at: failure.at,
@@ -165,17 +165,17 @@ impl LocalOs {
     ) -> Result<String, NodeError> {
         let (slot, mut card) = self.open()?;
         let trust = Trust::read(&self.image_dir.join(TRUST)).map_err(failed)?;
-        let mut ledger = Ledger::read(&self.data_dir);
+        let mut state = Ledger::read(&self.data_dir);
         let running = RunningSystem {
             slot: Some(slot),
             board: family(&Sources::default()),
             version: image::version().parse().map_err(failed)?,
-            counter: ledger.counter,
+            counter: state.counter,
         };
-        let before = ledger.clone();
+        let before = state.clone();
         // The inactive slot may be overwritten from here on.
-        ledger.begin_install();
-        ledger.write(&self.data_dir).map_err(failed)?;
+        state.begin_install();
+        state.write(&self.data_dir).map_err(failed)?;
         let (mut last, mut is_verifying) = (0, false);
         let mut report = |bytes: u64, total: u64| {
             is_verifying |= bytes < last;
@@ -198,8 +198,8 @@ impl LocalOs {
             }
             _ => NodeError::Invalid(chain(&error)),
         })?;
-        ledger.installed(&installed);
-        ledger.write(&self.data_dir).map_err(failed)?;
+        state.installed(&installed);
+        state.write(&self.data_dir).map_err(failed)?;
         let version = installed.header.version.to_string();
         info!(version, slot = %installed.slot, written = installed.written, "update staged");
         Ok(version)
@@ -210,8 +210,8 @@ impl LocalOs {
         if card.default_slot().map_err(failed)? != slot {
             return Err(NodeError::InUse("this node is already in a trial boot".to_owned()));
         }
-        let mut ledger = Ledger::read(&self.data_dir);
-        let Some(staged) = ledger.begin_trial(now()) else {
+        let mut state = Ledger::read(&self.data_dir);
+        let Some(staged) = state.begin_trial(now()) else {
             return Err(NodeError::InUse("no update is staged on this node".to_owned()));
         };
         if staged.slot == slot {
@@ -221,7 +221,7 @@ impl LocalOs {
         if !method.is_available() {
             return Err(NodeError::Unsupported(ArmError::Unavailable.to_string()));
         }
-        ledger.write(&self.data_dir).map_err(failed)?;
+        state.write(&self.data_dir).map_err(failed)?;
         let reboot = method.arm(&mut card, staged.slot).map_err(failed)?;
         info!(version = %staged.version, slot = %staged.slot, way = method.name(), "starting a trial boot");
         if let Reboot::Argument(argument) = reboot {
@@ -236,9 +236,9 @@ impl LocalOs {
         card.commit(slot).map_err(failed)?;
         capabilities::commit(&self.data_dir);
         self.peering.set_capabilities(SchemaCapabilities::own().clone());
-        let mut ledger = Ledger::read(&self.data_dir);
-        ledger.kept();
-        ledger.write(&self.data_dir).map_err(failed)?;
+        let mut state = Ledger::read(&self.data_dir);
+        state.kept();
+        state.write(&self.data_dir).map_err(failed)?;
         info!(%slot, "committed the running OS");
         Ok(())
     }

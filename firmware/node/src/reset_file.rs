@@ -42,10 +42,10 @@ async fn carry_out(control: &Arc<Control>, disk: PathBuf) -> Result<(), String> 
 /// Consumes the request before it has any effect, so that it cannot repeat. Returns whether it is
 /// forced.
 fn take(disk: &Path) -> Result<Option<bool>, String> {
-    let Some((request, word)) = RequestFile::pending(disk, FILE) else { return Ok(None) };
-    if word != "reset" && word != "force" {
+    let Some((request, mode)) = RequestFile::pending(disk, FILE) else { return Ok(None) };
+    if mode != "reset" && mode != "force" {
         return Err("expected only the word `reset` or `force`".to_owned());
     }
     request.complete().map_err(|error| format!("failed to update the file: {error}"))?;
-    Ok(Some(word == "force"))
+    Ok(Some(mode == "force"))
 }

@@ -84,20 +84,20 @@ impl Facts {
 
 /// Returns whether the file is usable. It has no timestamps, so the same fault is written once.
 fn store(disk: &Path, description: Option<String>) -> bool {
-    let places = Places::default();
+    let paths = Places::default();
     let text = description.map_or_else(
         || status_file::NO_PROBLEMS.to_owned(),
         |description| {
-            let hostname = bramble_host::hostname(&places.sources).ok();
+            let hostname = bramble_host::hostname(&paths.sources).ok();
             let version = format!("Bramble {}", crate::os::image::version());
-            let node = [hostname, bramble_host::model(&places.sources), Some(version)];
-            let kernel = kernel_log::warnings(&places, KERNEL_LINES);
+            let node = [hostname, bramble_host::model(&paths.sources), Some(version)];
+            let kernel = kernel_log::warnings(&paths, KERNEL_LINES);
             let kernel = kernel.unwrap_or_else(|error| vec![format!("cannot read them: {error}")]);
             let node = section("Node", node.into_iter().flatten());
             [node, description, section("Kernel warnings", kernel)].concat()
         },
     );
-    let written = status_file::write(&places, disk, &text);
+    let written = status_file::write(&paths, disk, &text);
     match &written {
         Ok(true) => info!("updated {} on the settings partition", status_file::NAME),
         Ok(false) => {}

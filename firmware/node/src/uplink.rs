@@ -36,7 +36,7 @@ pub async fn run(
     let reporting = report(status.subscribe(), &warnings);
     let synchronizing = clock::synchronize(&config.time.servers, status.subscribe(), &warnings);
     tokio::select! {
-        ended = uplink::run(settings, status) => ended,
+        result = uplink::run(settings, status) => result,
         never = reporting => match never {},
         never = synchronizing => match never {},
     }
@@ -52,22 +52,27 @@ pub async fn wait_for_address(mut status: watch::Receiver<Status>) {
 
 /// Logs changes and keeps the health warnings current.
 async fn report(mut status: watch::Receiver<Status>, warnings: &HealthWarnings) -> Infallible {
-    let mut known = Status::default();
+    let mut previous = Status::default();
     loop {
         let current = status.borrow_and_update().clone();
-        for gone in known.addresses.iter().filter(|address| !current.addresses.contains(address)) {
-            info!(interface = %gone.interface, address = %gone.address, "address removed");
+        for removed in
+            previous.addresses.iter().filter(|address| !current.addresses.contains(address))
+        {
+            info!(interface = %removed.interface, address = %removed.address, "address removed");
         }
-        for new in current.addresses.iter().filter(|address| !known.addresses.contains(address)) {
+        for new in current.addresses.iter().filter(|address| !previous.addresses.contains(address))
+        {
             let origin = describe(new.origin);
             let address = format!("{}/{}", new.address, new.prefix);
             info!(interface = %new.interface, %address, "address {origin}");
         }
-        for problem in current.problems.iter().filter(|problem| !known.problems.contains(problem)) {
+        for problem in
+            current.problems.iter().filter(|problem| !previous.problems.contains(problem))
+        {
             warn!("network: {problem}");
         }
         warnings.set("network", faults(&current));
-        known = current;
+        previous = current;
         if status.changed().await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -80,16 +80,16 @@ impl Witness {
         let mut problems = peering.problems();
         let (_, is_merging) = tokio::sync::watch::channel(false);
         let Err(stopped) = tokio::select! {
-            ended = session => return ended,
+            result = session => return result,
             _ = problems.wait_for(|it| it.contains(&Problem::Removed)) => {
                 return Err(WitnessError::Removed);
             }
             never = self.follow_address() => match never {},
-            ended = discovery::announce(peering.clone(), manager.clone(), false, is_merging) => {
-                ended
+            result = discovery::announce(peering.clone(), manager.clone(), false, is_merging) => {
+                result
             }
-            ended = authority::follow_maps(maps.clone(), peering.clone()) => ended,
-            ended = members::follow_maps(ready(maps), manager.clone(), peering.clone()) => ended,
+            result = authority::follow_maps(maps.clone(), peering.clone()) => result,
+            result = members::follow_maps(ready(maps), manager.clone(), peering.clone()) => result,
         };
         Err(stopped.into())
     }

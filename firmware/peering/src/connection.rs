@@ -55,7 +55,7 @@ impl PeerStream {
         peer: NodeId,
         entry: &ConnectionEntry,
     ) -> Self {
-        let guard = || Guard(Box::pin(entry.ended()));
+        let guard = || Guard(Box::pin(entry.cancelled()));
         Self { stream: Box::new(stream), received, peer, read_guard: guard(), write_guard: guard() }
     }
 

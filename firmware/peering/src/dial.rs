@@ -26,7 +26,7 @@ use crate::{
         member_list::MembershipState,
         table::ConnectionTable,
     },
-    hello::{GREETING_BYTES, Greeting, HANDSHAKE_TIMEOUT, Introduction, Reception},
+    hello::{GREETING_BYTES, Greeting, GreetingResponse, HANDSHAKE_TIMEOUT, Introduction},
     problems::Problems,
     trust::{Trust, certificate, chain},
 };
@@ -98,7 +98,7 @@ pub enum AttemptError {
     Greeting(#[source] SendError),
     /// The greeting was not answered.
     #[error("no handshake response")]
-    Reception(#[source] ReceiveError),
+    GreetingResponse(#[source] ReceiveError),
     /// The peer rejected the greeting.
     #[error("refused")]
     Refused(#[source] Refusal),
@@ -152,7 +152,7 @@ impl Dialer {
         let attempt = |address| self.attempt(connector.clone(), name.clone(), address, protocol);
         let (address, (stream, buffer, introduction)) = match race(&addresses, attempt).await {
             Ok(winner) => winner,
-            Err(attempts) => return Err(self.explain(node, attempts)),
+            Err(attempts) => return Err(self.connect_error(node, attempts)),
         };
         self.trust.learn_time(node, introduction.at);
         self.directory.confirm(node, address);
@@ -192,13 +192,13 @@ impl Dialer {
                 .await
                 .map_err(|error| AttemptError::Greeting(SendError::Io(error)))?;
             let reception = frame::receive(&mut stream, &mut buffer, GREETING_BYTES).await;
-            match reception.map_err(AttemptError::Reception)? {
-                Reception::Welcome(introduction) => Ok((buffer, introduction)),
-                Reception::Refused(refusal) => Err(AttemptError::Refused(refusal)),
+            match reception.map_err(AttemptError::GreetingResponse)? {
+                GreetingResponse::Welcome(introduction) => Ok((buffer, introduction)),
+                GreetingResponse::Refused(refusal) => Err(AttemptError::Refused(refusal)),
             }
         };
-        let greeted = timeout(HANDSHAKE_TIMEOUT, greet).await;
-        let (buffer, introduction) = greeted.map_err(|_| AttemptError::TimedOut)??;
+        let result = timeout(HANDSHAKE_TIMEOUT, greet).await;
+        let (buffer, introduction) = result.map_err(|_| AttemptError::TimedOut)??;
         Ok((stream, buffer, introduction))
     }
 
@@ -206,20 +206,21 @@ impl Dialer {
     /// trusted, because all members may have changed while this node was offline. Without any list,
     /// expiry is ignored too, so that a first connection is possible.
     fn check(&self, stream: &TlsStream<TcpStream>) -> Result<(), AttemptError> {
-        let shown = certificate::shown(stream.get_ref().1);
-        let shown = shown.and_then(|shown| NodeCertificate::read(chain::first(&shown)).ok());
-        let shown = shown.ok_or(AttemptError::Impostor)?;
-        let has_run_out = shown.has_expired(self.trust.clock().now());
-        match self.connections.membership_state(shown.node, shown.public_key.digest()) {
+        let presented = certificate::peer_certificate(stream.get_ref().1);
+        let presented =
+            presented.and_then(|presented| NodeCertificate::read(chain::first(&presented)).ok());
+        let presented = presented.ok_or(AttemptError::Impostor)?;
+        let has_expired = presented.has_expired(self.trust.clock().now());
+        match self.connections.membership_state(presented.node, presented.public_key.digest()) {
             MembershipState::Member | MembershipState::NoList => Ok(()),
             MembershipState::Removed | MembershipState::Impostor => Err(AttemptError::Impostor),
-            MembershipState::Unknown if has_run_out => Err(AttemptError::Expired),
+            MembershipState::Unknown if has_expired => Err(AttemptError::Expired),
             MembershipState::Unknown => Ok(()),
         }
     }
 
     /// Builds the error, preferring a refusal from any address as the most informative.
-    fn explain(&self, node: NodeId, attempts: Attempts) -> ConnectError {
+    fn connect_error(&self, node: NodeId, attempts: Attempts) -> ConnectError {
         let refusal = attempts.0.iter().find_map(|(_, error)| match error {
             AttemptError::Refused(refusal) => Some(refusal.clone()),
             _ => None,
@@ -244,8 +245,8 @@ pub(crate) async fn handshake(
     let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     let stream = connected.map_err(|_| AttemptError::TimedOut)?.map_err(AttemptError::Tcp)?;
     protocol.prepare(&stream).map_err(AttemptError::Tcp)?;
-    let agreed = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await;
-    agreed.map_err(|_| AttemptError::TimedOut)?.map_err(AttemptError::Tls)
+    let negotiated = timeout(HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await;
+    negotiated.map_err(|_| AttemptError::TimedOut)?.map_err(AttemptError::Tls)
 }
 
 /// Tries the addresses with staggered starts and returns the first success. A failure starts the
@@ -259,13 +260,13 @@ where
 {
     let mut failures = Vec::new();
     let mut running = FuturesUnordered::new();
-    let mut waiting = addresses.iter().copied();
+    let mut remaining = addresses.iter().copied();
     let start = |address| {
         let attempt = attempt(address);
         async move { (address, attempt.await) }
     };
-    running.extend(waiting.next().map(start));
-    while !running.is_empty() || waiting.len() > 0 {
+    running.extend(remaining.next().map(start));
+    while !running.is_empty() || remaining.len() > 0 {
         tokio::select! {
             Some((address, outcome)) = running.next() => match outcome {
                 Ok(value) => return Ok((address, value)),
@@ -275,10 +276,10 @@ where
                     if is_final {
                         break;
                     }
-                    running.extend(waiting.next().map(start));
+                    running.extend(remaining.next().map(start));
                 }
             },
-            () = sleep(STAGGER), if waiting.len() > 0 => running.extend(waiting.next().map(start)),
+            () = sleep(STAGGER), if remaining.len() > 0 => running.extend(remaining.next().map(start)),
         }
     }
     Err(Attempts(failures))

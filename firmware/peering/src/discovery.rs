@@ -26,7 +26,7 @@ use crate::{
     Directory, Instance, Interfaces, Membership, Problem,
     discovery::{
         announcement::{Announcement, ClusterFacts, MemberStatus, Neighbour, Neighbours},
-        directory::HINTS,
+        directory::MAX_HINTS,
     },
     problems::Problems,
     trust::{Trust, current_key::CurrentKey},
@@ -38,11 +38,11 @@ const SERVICE: &str = "_bramble._tcp.local.";
 const LEADER_SERVICE: &str = "_bramble-leader._tcp.local.";
 const LEADER_HOST: &str = "bramble.local.";
 /// Maximum tracked neighbours, more than a home LAN has.
-const NEIGHBOURS: usize = 256;
+const MAX_NEIGHBOURS: usize = 256;
 /// Interface poll interval in seconds. Bounds the delay in announcing a new lease.
 const INTERFACE_POLL_SECONDS: u32 = 1;
 /// How long to wait before mDNS is started again.
-const RESTART: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// How long a suspect neighbour has to respond.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for the mDNS goodbye.
@@ -74,7 +74,7 @@ impl Mdns {
                 tracing::warn!(%error, "restarting mDNS");
             }
             self.neighbours.send_replace(Arc::default());
-            sleep(RESTART).await;
+            sleep(RESTART_DELAY).await;
         }
     }
 
@@ -91,7 +91,7 @@ impl Mdns {
         loop {
             tokio::select! {
                 event = events.recv_async() => match event {
-                    Ok(event) => self.take(event),
+                    Ok(event) => self.handle_event(event),
                     // The receiver fell behind. Browsing again replays the cached records.
                     Err(_) => events = daemon.browse(SERVICE)?,
                 },
@@ -116,7 +116,7 @@ impl Mdns {
                     std::future::pending::<()>().await;
                 }
                 event = monitor.recv_async() => match event {
-                    Ok(event) => note(&event),
+                    Ok(event) => log_event(&event),
                     Err(_) => return Err(mdns_sd::Error::DaemonShutdown),
                 },
             }
@@ -165,9 +165,9 @@ impl Mdns {
         Ok(())
     }
 
-    fn take(&self, event: ServiceEvent) {
+    fn handle_event(&self, event: ServiceEvent) {
         match event {
-            ServiceEvent::ServiceResolved(service) => self.found(&service),
+            ServiceEvent::ServiceResolved(service) => self.handle_resolved(&service),
             ServiceEvent::ServiceRemoved(_, name) => {
                 let node = name.split('.').next().and_then(|node| node.parse().ok());
                 let Some(node) = node else { return };
@@ -177,34 +177,34 @@ impl Mdns {
         }
     }
 
-    fn found(&self, service: &ResolvedService) {
+    fn handle_resolved(&self, service: &ResolvedService) {
         let property = |name: &str| service.get_property_val(name).flatten();
         let Some(announcement) = Announcement::parse(property) else { return };
         let addresses = addresses(service);
         let node = announcement.node;
         if node == self.trust.node() {
             if announcement.instance != self.instance
-                && let Some(address) = self.elsewhere(&addresses)
+                && let Some(address) = self.remote_address(&addresses)
             {
                 self.problems.report(Some(Problem::SameIdentity { address }));
             }
             return;
         }
-        let ours = self.trust.member().map(|member| member.cluster);
-        let theirs = announcement.cluster.map(|cluster| cluster.id);
-        let is_of_our_cluster = ours.is_some() && ours == theirs;
+        let local = self.trust.member().map(|member| member.cluster);
+        let remote = announcement.cluster.map(|cluster| cluster.id);
+        let is_same_cluster = local.is_some() && local == remote;
         let tag = self.key.tag();
-        let may_be_ours =
+        let is_key_accepted =
             if tag.is_some() { tag == announcement.tag } else { self.accepts_any_key };
-        if !is_of_our_cluster && !may_be_ours {
+        if !is_same_cluster && !is_key_accepted {
             return;
         }
-        if is_of_our_cluster {
+        if is_same_cluster {
             self.directory.announced(node, &addresses);
         }
         let neighbour = Neighbour { announcement, addresses };
         self.change(|neighbours| {
-            let is_full = neighbours.len() >= NEIGHBOURS && !neighbours.contains_key(&node);
+            let is_full = neighbours.len() >= MAX_NEIGHBOURS && !neighbours.contains_key(&node);
             let is_new = neighbours.get(&node) != Some(&neighbour);
             if is_new && !is_full {
                 neighbours.insert(node, neighbour);
@@ -214,9 +214,9 @@ impl Mdns {
     }
 
     /// Finds the address of another node with this identity: one that is not local.
-    fn elsewhere(&self, addresses: &[SocketAddr]) -> Option<SocketAddr> {
-        let ours = self.interfaces.addresses(self.listen.port());
-        addresses.iter().find(|address| !ours.contains(address)).copied()
+    fn remote_address(&self, addresses: &[SocketAddr]) -> Option<SocketAddr> {
+        let local = self.interfaces.addresses(self.listen.port());
+        addresses.iter().find(|address| !local.contains(address)).copied()
     }
 
     fn change(&self, change: impl FnOnce(&mut Neighbours) -> bool) {
@@ -253,7 +253,7 @@ fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
     };
     let mut addresses: Vec<_> = service.addresses.iter().map(address).collect();
     addresses.sort_by_key(|address| (rank(address), *address));
-    addresses.truncate(HINTS);
+    addresses.truncate(MAX_HINTS);
     addresses
 }
 
@@ -269,16 +269,17 @@ impl Drop for Guard {
 
 /// Sends the mDNS goodbye and stops the responder.
 async fn send_goodbye(daemon: &ServiceDaemon, node: NodeId) {
-    let said = [SERVICE, LEADER_SERVICE].map(|kind| daemon.unregister(&format!("{node}.{kind}")));
-    for said in said.into_iter().flatten() {
-        let _ = timeout(GOODBYE_TIMEOUT, said.recv_async()).await;
+    let goodbye =
+        [SERVICE, LEADER_SERVICE].map(|kind| daemon.unregister(&format!("{node}.{kind}")));
+    for goodbye in goodbye.into_iter().flatten() {
+        let _ = timeout(GOODBYE_TIMEOUT, goodbye.recv_async()).await;
     }
     if let Ok(stopped) = daemon.shutdown() {
         let _ = timeout(GOODBYE_TIMEOUT, stopped.recv_async()).await;
     }
 }
 
-fn note(event: &DaemonEvent) {
+fn log_event(event: &DaemonEvent) {
     match event {
         DaemonEvent::Error(error) => tracing::debug!(%error, "mDNS"),
         DaemonEvent::NameChange(change) => {

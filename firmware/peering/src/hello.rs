@@ -31,7 +31,7 @@ pub(crate) enum Greeting {
 
 /// The server's response.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Reception {
+pub(crate) enum GreetingResponse {
     Welcome(Introduction),
     Refused(Refusal),
 }
@@ -46,7 +46,10 @@ mod tests {
             Introduction { instance: Instance(5), at: Timestamp::from_millis(6), port: 7420 };
         let hex = |bytes: Vec<u8>| hex::encode(bytes);
         assert_eq!(hex(postcard::to_stdvec(&Greeting::V1(introduction))?), "000506fc39");
-        assert_eq!(hex(postcard::to_stdvec(&Reception::Welcome(introduction))?), "000506fc39");
+        assert_eq!(
+            hex(postcard::to_stdvec(&GreetingResponse::Welcome(introduction))?),
+            "000506fc39"
+        );
         let address = "10.0.0.1:7420".parse()?;
         for (refusal, bytes) in [
             (Refusal::Removed, "0100"),
@@ -55,7 +58,7 @@ mod tests {
             (Refusal::Busy, "0103"),
             (Refusal::Unknown, "0104"),
         ] {
-            assert_eq!(hex(postcard::to_stdvec(&Reception::Refused(refusal))?), bytes);
+            assert_eq!(hex(postcard::to_stdvec(&GreetingResponse::Refused(refusal))?), bytes);
         }
         Ok(())
     }

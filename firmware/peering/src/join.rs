@@ -30,7 +30,8 @@ use crate::{
     discovery::interfaces::OwnDescription,
     join::{
         messages::{
-            Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
+            Admitted, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, JoinRequest, JoinResponse,
+            possession_message,
         },
         server::{Admission, JoinServer},
     },
@@ -44,14 +45,14 @@ use crate::{
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Maximum hops when following redirects.
-const HOPS: usize = 3;
+const MAX_HOPS: usize = 3;
 
 /// Retry delay after a failed renewal.
-const RETRY: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Retry delay once the certificate has expired, when renewal is urgent.
 const RETRY_EXPIRED: Duration = Duration::from_secs(2);
 /// How far a manager's state may lag behind the network map.
-const LAGGING: Duration = Duration::from_millis(500);
+const MAX_STATE_LAG: Duration = Duration::from_millis(500);
 /// Minimum delay between renewal steps.
 const MIN_DELAY: Duration = Duration::from_millis(100);
 /// Maximum sleep.
@@ -74,7 +75,7 @@ pub enum JoinError {
     Unreachable(Attempts),
     /// The request could not be sent.
     #[error("failed to send the join request to {address}")]
-    Ask {
+    Send {
         /// The peer's address.
         address: SocketAddr,
         /// The cause.
@@ -83,7 +84,7 @@ pub enum JoinError {
     },
     /// No valid response arrived.
     #[error("no valid response from {address}")]
-    NoAnswer {
+    NoResponse {
         /// The peer's address.
         address: SocketAddr,
         /// The cause.
@@ -174,7 +175,7 @@ impl Credential {
     }
 
     fn credential(&self, binding: &ChannelBinding) -> CredentialProof {
-        let proof = |secret| Proof::make(secret, Side::Joiner, binding);
+        let proof = |secret| Proof::new(secret, Side::Joiner, binding);
         match self {
             Self::Key(key) => CredentialProof::Key(proof(key.secret())),
             Self::Token(token) => CredentialProof::Token(proof(&token.secret)),
@@ -185,18 +186,18 @@ impl Credential {
 }
 
 /// Follows redirects to a manager and returns the membership that it grants.
-pub(crate) async fn ask(
+pub(crate) async fn request_admission(
     trust: &Trust,
     credential: &Credential,
     description: &NodeDescription,
     first: Peer,
 ) -> Result<Member, JoinError> {
-    let mut whom = vec![first];
+    let mut targets = vec![first];
     let mut last_error = None;
-    for _ in 0..HOPS {
+    for _ in 0..MAX_HOPS {
         let mut next = Vec::new();
-        for peer in std::mem::take(&mut whom) {
-            match ask_one(trust, credential, description, &peer).await {
+        for peer in std::mem::take(&mut targets) {
+            match request_from(trust, credential, description, &peer).await {
                 Ok(Reply::Admitted(member)) => return Ok(member),
                 Ok(Reply::Elsewhere(managers, address)) => {
                     last_error = Some(JoinError::NoManager { address });
@@ -205,8 +206,8 @@ pub(crate) async fn ask(
                 Err(error) => last_error = Some(error),
             }
         }
-        whom = next;
-        if whom.is_empty() {
+        targets = next;
+        if targets.is_empty() {
             break;
         }
     }
@@ -218,7 +219,7 @@ enum Reply {
     Elsewhere(Vec<Peer>, SocketAddr),
 }
 
-async fn ask_one(
+async fn request_from(
     trust: &Trust,
     credential: &Credential,
     description: &NodeDescription,
@@ -230,26 +231,26 @@ async fn ask_one(
         |address| dial::handshake(connector.clone(), name.clone(), address, Protocol::Join);
     let (address, mut stream) =
         dial::race(&peer.addresses, attempt).await.map_err(JoinError::Unreachable)?;
-    let conversation = exchange(trust, credential, description, address, &mut stream);
-    let answer = timeout(RESPONSE_TIMEOUT, conversation).await;
-    let answer = answer.map_err(|_| JoinError::TimedOut { address })??;
+    let request = exchange(trust, credential, description, address, &mut stream);
+    let response = timeout(RESPONSE_TIMEOUT, request).await;
+    let response = response.map_err(|_| JoinError::TimedOut { address })??;
     let binding = ChannelBinding::of(stream.get_ref().1).map_err(JoinError::Binding)?;
     let mut time = None;
-    let (proof, reply) = match answer {
-        Answer::Refused(refusal) => return Err(JoinError::Refused { address, refusal }),
-        Answer::Elsewhere(Elsewhere { proof, managers }) => {
+    let (proof, reply) = match response {
+        JoinResponse::Refused(refusal) => return Err(JoinError::Refused { address, refusal }),
+        JoinResponse::Elsewhere(Elsewhere { proof, managers }) => {
             (proof, Reply::Elsewhere(managers, address))
         }
-        Answer::Admitted(admitted) => {
+        JoinResponse::Admitted(admitted) => {
             let Admitted { proof, cluster, bootstrapped_at, certificate, authority, managers, at } =
                 *admitted;
             // The peer must belong to the cluster that it admits this node to.
-            let shown = certificate::shown(stream.get_ref().1);
-            let shown = shown.ok_or(JoinError::NotProven { address })?;
-            let shown = NodeCertificate::verify(&shown, &authority)
+            let presented = certificate::peer_certificate(stream.get_ref().1);
+            let presented = presented.ok_or(JoinError::NotProven { address })?;
+            let presented = NodeCertificate::verify(&presented, &authority)
                 .map_err(|error| JoinError::Membership(MembershipError::Certificate(error)))?;
-            time = Some((shown.node, at));
-            let managers = with(managers, shown.node, address);
+            time = Some((presented.node, at));
+            let managers = with_manager(managers, presented.node, address);
             (
                 proof,
                 Reply::Admitted(Member {
@@ -263,7 +264,7 @@ async fn ask_one(
         }
     };
     if let Some(secret) = credential.secret() {
-        let is_proven = proof.is_some_and(|proof| proof.holds(secret, Side::Member, &binding));
+        let is_proven = proof.is_some_and(|proof| proof.is_valid(secret, Side::Member, &binding));
         if !is_proven {
             return Err(JoinError::NotProven { address });
         }
@@ -286,7 +287,7 @@ fn configuration(
             .map_err(JoinError::Membership)?
             .ok_or(JoinError::NotMember)?,
         Credential::Key(_) | Credential::Token(_) | Credential::Nothing => {
-            trust.stranger(credential.authority()).map_err(JoinError::Membership)?
+            trust.join_client(credential.authority()).map_err(JoinError::Membership)?
         }
     };
     Ok((config, name))
@@ -298,10 +299,10 @@ async fn exchange(
     description: &NodeDescription,
     address: SocketAddr,
     stream: &mut TlsStream<TcpStream>,
-) -> Result<Answer, JoinError> {
+) -> Result<JoinResponse, JoinError> {
     let binding = ChannelBinding::of(stream.get_ref().1).map_err(JoinError::Binding)?;
     let identity = trust.identity();
-    let ask = Ask::V1 {
+    let request = JoinRequest::V1 {
         credential: credential.credential(&binding),
         node: identity.id(),
         description: description.clone(),
@@ -309,16 +310,16 @@ async fn exchange(
         possession: identity.sign(&possession_message(&binding)),
     };
     let mut buffer = BytesMut::new();
-    let sent = |source| JoinError::Ask { address, source };
-    frame::encode(&ask, JOIN_FRAME_BYTES, &mut buffer).map_err(sent)?;
-    frame::flush(stream, &mut buffer).await.map_err(|error| sent(SendError::Io(error)))?;
+    let send_error = |source| JoinError::Send { address, source };
+    frame::encode(&request, JOIN_FRAME_BYTES, &mut buffer).map_err(send_error)?;
+    frame::flush(stream, &mut buffer).await.map_err(|error| send_error(SendError::Io(error)))?;
     frame::receive(stream, &mut buffer, JOIN_FRAME_BYTES)
         .await
-        .map_err(|source| JoinError::NoAnswer { address, source })
+        .map_err(|source| JoinError::NoResponse { address, source })
 }
 
 /// Adds the responding manager to `managers`, with its working address first.
-fn with(mut managers: Vec<Peer>, node: NodeId, address: SocketAddr) -> Vec<Peer> {
+fn with_manager(mut managers: Vec<Peer>, node: NodeId, address: SocketAddr) -> Vec<Peer> {
     match managers.iter_mut().find(|manager| manager.id == node) {
         Some(manager) => {
             manager.addresses.retain(|other| *other != address);
@@ -363,8 +364,8 @@ impl Renewal {
             return POLL_INTERVAL;
         };
         let now = trust.clock().now();
-        let is_of_another = |wanted: &MappedAuthority| !member.is_certified_by(wanted);
-        let is_replaced = trust.authority().borrow().as_ref().is_some_and(is_of_another);
+        let is_other_ca = |desired: &MappedAuthority| !member.is_certified_by(desired);
+        let is_replaced = trust.authority().borrow().as_ref().is_some_and(is_other_ca);
         if now < certificate.renew_at() && !is_replaced {
             return certificate.renew_at().since(now).min(POLL_INTERVAL);
         }
@@ -373,7 +374,7 @@ impl Renewal {
                 tracing::info!("renewed this node's certificate");
                 if is_replaced {
                     // The signing manager may not have the current CA yet.
-                    sleep(LAGGING).await;
+                    sleep(MAX_STATE_LAG).await;
                 }
                 trust.certificate().map_or(Duration::ZERO, |renewed| after_renewal(&renewed, now))
             }
@@ -389,16 +390,16 @@ impl Renewal {
     async fn renew(&self, member: &Member) -> Result<(), JoinError> {
         let trust = &self.dialer.trust;
         let description = self.description.current();
-        let here = self.server.renew_here(description.clone(), self.dialer.listen).await;
-        if let Some(Ok(Admission { cluster, bootstrapped_at, authority, certificate })) = here {
+        let local = self.server.renew_locally(description.clone(), self.dialer.listen).await;
+        if let Some(Ok(Admission { cluster, bootstrapped_at, authority, certificate })) = local {
             let managers = member.managers.clone();
             let renewed = Member { cluster, bootstrapped_at, authority, certificate, managers };
-            return trust.enter(renewed).map_err(JoinError::Membership);
+            return trust.set_membership(renewed).map_err(JoinError::Membership);
         }
         let mut last_error = JoinError::NotMember;
         for manager in managers(&self.dialer.directory, member) {
-            match ask(trust, &Credential::Certificate, &description, manager).await {
-                Ok(renewed) => return trust.enter(renewed).map_err(JoinError::Membership),
+            match request_admission(trust, &Credential::Certificate, &description, manager).await {
+                Ok(renewed) => return trust.set_membership(renewed).map_err(JoinError::Membership),
                 Err(error) => last_error = error,
             }
         }
@@ -415,14 +416,14 @@ fn managers(directory: &Directory, member: &Member) -> Vec<Peer> {
 /// The delay before checking a new certificate. If it is already due, it is short-lived or the
 /// signer's clock is behind, so renewing immediately would not help.
 fn after_renewal(renewed: &NodeCertificate, now: Timestamp) -> Duration {
-    let left = renewed.not_after.since(now);
+    let remaining = renewed.not_after.since(now);
     match now < renewed.renew_at() {
         true => Duration::ZERO,
-        false if left == Duration::ZERO => POLL_INTERVAL,
-        false => (left * 2 / 3).min(POLL_INTERVAL),
+        false if remaining == Duration::ZERO => POLL_INTERVAL,
+        false => (remaining * 2 / 3).min(POLL_INTERVAL),
     }
 }
 
 fn retry_after(not_after: Timestamp, now: Timestamp) -> Duration {
-    if now > not_after { RETRY_EXPIRED } else { RETRY.min(not_after.since(now)) }
+    if now > not_after { RETRY_EXPIRED } else { RETRY_DELAY.min(not_after.since(now)) }
 }

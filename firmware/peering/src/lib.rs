@@ -104,7 +104,7 @@ pub use join::{
     pending_nodes::PendingNode,
     server::{Admission, AdmissionRequest},
 };
-pub use peering::{BootstrapError, ClusterDraft, Peering, Place};
+pub use peering::{BootstrapError, ClusterDraft, GrantedMembership, Peering};
 pub use problems::Problem;
 pub use protocol::Protocol;
 pub use pulse::Pulse;

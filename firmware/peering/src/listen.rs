@@ -31,7 +31,7 @@ use crate::{
         member_list::MembershipState,
     },
     dial::Dialer,
-    hello::{GREETING_BYTES, Greeting, HANDSHAKE_TIMEOUT, Introduction, Reception},
+    hello::{GREETING_BYTES, Greeting, GreetingResponse, HANDSHAKE_TIMEOUT, Introduction},
     join::server::{JoinServer, ServeError},
     trust::certificate,
 };
@@ -40,7 +40,7 @@ use crate::{
 const MIN_DELAY: Duration = Duration::from_millis(100);
 
 /// Maximum queued connections per protocol. Further ones are rejected.
-const WAITING: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// Accepts peer connections.
 #[derive(Debug, Clone)]
@@ -70,7 +70,7 @@ enum AcceptError {
     #[error("no handshake received")]
     Greeting(#[source] ReceiveError),
     #[error("failed to send the handshake response")]
-    Answer(#[source] SendError),
+    Response(#[source] SendError),
     #[error("refused")]
     Refused(#[source] Refusal),
     #[error("join failed")]
@@ -79,7 +79,7 @@ enum AcceptError {
 
 impl Listener {
     pub(crate) async fn run(self, listener: TcpListener) -> Infallible {
-        let mut conversations = JoinSet::new();
+        let mut connections = JoinSet::new();
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
@@ -87,11 +87,11 @@ impl Listener {
                         let (origin, now) = (self.origin(from), Instant::now());
                         // Bounded by the permits.
                         if let Some(permit) = self.limit.permit(from.ip(), origin, now) {
-                            let (lost, listener) = (permit.lost(), self.clone());
-                            conversations.spawn(async move {
+                            let (evicted, listener) = (permit.evicted(), self.clone());
+                            connections.spawn(async move {
                                 tokio::select! {
                                     () = listener.handle_connection(stream, from, permit) => {}
-                                    () = lost => tracing::debug!(%from, "dropping a pending connection: connection limit reached"),
+                                    () = evicted => tracing::debug!(%from, "dropping a pending connection: connection limit reached"),
                                 }
                             });
                         }
@@ -101,15 +101,15 @@ impl Listener {
                         sleep(MIN_DELAY).await;
                     }
                 },
-                Some(_) = conversations.join_next(), if !conversations.is_empty() => {}
+                Some(_) = connections.join_next(), if !connections.is_empty() => {}
             }
         }
     }
 
     fn origin(&self, from: SocketAddr) -> Origin {
-        match self.dialer.directory.has_answered_at(from.ip()) {
+        match self.dialer.directory.is_confirmed_ip(from.ip()) {
             true => Origin::Member,
-            false => Origin::Anywhere,
+            false => Origin::Untrusted,
         }
     }
 
@@ -119,7 +119,7 @@ impl Listener {
         let (protocol, start) = match hello.unwrap_or(Err(AcceptError::TimedOut)) {
             Ok(hello) => hello,
             Err(error) => {
-                permit.failed(Instant::now());
+                permit.record_failure(Instant::now());
                 return report(from, &error);
             }
         };
@@ -144,12 +144,12 @@ impl Listener {
         from: SocketAddr,
         permit: HandshakePermit,
     ) {
-        let attended = timeout_at(deadline.into(), self.agree(protocol, start)).await;
-        let stream = match attended.unwrap_or(Err(AcceptError::TimedOut)) {
-            Ok(agreed) => agreed,
+        let result = timeout_at(deadline.into(), self.accept_tls(protocol, start)).await;
+        let stream = match result.unwrap_or(Err(AcceptError::TimedOut)) {
+            Ok(negotiated) => negotiated,
             Err(error) => {
                 if !matches!(error, AcceptError::Discovering) {
-                    permit.failed(Instant::now());
+                    permit.record_failure(Instant::now());
                 }
                 return report(from, &error);
             }
@@ -162,7 +162,7 @@ impl Listener {
                 let received = timeout(HANDSHAKE_TIMEOUT, self.receive(stream, from, protocol));
                 let received = received.await.unwrap_or(Err(AcceptError::TimedOut));
                 if received.is_err() {
-                    permit.failed(Instant::now());
+                    permit.record_failure(Instant::now());
                 }
                 received
             }
@@ -173,7 +173,7 @@ impl Listener {
     }
 
     /// Completes the TLS handshake.
-    async fn agree(
+    async fn accept_tls(
         &self,
         protocol: Protocol,
         start: StartHandshake<TcpStream>,
@@ -193,8 +193,9 @@ impl Listener {
     ) -> Result<(), AcceptError> {
         let Dialer { trust, directory, connections, .. } = &self.dialer;
         let member = trust.member().ok_or(AcceptError::Discovering)?;
-        let shown = certificate::shown(stream.get_ref().1).ok_or(AcceptError::NoCertificate)?;
-        let certificate = NodeCertificate::verify(&shown, &member.authority)
+        let presented =
+            certificate::peer_certificate(stream.get_ref().1).ok_or(AcceptError::NoCertificate)?;
+        let certificate = NodeCertificate::verify(&presented, &member.authority)
             .map_err(|_| AcceptError::NoCertificate)?;
         let peer = certificate.node;
         let mut buffer = BytesMut::new();
@@ -209,13 +210,13 @@ impl Listener {
         };
         let welcome = welcome.and_then(|entry| Ok((entry, self.queues.reserve(protocol)?)));
         let reception = match &welcome {
-            Ok(_) => Reception::Welcome(self.dialer.introduction()),
-            Err(refusal) => Reception::Refused(refusal.clone()),
+            Ok(_) => GreetingResponse::Welcome(self.dialer.introduction()),
+            Err(refusal) => GreetingResponse::Refused(refusal.clone()),
         };
-        let mut answer = BytesMut::new();
-        frame::encode(&reception, GREETING_BYTES, &mut answer).map_err(AcceptError::Answer)?;
-        let sent = frame::flush(&mut stream, &mut answer).await;
-        sent.map_err(|error| AcceptError::Answer(SendError::Io(error)))?;
+        let mut response = BytesMut::new();
+        frame::encode(&reception, GREETING_BYTES, &mut response).map_err(AcceptError::Response)?;
+        let sent = frame::flush(&mut stream, &mut response).await;
+        sent.map_err(|error| AcceptError::Response(SendError::Io(error)))?;
         let (entry, permit) = match welcome {
             Ok(welcome) => welcome,
             Err(refusal) => {
@@ -231,21 +232,21 @@ impl Listener {
     }
 
     /// Checks that a node with a CA-signed certificate is currently a member.
-    async fn admit(&self, shown: &NodeCertificate, protocol: Protocol) -> Result<(), Refusal> {
+    async fn admit(&self, presented: &NodeCertificate, protocol: Protocol) -> Result<(), Refusal> {
         let Dialer { trust, connections, .. } = &self.dialer;
-        let key = shown.public_key.digest();
-        let has_run_out = shown.has_expired(trust.clock().now());
+        let key = presented.public_key.digest();
+        let has_expired = presented.has_expired(trust.clock().now());
         // Raft vets unknown nodes itself, because a partitioned manager may learn of new members
         // only from one of them.
         let membership_state = match protocol {
-            Protocol::Raft => connections.membership_state(shown.node, key),
-            _ => connections.settled_membership_state(shown.node, key).await,
+            Protocol::Raft => connections.membership_state(presented.node, key),
+            _ => connections.settled_membership_state(presented.node, key).await,
         };
         match membership_state {
             MembershipState::Member => Ok(()),
             MembershipState::Removed => Err(Refusal::Removed),
-            MembershipState::NoList if !has_run_out => Ok(()),
-            MembershipState::Unknown if protocol == Protocol::Raft && !has_run_out => Ok(()),
+            MembershipState::NoList if !has_expired => Ok(()),
+            MembershipState::Unknown if protocol == Protocol::Raft && !has_expired => Ok(()),
             MembershipState::Impostor | MembershipState::NoList | MembershipState::Unknown => {
                 Err(Refusal::Unknown)
             }
@@ -280,7 +281,7 @@ struct Queue {
 impl IncomingQueues {
     pub(crate) fn new() -> Self {
         let queue = |_| {
-            let (sender, receiver) = mpsc::channel(WAITING);
+            let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
             Queue { sender, receiver: Mutex::new(Some(receiver)) }
         };
         Self(Protocol::ALL.iter().map(queue).collect())

@@ -66,9 +66,9 @@ pub struct ClusterDraft {
 
 /// A membership that has been granted but not yet installed.
 #[derive(Debug)]
-pub struct Place(Member);
+pub struct GrantedMembership(Member);
 
-impl Place {
+impl GrantedMembership {
     /// The cluster that granted it.
     pub fn cluster(&self) -> ClusterId {
         self.0.cluster
@@ -87,7 +87,7 @@ pub(crate) struct Parts {
     pub(crate) queues: Arc<IncomingQueues>,
     pub(crate) description: OwnDescription,
     pub(crate) key: CurrentKey,
-    pub(crate) applies: bool,
+    pub(crate) requests_approval: bool,
     pub(crate) serial: OnceLock<String>,
     pub(crate) assigned_name: watch::Sender<Option<String>>,
     pub(crate) blink: Notify,
@@ -207,38 +207,38 @@ impl Peering {
     }
 
     /// Queries an unresponsive neighbour by mDNS and forgets it unless it replies in two seconds.
-    pub fn doubt(&self, node: NodeId) {
+    pub fn verify_neighbour(&self, node: NodeId) {
         let _ = self.0.discovery.verifications.try_send(node);
     }
 
     /// Joins a neighbour's cluster with the cluster key or the administrator's approval.
     pub async fn join(&self, peer: &Peer) -> Result<(), JoinError> {
         self.check_discovering()?;
-        let place = self.request_membership(peer).await?;
-        self.install_membership(place)
+        let membership = self.request_membership(peer).await?;
+        self.install_membership(membership)
     }
 
     /// Obtains a membership in a neighbour's cluster without installing it. Used when this node's
     /// cluster is about to be merged into that one.
-    pub async fn request_membership(&self, peer: &Peer) -> Result<Place, JoinError> {
+    pub async fn request_membership(&self, peer: &Peer) -> Result<GrantedMembership, JoinError> {
         let credential = match self.0.key.get() {
             Some(key) => Credential::Key(key),
-            None if self.0.applies => Credential::Nothing,
+            None if self.0.requests_approval => Credential::Nothing,
             None => return Err(JoinError::NoKey),
         };
-        let asked = self.ask(credential, peer.clone()).await;
-        if matches!(asked, Err(JoinError::Unreachable(_))) {
-            self.doubt(peer.id);
+        let result = self.request_admission(credential, peer.clone()).await;
+        if matches!(result, Err(JoinError::Unreachable(_))) {
+            self.verify_neighbour(peer.id);
         }
-        asked
+        result
     }
 
     /// Durably replaces this node's membership with the granted one. Wipe the log afterwards, not
     /// before: startup must wipe any log whose cluster differs from [`Peering::membership`].
-    pub fn install_membership(&self, place: Place) -> Result<(), JoinError> {
+    pub fn install_membership(&self, membership: GrantedMembership) -> Result<(), JoinError> {
         let Dialer { trust, directory, .. } = &self.0.dialer;
-        let managers = place.0.managers.clone();
-        trust.enter(place.0).map_err(JoinError::Membership)?;
+        let managers = membership.0.managers.clone();
+        trust.set_membership(membership.0).map_err(JoinError::Membership)?;
         self.forget_cluster();
         directory.set_managers(&managers);
         Ok(())
@@ -251,8 +251,8 @@ impl Peering {
         addresses: &[SocketAddr],
     ) -> Result<(), JoinError> {
         self.check_discovering()?;
-        let place = self.request_membership_by_token(token, addresses).await?;
-        self.install_membership(place)
+        let membership = self.request_membership_by_token(token, addresses).await?;
+        self.install_membership(membership)
     }
 
     /// Like [`Peering::request_membership`], but with a join token.
@@ -260,10 +260,10 @@ impl Peering {
         &self,
         token: &JoinToken,
         addresses: &[SocketAddr],
-    ) -> Result<Place, JoinError> {
+    ) -> Result<GrantedMembership, JoinError> {
         // The node ID is unknown until the peer presents its certificate.
         let peer = Peer { id: NodeId::default(), addresses: addresses.to_vec() };
-        self.ask(Credential::Token(token.clone()), peer).await
+        self.request_admission(Credential::Token(token.clone()), peer).await
     }
 
     fn check_discovering(&self) -> Result<(), JoinError> {
@@ -273,7 +273,11 @@ impl Peering {
         }
     }
 
-    async fn ask(&self, credential: Credential, peer: Peer) -> Result<Place, JoinError> {
+    async fn request_admission(
+        &self,
+        credential: Credential,
+        peer: Peer,
+    ) -> Result<GrantedMembership, JoinError> {
         let Dialer { trust, problems, .. } = &self.0.dialer;
         let mut description = self.reported_description();
         if matches!(credential, Credential::Nothing) {
@@ -284,14 +288,14 @@ impl Peering {
             let labels = hardware.map(|(key, value)| (key.to_owned(), value.unwrap_or_default()));
             description.engine_labels.extend(labels);
         }
-        let asked = join::ask(trust, &credential, &description, peer).await;
-        if matches!(asked, Err(JoinError::Refused { refusal: JoinRefusal::Blink, .. })) {
+        let result = join::request_admission(trust, &credential, &description, peer).await;
+        if matches!(result, Err(JoinError::Refused { refusal: JoinRefusal::Blink, .. })) {
             self.0.blink.notify_one();
         }
-        if let Err(error) = &asked {
+        if let Err(error) = &result {
             problems.report(error.problem());
         }
-        asked.map(Place)
+        result.map(GrantedMembership)
     }
 
     /// Prepares a new cluster with this node as its first member, without changing any state.
@@ -300,7 +304,7 @@ impl Peering {
         if self.0.dialer.trust.member().is_some() {
             return Err(BootstrapError::AlreadyMember);
         }
-        let id = ClusterId::from_random(identity::draw().ok_or(BootstrapError::Randomness)?);
+        let id = ClusterId::from_random(identity::random_u128().ok_or(BootstrapError::Randomness)?);
         let now = self.clock().now();
         let cluster = Cluster {
             id,
@@ -335,7 +339,7 @@ impl Peering {
             issued.map_err(BootstrapError::Authority)?;
         let member =
             Member { cluster, bootstrapped_at, authority, certificate, managers: Vec::new() };
-        trust.enter(member).map_err(BootstrapError::Membership)
+        trust.set_membership(member).map_err(BootstrapError::Membership)
     }
 
     /// Leaves the cluster, or dissolves an unused one. Closes all connections and restarts
@@ -462,9 +466,9 @@ impl Peering {
 
     /// Sends the mDNS goodbye, saves the time, and stops all connections and tasks.
     pub async fn shut_down(&self) {
-        let (done, said) = oneshot::channel();
+        let (done, finished) = oneshot::channel();
         if self.0.discovery.goodbye.try_send(done).is_ok() {
-            let _ = said.await;
+            let _ = finished.await;
         }
         if let Err(error) = self.clock().save() {
             tracing::warn!(%error, "failed to save the cluster time");

@@ -22,7 +22,7 @@ pub enum Problem {
 }
 
 /// Maximum stored warnings.
-const PROBLEMS: usize = 16;
+const MAX_PROBLEMS: usize = 16;
 
 /// This node's health warnings. Clones share state.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +33,7 @@ impl Problems {
     pub(crate) fn report(&self, problem: Option<Problem>) {
         let Some(problem) = problem else { return };
         self.0.send_if_modified(|problems| {
-            let is_new = problems.len() < PROBLEMS && problems.insert(problem.clone());
+            let is_new = problems.len() < MAX_PROBLEMS && problems.insert(problem.clone());
             if is_new {
                 tracing::error!("{problem}");
             }

@@ -58,12 +58,12 @@ mod tests {
         let period = Duration::from_millis(10);
         let pulse = Pulse::every(period).unwrap();
         tokio::time::sleep(period * 10).await;
-        let began = Instant::now();
+        let started_at = Instant::now();
         for _ in 0..5 {
             pulse.beat().await.unwrap();
         }
         // The first beat is stored, and the second may be due at once.
-        assert!(began.elapsed() >= period * 3, "{:?}", began.elapsed());
+        assert!(started_at.elapsed() >= period * 3, "{:?}", started_at.elapsed());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -233,8 +233,8 @@ impl<M: DeserializeOwned> Receiver<M> {
             match format::decode(&frame) {
                 Ok(message) => return Ok(Some(message)),
                 // Newer senders do not depend on a response from older firmware.
-                Err(FormatError::Newer(what)) => {
-                    tracing::debug!(what, "ignoring a message from a newer version");
+                Err(FormatError::Newer(description)) => {
+                    tracing::debug!(what = description, "ignoring a message from a newer version");
                 }
                 Err(source) => return Err(SessionError::Decode { bytes: frame.len(), source }),
             }

@@ -46,7 +46,7 @@ pub struct PeeringConfig {
     /// The configured cluster key. Without it, joining needs a token or approval.
     pub cluster_key: Option<ClusterKey>,
     /// Whether a node without a key discovers all clusters and requests approval to join.
-    pub applies: bool,
+    pub requests_approval: bool,
     /// The discovery method.
     pub discovery: Discovery,
     /// The node's description. Addresses are filled in automatically.
@@ -130,9 +130,11 @@ impl Peering {
         raft_runtime: Handle,
     ) -> Result<Self, StartError> {
         let trust = load(&config)?;
-        let PeeringConfig { listen, cluster_key, applies, discovery, description, .. } = config;
+        let PeeringConfig {
+            listen, cluster_key, requests_approval, discovery, description, ..
+        } = config;
         let dir = config.directory;
-        let instance = Instance(identity::draw().ok_or(StartError::Randomness)?);
+        let instance = Instance(identity::random_u128().ok_or(StartError::Randomness)?);
         let error = |source| StartError::Listen { address: listen, source };
         let listener = bind(listen, &raft_runtime).await.map_err(error)?;
         let listen = listener.local_addr().map_err(error)?;
@@ -151,15 +153,22 @@ impl Peering {
         }
         let dialer = Dialer { trust, directory, connections, problems, instance, listen };
 
-        let (is_manager, manages) = watch::channel(false);
+        let (is_manager, is_manager_receiver) = watch::channel(false);
         let Dialer { trust, directory, connections, .. } = dialer.clone();
-        let join_server = JoinServer::new(trust, directory, connections, key.clone(), manages);
+        let join_server =
+            JoinServer::new(trust, directory, connections, key.clone(), is_manager_receiver);
         let (join_server, queues) = (Arc::new(join_server), Arc::new(IncomingQueues::new()));
         let (status, announced_status) = watch::channel(MemberStatus::default());
 
         let mut tasks = JoinSet::new();
-        let discovery =
-            discover(&mut tasks, &dialer, discovery, key.clone(), applies, announced_status);
+        let discovery = discover(
+            &mut tasks,
+            &dialer,
+            discovery,
+            key.clone(),
+            requests_approval,
+            announced_status,
+        );
         let port = Listener {
             dialer: dialer.clone(),
             limit: HandshakeLimit::default(),
@@ -174,7 +183,7 @@ impl Peering {
             description: description.clone(),
         };
         tasks.spawn(renewal.run());
-        tasks.spawn(keep_managers(dialer.trust.clone(), dialer.directory.clone()));
+        tasks.spawn(persist_managers(dialer.trust.clone(), dialer.directory.clone()));
         let tasks = Mutex::new(tasks);
         Ok(Self(Arc::new(Parts {
             dialer,
@@ -182,7 +191,7 @@ impl Peering {
             queues,
             description,
             key,
-            applies,
+            requests_approval,
             serial: Default::default(),
             assigned_name: Default::default(),
             blink: Default::default(),
@@ -222,8 +231,8 @@ fn discover(
     status: watch::Receiver<MemberStatus>,
 ) -> DiscoveryHandle {
     let (sender, neighbours) = watch::channel(Arc::default());
-    let (verifications, doubted) = mpsc::channel(MAX_PENDING_VERIFICATIONS);
-    let (goodbye, farewells) = mpsc::channel(1);
+    let (verifications, verification_queue) = mpsc::channel(MAX_PENDING_VERIFICATIONS);
+    let (goodbye, goodbye_queue) = mpsc::channel(1);
     if let Discovery::Mdns(interfaces) = discovery {
         let Dialer { trust, directory, problems, instance, listen, .. } = dialer.clone();
         let mdns = Mdns {
@@ -237,8 +246,8 @@ fn discover(
             problems,
             status,
             neighbours: sender.clone(),
-            verifications: doubted,
-            goodbye: farewells,
+            verifications: verification_queue,
+            goodbye: goodbye_queue,
         };
         tasks.spawn(mdns.run());
     }
@@ -246,7 +255,7 @@ fn discover(
 }
 
 /// Persists the manager list, so that a restarted node finds its cluster without mDNS.
-async fn keep_managers(trust: Trust, directory: Directory) -> Infallible {
+async fn persist_managers(trust: Trust, directory: Directory) -> Infallible {
     let mut changes = directory.changes();
     changes.mark_changed();
     loop {
@@ -259,7 +268,7 @@ async fn keep_managers(trust: Trust, directory: Directory) -> Infallible {
         };
         let _ = timeout(MANAGERS_SETTLED_AFTER, urgent).await;
         changes.mark_unchanged();
-        if let Err(error) = trust.remember_managers(directory.managers()) {
+        if let Err(error) = trust.save_managers(directory.managers()) {
             tracing::warn!(%error, "failed to save the manager list");
         }
     }

@@ -77,11 +77,11 @@ pub struct Member {
 
 impl Member {
     /// Whether the issuer and the trusted CAs match the cluster's.
-    pub(crate) fn is_certified_by(&self, wanted: &MappedAuthority) -> bool {
+    pub(crate) fn is_certified_by(&self, desired: &MappedAuthority) -> bool {
         let trusted = chain::split(&self.authority);
         let first = trusted.first().map(|first| authority::fingerprint(first));
         let former = u32::try_from(trusted.len().saturating_sub(1)).unwrap_or(u32::MAX);
-        (first, former) == (Some(wanted.digest), wanted.former)
+        (first, former) == (Some(desired.digest), desired.former)
     }
 }
 
@@ -216,7 +216,7 @@ impl Trust {
     }
 
     /// Installs a new or renewed membership, saving it before watchers are notified.
-    pub(crate) fn enter(&self, member: Member) -> Result<(), MembershipError> {
+    pub(crate) fn set_membership(&self, member: Member) -> Result<(), MembershipError> {
         // Expiry is not checked, because either this clock or the signer's may be wrong.
         self.check(&member)?;
         let mut has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
@@ -239,17 +239,18 @@ impl Trust {
 
     /// Saves the managers for the next start. Writes only if the set changed or a manager has none
     /// of its saved addresses, because address order changes constantly.
-    pub(crate) fn remember_managers(&self, managers: Vec<Peer>) -> Result<(), MembershipError> {
+    pub(crate) fn save_managers(&self, managers: Vec<Peer>) -> Result<(), MembershipError> {
         let has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(member) = self.member() else { return Ok(()) };
         // The previous cluster's log lists this node as sole manager until the daemon exits.
         if *has_moved && managers.iter().all(|manager| manager.id == self.0.identity.id()) {
             return Ok(());
         }
-        let is_known = |now: &Peer| {
-            member.managers.iter().any(|then| {
-                let is_there = then.addresses.iter().any(|there| now.addresses.contains(there));
-                then.id == now.id && (is_there || now.addresses.is_empty())
+        let is_known = |current: &Peer| {
+            member.managers.iter().any(|saved| {
+                let shares_address =
+                    saved.addresses.iter().any(|address| current.addresses.contains(address));
+                saved.id == current.id && (shares_address || current.addresses.is_empty())
             })
         };
         let is_same = managers.len() == member.managers.len() && managers.iter().all(is_known);
@@ -303,7 +304,7 @@ impl Trust {
 
     /// The TLS client configuration for joining. Given a CA fingerprint, the peer's certificate
     /// must chain to that CA.
-    pub(crate) fn stranger(
+    pub(crate) fn join_client(
         &self,
         authority: Option<Digest>,
     ) -> Result<ClientConfig, MembershipError> {
@@ -331,8 +332,8 @@ impl Trust {
     }
 
     fn install(&self, member: Member) -> Result<(), MembershipError> {
-        let server = |acquaintance, protocols: Vec<Vec<u8>>| {
-            let verifier = ClientVerifier::new(self.verifier(&member), acquaintance);
+        let server = |requires_certificate, protocols: Vec<Vec<u8>>| {
+            let verifier = ClientVerifier::new(self.verifier(&member), requires_certificate);
             let (chain, key) = self.credentials(&member, true);
             let mut config = ServerConfig::builder_with_details(
                 self.0.provider.clone(),

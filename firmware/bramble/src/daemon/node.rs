@@ -31,7 +31,7 @@ use bramble_engine::{
 use bramble_host::{Sources, boot::Report, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::Manager;
-use bramble_network::{ContainerLinks, serve_containers_alone, uplink::Status};
+use bramble_network::{ContainerLinks, serve_containers_standalone, uplink::Status};
 use bramble_node::{
     CurrentAgent, HealthWarnings, NodeMembership, ThisNode, admin_password, capabilities,
     corruption,
@@ -307,7 +307,7 @@ async fn run_agent(daemon: &Daemon, parts: &Components) -> Result<ExitReason> {
         // Check membership first: even briefly running standalone would tear down the mesh.
         biased;
         member = membership.wait_for(|membership| membership.member().is_some()) => member,
-        never = serve_containers_alone(&parts.links, bramble_agent::RESOLV_CONF.into()) => match never {},
+        never = serve_containers_standalone(&parts.links, bramble_agent::RESOLV_CONF.into()) => match never {},
     };
     let member = member.context("peering has stopped")?.member().cloned();
     let cluster = member.context("this node is not a cluster member")?.cluster;
@@ -470,7 +470,7 @@ fn peering_config(
         directory: daemon.data_dir.join("peering"),
         listen: config.board.listen.unwrap_or(anywhere),
         cluster_key: config.cluster.key.map(|key| ClusterKey::from_bytes(key.bytes())),
-        applies: discovery::requests_approval(&config.cluster, daemon.appliance),
+        requests_approval: discovery::requests_approval(&config.cluster, daemon.appliance),
         discovery: Discovery::Mdns(uplink::settings::discovery_interfaces(config)),
         description: description.clone(),
         // The lower bound for the time on a host without an RTC.

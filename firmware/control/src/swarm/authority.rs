@@ -39,7 +39,8 @@ fn describe(certificate: &[u8]) -> TlsInfo {
 pub async fn replace(control: &Control) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let cluster = state.cluster().ok_or(ControlError::Discovering)?;
-    let next = authority::succeed(cluster).map_err(|error| ControlError::internal(&error))?;
+    let next =
+        authority::create_successor(cluster).map_err(|error| ControlError::internal(&error))?;
     let (version, authority) = (cluster.version, Box::new(next.authority));
     let (digest, successor) = (next.digest, next.link);
     let command = Command::ReplaceAuthority { version, authority, digest, successor };

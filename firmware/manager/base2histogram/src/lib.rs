@@ -76,11 +76,11 @@ impl<T> Histogram<T> {
 
     /// The lower bound of the bucket that contains the `permille` quantile.
     fn percentile(&self, permille: u64) -> u64 {
-        let wanted = u128::from(self.samples()) * u128::from(permille);
-        let mut seen = 0_u128;
+        let threshold = u128::from(self.samples()) * u128::from(permille);
+        let mut cumulative = 0_u128;
         for (bucket, count) in self.buckets.iter().enumerate() {
-            seen += u128::from(*count) * 1_000;
-            if *count > 0 && seen >= wanted {
+            cumulative += u128::from(*count) * 1_000;
+            if *count > 0 && cumulative >= threshold {
                 return if bucket == 0 { 0 } else { 1 << (bucket - 1) };
             }
         }

@@ -13,8 +13,8 @@ use openraft::{RaftLogReader as _, storage::RaftStateMachine as _};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Consensus, END_TIMEOUT, StartError,
-    directory::{self, Opened},
+    CLOSE_TIMEOUT, Consensus, StartError,
+    directory::{self, OpenedStorage},
     era,
     snapshot::{Head, Image},
     space::Space,
@@ -35,7 +35,7 @@ pub enum ForceNewClusterError {
     NoLog,
     /// The cluster still has a leader.
     #[error("the cluster still has a leader and a quorum")]
-    Led,
+    HasLeader,
     /// The log or snapshot cannot be written.
     #[error("failed to reinitialize the Raft log")]
     Log(#[source] StartError),
@@ -47,16 +47,16 @@ impl Consensus {
     /// # Errors
     /// Fails if this node has no log or the cluster still has a leader.
     pub async fn force_new_cluster(&self) -> Result<(), ForceNewClusterError> {
-        let is_filling = self.running().ok_or(ForceNewClusterError::NoLog)?.is_filling();
-        if !is_filling && self.is_sole_voter().await {
+        let is_catching_up = self.running().ok_or(ForceNewClusterError::NoLog)?.is_catching_up();
+        if !is_catching_up && self.is_sole_voter().await {
             return Ok(());
         }
         if !self.is_leaderless().await {
-            return Err(ForceNewClusterError::Led);
+            return Err(ForceNewClusterError::HasLeader);
         }
         tracing::warn!(node = %self.inner.node, "forcing a new cluster with this node as its only manager");
         let rewritten = self.rewrite().await;
-        self.begin(false).await.map_err(ForceNewClusterError::Log)?;
+        self.start_raft(false).await.map_err(ForceNewClusterError::Log)?;
         rewritten
             .map_err(ForceNewClusterError::Log)?
             .then_some(())
@@ -75,7 +75,7 @@ impl Consensus {
     /// Returns `false` and changes nothing if the log never received enough of the state.
     async fn rewrite(&self) -> Result<bool, StartError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
-        if !self.end(END_TIMEOUT).await {
+        if !self.stop_and_close(CLOSE_TIMEOUT).await {
             return Err(StartError::Restore { reason: "the Raft log is still in use".to_owned() });
         }
         let failed = |error: io::Error| StartError::Restore { reason: error.to_string() };
@@ -83,7 +83,7 @@ impl Consensus {
         let mut opened =
             bramble_threads::blocking(move || directory::open(&directory, node, &key)).await?;
         let Image { head, mut state } = self.replay(&mut opened).await.map_err(failed)?;
-        if state.cluster().is_none() || (opened.is_filling && state.node(node).is_none()) {
+        if state.cluster().is_none() || (opened.is_catching_up && state.node(node).is_none()) {
             return Ok(false);
         }
         let entry = Entry { at: head.at, commands: recovery_commands(&state, node) };
@@ -99,16 +99,19 @@ impl Consensus {
         let image =
             Image { head: Head { applied, voters_since: applied, voters, at: head.at }, state };
         let directory = self.inner.directory.clone();
-        bramble_threads::blocking(move || directory::restart(&directory, opened, &image)).await?;
+        bramble_threads::blocking(move || {
+            directory::restart_from_snapshot(&directory, opened, &image)
+        })
+        .await?;
         Ok(true)
     }
 
     /// The state after the last entry of the log.
-    async fn replay(&self, opened: &mut Opened) -> io::Result<Image> {
+    async fn replay(&self, opened: &mut OpenedStorage) -> io::Result<Image> {
         let image = opened.image.take();
         let after = |position: Option<Position>| position.map_or(0, |it| it.index + 1);
         let range =
-            after(image.as_ref().and_then(|it| it.head.applied))..after(opened.log.ends().1);
+            after(image.as_ref().and_then(|it| it.head.applied))..after(opened.log.bounds().1);
         let space = Arc::new(Space::new(self.inner.directory.clone()));
         let (snapshots, unpublished) = (Arc::clone(&opened.snapshots), watch::Sender::default());
         let mut machine =

@@ -9,18 +9,18 @@ use super::timing::{ELECTION, HEARTBEAT};
 /// Entries between snapshots.
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 /// Entries kept behind a snapshot, for followers that lag slightly.
-const KEPT_ENTRIES: u64 = 500;
+const RETAINED_ENTRIES: u64 = 500;
 /// A follower that lags more entries than this gets a snapshot.
 const LAGGING_ENTRIES: u64 = 5_000;
 
-pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
+pub(super) fn build(is_catching_up: bool) -> Result<Arc<Config>, openraft::ConfigError> {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: "bramble".to_owned(),
         heartbeat_interval: millis(HEARTBEAT),
         election_timeout_min: millis(ELECTION.0),
         election_timeout_max: millis(ELECTION.1),
-        enable_elect: !is_filling,
+        enable_elect: !is_catching_up,
         enable_pre_vote: Some(true),
         // The state is rebuilt from the log, so a restarted leader must be re-elected before it
         // knows what is committed.
@@ -33,8 +33,8 @@ pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigErr
         quorum_loss_probe_interval: None,
         broadcast_submitted_on_append: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ENTRIES),
-        max_in_snapshot_log_to_keep: KEPT_ENTRIES,
-        purge_batch_size: KEPT_ENTRIES / 2,
+        max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
+        purge_batch_size: RETAINED_ENTRIES / 2,
         replication_lag_threshold: LAGGING_ENTRIES,
         ..Config::default()
     };

@@ -14,7 +14,7 @@ use bramble_cluster::NodeId;
 use tokio::sync::watch;
 
 use super::{
-    Consensus, Running,
+    Consensus, RunningRaft,
     directory::SUCCESSOR_FILE,
     local_view::Event,
     log::Log,
@@ -49,10 +49,10 @@ pub(super) async fn enter(log: &Log, node: NodeId, image: Option<&Image>) -> io:
     log.save_vote(RaftVote { term, candidate: node, is_won: false }).await
 }
 
-impl Running {
+impl RunningRaft {
     /// Whether the log is of an earlier era than `term`.
     pub(super) fn is_superseded_by(&self, term: u64) -> bool {
-        self.log.ends().1.is_some_and(|last| last.term < start(term))
+        self.log.bounds().1.is_some_and(|last| last.term < start(term))
     }
 }
 
@@ -91,7 +91,7 @@ impl Consensus {
     }
 
     /// The reply to a leader or candidate of another era.
-    pub(super) fn reject_other_era(&self, running: &Running, vote: RaftVote) -> Option<Reply> {
+    pub(super) fn reject_other_era(&self, running: &RunningRaft, vote: RaftVote) -> Option<Reply> {
         let notice = |term| RemovalNotice { since: Position { term: start(term), index: 0 } };
         if running.is_superseded_by(vote.term) {
             self.inner.view.report(Event::Removed(vote.candidate, notice(vote.term)));

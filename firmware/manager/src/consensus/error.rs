@@ -31,7 +31,7 @@ pub enum StartError {
     Lost,
     /// The node is being shut down.
     #[error("the node is shutting down")]
-    Closing,
+    ShuttingDown,
 }
 
 impl StartError {
@@ -41,7 +41,7 @@ impl StartError {
             Self::Log(error) => !matches!(error, LogError::File { .. } | LogError::Newer { .. }),
             Self::Snapshot(error) => matches!(error, SnapshotError::Damaged { .. }),
             Self::Inconsistent | Self::Lost => true,
-            Self::Restore { .. } | Self::Closing => false,
+            Self::Restore { .. } | Self::ShuttingDown => false,
         }
     }
 

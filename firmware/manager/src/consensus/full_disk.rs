@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use crate::consensus::{
-    Consensus, Running,
+    Consensus, RunningRaft,
     link::Lane,
     space::{FOLLOWER_MIN_FREE_BYTES, LEADER_MIN_FREE_BYTES},
     types::Item,
@@ -31,33 +31,33 @@ const VOTE_RESERVE_BYTES: u64 = 512 * 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum and maximum backoff between this node's leadership transfers. Constant leader changes
 /// are worse than a cluster that cannot grow.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
 /// This node's last leadership transfer caused by a full disk.
 #[derive(Debug, Default)]
 pub(super) struct LastHandOver {
     at: Option<Instant>,
-    pause: Duration,
+    backoff: Duration,
 }
 
 impl LastHandOver {
-    fn is_over(&self) -> bool {
-        self.at.is_none_or(|at| at.elapsed() >= self.pause)
+    fn has_backoff_elapsed(&self) -> bool {
+        self.at.is_none_or(|at| at.elapsed() >= self.backoff)
     }
 
-    fn note(&mut self) {
-        let is_again = self.at.is_some_and(|at| at.elapsed() < 2 * self.pause);
-        self.pause = if is_again { (2 * self.pause).min(PAUSE.1) } else { PAUSE.0 };
+    fn record(&mut self) {
+        let is_repeat = self.at.is_some_and(|at| at.elapsed() < 2 * self.backoff);
+        self.backoff = if is_repeat { (2 * self.backoff).min(BACKOFF.1) } else { BACKOFF.0 };
         self.at = Some(Instant::now());
     }
 }
 
-impl Running {
+impl RunningRaft {
     /// Whether at least `bytes` are free.
     fn has_space(&self, bytes: u64) -> bool {
         if !self.log.has_reserve() {
             // The disk was full at the last write, so the cached value is stale.
-            self.space.forget();
+            self.space.invalidate();
         }
         self.space.has(bytes)
     }
@@ -65,7 +65,7 @@ impl Running {
     /// Whether a follower has space for these entries.
     pub(super) fn has_space_to_follow(&self, items: &[Item]) -> bool {
         self.has_space(FOLLOWER_MIN_FREE_BYTES)
-            || self.log.room() > size(items) + VOTE_RESERVE_BYTES / 2
+            || self.log.reserved_bytes() > size(items) + VOTE_RESERVE_BYTES / 2
     }
 }
 
@@ -74,7 +74,7 @@ impl Consensus {
     /// transfers leadership where possible.
     pub(super) async fn check_space(
         &self,
-        running: &Running,
+        running: &RunningRaft,
         commands: &[Command],
     ) -> Result<(), Refusal> {
         if is_growth(commands, &self.inner.state.borrow()) {
@@ -82,7 +82,7 @@ impl Consensus {
                 return self.check_quorum_space();
             }
         } else if running.has_space(LEADER_MIN_FREE_BYTES)
-            || running.log.room() > size(commands) + VOTE_RESERVE_BYTES
+            || running.log.reserved_bytes() > size(commands) + VOTE_RESERVE_BYTES
         {
             return Ok(());
         }
@@ -94,12 +94,12 @@ impl Consensus {
     /// Raft.
     fn check_quorum_space(&self) -> Result<(), Refusal> {
         let needed = self.inner.leadership.borrow().voters.len() / 2;
-        let room = self.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner);
+        let free_bytes = self.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner);
         let is_full = |free: u64| free < FOLLOWER_MIN_FREE_BYTES;
-        let full = room.iter().find(|(_, free)| is_full(**free)).map(|(voter, _)| *voter);
-        let with_room = room.values().filter(|free| !is_full(**free)).count();
+        let full = free_bytes.iter().find(|(_, free)| is_full(**free)).map(|(voter, _)| *voter);
+        let with_space = free_bytes.values().filter(|free| !is_full(**free)).count();
         match full {
-            Some(full) if with_room < needed => Err(Refusal::DiskFull(full)),
+            Some(full) if with_space < needed => Err(Refusal::DiskFull(full)),
             _ => Ok(()),
         }
     }
@@ -108,30 +108,31 @@ impl Consensus {
     fn query_free_space(&self) -> impl Stream<Item = (NodeId, u64)> + Send + Unpin {
         let mut voters = self.inner.leadership.borrow().voters.clone();
         voters.remove(&self.inner.node);
-        let ask = |voter: NodeId| {
+        let query = |voter: NodeId| {
             let links = self.inner.links.clone();
             async move {
-                let asked = links.ask(voter, Lane::Control, Request::Room);
-                match timeout(REQUEST_TIMEOUT, asked).await {
+                let request = links.request(voter, Lane::Control, Request::Room);
+                match timeout(REQUEST_TIMEOUT, request).await {
                     Ok(Ok(Reply::Room(free))) => Some((voter, free)),
                     _ => None,
                 }
             }
         };
-        let replies: FuturesUnordered<_> = voters.into_iter().map(ask).collect();
+        let replies: FuturesUnordered<_> = voters.into_iter().map(query).collect();
         replies.filter_map(std::future::ready)
     }
 
     /// The leader's periodic check: refreshes the others' free space, and transfers leadership if
     /// the local disk is full.
-    pub(super) fn poll_free_space(&self, running: &Running) {
+    pub(super) fn poll_free_space(&self, running: &RunningRaft) {
         if self.inner.leadership.borrow().leader != Some(self.inner.node) {
             return;
         }
         let (consensus, is_full) = (self.clone(), !running.has_space(LEADER_MIN_FREE_BYTES));
         bramble_threads::spawn(async move {
-            let room = consensus.query_free_space().collect().await;
-            *consensus.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner) = room;
+            let free_bytes = consensus.query_free_space().collect().await;
+            *consensus.inner.peer_free_bytes.lock().unwrap_or_else(PoisonError::into_inner) =
+                free_bytes;
             if is_full {
                 consensus.hand_over_for_space().await;
             }
@@ -146,18 +147,18 @@ impl Consensus {
         if leader != Some(self.inner.node) {
             return Refusal::NotLeader(leader);
         }
-        let has_room = |(voter, free): &(NodeId, u64)| {
+        let has_space = |(voter, free): &(NodeId, u64)| {
             std::future::ready(*free >= SUCCESSOR_MIN_FREE_BYTES && !self.inner.is_witness(*voter))
         };
-        let successor = match last.is_over() {
-            true => self.query_free_space().filter(has_room).next().await,
+        let successor = match last.has_backoff_elapsed() {
+            true => self.query_free_space().filter(has_space).next().await,
             false => None,
         };
         let Some((successor, _)) = successor else {
             return Refusal::DiskFull(self.inner.node);
         };
         tracing::warn!(%successor, "the disk is full: transferring leadership to a manager with free space");
-        last.note();
+        last.record();
         self.hand_over_and_wait(successor).await;
         Refusal::NotLeader(Some(successor))
     }
@@ -175,14 +176,14 @@ fn is_growth(commands: &[Command], state: &ClusterState) -> bool {
 }
 
 /// Whether the update at most lowers the replica count.
-fn is_reduction(state: &ClusterState, id: ServiceId, wanted: &ServiceSpec) -> bool {
+fn is_reduction(state: &ClusterState, id: ServiceId, spec: &ServiceSpec) -> bool {
     let Some(service) = state.service(id) else { return false };
     let ServiceMode::Replicated { replicas: before } = service.spec.mode else { return false };
-    let ServiceMode::Replicated { replicas } = wanted.mode else { return false };
+    let ServiceMode::Replicated { replicas } = spec.mode else { return false };
     let mode = service.spec.mode;
-    replicas <= before && ServiceSpec { mode, ..wanted.clone() } == service.spec
+    replicas <= before && ServiceSpec { mode, ..spec.clone() } == service.spec
 }
 
-fn size<T: Serialize + ?Sized>(what: &T) -> u64 {
-    format::encode(what).len() as u64
+fn size<T: Serialize + ?Sized>(value: &T) -> u64 {
+    format::encode(value).len() as u64
 }

@@ -19,7 +19,7 @@ use openraft::{
 };
 
 use super::{
-    Running,
+    RunningRaft,
     types::{LogId, Types, Vote},
 };
 
@@ -33,7 +33,7 @@ pub(super) enum Handled {
 
 /// Passes an append request to openraft and returns as soon as it can be answered.
 pub(super) async fn append(
-    running: &Running,
+    running: &RunningRaft,
     request: AppendEntriesRequest<Types>,
 ) -> Result<Handled, RaftError<Types>> {
     let (vote, previous) = (request.vote, request.prev_log_id);
@@ -47,12 +47,12 @@ pub(super) async fn append(
 
 /// Never returns for a heartbeat that openraft rejects.
 async fn accepted(
-    running: &Running,
+    running: &RunningRaft,
     vote: Vote,
     previous: Option<LogId>,
     received: InstantOf<Types>,
 ) {
-    let Running { raft, log, .. } = running;
+    let RunningRaft { raft, log, .. } = running;
     // A flush point covers only entries that are known to match the log of its leader. It is empty
     // after a restart or a change of leader, and stays so while a snapshot is installed.
     let is_durable = |flushed: &Option<FlushPoint<Types>>| {

@@ -22,7 +22,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use self::reader::{OldContent, OldLog};
 use super::{
-    directory::{self, FILLING_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY},
+    directory::{self, CATCH_UP_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY},
     error::StartError,
     log::{
         LogError,
@@ -76,8 +76,8 @@ fn run_in_steps(
     directory::remove(&staging)?;
     let Some(converted) = read(directory, node)? else { return Ok(()) };
     write(&staging, converted, key, after_step)?;
-    if directory::is_there(&directory.join(FILLING_FILE))? {
-        directory::begin_filling(&staging)?;
+    if directory::exists(&directory.join(CATCH_UP_FILE))? {
+        directory::begin_catch_up(&staging)?;
         after_step();
     }
     renameat_with(CWD, &staging, CWD, directory, RenameFlags::EXCHANGE)
@@ -105,7 +105,7 @@ fn read(directory: &Path, node: NodeId) -> Result<Option<Converted>, StartError>
 }
 
 fn convert(log: &OldLog, mut machine: Machine) -> Result<Converted, StartError> {
-    if !directory::fit(log.summary.purged, log.summary.last, machine.head.applied) {
+    if !directory::is_consistent(log.summary.purged, log.summary.last, machine.head.applied) {
         return Err(StartError::Inconsistent);
     }
     let mut entries = log.entries.range(machine.next_index()..).map(|(_, entry)| entry).peekable();

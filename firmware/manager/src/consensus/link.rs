@@ -35,10 +35,10 @@ const PING_AFTER: Duration = Duration::from_millis(200);
 /// Idle time before the link closes while a response is due.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(600);
 /// Maximum queued requests per link.
-const REQUESTS: usize = 256;
-/// The initial backoff after a failed dial. It doubles up to `LAST_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LAST_PAUSE: Duration = Duration::from_millis(500);
+const MAX_QUEUED_REQUESTS: usize = 256;
+/// The initial backoff after a failed dial. It doubles up to `MAX_BACKOFF`.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// The traffic class of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +46,7 @@ pub(crate) enum Lane {
     /// Heartbeats and votes: small and urgent.
     Control,
     /// Entries and proposals.
-    Items,
+    Entries,
 }
 
 /// Why a request got no reply.
@@ -103,19 +103,19 @@ impl Links {
 
     /// Sends a request and waits for the reply as long as the peer answers pings. Dropping the
     /// future discards the reply but does not cancel the request.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         &self,
         node: NodeId,
         lane: Lane,
         request: Request,
     ) -> Result<Reply, LinkError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let unreachable = |reason: &str| LinkError::Unreachable { node, reason: reason.to_owned() };
         self.link(node, lane)
             .calls
             .try_send(Call { request, reply })
             .map_err(|_| unreachable("too many pending requests"))?;
-        answer.await.unwrap_or_else(|_| Err(unreachable("the connection was closed")))
+        response.await.unwrap_or_else(|_| Err(unreachable("the connection was closed")))
     }
 
     /// Opens a dedicated connection.
@@ -127,7 +127,7 @@ impl Links {
 
     /// Ends the backoff for a peer that has made contact.
     pub(crate) fn reset_backoff(&self, node: NodeId) {
-        for lane in [Lane::Control, Lane::Items] {
+        for lane in [Lane::Control, Lane::Entries] {
             if let Some(link) = self.lock().get(&(node, lane)) {
                 link.heard.notify_one();
             }
@@ -144,7 +144,7 @@ impl Links {
         if let Some(link) = link {
             return link.clone();
         }
-        let (calls, queue) = mpsc::channel(REQUESTS);
+        let (calls, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let heard = Arc::new(Notify::new());
         let task = LinkTask {
             node,
@@ -184,39 +184,39 @@ struct LinkTask {
 
 impl LinkTask {
     async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = MIN_BACKOFF;
         while let Some(first) = self.queue.recv().await {
-            let timeout = if pause == FIRST_PAUSE { DIAL_TIMEOUT } else { REDIAL_TIMEOUT };
+            let timeout = if backoff == MIN_BACKOFF { DIAL_TIMEOUT } else { REDIAL_TIMEOUT };
             match dial(&self.dial, self.node, timeout).await {
                 Ok(stream) => {
-                    pause = FIRST_PAUSE;
+                    backoff = MIN_BACKOFF;
                     let reason = self.serve(stream, first).await.unwrap_or_else(|it| it);
                     tracing::debug!(peer = %self.node, reason, "connection closed");
                 }
                 Err(reason) => {
-                    self.refuse(first, &reason);
-                    self.wait(pause, &reason).await;
-                    pause = (pause * 2).min(LAST_PAUSE);
+                    self.fail_call(first, &reason);
+                    self.back_off(backoff, &reason).await;
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
         }
     }
 
     /// Fails all requests until the backoff ends or the peer makes contact.
-    async fn wait(&mut self, pause: Duration, reason: &str) {
-        let over = Instant::now() + pause;
+    async fn back_off(&mut self, backoff: Duration, reason: &str) {
+        let deadline = Instant::now() + backoff;
         loop {
             let call = tokio::select! {
-                () = sleep_until(over) => return,
+                () = sleep_until(deadline) => return,
                 () = self.heard.notified() => return,
                 call = self.queue.recv() => call,
             };
             let Some(call) = call else { return };
-            self.refuse(call, reason);
+            self.fail_call(call, reason);
         }
     }
 
-    fn refuse(&self, call: Call, reason: &str) {
+    fn fail_call(&self, call: Call, reason: &str) {
         let error = LinkError::Unreachable { node: self.node, reason: reason.to_owned() };
         // The caller may have timed out.
         let _ = call.reply.send(Err(error));
@@ -225,14 +225,18 @@ impl LinkTask {
     /// Forwards requests and replies until the connection closes. Returns the reason.
     async fn serve(&mut self, stream: BoxedStream, first: Call) -> Result<String, String> {
         let (read, write) = tokio::io::split(stream);
-        let (to_write, outgoing) = mpsc::channel(REQUESTS);
-        let (to_read, incoming) = mpsc::channel(REQUESTS);
+        let (write_queue, outgoing) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        let (incoming_sender, incoming) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let mut writer = bramble_threads::spawn(write_all(Sender::new(write), outgoing));
-        let mut reader = bramble_threads::spawn(read_all(Receiver::new(read), to_read));
-        let mut session =
-            Session { number: 0, pending: BTreeMap::new(), heard: Instant::now(), to_write };
+        let mut reader = bramble_threads::spawn(read_all(Receiver::new(read), incoming_sender));
+        let mut session = Session {
+            last_request_id: 0,
+            pending: BTreeMap::new(),
+            heard: Instant::now(),
+            write_queue,
+        };
         session.send(first);
-        let reason = self.pass(&mut session, incoming, &mut writer, &mut reader).await;
+        let reason = self.forward_frames(&mut session, incoming, &mut writer, &mut reader).await;
         writer.abort();
         reader.abort();
         for (_, reply) in std::mem::take(&mut session.pending) {
@@ -242,33 +246,33 @@ impl LinkTask {
         Ok(reason)
     }
 
-    async fn pass(
+    async fn forward_frames(
         &mut self,
         session: &mut Session,
         mut incoming: mpsc::Receiver<ServerFrame>,
         writer: &mut tokio::task::JoinHandle<io::Result<()>>,
         reader: &mut tokio::task::JoinHandle<io::Result<()>>,
     ) -> String {
-        let mut looked = Instant::now();
+        let mut last_check = Instant::now();
         loop {
             // The timer runs only while a reply is due, so that an idle node is not woken.
-            let next_look = (session.heard + PING_AFTER).max(looked + PING_AFTER / 2);
+            let next_check = (session.heard + PING_AFTER).max(last_check + PING_AFTER / 2);
             tokio::select! {
                 biased;
-                answer = incoming.recv() => match answer {
-                    Some(answer) => {
+                response = incoming.recv() => match response {
+                    Some(response) => {
                         self.reachability.record_contact(self.node);
-                        session.receive(answer);
+                        session.receive(response);
                     }
-                    None => return ending(reader.await),
+                    None => return close_reason(reader.await),
                 },
-                ended = &mut *writer => return ending(ended),
+                result = &mut *writer => return close_reason(result),
                 call = self.queue.recv() => match call {
                     Some(call) => session.send(call),
                     None => return "no longer needed".to_owned(),
                 },
-                () = sleep_until(next_look), if !session.pending.is_empty() => {
-                    looked = Instant::now();
+                () = sleep_until(next_check), if !session.pending.is_empty() => {
+                    last_check = Instant::now();
                     if let Err(reason) = session.tick() {
                         return reason;
                     }
@@ -280,10 +284,10 @@ impl LinkTask {
 
 /// One connection of a link.
 struct Session {
-    number: u64,
+    last_request_id: u64,
     pending: BTreeMap<u64, oneshot::Sender<Result<Reply, LinkError>>>,
     heard: Instant,
-    to_write: mpsc::Sender<ClientFrame>,
+    write_queue: mpsc::Sender<ClientFrame>,
 }
 
 impl Session {
@@ -292,20 +296,24 @@ impl Session {
         if self.pending.is_empty() {
             self.heard = Instant::now();
         }
-        self.number += 1;
-        self.pending.insert(self.number, call.reply);
-        if self.to_write.try_send(ClientFrame::Request(self.number, call.request)).is_err() {
+        self.last_request_id += 1;
+        self.pending.insert(self.last_request_id, call.reply);
+        if self
+            .write_queue
+            .try_send(ClientFrame::Request(self.last_request_id, call.request))
+            .is_err()
+        {
             // The writer is stuck or gone. The request fails when the connection closes.
             tracing::debug!("failed to send a request");
         }
     }
 
-    fn receive(&mut self, answer: ServerFrame) {
+    fn receive(&mut self, response: ServerFrame) {
         self.heard = Instant::now();
-        if let ServerFrame::Reply(number, reply) = answer
-            && let Some(asker) = self.pending.remove(&number)
+        if let ServerFrame::Reply(number, reply) = response
+            && let Some(caller) = self.pending.remove(&number)
         {
-            let _ = asker.send(Ok(reply));
+            let _ = caller.send(Ok(reply));
         }
     }
 
@@ -319,7 +327,7 @@ impl Session {
         }
         if silence >= PING_AFTER {
             // A full queue means a stuck writer, which the idle timeout detects.
-            let _ = self.to_write.try_send(ClientFrame::Ping);
+            let _ = self.write_queue.try_send(ClientFrame::Ping);
         }
         Ok(())
     }
@@ -329,8 +337,8 @@ async fn write_all(
     mut sender: Sender<tokio::io::WriteHalf<BoxedStream>>,
     mut outgoing: mpsc::Receiver<ClientFrame>,
 ) -> io::Result<()> {
-    while let Some(ask) = outgoing.recv().await {
-        sender.send(&ask).await?;
+    while let Some(frame) = outgoing.recv().await {
+        sender.send(&frame).await?;
     }
     Ok(())
 }
@@ -339,16 +347,16 @@ async fn read_all(
     mut receiver: Receiver<tokio::io::ReadHalf<BoxedStream>>,
     incoming: mpsc::Sender<ServerFrame>,
 ) -> io::Result<()> {
-    while let Some(answer) = receiver.receive().await? {
-        if incoming.send(answer).await.is_err() {
+    while let Some(response) = receiver.receive().await? {
+        if incoming.send(response).await.is_err() {
             break;
         }
     }
     Ok(())
 }
 
-fn ending(ended: Result<io::Result<()>, tokio::task::JoinError>) -> String {
-    match ended {
+fn close_reason(result: Result<io::Result<()>, tokio::task::JoinError>) -> String {
+    match result {
         Ok(Ok(())) => "the peer closed the connection".to_owned(),
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::consensus::wire::RemovalNotice;
 
 /// Maximum queued events. They recur, so dropping further ones is safe.
-pub(crate) const EVENTS: usize = 16;
+pub(crate) const MAX_QUEUED_EVENTS: usize = 16;
 
 /// A membership event reported by a peer.
 #[derive(Debug, Clone, Copy)]
@@ -26,24 +26,24 @@ pub(crate) enum Event {
 /// The voters, the last quorum acknowledgement and the current leader.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalView {
-    known: Arc<Mutex<Known>>,
+    state: Arc<Mutex<ViewState>>,
     events: mpsc::Sender<Event>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct ViewState {
     voters: BTreeSet<NodeId>,
     last_quorum: Option<Instant>,
-    followed: Option<Followed>,
+    followed: Option<FollowedLeader>,
     is_yielding: bool,
 }
 
 /// The leader whose request this node last accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Followed {
+pub(crate) struct FollowedLeader {
     pub(crate) leader: NodeId,
     /// When the request was accepted.
-    pub(crate) heard: Instant,
+    pub(crate) accepted_at: Instant,
     /// When the request arrived, which is a flush earlier if it had entries.
     received: Instant,
     /// The leader's last quorum acknowledgement, or `None` if it has had none in its term.
@@ -53,15 +53,15 @@ pub(crate) struct Followed {
 impl LocalView {
     /// Returns an empty view and the receiver for its events.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Event>) {
-        let (events, receiver) = mpsc::channel(EVENTS);
-        (Self { known: Arc::default(), events }, receiver)
+        let (events, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
+        (Self { state: Arc::default(), events }, receiver)
     }
 
     /// Updates the view from openraft's metrics.
     pub(crate) fn update(&self, voters: BTreeSet<NodeId>, last_quorum: Option<Instant>) {
-        let mut known = self.lock();
-        known.voters = voters;
-        known.last_quorum = last_quorum;
+        let mut state = self.lock();
+        state.voters = voters;
+        state.last_quorum = last_quorum;
     }
 
     /// Whether this node leaves the next election to the other voters.
@@ -86,21 +86,21 @@ impl LocalView {
     /// the request that arrived last counts.
     pub(crate) fn follow(&self, leader: NodeId, received: Instant, quorum_age: Option<Duration>) {
         let last_quorum = quorum_age.and_then(|age| received.checked_sub(age));
-        let mut known = self.lock();
-        if known.followed.is_none_or(|it| it.received <= received) {
-            known.followed =
-                Some(Followed { leader, heard: Instant::now(), received, last_quorum });
+        let mut state = self.lock();
+        if state.followed.is_none_or(|it| it.received <= received) {
+            state.followed =
+                Some(FollowedLeader { leader, accepted_at: Instant::now(), received, last_quorum });
         }
     }
 
     /// The leader that was last followed.
-    pub(crate) fn followed(&self) -> Option<Followed> {
+    pub(crate) fn followed(&self) -> Option<FollowedLeader> {
         self.lock().followed
     }
 
     /// Resets the view.
-    pub(crate) fn forget(&self) {
-        *self.lock() = Known::default();
+    pub(crate) fn reset(&self) {
+        *self.lock() = ViewState::default();
     }
 
     /// Queues an event. Drops it if the queue is full, because it will recur.
@@ -110,7 +110,7 @@ impl LocalView {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, ViewState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

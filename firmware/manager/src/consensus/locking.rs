@@ -12,13 +12,13 @@ use bramble_peering::{DiskKey, LogSecret};
 use bramble_threads::spawn_blocking;
 
 use super::{
-    Consensus, END_TIMEOUT, StartError, directory,
+    CLOSE_TIMEOUT, Consensus, StartError, directory,
     lock_file::{self, Integrity},
 };
 
 /// The encryption keys of the log and snapshot.
 #[derive(Debug, Clone)]
-pub(super) struct Seal {
+pub(super) struct StorageKeys {
     /// The key derived from the node's identity.
     own: DiskKey,
     /// With autolock, the secret that replaces `own`, and its unlock key.
@@ -30,7 +30,7 @@ pub(super) struct Seal {
 pub enum UnlockError {
     /// The manager is not locked.
     #[error("this manager is not locked")]
-    Open,
+    NotLocked,
     /// The key is wrong.
     #[error("invalid unlock key")]
     WrongKey,
@@ -42,7 +42,7 @@ pub enum UnlockError {
     Start(#[from] StartError),
 }
 
-impl Seal {
+impl StorageKeys {
     pub(super) fn new(own: DiskKey) -> Self {
         Self { own, lock: None }
     }
@@ -64,8 +64,8 @@ impl Consensus {
     /// If it is not locked, the key is wrong or the autolock file is corrupt.
     pub async fn unlock(&self, key: &UnlockKey) -> Result<(), UnlockError> {
         {
-            let mut may_begin = self.inner.lifecycle.lock().await;
-            let locked = self.inner.locked.borrow().clone().ok_or(UnlockError::Open)?;
+            let mut can_start = self.inner.lifecycle.lock().await;
+            let locked = self.inner.locked.borrow().clone().ok_or(UnlockError::NotLocked)?;
             // Decryption is authoritative, because the checksum itself may be corrupt.
             let secret = LogSecret::unlock(&locked.bytes, key).ok_or(match locked.integrity {
                 Integrity::Corrupt => UnlockError::Corrupt,
@@ -76,25 +76,25 @@ impl Consensus {
             {
                 tracing::warn!(%error, "failed to add a checksum to the autolock file");
             }
-            self.set_seal(Some((secret, key.clone())));
+            self.set_storage_keys(Some((secret, key.clone())));
             self.inner.locked.send_replace(None);
-            *may_begin = true;
+            *can_start = true;
         }
         tracing::info!("this manager is unlocked");
         Ok(self.rejoin().await?)
     }
 
     /// Sets or removes the unlock key. Enabling or disabling autolock briefly closes the log.
-    pub(crate) async fn set_lock(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
+    pub(crate) async fn set_lock(&self, unlock_key: Option<&UnlockKey>) -> Result<(), StartError> {
         let lock = self.seal().lock;
-        match (lock, wanted) {
-            _ if self.has_lock(wanted) => Ok(()),
+        match (lock, unlock_key) {
+            _ if self.has_lock(unlock_key) => Ok(()),
             (Some((secret, _)), Some(key)) => {
                 lock_file::write(&self.inner.directory, &secret.lock(key))?;
-                self.set_seal(Some((secret, key.clone())));
+                self.set_storage_keys(Some((secret, key.clone())));
                 Ok(())
             }
-            _ => self.reencrypt(wanted).await,
+            _ => self.reencrypt(unlock_key).await,
         }
     }
 
@@ -103,65 +103,68 @@ impl Consensus {
         self.seal().lock.is_some()
     }
 
-    /// Whether the storage's unlock key is `wanted`.
-    pub(crate) fn has_lock(&self, wanted: Option<&UnlockKey>) -> bool {
-        self.seal().lock.as_ref().map(|(_, key)| key) == wanted
+    /// Whether the storage's unlock key is `unlock_key`.
+    pub(crate) fn has_lock(&self, unlock_key: Option<&UnlockKey>) -> bool {
+        self.seal().lock.as_ref().map(|(_, key)| key) == unlock_key
     }
 
-    async fn reencrypt(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
-        let restore = |reason: &str| StartError::Restore { reason: reason.to_owned() };
-        let draw = |key: &UnlockKey| {
-            let secret =
-                LogSecret::draw().ok_or_else(|| restore("failed to generate random bytes"))?;
+    async fn reencrypt(&self, unlock_key: Option<&UnlockKey>) -> Result<(), StartError> {
+        let restore_error = |reason: &str| StartError::Restore { reason: reason.to_owned() };
+        let generate = |key: &UnlockKey| {
+            let secret = LogSecret::generate()
+                .ok_or_else(|| restore_error("failed to generate random bytes"))?;
             Ok::<_, StartError>((secret, key.clone()))
         };
-        let lock = wanted.map(draw).transpose()?;
-        if self.running().is_some_and(|running| running.is_filling()) {
-            return Err(restore("this manager is still catching up with the leader"));
+        let lock = unlock_key.map(generate).transpose()?;
+        if self.running().is_some_and(|running| running.is_catching_up()) {
+            return Err(restore_error("this manager is still catching up with the leader"));
         }
         self.hand_over_to_best_voter().await;
-        let (was_running, sealed) = {
-            let may_begin = self.inner.lifecycle.lock().await;
-            if !*may_begin {
-                return Err(StartError::Closing);
+        let (was_running, result) = {
+            let can_start = self.inner.lifecycle.lock().await;
+            if !*can_start {
+                return Err(StartError::ShuttingDown);
             }
             let was_running = self.running().is_some();
-            let sealed = match self.end(END_TIMEOUT).await {
-                true => self.write_sealed(lock).await,
-                false => Err(restore("the Raft log is still in use")),
+            let result = match self.stop_and_close(CLOSE_TIMEOUT).await {
+                true => self.write_encrypted(lock).await,
+                false => Err(restore_error("the Raft log is still in use")),
             };
-            (was_running, sealed)
+            (was_running, result)
         };
         if was_running {
-            self.begin(false).await?;
+            self.start_raft(false).await?;
         }
-        sealed
+        result
     }
 
     /// Re-encrypts the log and snapshot, which must be closed.
-    async fn write_sealed(&self, lock: Option<(LogSecret, UnlockKey)>) -> Result<(), StartError> {
+    async fn write_encrypted(
+        &self,
+        lock: Option<(LogSecret, UnlockKey)>,
+    ) -> Result<(), StartError> {
         let (before, directory) = (self.seal(), self.inner.directory.clone());
-        let after = Seal { lock, ..before.clone() };
+        let after = StorageKeys { lock, ..before.clone() };
         let file = after.lock.as_ref().map(|(secret, key)| secret.lock(key));
         let keys = (before.key(), after.key());
         let written =
             spawn_blocking(move || directory::reencrypt(&directory, &keys, file.as_deref()));
         written.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
-        self.set_seal(after.lock);
+        self.set_storage_keys(after.lock);
         Ok(())
     }
 
     /// Clears the autolock state after the storage was deleted.
-    pub(super) fn forget_lock(&self) {
-        self.set_seal(None);
+    pub(super) fn clear_lock(&self) {
+        self.set_storage_keys(None);
         self.inner.locked.send_replace(None);
     }
 
-    pub(super) fn seal(&self) -> Seal {
+    pub(super) fn seal(&self) -> StorageKeys {
         self.inner.seal.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn set_seal(&self, lock: Option<(LogSecret, UnlockKey)>) {
+    fn set_storage_keys(&self, lock: Option<(LogSecret, UnlockKey)>) {
         self.inner.seal.write().unwrap_or_else(PoisonError::into_inner).lock = lock;
     }
 }

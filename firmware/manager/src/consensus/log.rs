@@ -38,18 +38,18 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::latency::Latency;
 use self::{
-    contents::{Contents, Stored},
+    contents::{Contents, StoredEntry},
     record::{Body, Change, Summary},
     segment::Segment,
-    writer::{Encoded, Job, Writer},
+    writer::{EncodedChange, Job, Writer},
 };
 use crate::consensus::types::{Item, Position, RaftVote};
 
 /// Maximum queued write jobs. More than openraft keeps in flight.
-const JOBS: usize = 1_024;
+const MAX_QUEUED_JOBS: usize = 1_024;
 
 /// Called when a write is durable or has failed.
-pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+pub(crate) type Completion = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Why the log cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +139,7 @@ impl Log {
     /// Opens or creates the log in a directory, truncating a torn tail.
     pub(crate) fn open(directory: &Path, node: NodeId, key: &DiskKey) -> Result<Self, LogError> {
         let (contents, segment) = load(directory, node, key)?;
-        let (jobs, queue) = mpsc::channel(JOBS);
+        let (jobs, queue) = mpsc::channel(MAX_QUEUED_JOBS);
         let contents = Arc::new(Mutex::new(contents));
         let latency = Latency::default();
         let writer =
@@ -169,7 +169,7 @@ impl Log {
             vote: contents.summary.vote,
             ..Summary::default()
         };
-        Segment::create(directory, segment.number + 1, opening(&summary), key)?;
+        Segment::create(directory, segment.number + 1, opening_frame(&summary), key)?;
         for number in segment::list(directory)?.into_iter().filter(|it| *it <= segment.number) {
             Segment::remove(directory, number)?;
         }
@@ -196,7 +196,7 @@ impl Log {
     }
 
     /// The last purged position and the last position.
-    pub(crate) fn ends(&self) -> (Option<Position>, Option<Position>) {
+    pub(crate) fn bounds(&self) -> (Option<Position>, Option<Position>) {
         let contents = self.contents();
         (contents.summary.purged, contents.summary.last)
     }
@@ -212,7 +212,7 @@ impl Log {
     }
 
     /// Records the commit position, which is written with the next change.
-    pub(crate) fn note_committed(&self, position: Option<Position>) {
+    pub(crate) fn set_committed(&self, position: Option<Position>) {
         self.contents().committed = position;
     }
 
@@ -222,13 +222,13 @@ impl Log {
     }
 
     /// Bytes that can still be written on a full disk.
-    pub(crate) fn room(&self) -> u64 {
-        self.contents().room
+    pub(crate) fn reserved_bytes(&self) -> u64 {
+        self.contents().reserved_bytes
     }
 
     /// Whether the log's reserve is untouched.
     pub(crate) fn has_reserve(&self) -> bool {
-        self.room() >= segment::SEGMENT_BYTES
+        self.reserved_bytes() >= segment::SEGMENT_BYTES
     }
 
     /// The log's flush latency.
@@ -252,24 +252,24 @@ impl Log {
         let latency = self.latency.clone();
         latency.start_vote(Instant::now());
         let (done, durable) = tokio::sync::oneshot::channel();
-        let done: Done = Box::new(move |result| {
+        let done: Completion = Box::new(move |result| {
             latency.end_vote(Instant::now());
             // The vote stands even if the caller has gone.
             let _ = done.send(result);
         });
         self.send(&[Change::Voted(vote)], summary, Some(done)).await?;
-        durable.await.map_err(|_| stopped())?
+        durable.await.map_err(|_| writer_stopped_error())?
     }
 
     /// Appends entries. They can be read when this returns, and are durable when `done` is called.
-    pub(crate) async fn append(&self, items: Vec<Item>, done: Done) -> io::Result<()> {
+    pub(crate) async fn append(&self, items: Vec<Item>, done: Completion) -> io::Result<()> {
         let mut changes = Vec::with_capacity(items.len());
         let summary = {
             let mut contents = self.contents();
             for item in items {
                 let bytes = encode(&Change::Appended(item.clone()))?;
                 let slot = contents.append(item, bytes.len())?;
-                changes.push(Encoded { bytes, slot: Some(slot) });
+                changes.push(EncodedChange { bytes, slot: Some(slot) });
             }
             contents.summary
         };
@@ -296,10 +296,10 @@ impl Log {
         self.send(&[Change::Purged(position)], summary, None).await
     }
 
-    /// Reads the available entries in `range`, up to `most_bytes` but at least one.
-    pub(crate) async fn read(&self, range: Range<u64>, most_bytes: usize) -> io::Result<Vec<Item>> {
-        let stored = self.contents().stored(range, most_bytes);
-        if stored.iter().all(|item| matches!(item, Stored::Cached(_))) {
+    /// Reads the available entries in `range`, up to `max_bytes` but at least one.
+    pub(crate) async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Item>> {
+        let stored = self.contents().stored(range, max_bytes);
+        if stored.iter().all(|item| matches!(item, StoredEntry::Cached(_))) {
             return contents::fetch(stored, &self.key);
         }
         let key = self.key.clone();
@@ -312,17 +312,17 @@ impl Log {
         &self,
         changes: &[Change],
         summary: Summary,
-        done: Option<Done>,
+        done: Option<Completion>,
     ) -> io::Result<()> {
         let changes = changes
             .iter()
-            .map(|change| Ok(Encoded { bytes: encode(change)?, slot: None }))
+            .map(|change| Ok(EncodedChange { bytes: encode(change)?, slot: None }))
             .collect::<io::Result<_>>()?;
         self.submit(Job { changes, summary, done }).await
     }
 
     async fn submit(&self, job: Job) -> io::Result<()> {
-        self.jobs.send(job).await.map_err(|_| stopped())
+        self.jobs.send(job).await.map_err(|_| writer_stopped_error())
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {
@@ -349,13 +349,13 @@ fn load(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segm
         path: directory.to_owned(),
         source,
     })?;
-    if let Some(above) = directory.parent() {
-        segment::sync_directory(above)?;
+    if let Some(parent) = directory.parent() {
+        segment::sync_directory(parent)?;
     }
     let numbers = segment::list(directory)?;
     let Some(newest) = numbers.last().copied() else {
         let summary = Summary { owner: node, ..Summary::default() };
-        let segment = Segment::create(directory, 1, opening(&summary), key)?;
+        let segment = Segment::create(directory, 1, opening_frame(&summary), key)?;
         return Ok((Contents::new(summary, &segment), segment));
     };
     let mut contents: Option<Contents> = None;
@@ -373,14 +373,15 @@ fn load(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segm
                 bytes = scan.torn_bytes,
                 "truncated an incomplete, unacknowledged write at the end of the Raft log"
             );
-            scan.segment.cut()?;
+            scan.segment.truncate_tail()?;
         }
         let before = contents.as_ref().map(|contents| contents.segment_numbers());
         let replayed = contents::replay(contents.take(), &scan)
             .ok_or_else(|| LogError::Discontinuous { path: path.clone() })?;
-        let kept = replayed.segment_numbers();
-        obsolete
-            .extend(before.unwrap_or_default().into_iter().filter(|number| !kept.contains(number)));
+        let retained = replayed.segment_numbers();
+        obsolete.extend(
+            before.unwrap_or_default().into_iter().filter(|number| !retained.contains(number)),
+        );
         contents = Some(replayed);
         last_segment = Some(scan.segment);
     }
@@ -392,7 +393,7 @@ fn load(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segm
     if owner != node {
         return Err(LogError::Foreign { path: directory.to_owned(), owner, node });
     }
-    if !contents.is_whole() {
+    if !contents.is_complete() {
         return Err(LogError::Discontinuous { path });
     }
     for number in obsolete {
@@ -402,7 +403,7 @@ fn load(directory: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segm
 }
 
 /// The first frame of a segment.
-fn opening(summary: &Summary) -> Body {
+fn opening_frame(summary: &Summary) -> Body {
     let mut body = Body::default();
     if let Ok(bytes) = record::encode(&Change::Opened(*summary)) {
         body.push(&bytes);
@@ -413,7 +414,7 @@ fn opening(summary: &Summary) -> Body {
 fn encode(change: &Change) -> io::Result<Vec<u8>> {
     let bytes = record::encode(change)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-    if bytes.len() + SEAL_BYTES >= record::BODY_BYTES {
+    if bytes.len() + SEAL_BYTES >= record::MAX_BODY_BYTES {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             format!("a Raft log record of {} bytes is too large", bytes.len()),
@@ -422,6 +423,6 @@ fn encode(change: &Change) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn stopped() -> io::Error {
+fn writer_stopped_error() -> io::Error {
     io::Error::other("the Raft log writer has stopped")
 }

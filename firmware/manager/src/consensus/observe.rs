@@ -31,27 +31,27 @@ const LOG_BYTES: usize = 8 * 1024 * 1024;
 /// Runs until openraft ends.
 pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
     let mut metrics = raft.metrics();
-    let (mut observer, mut deference) = (Observer::new(), WitnessPolicy::default());
+    let (mut observer, mut witness_policy) = (Observer::new(), WitnessPolicy::default());
     loop {
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
             () = sleep(POLL_INTERVAL) => {}
         }
         let Some(inner) = inner.upgrade() else { return };
-        let failed = {
+        let failure = {
             let metrics = metrics.borrow_and_update();
-            observer.look(&inner, &metrics);
+            observer.observe(&inner, &metrics);
             metrics.running_state.as_ref().err().map(ToString::to_string)
         };
-        if let Some(reason) = failed {
-            let is_wanted = inner.running.read().is_ok_and(|running| running.is_some());
-            if is_wanted {
+        if let Some(reason) = failure {
+            let is_running = inner.running.read().is_ok_and(|running| running.is_some());
+            if is_running {
                 tracing::error!(reason, "Raft failed");
                 inner.failure.send_replace(Some(reason));
             }
             return;
         }
-        deference.update(&inner);
+        witness_policy.update(&inner);
         if observer.should_snapshot(&log)
             && let Err(error) = raft.trigger().snapshot().await
         {
@@ -68,112 +68,112 @@ struct Observer {
     /// The term that this node leads, and since when.
     leading: Option<(u64, Instant)>,
     last_leader: Option<NodeId>,
-    snapshot_wanted_at: usize,
+    snapshot_threshold: usize,
 }
 
 impl Observer {
     fn new() -> Self {
         let anchor = (InstantOf::<Types>::now(), Instant::now());
-        Self { anchor, leading: None, last_leader: None, snapshot_wanted_at: LOG_BYTES }
+        Self { anchor, leading: None, last_leader: None, snapshot_threshold: LOG_BYTES }
     }
 
-    fn instant(&self, theirs: InstantOf<Types>) -> Option<Instant> {
-        let (anchor, ours) = self.anchor;
-        if theirs >= anchor {
-            ours.checked_add(theirs - anchor)
+    fn instant(&self, raft_instant: InstantOf<Types>) -> Option<Instant> {
+        let (anchor, local_anchor) = self.anchor;
+        if raft_instant >= anchor {
+            local_anchor.checked_add(raft_instant - anchor)
         } else {
-            ours.checked_sub(anchor - theirs)
+            local_anchor.checked_sub(anchor - raft_instant)
         }
     }
 
-    fn look(&mut self, inner: &Inner, metrics: &RaftMetrics<Types>) {
+    fn observe(&mut self, inner: &Inner, metrics: &RaftMetrics<Types>) {
         let me = inner.node;
         let voters: BTreeSet<NodeId> =
             metrics.membership_config.voter_ids().map(|voter| voter.0).collect();
-        let is_alone = voters.len() == 1 && voters.contains(&me);
+        let is_only_voter = voters.len() == 1 && voters.contains(&me);
         let acked = metrics.last_quorum_acked.and_then(|at| self.instant(at.into_inner()));
-        let leads = metrics.state.is_leader();
-        if !leads {
+        let is_leader = metrics.state.is_leader();
+        if !is_leader {
             self.leading = None;
         } else if self.leading.is_none_or(|(term, _)| term != metrics.current_term) {
             // Winning the election counts as a quorum acknowledgement.
             self.leading = Some((metrics.current_term, Instant::now()));
         }
         let last_quorum = match self.leading {
-            Some(_) if is_alone => Some(Instant::now()),
+            Some(_) if is_only_voter => Some(Instant::now()),
             Some((_, since)) => acked.max(Some(since)),
             None => None,
         };
         inner.view.update(voters.clone(), last_quorum);
         let followed = inner.view.followed().filter(|followed| {
-            !leads && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
+            !is_leader && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
         });
         let quorum = last_quorum.or_else(|| {
             // A leader without an acknowledgement yet has just been elected by a quorum.
-            followed.map(|followed| followed.last_quorum.unwrap_or(followed.heard))
+            followed.map(|followed| followed.last_quorum.unwrap_or(followed.accepted_at))
         });
         let has_quorum = quorum.is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
         let leader = match followed {
             _ if !has_quorum => None,
             Some(followed) => Some(followed.leader),
-            None => leads.then_some(me),
+            None => is_leader.then_some(me),
         };
-        let timeout = if leads { LEADER_TIMEOUT } else { PEER_TIMEOUT };
+        let timeout = if is_leader { LEADER_TIMEOUT } else { PEER_TIMEOUT };
         let mut reachable = inner.reachability.among(&voters, timeout);
         reachable.extend(voters.get(&me));
-        let has_applied_its_own =
+        let has_applied_current_term =
             metrics.last_applied.is_some_and(|id| id.leader_id.term == metrics.current_term);
-        let former = inner.leadership.borrow().clone();
-        let seen = Leadership {
+        let previous = inner.leadership.borrow().clone();
+        let current = Leadership {
             leader,
-            is_leader_here: leader == Some(me) && has_applied_its_own,
+            is_leader_here: leader == Some(me) && has_applied_current_term,
             term: metrics.current_term,
             voters,
             learners: standby::learners(metrics),
             reachable,
-            former_leader: self.former_leader(&former, leader),
-            since: former.since,
-            quorum_lost: self.quorum_lost(&former, has_quorum, quorum),
+            former_leader: self.former_leader(&previous, leader),
+            since: previous.since,
+            quorum_lost: self.quorum_lost(&previous, has_quorum, quorum),
         };
-        self.publish(inner, former, seen);
+        self.publish(inner, previous, current);
     }
 
-    fn publish(&mut self, inner: &Inner, former: Leadership, mut seen: Leadership) {
-        let is_turn = seen.leader != former.leader
-            || seen.is_leader_here != former.is_leader_here
-            || (seen.leader.is_some() && seen.term != former.term);
-        if is_turn {
-            seen.since = inner.now(&seen);
-            match seen.leader {
+    fn publish(&mut self, inner: &Inner, previous: Leadership, mut current: Leadership) {
+        let has_changed = current.leader != previous.leader
+            || current.is_leader_here != previous.is_leader_here
+            || (current.leader.is_some() && current.term != previous.term);
+        if has_changed {
+            current.since = inner.now(&current);
+            match current.leader {
                 Some(leader) => {
-                    tracing::info!(%leader, term = seen.term, here = seen.is_leader_here, "leader");
+                    tracing::info!(%leader, term = current.term, here = current.is_leader_here, "leader");
                 }
-                None => tracing::warn!(term = seen.term, "no leader"),
+                None => tracing::warn!(term = current.term, "no leader"),
             }
         }
         // A witness only bridges the gap after a lost leader, which stays the suspect.
-        self.last_leader = seen.leader.filter(|it| !inner.is_witness(*it)).or(self.last_leader);
-        if seen != former {
-            inner.leadership.send_replace(seen);
+        self.last_leader = current.leader.filter(|it| !inner.is_witness(*it)).or(self.last_leader);
+        if current != previous {
+            inner.leadership.send_replace(current);
         }
     }
 
     /// The most recent leader other than the current one.
-    fn former_leader(&self, former: &Leadership, leader: Option<NodeId>) -> Option<NodeId> {
+    fn former_leader(&self, previous: &Leadership, leader: Option<NodeId>) -> Option<NodeId> {
         match (self.last_leader, leader) {
             (Some(last), Some(leader)) if last != leader => Some(last),
             (Some(last), None) => Some(last),
-            _ if former.leader.is_none() && leader.is_some() => {
+            _ if previous.leader.is_none() && leader.is_some() => {
                 // The same leader has returned, so its predecessor no longer matters.
                 None
             }
-            _ => former.former_leader,
+            _ => previous.former_leader,
         }
     }
 
     fn quorum_lost(
         &self,
-        former: &Leadership,
+        previous: &Leadership,
         has_quorum: bool,
         last: Option<Instant>,
     ) -> Option<Instant> {
@@ -181,19 +181,19 @@ impl Observer {
             return None;
         }
         // A node that has just started has never seen a quorum, so count from now.
-        Some(last.or(former.quorum_lost).unwrap_or_else(Instant::now))
+        Some(last.or(previous.quorum_lost).unwrap_or_else(Instant::now))
     }
 
     /// Whether the log is large enough for a snapshot. True again only after further growth.
     fn should_snapshot(&mut self, log: &Log) -> bool {
         let bytes = log.live_bytes();
         if bytes < LOG_BYTES {
-            self.snapshot_wanted_at = LOG_BYTES;
+            self.snapshot_threshold = LOG_BYTES;
             return false;
         }
-        let is_due = bytes >= self.snapshot_wanted_at;
+        let is_due = bytes >= self.snapshot_threshold;
         if is_due {
-            self.snapshot_wanted_at = bytes.saturating_add(LOG_BYTES);
+            self.snapshot_threshold = bytes.saturating_add(LOG_BYTES);
         }
         is_due
     }

@@ -11,18 +11,19 @@ use bramble_cluster::{
 
 /// The rejections for unsupported commands, by index.
 pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<usize, Rejection> {
-    let others: Vec<&Node> = state.nodes().values().map(AsRef::as_ref).filter(is_other).collect();
+    let others: Vec<&Node> =
+        state.nodes().values().map(AsRef::as_ref).filter(has_other_capabilities).collect();
     if others.is_empty() {
         return BTreeMap::new();
     }
-    let refusals = commands.iter().enumerate().filter_map(|(place, command)| {
+    let refusals = commands.iter().enumerate().filter_map(|(index, command)| {
         if let Some(node) =
             state.node_without(Feature::Volumes).filter(|_| has_volume_template(command))
         {
             let (hostname, unknown) =
                 (node.description.hostname.clone(), "templates in volume names");
             return Some((
-                place,
+                index,
                 Rejection::Outdated { board: hostname, unknown: unknown.to_owned() },
             ));
         }
@@ -32,7 +33,7 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
         {
             let hostname = node.description.hostname.clone();
             return Some((
-                place,
+                index,
                 Rejection::Outdated { board: hostname, unknown: unknown.to_owned() },
             ));
         }
@@ -41,7 +42,7 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
             let unknown = node.lacks(&used)?.to_string();
             Some(Rejection::Outdated { board: node.description.hostname.clone(), unknown })
         });
-        Some((place, refusal?))
+        Some((index, refusal?))
     });
     refusals.collect()
 }
@@ -50,7 +51,7 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
 pub(crate) fn refusal(state: &ClusterState, node: NodeId, error: &FormatError) -> Rejection {
     let hostname = state.node(node).map(|node| node.description.hostname.clone());
     let unknown = match error {
-        FormatError::Newer(what) => what.clone(),
+        FormatError::Newer(feature) => feature.clone(),
         FormatError::Malformed(_) => error.to_string(),
     };
     Rejection::Outdated { board: hostname.unwrap_or_else(|| node.to_string()), unknown }
@@ -67,6 +68,6 @@ fn has_volume_template(command: &Command) -> bool {
 }
 
 /// Whether a node's schema capabilities differ from this firmware's.
-fn is_other(node: &&Node) -> bool {
+fn has_other_capabilities(node: &&Node) -> bool {
     node.description.capabilities != *SchemaCapabilities::own()
 }

@@ -23,7 +23,7 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a forwarded proposal waits for the leader's response. The leader gives up first.
 const FORWARD_TIMEOUT: Duration = COMMIT_TIMEOUT.saturating_add(Duration::from_secs(3));
 /// Pause between attempts.
-const PAUSE: Duration = Duration::from_millis(25);
+const RETRY_DELAY: Duration = Duration::from_millis(25);
 /// Maximum size of a proposal.
 pub const PROPOSAL_BYTES: usize = 8 * 1024 * 1024;
 
@@ -107,21 +107,21 @@ impl Consensus {
         let mut leadership = self.leadership();
         loop {
             leadership.borrow_and_update();
-            let setback = match self.attempt(&commands).await {
+            let failure = match self.attempt(&commands).await {
                 Ok(outcomes) => return Ok(outcomes),
                 Err(AttemptError::Final(error)) => return Err(error),
                 Err(AttemptError::Retry(error)) => error,
             };
-            let is_over = match self.reaches_majority() {
+            let is_timed_out = match self.reaches_majority() {
                 true => started.elapsed() >= LEADER_TIMEOUT,
-                false => started.elapsed() >= NO_QUORUM_TIMEOUT || self.has_long_lost_its_quorum(),
+                false => started.elapsed() >= NO_QUORUM_TIMEOUT || self.is_quorum_loss_persistent(),
             };
-            if is_over {
-                return Err(setback);
+            if is_timed_out {
+                return Err(failure);
             }
             tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return Err(setback) },
-                () = sleep(PAUSE) => {}
+                changed = leadership.changed() => if changed.is_err() { return Err(failure) },
+                () = sleep(RETRY_DELAY) => {}
             }
         }
     }
@@ -134,7 +134,7 @@ impl Consensus {
         let leader = self.inner.leadership.borrow().leader;
         match leader {
             Some(leader) if leader != self.inner.node => {
-                self.forward(leader, commands).await.map_err(|(_, setback)| setback)
+                self.forward(leader, commands).await.map_err(|(_, failure)| failure)
             }
             _ => self.propose_here(commands.to_vec()).await.map_err(|refusal| match refusal {
                 Refusal::NotLeader(_) => AttemptError::Retry(self.no_quorum(false).into()),
@@ -153,25 +153,25 @@ impl Consensus {
             return Err(AttemptError::Retry(ProposeError::NoManager));
         }
         targets.reverse();
-        let mut asked = Vec::new();
-        let mut worst = ProposeError::NoQuorum { reachable: 0, managers, may_apply: false };
+        let mut tried_nodes = Vec::new();
+        let mut last_error = ProposeError::NoQuorum { reachable: 0, managers, may_apply: false };
         while let Some(target) = targets.pop() {
-            if asked.contains(&target) {
+            if tried_nodes.contains(&target) {
                 continue;
             }
-            asked.push(target);
+            tried_nodes.push(target);
             match self.forward(target, commands).await {
                 Ok(outcomes) => return Ok(outcomes),
                 Err((hint, AttemptError::Retry(error))) => {
                     targets.extend(hint);
                     if !matches!(error, ProposeError::NoQuorum { reachable: 0, .. }) {
-                        worst = error;
+                        last_error = error;
                     }
                 }
-                Err((_, setback)) => return Err(setback),
+                Err((_, failure)) => return Err(failure),
             }
         }
-        Err(AttemptError::Retry(worst))
+        Err(AttemptError::Retry(last_error))
     }
 
     /// Forwards commands to `target`. An error includes that node's leader hint.
@@ -181,11 +181,11 @@ impl Consensus {
         commands: &[Command],
     ) -> Result<Vec<Outcome>, (Option<NodeId>, AttemptError)> {
         let request = Request::Propose(format::encode(commands));
-        let asked = self.inner.links.ask(target, Lane::Items, request);
-        let nobody = || AttemptError::Retry(self.no_quorum(false).into());
-        match timeout(FORWARD_TIMEOUT, asked).await {
+        let reply = self.inner.links.request(target, Lane::Entries, request);
+        let retry_error = || AttemptError::Retry(self.no_quorum(false).into());
+        match timeout(FORWARD_TIMEOUT, reply).await {
             Ok(Ok(Reply::Proposed(Ok(outcomes)))) => Ok(outcomes),
-            Ok(Ok(Reply::Proposed(Err(Refusal::NotLeader(hint))))) => Err((hint, nobody())),
+            Ok(Ok(Reply::Proposed(Err(Refusal::NotLeader(hint))))) => Err((hint, retry_error())),
             Ok(Ok(Reply::Proposed(Err(refusal)))) => {
                 let is_final = !matches!(refusal, Refusal::NoQuorum { may_apply: false, .. });
                 let error = refusal.into();
@@ -194,7 +194,7 @@ impl Consensus {
                     if is_final { AttemptError::Final(error) } else { AttemptError::Retry(error) },
                 ))
             }
-            Ok(Err(LinkError::Unreachable { .. }) | Ok(_)) => Err((None, nobody())),
+            Ok(Err(LinkError::Unreachable { .. }) | Ok(_)) => Err((None, retry_error())),
             Ok(Err(LinkError::Broken { .. })) | Err(_) => {
                 Err((None, AttemptError::Final(ProposeError::Uncertain)))
             }
@@ -210,15 +210,15 @@ impl Consensus {
         if refusals.is_empty() {
             return self.propose_supported(commands).await;
         }
-        let understood = commands.into_iter().enumerate();
-        let understood = understood.filter(|(place, _)| !refusals.contains_key(place));
-        let understood: Vec<Command> = understood.map(|(_, command)| command).collect();
-        let mut outcomes = match understood.is_empty() {
+        let supported = commands.into_iter().enumerate();
+        let supported = supported.filter(|(index, _)| !refusals.contains_key(index));
+        let supported: Vec<Command> = supported.map(|(_, command)| command).collect();
+        let mut outcomes = match supported.is_empty() {
             true => Vec::new(),
-            false => self.propose_supported(understood).await?,
+            false => self.propose_supported(supported).await?,
         };
-        for (place, refusal) in refusals {
-            outcomes.insert(place, Err(refusal));
+        for (index, refusal) in refusals {
+            outcomes.insert(index, Err(refusal));
         }
         Ok(outcomes)
     }
@@ -246,10 +246,10 @@ impl Consensus {
             };
             match refusal(error) {
                 Some(refusal) => return Err(refusal),
-                None if Instant::now() >= deadline || self.has_long_lost_its_quorum() => {
+                None if Instant::now() >= deadline || self.is_quorum_loss_persistent() => {
                     return Err(self.no_quorum(false));
                 }
-                None => sleep(PAUSE).await,
+                None => sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -277,7 +277,7 @@ impl Consensus {
         self.inner.leadership.borrow().reaches_majority()
     }
 
-    fn has_long_lost_its_quorum(&self) -> bool {
+    fn is_quorum_loss_persistent(&self) -> bool {
         self.inner
             .leadership
             .borrow()

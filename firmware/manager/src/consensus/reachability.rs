@@ -16,7 +16,7 @@ pub(crate) const PEER_TIMEOUT: Duration = Duration::from_millis(1_200);
 /// The time of the last message from each peer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reachability {
-    heard: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
+    last_contacts: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
 }
 
 impl Reachability {
@@ -27,15 +27,15 @@ impl Reachability {
 
     /// The `nodes` that sent a message within the given time.
     pub(crate) fn among(&self, nodes: &BTreeSet<NodeId>, within: Duration) -> BTreeSet<NodeId> {
-        let heard = self.lock();
+        let last_contacts = self.lock();
         nodes
             .iter()
-            .filter(|node| heard.get(node).is_some_and(|at| at.elapsed() < within))
+            .filter(|node| last_contacts.get(node).is_some_and(|at| at.elapsed() < within))
             .copied()
             .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -25,7 +25,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{
-    Consensus, Running, directory,
+    Consensus, RunningRaft, directory,
     heartbeat::{self, Handled},
     local_view::Event,
     outdated,
@@ -33,13 +33,13 @@ use crate::consensus::{
     space::FOLLOWER_MIN_FREE_BYTES,
     types::{LogId, RaftEntry, RaftVote, Vote, Voter},
     wire::{
-        Append, Appended, Candidacy, ClientFrame, Handover, HandoverRefusal, Offer, Receiver,
-        RemovalNotice, Reply, Request, Sender, ServerFrame, Voted,
+        Append, Appended, Candidacy, ClientFrame, Handover, HandoverRefusal, Receiver,
+        RemovalNotice, Reply, Request, Sender, ServerFrame, SnapshotOffer, Voted,
     },
 };
 
 /// Maximum concurrent requests per connection.
-const REQUESTS: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// Idle timeout while receiving a snapshot.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,33 +51,33 @@ impl Consensus {
     pub async fn serve(&self, peer: NodeId, stream: BoxedStream) -> io::Result<()> {
         let (read, write) = tokio::io::split(stream);
         let mut receiver = Receiver::new(read);
-        let (answers, ended) =
+        let (replies, closed) =
             (Arc::new(ReplySender::new(Sender::new(write))), CancellationToken::new());
-        let _at_the_end = ended.drop_guard_ref();
-        let room = Arc::new(Semaphore::new(REQUESTS));
+        let _close_guard = closed.drop_guard_ref();
+        let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
         self.inner.links.reset_backoff(peer);
-        while !ended.is_cancelled()
-            && let Some(ask) = receiver.receive::<ClientFrame>().await?
+        while !closed.is_cancelled()
+            && let Some(frame) = receiver.receive::<ClientFrame>().await?
         {
             self.inner.reachability.record_contact(peer);
-            match ask {
-                ClientFrame::Ping => send(&answers, ServerFrame::Pong).await?,
+            match frame {
+                ClientFrame::Ping => send(&replies, ServerFrame::Pong).await?,
                 ClientFrame::Request(number, Request::Snapshot(offer)) => {
-                    let reply = self.receive_snapshot(peer, offer, &mut receiver, &answers).await?;
-                    send(&answers, ServerFrame::Reply(number, reply)).await?;
+                    let reply = self.receive_snapshot(peer, offer, &mut receiver, &replies).await?;
+                    send(&replies, ServerFrame::Reply(number, reply)).await?;
                 }
                 ClientFrame::Request(number, request) => {
                     let permit =
-                        Arc::clone(&room).acquire_owned().await.map_err(io::Error::other)?;
-                    let (consensus, answers) = (self.clone(), Arc::downgrade(&answers));
-                    let ended = ended.clone();
+                        Arc::clone(&permits).acquire_owned().await.map_err(io::Error::other)?;
+                    let (consensus, replies) = (self.clone(), Arc::downgrade(&replies));
+                    let closed = closed.clone();
                     bramble_threads::spawn(async move {
                         let reply = consensus.reply(peer, request).await;
-                        if let Some(answers) = answers.upgrade() {
-                            let sent = send(&answers, ServerFrame::Reply(number, reply));
-                            if let Some(Err(error)) = ended.run_until_cancelled(sent).await {
+                        if let Some(replies) = replies.upgrade() {
+                            let sent = send(&replies, ServerFrame::Reply(number, reply));
+                            if let Some(Err(error)) = closed.run_until_cancelled(sent).await {
                                 tracing::debug!(%peer, %error, "failed to send a reply");
-                                ended.cancel();
+                                closed.cancel();
                             }
                         }
                         drop(permit);
@@ -97,9 +97,9 @@ impl Consensus {
     async fn reply(&self, peer: NodeId, request: Request) -> Reply {
         match request {
             Request::Append(append) => self.append(peer, append).await,
-            Request::Vote(candidacy) => self.candidacy(peer, candidacy, true).await,
-            Request::PreVote(candidacy) => self.candidacy(peer, candidacy, false).await,
-            Request::Lead(handover) => self.lead(peer, handover).await,
+            Request::Vote(candidacy) => self.handle_vote(peer, candidacy, true).await,
+            Request::PreVote(candidacy) => self.handle_vote(peer, candidacy, false).await,
+            Request::Lead(handover) => self.handle_transfer(peer, handover).await,
             Request::Propose(_) if !(self.inner.trusts)(peer) => {
                 Reply::Refused(format!("{peer} is not a member, or has only just joined"))
             }
@@ -126,32 +126,34 @@ impl Consensus {
     }
 
     /// Returns the running Raft instance, starting it if a leader is adding this node.
-    async fn wake(
+    async fn ensure_running(
         &self,
         vote: RaftVote,
         peer: NodeId,
         is_voter: bool,
-    ) -> Result<Arc<Running>, Reply> {
+    ) -> Result<Arc<RunningRaft>, Reply> {
         if vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Err(Reply::Refused(format!("{peer} is not the leader named in its request")));
         }
         let running = match self.running() {
             Some(running) => running,
-            None if is_voter => return Err(self.why_no_log().await),
-            None => self.begin(true).await.map_err(|error| Reply::Refused(error.to_string()))?,
+            None if is_voter => return Err(self.missing_log_reply().await),
+            None => {
+                self.start_raft(true).await.map_err(|error| Reply::Refused(error.to_string()))?
+            }
         };
         self.reject_other_era(&running, vote).map_or(Ok(running), Err)
     }
 
     /// The reply when a leader counts this node as a voter but no log is open. Reports the log as
     /// lost only if it is missing from disk too.
-    async fn why_no_log(&self) -> Reply {
-        let may_begin = self.inner.lifecycle.lock().await;
-        if !*may_begin || self.running().is_some() {
+    async fn missing_log_reply(&self) -> Reply {
+        let can_start = self.inner.lifecycle.lock().await;
+        if !*can_start || self.running().is_some() {
             return Reply::Refused("Raft is starting or stopping".to_owned());
         }
         let (directory, node, key) = self.inner.disk();
-        match bramble_threads::spawn_blocking(move || directory::holds_log(&directory, node, &key))
+        match bramble_threads::spawn_blocking(move || directory::has_log(&directory, node, &key))
             .await
         {
             Ok(Ok(false)) => Reply::LogLost,
@@ -163,7 +165,7 @@ impl Consensus {
 
     async fn append(&self, peer: NodeId, append: Append) -> Reply {
         let received = Instant::now();
-        let running = match self.wake(append.vote, peer, append.is_voter).await {
+        let running = match self.ensure_running(append.vote, peer, append.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return refusal,
         };
@@ -195,8 +197,8 @@ impl Consensus {
                 if matches!(response, AppendEntriesResponse::Success) {
                     // The leader's commit index is current once it is of its own term.
                     let is_current = append.committed.is_some_and(|it| it.term == append.vote.term);
-                    let counts = append.is_voter || (is_current && self.is_standby());
-                    self.fill(&running, counts, append.committed);
+                    let is_counted = append.is_voter || (is_current && self.is_standby());
+                    self.record_catch_up(&running, is_counted, append.committed);
                 }
                 Reply::Appended(match response {
                     AppendEntriesResponse::PartialSuccess(id) => Appended::UpTo(id.map(Into::into)),
@@ -208,7 +210,7 @@ impl Consensus {
         }
     }
 
-    async fn candidacy(&self, peer: NodeId, candidacy: Candidacy, is_real: bool) -> Reply {
+    async fn handle_vote(&self, peer: NodeId, candidacy: Candidacy, is_binding: bool) -> Reply {
         if candidacy.vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Reply::Refused(format!("{peer} is not the candidate named in its request"));
         }
@@ -216,10 +218,10 @@ impl Consensus {
         if let Some(reply) = self.reject_other_era(&running, candidacy.vote) {
             return reply;
         }
-        if let Some(notice) = self.not_a_voter(&running, peer) {
+        if let Some(notice) = self.removal_notice(&running, peer) {
             return Reply::NotAVoter(notice);
         }
-        if !is_real && running.log.latency().is_voting(Instant::now()) {
+        if !is_binding && running.log.latency().is_voting(Instant::now()) {
             return Reply::Refused("an election is in progress".to_owned());
         }
         let request = VoteRequest {
@@ -227,12 +229,12 @@ impl Consensus {
             last_log_id: candidacy.last.map(LogId::from),
             leadership_transfer: candidacy.is_handover,
         };
-        let answer = if is_real {
+        let result = if is_binding {
             running.raft.vote(request).await
         } else {
             running.raft.pre_vote(request).await
         };
-        match answer {
+        match result {
             Ok(response) => Reply::Voted(Voted {
                 vote: response.vote.into(),
                 is_granted: response.vote_granted,
@@ -243,7 +245,7 @@ impl Consensus {
     }
 
     /// The removal notice for a candidate whose removal is committed, provided there is a leader.
-    fn not_a_voter(&self, running: &Running, peer: NodeId) -> Option<RemovalNotice> {
+    fn removal_notice(&self, running: &RunningRaft, peer: NodeId) -> Option<RemovalNotice> {
         self.inner.leadership.borrow().leader?;
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -255,7 +257,7 @@ impl Consensus {
             .then_some(RemovalNotice { since })
     }
 
-    async fn lead(&self, peer: NodeId, handover: Handover) -> Reply {
+    async fn handle_transfer(&self, peer: NodeId, handover: Handover) -> Reply {
         if handover.vote.candidate != peer || !(self.inner.trusts)(peer) {
             return Reply::Refused(format!("{peer} is not the leader named in its request"));
         }
@@ -284,11 +286,11 @@ impl Consensus {
     async fn receive_snapshot(
         &self,
         peer: NodeId,
-        offer: Offer,
+        offer: SnapshotOffer,
         receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-        answers: &ReplySender,
+        replies: &ReplySender,
     ) -> io::Result<Reply> {
-        let running = match self.wake(offer.vote, peer, offer.is_voter).await {
+        let running = match self.ensure_running(offer.vote, peer, offer.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return Ok(refusal),
         };
@@ -302,13 +304,13 @@ impl Consensus {
         // Buffered in memory, because it contains the cluster's secrets.
         let mut received = Vec::new();
         while (received.len() as u64) < offer.bytes {
-            let ask = timeout(SNAPSHOT_TIMEOUT, receiver.receive::<ClientFrame>()).await??;
-            match ask {
+            let frame = timeout(SNAPSHOT_TIMEOUT, receiver.receive::<ClientFrame>()).await??;
+            match frame {
                 Some(ClientFrame::Chunk(chunk)) => {
                     self.inner.reachability.record_contact(peer);
                     received.extend_from_slice(&chunk);
                 }
-                Some(ClientFrame::Ping) => send(answers, ServerFrame::Pong).await?,
+                Some(ClientFrame::Ping) => send(replies, ServerFrame::Pong).await?,
                 Some(ClientFrame::Request(..)) | None => {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
@@ -324,7 +326,7 @@ impl Consensus {
         let snapshot = Snapshot { meta: image.head.meta()?, snapshot };
         drop(image);
         let installed = running.raft.install_full_snapshot(offer.vote.into(), snapshot);
-        Ok(match answer_pings_during(installed, receiver, answers).await? {
+        Ok(match answer_pings_during(installed, receiver, replies).await? {
             Ok(response) => Reply::Installed(response.vote.into()),
             Err(error) => Reply::Refused(error.to_string()),
         })
@@ -335,23 +337,23 @@ impl Consensus {
 async fn answer_pings_during<T>(
     work: impl Future<Output = T>,
     receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-    answers: &ReplySender,
+    replies: &ReplySender,
 ) -> io::Result<T> {
     let mut work = pin!(work);
     loop {
-        let ask = tokio::select! {
+        let frame = tokio::select! {
             biased;
             done = &mut work => return Ok(done),
-            ask = receiver.receive::<ClientFrame>() => ask?,
+            frame = receiver.receive::<ClientFrame>() => frame?,
         };
-        match ask {
-            Some(ClientFrame::Ping) => send(answers, ServerFrame::Pong).await?,
+        match frame {
+            Some(ClientFrame::Ping) => send(replies, ServerFrame::Pong).await?,
             Some(_) => return Err(io::ErrorKind::InvalidData.into()),
             None => return Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 }
 
-async fn send(answers: &ReplySender, answer: ServerFrame) -> io::Result<()> {
-    answers.lock().await.send(&answer).await
+async fn send(replies: &ReplySender, response: ServerFrame) -> io::Result<()> {
+    replies.lock().await.send(&response).await
 }

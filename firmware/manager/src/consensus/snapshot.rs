@@ -28,8 +28,8 @@ pub(crate) const SNAPSHOT_BYTES: u64 = 256 * 1024 * 1024;
 
 const MAGIC: [u8; 8] = *b"BRSNAP\x01\x00";
 /// The version-independent prefix of the magic number.
-const KIND: &[u8] = b"BRSNAP";
-const HEAD_BYTES: usize = MAGIC.len() + 4;
+const MAGIC_PREFIX: &[u8] = b"BRSNAP";
+const HEADER_BYTES: usize = MAGIC.len() + 4;
 const NAME: &str = "snapshot";
 
 /// The result of applying the log up to a position.
@@ -141,14 +141,14 @@ impl SnapshotFile {
             Source::Received(bytes) => return Ok(Arc::clone(bytes)),
         };
         let length = usize::try_from(self.bytes).unwrap_or(usize::MAX);
-        let mut sealed = vec![0; length.saturating_add(SEAL_BYTES)];
-        file.read_exact_at(&mut sealed, 0).map_err(|source| SnapshotError::File {
+        let mut ciphertext = vec![0; length.saturating_add(SEAL_BYTES)];
+        file.read_exact_at(&mut ciphertext, 0).map_err(|source| SnapshotError::File {
             action: "read",
             path: path.clone(),
             source,
         })?;
         let opened = key
-            .open(KIND, &sealed)
+            .open(MAGIC_PREFIX, &ciphertext)
             .ok_or_else(|| SnapshotError::Damaged { reason: "decryption failed".to_owned() })?;
         Ok(opened.into())
     }
@@ -175,7 +175,7 @@ impl SnapshotDirectory {
         directory: &Path,
         key: &DiskKey,
     ) -> Result<(Self, Option<Image>), SnapshotError> {
-        let made = |current| Self {
+        let with_current = |current| Self {
             directory: directory.to_owned(),
             key: key.clone(),
             current: Mutex::new(current),
@@ -186,8 +186,8 @@ impl SnapshotDirectory {
             move |source| SnapshotError::File { action, path, source }
         };
         fs::create_dir_all(directory).map_err(failed("create", directory))?;
-        for found in fs::read_dir(directory).map_err(failed("list", directory))? {
-            let path = found.map_err(failed("list", directory))?.path();
+        for entry in fs::read_dir(directory).map_err(failed("list", directory))? {
+            let path = entry.map_err(failed("list", directory))?.path();
             if path.file_name().is_some_and(|name| name != NAME) && path.is_file() {
                 fs::remove_file(&path).map_err(failed("remove", &path))?;
             }
@@ -196,14 +196,14 @@ impl SnapshotDirectory {
         let file = match File::open(&path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok((made(None), None));
+                return Ok((with_current(None), None));
             }
             Err(source) => return Err(failed("open", &path)(source)),
         };
         let file = SnapshotFile::open(file, path.clone(), key.clone());
         let file = file.map_err(failed("read", &path))?;
         let image = file.read()?;
-        Ok((made(Some((image.head.clone(), file))), Some(image)))
+        Ok((with_current(Some((image.head.clone(), file))), Some(image)))
     }
 
     /// The snapshot, if there is one.
@@ -213,7 +213,7 @@ impl SnapshotDirectory {
 
     /// Durably saves `image` as the snapshot, unless the current one is at least as new.
     pub(crate) fn save(&self, image: &Image) -> Result<(Head, SnapshotFile), SnapshotError> {
-        let bytes = self.key.seal(KIND, &encode(image)?);
+        let bytes = self.key.seal(MAGIC_PREFIX, &encode(image)?);
         let path = self.directory.join(NAME);
         let failed = |action| {
             let path = path.clone();
@@ -249,7 +249,7 @@ pub(crate) fn reencrypt(
 ) -> Result<(), SnapshotError> {
     let (snapshots, _) = SnapshotDirectory::open(from, old)?;
     let Some((_, file)) = snapshots.current() else { return Ok(()) };
-    let (bytes, path) = (new.seal(KIND, &file.bytes()?), to.join(NAME));
+    let (bytes, path) = (new.seal(MAGIC_PREFIX, &file.bytes()?), to.join(NAME));
     bramble_durable::write(&path, &bytes).map_err(|source| SnapshotError::File {
         action: "write",
         path: path.clone(),
@@ -280,24 +280,24 @@ fn frame(body: &Body) -> Result<Vec<u8>, SnapshotError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<Image, SnapshotError> {
-    let damaged = |reason: &str| SnapshotError::Damaged { reason: reason.to_owned() };
+    let corrupt = |reason: &str| SnapshotError::Damaged { reason: reason.to_owned() };
     let (head, body) =
-        bytes.split_at_checked(HEAD_BYTES).ok_or_else(|| damaged("the file is truncated"))?;
+        bytes.split_at_checked(HEADER_BYTES).ok_or_else(|| corrupt("the file is truncated"))?;
     let (magic, checksum) = head.split_at(MAGIC.len());
     if magic != MAGIC {
-        let is_newer = magic.starts_with(KIND);
+        let is_newer = magic.starts_with(MAGIC_PREFIX);
         return Err(if is_newer {
             SnapshotError::Newer
         } else {
-            damaged("unrecognized file format")
+            corrupt("unrecognized file format")
         });
     }
     if checksum != crc32fast::hash(body).to_le_bytes() {
-        return Err(damaged("checksum mismatch"));
+        return Err(corrupt("checksum mismatch"));
     }
-    let body: Body = postcard::from_bytes(body).map_err(|error| damaged(&error.to_string()))?;
+    let body: Body = postcard::from_bytes(body).map_err(|error| corrupt(&error.to_string()))?;
     let state = decode_state(&body.state)?;
-    body.head.meta().map_err(|error| damaged(&error.to_string()))?;
+    body.head.meta().map_err(|error| corrupt(&error.to_string()))?;
     Ok(Image { head: body.head, state: Arc::new(state) })
 }
 

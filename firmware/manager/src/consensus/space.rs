@@ -20,12 +20,12 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Space {
     directory: PathBuf,
-    known: Mutex<Option<(Instant, u64)>>,
+    cached: Mutex<Option<(Instant, u64)>>,
 }
 
 impl Space {
     pub(crate) fn new(directory: PathBuf) -> Self {
-        Self { directory, known: Mutex::new(None) }
+        Self { directory, cached: Mutex::new(None) }
     }
 
     /// Whether at least `bytes` are free.
@@ -34,16 +34,16 @@ impl Space {
     }
 
     /// Invalidates the cache.
-    pub(crate) fn forget(&self) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    pub(crate) fn invalidate(&self) {
+        *self.cached.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// The free space in bytes.
     pub(crate) fn free(&self) -> u64 {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        match *known {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        match *cached {
             Some((at, free)) if at.elapsed() < CACHE_TTL => free,
-            _ => known.insert((Instant::now(), free(&self.directory))).1,
+            _ => cached.insert((Instant::now(), free(&self.directory))).1,
         }
     }
 }

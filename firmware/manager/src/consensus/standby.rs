@@ -6,7 +6,7 @@ use bramble_cluster::NodeId;
 use openraft::{RaftMetrics, rt::WatchReceiver as _};
 
 use super::{
-    Consensus, Running,
+    Consensus, RunningRaft,
     types::{Types, Voter},
 };
 
@@ -26,19 +26,19 @@ impl Consensus {
     }
 
     /// Starts replicating to the standby, if this node leads and one is missing.
-    pub(super) fn add_standby(&self, running: &Running) {
+    pub(super) fn add_standby(&self, running: &RunningRaft) {
         let Ok((voters, learners)) = super::voters::members(running) else { return };
         let missing = self.choose_standby(&voters, &learners).filter(|it| !learners.contains(it));
         let Some(node) = missing else { return };
         let (consensus, raft) = (self.clone(), running.raft.clone());
         bramble_threads::spawn(async move {
-            let Ok(_voting) = consensus.inner.voting.try_lock() else { return };
+            let Ok(_guard) = consensus.inner.voter_change_lock.try_lock() else { return };
             // The change that held the lock may have removed this leader.
             let me = Voter(consensus.inner.node);
             if raft.metrics().borrow_watched().membership_config.get_node(&me).is_none() {
                 return;
             }
-            match consensus.agree(raft.add_learner(Voter(node), (), false)).await {
+            match consensus.commit_change(raft.add_learner(Voter(node), (), false)).await {
                 Ok(()) => tracing::info!(%node, "replicating the cluster state to a standby"),
                 Err(error) => tracing::debug!(%node, %error, "failed to add a standby; will retry"),
             }

@@ -35,8 +35,8 @@ impl LogStore {
         Self { log }
     }
 
-    async fn entries(&self, range: Range<u64>, most_bytes: usize) -> io::Result<Vec<RaftEntry>> {
-        let items = self.log.read(range, most_bytes).await?;
+    async fn entries(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<RaftEntry>> {
+        let items = self.log.read(range, max_bytes).await?;
         items.into_iter().map(RaftEntry::try_from).collect()
     }
 }
@@ -69,15 +69,15 @@ impl RaftLogReader<Types> for LogStore {
         range: R,
     ) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend {
         let store = &*self;
-        let pieces = stream::try_unfold(indexes(&range), move |rest| async move {
+        let chunks = stream::try_unfold(indexes(&range), move |rest| async move {
             if rest.is_empty() {
                 return Ok(None);
             }
-            let piece = store.entries(rest.clone(), CHUNK_BYTES).await?;
-            let rest = piece.last().map(|last| last.log_id.index + 1..rest.end);
-            io::Result::Ok(rest.map(|rest| (stream::iter(piece).map(Ok), rest)))
+            let chunk = store.entries(rest.clone(), CHUNK_BYTES).await?;
+            let rest = chunk.last().map(|last| last.log_id.index + 1..rest.end);
+            io::Result::Ok(rest.map(|rest| (stream::iter(chunk).map(Ok), rest)))
         });
-        Box::pin(pieces.try_flatten())
+        Box::pin(chunks.try_flatten())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -97,7 +97,7 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let (purged, last) = self.log.ends();
+        let (purged, last) = self.log.bounds();
         Ok(LogState {
             last_purged_log_id: purged.map(LogId::from),
             last_log_id: last.map(LogId::from),
@@ -113,7 +113,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.log.note_committed(committed.map(Into::into));
+        self.log.set_committed(committed.map(Into::into));
         Ok(())
     }
 

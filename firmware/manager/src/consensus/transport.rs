@@ -30,8 +30,8 @@ use crate::consensus::{
     timing::{FLUSH_TIMEOUT, RESPONSE_TIMEOUT},
     types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
     wire::{
-        Append, Appended, CHUNK_BYTES, Candidacy, ClientFrame, Handover, HandoverRefusal, Offer,
-        Receiver, Reply, Request, Sender, ServerFrame,
+        Append, Appended, CHUNK_BYTES, Candidacy, ClientFrame, Handover, HandoverRefusal, Receiver,
+        Reply, Request, Sender, ServerFrame, SnapshotOffer,
     },
 };
 
@@ -41,7 +41,7 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 const SNAPSHOT_PING: Duration = Duration::from_secs(1);
 /// Pauses between attempts to replicate to a peer that cannot be reached. Short, because links
 /// refuse without touching the network while they wait out their own back-off.
-const PAUSES: [Duration; 4] = [
+const RETRY_DELAYS: [Duration; 4] = [
     Duration::from_millis(50),
     Duration::from_millis(100),
     Duration::from_millis(150),
@@ -50,7 +50,7 @@ const PAUSES: [Duration; 4] = [
 
 /// A leader without a quorum alternates between sending and withholding heartbeats for this long,
 /// because followers that receive them grant no votes. Longer than an election takes.
-const QUIET: Duration = Duration::from_millis(1_200);
+const HEARTBEAT_PAUSE: Duration = Duration::from_millis(1_200);
 
 /// Creates a client for each peer.
 #[derive(Debug, Clone)]
@@ -85,17 +85,17 @@ impl RaftNetworkFactory<Types> for Transport {
 }
 
 impl Client {
-    async fn ask(
+    async fn request(
         &self,
         lane: Lane,
         request: Request,
         time_limit: Duration,
     ) -> Result<Reply, RPCError<Types>> {
-        let reply = match timeout(time_limit, self.links.ask(self.peer, lane, request)).await {
+        let reply = match timeout(time_limit, self.links.request(self.peer, lane, request)).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(LinkError::Unreachable { reason, .. })) => return Err(unreachable(&reason)),
-            Ok(Err(LinkError::Broken { reason, .. })) => return Err(broken(&reason)),
-            Err(_) => return Err(broken(&format!("no reply within {time_limit:?}"))),
+            Ok(Err(LinkError::Broken { reason, .. })) => return Err(network_error(&reason)),
+            Err(_) => return Err(network_error(&format!("no reply within {time_limit:?}"))),
         };
         match reply {
             Reply::NotAVoter(notice) => {
@@ -112,10 +112,10 @@ impl Client {
         }
     }
 
-    async fn candidacy(
+    async fn request_vote(
         &self,
         rpc: VoteRequest<Types>,
-        is_real: bool,
+        is_binding: bool,
         timeout: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let candidacy = Candidacy {
@@ -123,8 +123,9 @@ impl Client {
             last: rpc.last_log_id.map(Into::into),
             is_handover: rpc.leadership_transfer,
         };
-        let request = if is_real { Request::Vote(candidacy) } else { Request::PreVote(candidacy) };
-        match self.ask(Lane::Control, request, timeout).await? {
+        let request =
+            if is_binding { Request::Vote(candidacy) } else { Request::PreVote(candidacy) };
+        match self.request(Lane::Control, request, timeout).await? {
             Reply::Voted(voted) => {
                 let last = voted.last.map(LogId::from);
                 Ok(VoteResponse::new(Vote::from(voted.vote), last, voted.is_granted))
@@ -140,8 +141,11 @@ impl Client {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let stream = self.links.dial(self.peer).await.map_err(|error| unreachable_peer(&error))?;
         let (read, write) = tokio::io::split(stream);
-        let offer =
-            Offer { vote: vote.into(), bytes: file.len(), is_voter: self.view.is_voter(self.peer) };
+        let offer = SnapshotOffer {
+            vote: vote.into(),
+            bytes: file.len(),
+            is_voter: self.view.is_voter(self.peer),
+        };
         let (mut sender, mut receiver) = (Sender::new(write), Receiver::new(read));
         match transfer(&mut sender, &mut receiver, offer, &file).await {
             Ok(Reply::Installed(vote)) => Ok(SnapshotResponse::new(vote.into())),
@@ -170,12 +174,12 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let (lane, timeout) = if rpc.entries.is_empty() {
             let without_quorum = self.view.quorum_age().unwrap_or_default();
-            if without_quorum.as_millis() / QUIET.as_millis() % 2 == 1 {
+            if without_quorum.as_millis() / HEARTBEAT_PAUSE.as_millis() % 2 == 1 {
                 return Err(unreachable("no quorum: heartbeats are paused to allow an election"));
             }
             (Lane::Control, RESPONSE_TIMEOUT)
         } else {
-            (Lane::Items, FLUSH_TIMEOUT)
+            (Lane::Entries, FLUSH_TIMEOUT)
         };
         let append = Append {
             vote: rpc.vote.into(),
@@ -185,7 +189,7 @@ impl RaftNetworkV2<Types> for Client {
             quorum_age: self.view.quorum_age(),
             is_voter: self.view.is_voter(self.peer),
         };
-        match self.ask(lane, Request::Append(append), timeout).await? {
+        match self.request(lane, Request::Append(append), timeout).await? {
             Reply::Appended(appended) => Ok(match appended {
                 Appended::All => AppendEntriesResponse::Success,
                 Appended::UpTo(position) => {
@@ -203,7 +207,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.candidacy(rpc, true, FLUSH_TIMEOUT).await
+        self.request_vote(rpc, true, FLUSH_TIMEOUT).await
     }
 
     async fn pre_vote(
@@ -217,7 +221,7 @@ impl RaftNetworkV2<Types> for Client {
         if self.view.is_yielding() {
             return Err(unreachable("a witness lets the nodes campaign first"));
         }
-        self.candidacy(rpc, false, RESPONSE_TIMEOUT).await
+        self.request_vote(rpc, false, RESPONSE_TIMEOUT).await
     }
 
     async fn full_snapshot(
@@ -243,7 +247,7 @@ impl RaftNetworkV2<Types> for Client {
             successor: request.to_node_id().0,
             last: request.last_log_id().copied().map(Into::into),
         };
-        match self.ask(Lane::Control, Request::Lead(handover), RESPONSE_TIMEOUT).await? {
+        match self.request(Lane::Control, Request::Lead(handover), RESPONSE_TIMEOUT).await? {
             Reply::Leading(result) => Ok(result.map_err(|refusal| match refusal {
                 HandoverRefusal::VoteChanged(expected, actual) => {
                     let (expected, actual) = (expected.into(), actual.into());
@@ -259,8 +263,8 @@ impl RaftNetworkV2<Types> for Client {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        let last = PAUSES.last().copied().unwrap_or_default();
-        Some(Backoff::new(PAUSES.into_iter().chain(std::iter::repeat(last))))
+        let last = RETRY_DELAYS.last().copied().unwrap_or_default();
+        Some(Backoff::new(RETRY_DELAYS.into_iter().chain(std::iter::repeat(last))))
     }
 }
 
@@ -268,7 +272,7 @@ impl RaftNetworkV2<Types> for Client {
 async fn transfer(
     sender: &mut Sender<WriteHalf<BoxedStream>>,
     receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-    offer: Offer,
+    offer: SnapshotOffer,
     file: &SnapshotFile,
 ) -> io::Result<Reply> {
     let stalled = || io::Error::new(io::ErrorKind::TimedOut, "the snapshot transfer stalled");
@@ -282,16 +286,16 @@ async fn transfer(
             .await
             .map_err(|_| stalled())??;
     }
-    let mut silence = Duration::ZERO;
+    let mut idle_time = Duration::ZERO;
     loop {
         match timeout(SNAPSHOT_PING, receiver.receive::<ServerFrame>()).await {
             Ok(Ok(Some(ServerFrame::Reply(_, reply)))) => return Ok(reply),
-            Ok(Ok(Some(ServerFrame::Pong))) => silence = Duration::ZERO,
+            Ok(Ok(Some(ServerFrame::Pong))) => idle_time = Duration::ZERO,
             Ok(Ok(None)) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(Err(error)) => return Err(error),
-            Err(_) if silence >= SNAPSHOT_TIMEOUT => return Err(stalled()),
+            Err(_) if idle_time >= SNAPSHOT_TIMEOUT => return Err(stalled()),
             Err(_) => {
-                silence += SNAPSHOT_PING;
+                idle_time += SNAPSHOT_PING;
                 sender.send(&ClientFrame::Ping).await?;
             }
         }
@@ -306,10 +310,10 @@ fn unreachable_peer(error: &LinkError) -> StreamingError<Types> {
     Unreachable::new(error).into()
 }
 
-fn broken(reason: &str) -> RPCError<Types> {
+fn network_error(reason: &str) -> RPCError<Types> {
     NetworkError::from_string(reason).into()
 }
 
 fn unexpected(reply: &Reply) -> RPCError<Types> {
-    broken(&format!("unexpected reply: {reply:?}"))
+    network_error(&format!("unexpected reply: {reply:?}"))
 }

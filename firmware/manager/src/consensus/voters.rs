@@ -33,7 +33,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Leadership,
     consensus::{
-        Consensus, END_TIMEOUT, Events, Inner, Running, StartError, close, directory,
+        CLOSE_TIMEOUT, Consensus, Events, Inner, RunningRaft, StartError, close, directory,
         link::Lane,
         local_view::Event,
         types::{Position, RaftVote, Types, Voter},
@@ -46,7 +46,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A new voter may lag this many entries when it begins to vote.
 const CATCH_UP_ENTRIES: u64 = 50;
 /// Timeout for committing a membership change.
-const AGREE_TIMEOUT: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A change that is not retried within this time is abandoned.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a leadership transfer.
@@ -60,7 +60,7 @@ const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of a log that is catching up.
 #[derive(Debug, Default)]
-pub(super) struct Filling {
+pub(super) struct CatchUp {
     /// The commit index at the start of catch-up. Any later membership entry is current.
     floor: Option<Position>,
 }
@@ -73,7 +73,7 @@ pub enum VotersError {
     NotLeader,
     /// The voter set is empty.
     #[error("a cluster needs at least one manager")]
-    Nobody,
+    Empty,
     /// Another change is in progress.
     #[error("a change of managers is already in progress")]
     Busy,
@@ -85,7 +85,7 @@ pub enum VotersError {
     },
     /// The change failed to commit or timed out.
     #[error("failed to commit the change of managers: {reason}")]
-    NotAgreed {
+    NotCommitted {
         /// The error from openraft.
         reason: String,
     },
@@ -96,31 +96,31 @@ impl Consensus {
     /// change. A failed call either changed nothing or can be retried to complete it.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), VotersError> {
         if voters.is_empty() {
-            return Err(VotersError::Nobody);
+            return Err(VotersError::Empty);
         }
-        let _voting = self.inner.voting.try_lock().map_err(|_| VotersError::Busy)?;
+        let _guard = self.inner.voter_change_lock.try_lock().map_err(|_| VotersError::Busy)?;
         let running = self.running().ok_or(VotersError::NotLeader)?;
         let (current, learners) = members(&running)?;
-        let is_settled = current == voters && unfinished(&running).is_none();
+        let is_settled = current == voters && joint_target(&running).is_none();
         if is_settled && learners.is_empty() {
             return Ok(());
         }
-        let newcomers: BTreeSet<NodeId> = voters.difference(&current).copied().collect();
-        for newcomer in newcomers.difference(&learners) {
-            self.agree(running.raft.add_learner(Voter(*newcomer), (), false)).await?;
+        let new_voters: BTreeSet<NodeId> = voters.difference(&current).copied().collect();
+        for node in new_voters.difference(&learners) {
+            self.commit_change(running.raft.add_learner(Voter(*node), (), false)).await?;
         }
-        self.await_catch_up(&running, &newcomers).await?;
+        self.await_catch_up(&running, &new_voters).await?;
         if !is_settled {
             let goal: BTreeSet<Voter> = voters.iter().copied().map(Voter).collect();
-            self.agree(running.raft.change_membership(goal, false)).await?;
+            self.commit_change(running.raft.change_membership(goal, false)).await?;
         }
         let mut leftover: BTreeSet<NodeId> = learners.difference(&voters).copied().collect();
         let standby = self.choose_standby(&voters, &learners);
         // A leader that has removed itself leaves them to its successor.
         leftover.retain(|node| Some(*node) != standby && voters.contains(&self.inner.node));
         if !leftover.is_empty() {
-            let gone = ChangeMembers::RemoveNodes(leftover.iter().copied().map(Voter).collect());
-            self.agree(running.raft.change_membership(gone, false)).await?;
+            let removal = ChangeMembers::RemoveNodes(leftover.iter().copied().map(Voter).collect());
+            self.commit_change(running.raft.change_membership(removal, false)).await?;
         }
         let removed = current.difference(&voters).chain(&leftover).copied();
         self.notify_removal(&running, removed.filter(|node| *node != self.inner.node).collect());
@@ -130,8 +130,8 @@ impl Consensus {
     /// Transfers leadership to another voter before a planned shutdown.
     pub async fn hand_over(&self, successor: NodeId) -> Result<(), VotersError> {
         let running = self.running().ok_or(VotersError::NotLeader)?;
-        let handed = running.raft.trigger().transfer_leader(Voter(successor)).await;
-        handed.map_err(|error| VotersError::NotAgreed { reason: error.to_string() })
+        let transfer = running.raft.trigger().transfer_leader(Voter(successor)).await;
+        transfer.map_err(|error| VotersError::NotCommitted { reason: error.to_string() })
     }
 
     /// Transfers leadership to the most up-to-date voter and waits for the transfer.
@@ -158,42 +158,42 @@ impl Consensus {
     pub(super) async fn hand_over_and_wait(&self, successor: NodeId) {
         let mut leadership = self.leadership();
         if self.hand_over(successor).await.is_ok() {
-            let handed =
+            let transfer =
                 leadership.wait_for(|it| it.leader.is_some_and(|it| it != self.inner.node));
-            if timeout(HAND_OVER_TIMEOUT, handed).await.is_err() {
+            if timeout(HAND_OVER_TIMEOUT, transfer).await.is_err() {
                 tracing::debug!(%successor, "leadership transfer timed out");
             }
         }
     }
 
-    pub(super) async fn agree<T>(
+    pub(super) async fn commit_change<T>(
         &self,
         change: impl Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>>,
     ) -> Result<(), VotersError> {
-        match timeout(AGREE_TIMEOUT, change).await {
+        match timeout(CHANGE_TIMEOUT, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {
                 Err(VotersError::NotLeader)
             }
-            Ok(Err(error)) => Err(VotersError::NotAgreed { reason: error.to_string() }),
-            Err(_) => {
-                Err(VotersError::NotAgreed { reason: "timed out waiting for a quorum".to_owned() })
-            }
+            Ok(Err(error)) => Err(VotersError::NotCommitted { reason: error.to_string() }),
+            Err(_) => Err(VotersError::NotCommitted {
+                reason: "timed out waiting for a quorum".to_owned(),
+            }),
         }
     }
 
     async fn await_catch_up(
         &self,
-        running: &Running,
-        newcomers: &BTreeSet<NodeId>,
+        running: &RunningRaft,
+        new_voters: &BTreeSet<NodeId>,
     ) -> Result<(), VotersError> {
         let mut metrics = running.raft.metrics();
         let caught_up = metrics.wait_until(|metrics: &openraft::RaftMetrics<Types>| {
             let Some(replication) = &metrics.replication else { return true };
-            let named_at = metrics.membership_config.log_id().map_or(0, |id| id.index);
+            let membership_index = metrics.membership_config.log_id().map_or(0, |id| id.index);
             let recent = metrics.last_log_index.unwrap_or(0).saturating_sub(CATCH_UP_ENTRIES);
-            let goal = named_at.max(recent);
-            newcomers.iter().all(|node| {
+            let goal = membership_index.max(recent);
+            new_voters.iter().all(|node| {
                 let matched = replication.get(&Voter(*node)).copied().flatten();
                 matched.is_some_and(|id| id.index >= goal)
             })
@@ -201,12 +201,12 @@ impl Consensus {
         match timeout(CATCH_UP_TIMEOUT, caught_up).await {
             Ok(Ok(metrics)) if metrics.replication.is_some() => Ok(()),
             Ok(_) => Err(VotersError::NotLeader),
-            Err(_) => Err(VotersError::Lagging { nodes: newcomers.clone() }),
+            Err(_) => Err(VotersError::Lagging { nodes: new_voters.clone() }),
         }
     }
 
     /// Notifies removed nodes. Best effort, because they have other ways to find out.
-    fn notify_removal(&self, running: &Running, nodes: BTreeSet<NodeId>) {
+    fn notify_removal(&self, running: &RunningRaft, nodes: BTreeSet<NodeId>) {
         let since = running
             .raft
             .metrics()
@@ -219,32 +219,38 @@ impl Consensus {
             let links = self.inner.links.clone();
             bramble_threads::spawn(async move {
                 let request = Request::NotifyRemoval(RemovalNotice { since });
-                let told =
-                    timeout(REMOVAL_NOTICE_TIMEOUT, links.ask(node, Lane::Control, request)).await;
-                if !matches!(told, Ok(Ok(_))) {
+                let reply =
+                    timeout(REMOVAL_NOTICE_TIMEOUT, links.request(node, Lane::Control, request))
+                        .await;
+                if !matches!(reply, Ok(Ok(_))) {
                     tracing::debug!(%node, "failed to notify a node of its demotion");
                 }
             });
         }
     }
 
-    /// Records catch-up progress after an append. `counts` is whether the leader counts this node's
+    /// Records catch-up progress after an append. `is_counted` is whether the leader counts this node's
     /// vote, and `committed` is the leader's commit index.
-    pub(super) fn fill(&self, running: &Running, counts: bool, committed: Option<Position>) {
-        let mut filling = running.filling.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(state) = filling.as_mut() else { return };
+    pub(super) fn record_catch_up(
+        &self,
+        running: &RunningRaft,
+        is_counted: bool,
+        committed: Option<Position>,
+    ) {
+        let mut catch_up = running.catch_up.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(state) = catch_up.as_mut() else { return };
         state.floor = state.floor.or(committed);
-        let last = running.log.ends().1.map(|it| it.index);
-        if counts && committed.map(|it| it.index) <= last {
-            self.end_filling(running, &mut filling);
+        let last = running.log.bounds().1.map(|it| it.index);
+        if is_counted && committed.map(|it| it.index) <= last {
+            self.end_catch_up(running, &mut catch_up);
         }
     }
 
     /// Ends catch-up if a membership newer than its start makes this node a voter, even if the
     /// leader failed before confirming that.
-    fn check_caught_up(&self, running: &Running) {
-        let mut filling = running.filling.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(Filling { floor: Some(floor) }) = *filling else { return };
+    fn check_caught_up(&self, running: &RunningRaft) {
+        let mut catch_up = running.catch_up.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(CatchUp { floor: Some(floor) }) = *catch_up else { return };
         let is_voter = {
             let metrics = running.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -253,16 +259,16 @@ impl Consensus {
             since > Some(floor) && effective.voter_ids().any(|it| it.0 == self.inner.node)
         };
         if is_voter {
-            self.end_filling(running, &mut filling);
+            self.end_catch_up(running, &mut catch_up);
         }
     }
 
-    fn end_filling(&self, running: &Running, filling: &mut Option<Filling>) {
-        *filling = None;
+    fn end_catch_up(&self, running: &RunningRaft, catch_up: &mut Option<CatchUp>) {
+        *catch_up = None;
         // The open log keeps the node from retiring, and from being filled again, before this ends.
         let (directory, log) = (self.inner.directory.clone(), Arc::clone(&running.log));
         drop(bramble_threads::spawn_blocking(move || {
-            if let Err(error) = directory::end_filling(&directory) {
+            if let Err(error) = directory::end_catch_up(&directory) {
                 tracing::debug!(%error, "the Raft log will be treated as incomplete at the next start");
             }
             drop(log);
@@ -273,10 +279,10 @@ impl Consensus {
     /// Asks the voters, without campaigning, whether this node was removed. A learner or a node
     /// that is catching up requests no votes, so it would not find out otherwise once replication
     /// stops.
-    fn query_removal(&self, running: &Running) {
-        let is_voter = self.inner.view.is_voter(self.inner.node) && !running.is_filling();
+    fn query_removal(&self, running: &RunningRaft) {
+        let is_voter = self.inner.view.is_voter(self.inner.node) && !running.is_catching_up();
         let followed = self.inner.view.followed();
-        if is_voter || followed.is_some_and(|it| it.heard.elapsed() < IDLE_TIMEOUT) {
+        if is_voter || followed.is_some_and(|it| it.accepted_at.elapsed() < IDLE_TIMEOUT) {
             return;
         }
         let vote = RaftVote { term: 0, candidate: self.inner.node, is_won: false };
@@ -285,10 +291,10 @@ impl Consensus {
         for voter in voters {
             let (links, view) = (self.inner.links.clone(), self.inner.view.clone());
             bramble_threads::spawn(async move {
-                let question = Candidacy { vote, last: None, is_handover: false };
-                let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
+                let request = Candidacy { vote, last: None, is_handover: false };
+                let reply = links.request(voter, Lane::Control, Request::PreVote(request));
                 if let Ok(Ok(Reply::NotAVoter(notice))) =
-                    timeout(REMOVAL_NOTICE_TIMEOUT, asked).await
+                    timeout(REMOVAL_NOTICE_TIMEOUT, reply).await
                 {
                     view.report(Event::Removed(voter, notice));
                 }
@@ -297,28 +303,28 @@ impl Consensus {
     }
 
     /// Deletes the log, keeps the vote and makes the node dormant. Restarts Raft instead if entries
-    /// arrived after `judged`, the last index when the removal was detected, because their leader
+    /// arrived after `checked_index`, the last index when the removal was detected, because their leader
     /// may rely on them.
-    async fn retire(&self, judged: Option<u64>) -> Result<(), StartError> {
+    async fn retire(&self, checked_index: Option<u64>) -> Result<(), StartError> {
         let lifecycle = self.inner.lifecycle.lock().await;
         let Some(log) = self.stop().await else { return Ok(()) };
-        let has_grown = log.ends().1.map(|last| last.index) > judged;
-        if !close(log, END_TIMEOUT).await {
+        let has_grown = log.bounds().1.map(|last| last.index) > checked_index;
+        if !close(log, CLOSE_TIMEOUT).await {
             let reason = "the log of a node that is no manager any more is still in use".to_owned();
             return Err(StartError::Restore { reason });
         }
         if has_grown {
             drop(lifecycle);
-            return match self.begin(false).await {
-                Ok(_) | Err(StartError::Closing) => Ok(()),
+            return match self.start_raft(false).await {
+                Ok(_) | Err(StartError::ShuttingDown) => Ok(()),
                 Err(error) => Err(error),
             };
         }
         let (directory, node, key) = self.inner.disk();
-        let forgotten =
-            bramble_threads::spawn_blocking(move || directory::forget_log(&directory, node, &key));
-        forgotten.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
-        self.inner.view.forget();
+        let deletion =
+            bramble_threads::spawn_blocking(move || directory::delete_log(&directory, node, &key));
+        deletion.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
+        self.inner.view.reset();
         self.inner.state.send_replace(Arc::default());
         self.inner.leadership.send_replace(Leadership::default());
         tracing::info!(%node, "this node is no longer a manager");
@@ -326,16 +332,16 @@ impl Consensus {
     }
 
     /// Whether this node's removal is committed, according to its log and `notice`.
-    fn is_removed(&self, running: &Running, notice: Option<RemovalNotice>) -> bool {
+    fn is_removed(&self, running: &RunningRaft, notice: Option<RemovalNotice>) -> bool {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
         let me = Voter(self.inner.node);
         let effective = &metrics.membership_config;
         let followed = self.inner.view.followed();
-        let is_led = followed.is_some_and(|it| it.heard.elapsed() < IDLE_TIMEOUT);
-        let Some(known) = effective.log_id().map(Position::from) else {
+        let has_leader = followed.is_some_and(|it| it.accepted_at.elapsed() < IDLE_TIMEOUT);
+        let Some(local_since) = effective.log_id().map(Position::from) else {
             // A leader woke this node but abandoned the change before sending any entries.
-            return followed.is_some() && !is_led && running.log.is_empty();
+            return followed.is_some() && !has_leader && running.log.is_empty();
         };
         let is_member = effective.get_node(&me).is_some();
         let is_settled = metrics.committed_membership_config.log_id() == effective.log_id()
@@ -343,16 +349,16 @@ impl Consensus {
         match notice {
             _ if metrics.state.is_leader() => false,
             // A notice newer than the local membership takes precedence.
-            Some(notice) if notice.since > known => true,
-            Some(notice) if notice.since == known => !is_member,
-            _ => is_settled && !is_member && !is_led,
+            Some(notice) if notice.since > local_since => true,
+            Some(notice) if notice.since == local_since => !is_member,
+            _ => is_settled && !is_member && !has_leader,
         }
     }
 }
 
 /// Handles membership events and periodic checks until the consensus is dropped.
 pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
-    let (mut wanted_at, mut has_warned) = (Instant::now(), false);
+    let (mut valid_at, mut has_warned) = (Instant::now(), false);
     loop {
         let event = timeout(REMOVAL_CHECK_INTERVAL, events.recv()).await;
         let Some(inner) = inner.upgrade() else { return };
@@ -361,17 +367,17 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         consensus.check_caught_up(&running);
         consensus.poll_free_space(&running);
         consensus.finish_change(&running);
-        consensus.remove_learners(&running, &mut wanted_at);
+        consensus.remove_learners(&running, &mut valid_at);
         consensus.add_standby(&running);
-        let mut judged = running.raft.metrics().borrow_watched().last_log_index;
-        let is_out = match event {
+        let mut checked_index = running.raft.metrics().borrow_watched().last_log_index;
+        let is_removed = match event {
             Ok(None) => return,
             Ok(Some(Event::LogLost(node))) => {
                 consensus.replace(&running, node);
                 false
             }
             Ok(Some(Event::Removed(peer, it))) if running.is_superseded_by(it.since.term) => {
-                judged = Some(u64::MAX);
+                checked_index = Some(u64::MAX);
                 consensus.yield_to(peer, &mut has_warned)
             }
             Ok(Some(Event::Removed(_, notice))) => consensus.is_removed(&running, Some(notice)),
@@ -381,7 +387,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
             }
         };
         drop(running);
-        if is_out && let Err(error) = consensus.retire(judged).await {
+        if is_removed && let Err(error) = consensus.retire(checked_index).await {
             consensus.inner.failure.send_replace(Some(error.to_string()));
         }
     }
@@ -390,7 +396,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
 impl Consensus {
     /// Removes a voter that has lost its log. Its acknowledged entries are gone, so its vote must
     /// not count until it has caught up through a normal promotion.
-    fn replace(&self, running: &Running, node: NodeId) {
+    fn replace(&self, running: &RunningRaft, node: NodeId) {
         let Ok((mut voters, _)) = members(running) else { return };
         if !voters.remove(&node) || voters.is_empty() {
             return;
@@ -401,24 +407,25 @@ impl Consensus {
 
     /// Completes a change left in joint consensus, where commits still need the old voters. The
     /// planner cannot detect this: it sees the union of both sets, which may match its goal.
-    fn finish_change(&self, running: &Running) {
-        if let Some(voters) = unfinished(running)
-            && self.inner.voting.try_lock().is_ok()
+    fn finish_change(&self, running: &RunningRaft) {
+        if let Some(voters) = joint_target(running)
+            && self.inner.voter_change_lock.try_lock().is_ok()
         {
             tracing::info!(?voters, "completing an interrupted voter change");
             self.begin_change(voters);
         }
     }
 
-    /// Removes abandoned learners, which the planner cannot see. `wanted_at` is the last time that
+    /// Removes abandoned learners, which the planner cannot see. `valid_at` is the last time that
     /// there were none.
-    fn remove_learners(&self, running: &Running, wanted_at: &mut Instant) {
+    fn remove_learners(&self, running: &RunningRaft, valid_at: &mut Instant) {
         let (voters, learners) = members(running).unwrap_or_default();
-        let is_changing = unfinished(running).is_some() || self.inner.voting.try_lock().is_err();
+        let is_changing =
+            joint_target(running).is_some() || self.inner.voter_change_lock.try_lock().is_err();
         let standby = self.choose_standby(&voters, &learners);
         if learners.iter().all(|node| Some(*node) == standby) || is_changing {
-            *wanted_at = Instant::now();
-        } else if wanted_at.elapsed() >= ABANDON_TIMEOUT {
+            *valid_at = Instant::now();
+        } else if valid_at.elapsed() >= ABANDON_TIMEOUT {
             tracing::info!(?learners, "abandoning a voter change");
             self.begin_change(voters);
         }
@@ -436,7 +443,7 @@ impl Consensus {
 
 /// The voters and the learners, if this node leads.
 pub(super) fn members(
-    running: &Running,
+    running: &RunningRaft,
 ) -> Result<(BTreeSet<NodeId>, BTreeSet<NodeId>), VotersError> {
     let metrics = running.raft.metrics();
     let metrics = metrics.borrow_watched();
@@ -451,7 +458,7 @@ pub(super) fn members(
 }
 
 /// The new voter set during joint consensus, if this node is the leader.
-fn unfinished(running: &Running) -> Option<BTreeSet<NodeId>> {
+fn joint_target(running: &RunningRaft) -> Option<BTreeSet<NodeId>> {
     let metrics = running.raft.metrics();
     let metrics = metrics.borrow_watched();
     let [_, new] = metrics.membership_config.get_joint_config().as_slice() else { return None };

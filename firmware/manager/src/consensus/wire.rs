@@ -53,7 +53,7 @@ pub(crate) enum Request {
     /// A leadership transfer.
     Lead(Handover),
     /// A snapshot follows, in chunks.
-    Snapshot(Offer),
+    Snapshot(SnapshotOffer),
     /// Commands for the leader. Encoded separately, so that older firmware can reject them cleanly.
     Propose(Vec<u8>),
     /// Notifies a node that it is no longer a voter.
@@ -106,7 +106,7 @@ pub(crate) struct Handover {
 
 /// The announcement of a snapshot.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Offer {
+pub(crate) struct SnapshotOffer {
     /// The leader's vote.
     #[serde(rename = "ballot")]
     pub(crate) vote: RaftVote,

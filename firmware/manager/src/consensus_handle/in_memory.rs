@@ -107,11 +107,17 @@ impl InMemoryConsensus {
         self.consensus.state()
     }
 
-    /// Waits until the state satisfies `wanted`.
-    pub(crate) async fn until(&self, what: &str, wanted: impl FnMut(&Arc<ClusterState>) -> bool) {
+    /// Waits until the state satisfies `condition`.
+    pub(crate) async fn until(
+        &self,
+        description: &str,
+        condition: impl FnMut(&Arc<ClusterState>) -> bool,
+    ) {
         let mut state = self.consensus.state.clone();
-        let waiting = tokio::time::timeout(Duration::from_secs(5), state.wait_for(wanted));
-        waiting.await.unwrap_or_else(|_| panic!("timed out waiting until {what}")).expect("open");
+        let wait = tokio::time::timeout(Duration::from_secs(5), state.wait_for(condition));
+        wait.await
+            .unwrap_or_else(|_| panic!("timed out waiting until {description}"))
+            .expect("open");
     }
 }
 

@@ -10,13 +10,13 @@ fn at(milliseconds: u64) -> Timestamp {
 
 fn contacts() -> Contacts {
     let contacts = Contacts::new();
-    contacts.begin(1, at(1_000), None);
+    contacts.begin_term(1, at(1_000), None);
     contacts
 }
 
 fn contact(contacts: &Contacts) -> Contact {
-    let heard = contacts.heard(NODE, BTreeSet::new());
-    heard.contacts.get(&NODE).copied().expect("known")
+    let sessions = contacts.heard(NODE, BTreeSet::new());
+    sessions.contacts.get(&NODE).copied().expect("known")
 }
 
 #[test]
@@ -40,21 +40,21 @@ fn a_node_is_connected_until_its_session_ends() {
 #[test]
 fn session_changes_wake_the_planner_but_heartbeats_do_not() {
     let contacts = contacts();
-    let mut edges = contacts.edges();
+    let mut changes = contacts.changes();
     let (entry, _replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
-    assert!(edges.has_changed().expect("open"));
-    edges.mark_unchanged();
+    assert!(changes.has_changed().expect("open"));
+    changes.mark_unchanged();
     entry.heard(at(1_300), None);
-    assert!(!edges.has_changed().expect("open"));
+    assert!(!changes.has_changed().expect("open"));
     entry.heard(at(3_000), None);
-    assert!(edges.has_changed().expect("open"), "a node that was down has returned");
-    edges.mark_unchanged();
-    entry.leaving();
-    assert!(edges.has_changed().expect("open"));
+    assert!(changes.has_changed().expect("open"), "a node that was down has returned");
+    changes.mark_unchanged();
+    entry.mark_leaving();
+    assert!(changes.has_changed().expect("open"));
     assert!(contact(&contacts).is_leaving);
-    edges.mark_unchanged();
+    changes.mark_unchanged();
     drop(entry);
-    assert!(edges.has_changed().expect("open"));
+    assert!(changes.has_changed().expect("open"));
 }
 
 #[test]
@@ -95,15 +95,15 @@ fn a_restarted_daemon_is_accepted_immediately() {
 fn a_new_term_starts_without_contacts() {
     let contacts = contacts();
     let (entry, mut replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
-    contacts.begin(2, at(2_000), Some(NODE));
+    contacts.begin_term(2, at(2_000), Some(NODE));
     assert!(replaced.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Closed));
     entry.heard(at(2_100), None);
-    let heard = contacts.heard(NODE, BTreeSet::new());
-    assert_eq!((heard.leading_since, heard.former_leader), (at(2_000), Some(NODE)));
-    assert!(heard.contacts.is_empty());
-    contacts.end(1);
+    let sessions = contacts.heard(NODE, BTreeSet::new());
+    assert_eq!((sessions.leading_since, sessions.former_leader), (at(2_000), Some(NODE)));
+    assert!(sessions.contacts.is_empty());
+    contacts.end_term(1);
     assert_eq!(contacts.term(), Some(2), "ending an old term does not end the new one");
-    contacts.end(2);
+    contacts.end_term(2);
     assert_eq!(contacts.term(), None);
 }
 
@@ -111,7 +111,7 @@ fn a_new_term_starts_without_contacts() {
 fn a_session_opened_before_the_leader_loop_starts_is_kept() {
     let contacts = contacts();
     let (_entry, _replaced) = contacts.open(2, (NODE, 7), at(2_000)).expect("opens");
-    contacts.begin(2, at(2_010), None);
+    contacts.begin_term(2, at(2_010), None);
     assert!(contact(&contacts).is_connected);
     assert_eq!(contacts.heard(NODE, BTreeSet::new()).leading_since, at(2_000));
 }

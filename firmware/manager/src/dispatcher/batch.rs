@@ -21,12 +21,12 @@ const PROPOSAL_TIMEOUT: Duration = COMMIT_TIMEOUT;
 pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,
     /// The acknowledgement to send after the commit, and its channel.
-    pub(crate) taken: Option<(mpsc::Sender<Taken>, Taken)>,
+    pub(crate) ack: Option<(mpsc::Sender<Ack>, Ack)>,
 }
 
 /// Acknowledges a committed message by the node's sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Taken {
+pub(crate) enum Ack {
     Reports(u64),
     Images(u64),
 }
@@ -36,39 +36,38 @@ pub(super) async fn run(
     consensus: ConsensusHandle,
     mut batches: mpsc::Receiver<Batch>,
 ) -> Infallible {
-    let mut together = Vec::new();
+    let mut pending = Vec::new();
     loop {
-        if batches.recv_many(&mut together, MAX_BATCHES_PER_PROPOSAL).await == 0 {
+        if batches.recv_many(&mut pending, MAX_BATCHES_PER_PROPOSAL).await == 0 {
             // The dispatcher holds a sender, so the process must be exiting.
             std::future::pending::<()>().await;
         }
         let mut commands = Vec::new();
-        let mut taken = Vec::new();
-        for batch in together.drain(..) {
+        let mut ack = Vec::new();
+        for batch in pending.drain(..) {
             if commands.len() + batch.commands.len() > limits::COMMANDS {
-                propose(&consensus, std::mem::take(&mut commands), std::mem::take(&mut taken))
-                    .await;
+                propose(&consensus, std::mem::take(&mut commands), std::mem::take(&mut ack)).await;
             }
             commands.extend(batch.commands);
-            taken.extend(batch.taken);
+            ack.extend(batch.ack);
         }
-        propose(&consensus, commands, taken).await;
+        propose(&consensus, commands, ack).await;
     }
 }
 
 async fn propose(
     consensus: &ConsensusHandle,
     commands: Vec<Command>,
-    taken: Vec<(mpsc::Sender<Taken>, Taken)>,
+    ack: Vec<(mpsc::Sender<Ack>, Ack)>,
 ) {
     match timeout(PROPOSAL_TIMEOUT, (consensus.propose)(commands)).await {
         Ok(Ok(outcomes)) => {
             for rejection in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
                 tracing::debug!(%rejection, "node report rejected");
             }
-            for (session, what) in taken {
+            for (session, message) in ack {
                 // If the queue is full or closed, the node resends its report.
-                let _ = session.try_send(what);
+                let _ = session.try_send(message);
             }
         }
         Ok(Err(error)) => tracing::debug!(%error, "failed to propose node reports"),

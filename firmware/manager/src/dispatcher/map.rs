@@ -16,28 +16,28 @@ pub(crate) struct ComputedMap {
 }
 
 impl ComputedMap {
-    /// The delta for a node whose last map was `told`.
-    pub(super) fn change_for(&self, told: Option<&Arc<NetworkMap>>) -> Arc<NetworkMapChange> {
-        if told.is_some_and(|told| Some(told.generation) == self.change.from) {
+    /// The delta for a node whose last map was `sent`.
+    pub(super) fn change_for(&self, sent: Option<&Arc<NetworkMap>>) -> Arc<NetworkMapChange> {
+        if sent.is_some_and(|sent| Some(sent.generation) == self.change.from) {
             return Arc::clone(&self.change);
         }
-        Arc::new(self.map.change_from(told.map(Arc::as_ref)))
+        Arc::new(self.map.change_from(sent.map(Arc::as_ref)))
     }
 }
 
 /// Recomputes the map on relevant state changes while this node is the leader.
-pub(super) async fn draw(
+pub(super) async fn publish(
     mut consensus: ConsensusHandle,
     maps: watch::Sender<ComputedMap>,
 ) -> Infallible {
     // The state and term that the map reflects.
-    let mut drawn = None;
+    let mut source = None;
     let mut retained = RetainedImages::default();
     loop {
         let state = consensus.state.borrow_and_update().clone();
         let leadership = consensus.leadership.borrow_and_update().clone();
         let now = leadership.is_leader_here.then(|| (Arc::clone(&state), leadership.term));
-        let is_stale = std::mem::replace(&mut drawn, now)
+        let is_stale = std::mem::replace(&mut source, now)
             .is_none_or(|(before, term)| term != leadership.term || may_alter_map(&before, &state));
         if leadership.is_leader_here && (retained.update(&state) || is_stale) {
             let mut map = network_map(&state, leadership.term);

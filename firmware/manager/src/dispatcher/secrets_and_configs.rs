@@ -6,17 +6,17 @@ use bramble_cluster::Assignment;
 /// Maximum content bytes per message. A larger secret or config is sent alone.
 const MESSAGE_BYTES: usize = 1_024 * 1_024;
 
-/// Removes from `new` the secrets and configs that are not in `told` and do not fit in one message.
+/// Removes from `new` the secrets and configs that are not in `sent` and do not fit in one message.
 /// Returns whether any were removed.
-pub(super) fn hold_back(new: &mut Assignment, told: Option<&Assignment>) -> bool {
+pub(super) fn hold_back(new: &mut Assignment, sent: Option<&Assignment>) -> bool {
     let all = new.secrets_and_configs.len();
     let mut bytes = 0;
     new.secrets_and_configs.retain(|key, object| {
-        let is_told = told.is_some_and(|told| told.secrets_and_configs.contains_key(key));
-        let length = if is_told { 0 } else { object.content.len() };
-        let has_room = is_told || bytes == 0 || bytes + length <= MESSAGE_BYTES;
-        bytes += if has_room { length } else { 0 };
-        has_room
+        let is_sent = sent.is_some_and(|sent| sent.secrets_and_configs.contains_key(key));
+        let length = if is_sent { 0 } else { object.content.len() };
+        let has_capacity = is_sent || bytes == 0 || bytes + length <= MESSAGE_BYTES;
+        bytes += if has_capacity { length } else { 0 };
+        has_capacity
     });
     new.secrets_and_configs.len() < all
 }
@@ -44,21 +44,21 @@ mod tests {
     #[test]
     fn all_secrets_and_configs_arrive_over_several_messages() {
         let all = assignment(&[MESSAGE_BYTES - 10, 10, 10, 2 * MESSAGE_BYTES, 10]);
-        let mut told: Option<Assignment> = None;
+        let mut sent: Option<Assignment> = None;
         let mut messages = Vec::new();
         loop {
             let mut next = all.clone();
-            let is_behind = hold_back(&mut next, told.as_ref());
+            let is_behind = hold_back(&mut next, sent.as_ref());
             messages.push(
                 next.secrets_and_configs.len()
-                    - told.map_or(0, |told| told.secrets_and_configs.len()),
+                    - sent.map_or(0, |sent| sent.secrets_and_configs.len()),
             );
-            told = Some(next);
+            sent = Some(next);
             if !is_behind {
                 break;
             }
         }
         assert_eq!(messages, [2, 2, 1]);
-        assert_eq!(told, Some(all));
+        assert_eq!(sent, Some(all));
     }
 }

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{Batch, Caller, Context, Taken, managers, orders::AssignmentTracker, peer};
+use super::{Ack, Batch, Caller, Context, assignments::AssignmentTracker, managers, peer};
 use crate::{admission::check_witness_host, consensus::outdated::refusals, contacts::OpenContact};
 
 /// Timeout for a node's hello message.
@@ -26,7 +26,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long to hold a hello while there is no leader. An election usually ends sooner, so the node
 /// gets the right response on its first attempt.
-const ELECTION: Duration = Duration::from_secs(1);
+const ELECTION_WAIT: Duration = Duration::from_secs(1);
 
 /// A message that cannot be sent for this long ends the session.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,7 +38,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PENDING_ACKS: usize = 64;
 
 /// The reason that a session ended, for logging.
-struct Over(String);
+struct SessionEnd(String);
 
 /// One node's open session.
 struct Session {
@@ -49,9 +49,9 @@ struct Session {
     receiver: Receiver<NodeMessage>,
     contact: OpenContact,
     replaced: oneshot::Receiver<()>,
-    taken: mpsc::Receiver<Taken>,
-    taken_sender: mpsc::Sender<Taken>,
-    orders: AssignmentTracker,
+    ack: mpsc::Receiver<Ack>,
+    ack_sender: mpsc::Sender<Ack>,
+    assignments: AssignmentTracker,
     prefetches: OrderFeed,
     /// The last map sent.
     map: Option<Arc<NetworkMap>>,
@@ -69,9 +69,9 @@ enum Event {
     StateChanged,
     MapChanged,
     LeadershipChanged,
-    Taken(Taken),
+    Ack(Ack),
     Replaced,
-    Silent,
+    IdleTimeout,
 }
 
 /// Serves a node that opened a connection, until either side ends it.
@@ -90,7 +90,7 @@ where
     };
     match admit(&context, node, &hello).await {
         Ok((contact, replaced, term)) => {
-            let (taken_sender, taken) = mpsc::channel(MAX_PENDING_ACKS);
+            let (ack_sender, ack) = mpsc::channel(MAX_PENDING_ACKS);
             let session = Session {
                 context,
                 node,
@@ -99,9 +99,9 @@ where
                 receiver,
                 contact,
                 replaced,
-                taken,
-                taken_sender,
-                orders: AssignmentTracker::default(),
+                ack,
+                ack_sender,
+                assignments: AssignmentTracker::default(),
                 prefetches: OrderFeed::default(),
                 map: None,
                 managers: Vec::new(),
@@ -110,11 +110,11 @@ where
                 awaiting_ingress: None,
                 idle_deadline: Instant::now() + IDLE_TIMEOUT,
             };
-            let Over(reason) = session.run(hello.description).await;
+            let SessionEnd(reason) = session.run(hello.description).await;
             tracing::info!(%node, reason, "session ended");
         }
-        Err(answer) => {
-            if let Err(error) = sender.send(answer).await {
+        Err(response) => {
+            if let Err(error) = sender.send(response).await {
                 tracing::debug!(%node, %error, "node disconnected before the response");
             }
         }
@@ -127,8 +127,8 @@ async fn admit(
     node: NodeId,
     hello: &Hello,
 ) -> Result<(OpenContact, oneshot::Receiver<()>, u64), LeaderMessage> {
-    if !leads(context).await {
-        let (leader, managers) = context.directions();
+    if !is_live_leader(context).await {
+        let (leader, managers) = context.redirect_targets();
         let leader = leader.filter(|leader| leader.id != context.consensus.me);
         return Err(LeaderMessage::NotLeader { leader, managers });
     }
@@ -141,7 +141,7 @@ async fn admit(
         };
         return Err(refused(reason.to_owned()));
     }
-    if let Some(unknown) = unknown_to(&state, &hello.description) {
+    if let Some(unknown) = unsupported_feature(&state, &hello.description) {
         let reason = format!(
             "this node runs an older version that does not support {unknown}, which the cluster \
              uses: update this node"
@@ -160,7 +160,7 @@ async fn admit(
 }
 
 /// A feature of the state that the node's firmware lacks. Such a node gets no partial state.
-fn unknown_to(state: &ClusterState, node: &NodeDescription) -> Option<Unknown> {
+fn unsupported_feature(state: &ClusterState, node: &NodeDescription) -> Option<Unknown> {
     let capabilities = &node.capabilities;
     if capabilities.is_empty() || capabilities == SchemaCapabilities::own() {
         return None;
@@ -169,19 +169,19 @@ fn unknown_to(state: &ClusterState, node: &NodeDescription) -> Option<Unknown> {
 }
 
 /// Whether this node is the leader of a live quorum. Waits briefly if there is no leader.
-async fn leads(context: &Context) -> bool {
+async fn is_live_leader(context: &Context) -> bool {
     let mut leadership = context.consensus.leadership.clone();
     let decided = async {
         loop {
-            let known = leadership.borrow_and_update().clone();
-            match known.leader {
+            let current = leadership.borrow_and_update().clone();
+            match current.leader {
                 // Without a live quorum this node may be deposed, so wait for a successor.
-                _ if known.is_leader_here && context.consensus.live_quorum_age().is_some() => {
+                _ if current.is_leader_here && context.consensus.live_quorum_age().is_some() => {
                     return true;
                 }
                 Some(leader) if leader != context.consensus.me => return false,
                 // A worker does not see elections, so waiting would not help.
-                None if known.voters.is_empty() => return false,
+                None if current.voters.is_empty() => return false,
                 _ => {}
             }
             tokio::select! {
@@ -190,21 +190,21 @@ async fn leads(context: &Context) -> bool {
             }
         }
     };
-    timeout(ELECTION, decided).await.unwrap_or(false)
+    timeout(ELECTION_WAIT, decided).await.unwrap_or(false)
 }
 
 impl Session {
-    async fn run(mut self, description: NodeDescription) -> Over {
+    async fn run(mut self, description: NodeDescription) -> SessionEnd {
         match self.serve_messages(description).await {
             Ok(never) => match never {},
-            Err(over) => over,
+            Err(session_end) => end,
         }
     }
 
     async fn serve_messages(
         &mut self,
         description: NodeDescription,
-    ) -> Result<std::convert::Infallible, Over> {
+    ) -> Result<std::convert::Infallible, SessionEnd> {
         let state = self.context.consensus.state.borrow_and_update().clone();
         self.context.consensus.leadership.borrow_and_update();
         let leadership = self.context.consensus.leadership();
@@ -222,25 +222,25 @@ impl Session {
         loop {
             match self.next().await {
                 Event::Received(received) => match *received {
-                    Ok(Some(message)) => self.received(message).await?,
-                    Ok(None) => return Err(over("the node closed the connection")),
-                    Err(error) => return Err(over(error)),
+                    Ok(Some(message)) => self.handle_message(message).await?,
+                    Ok(None) => return Err(session_end("the node closed the connection")),
+                    Err(error) => return Err(session_end(error)),
                 },
                 Event::StateChanged => self.state_changed().await?,
                 Event::MapChanged => self.send_map().await?,
                 Event::LeadershipChanged => self.leadership_changed().await?,
-                Event::Taken(Taken::Reports(sequence)) => {
+                Event::Ack(Ack::Reports(sequence)) => {
                     self.send(LeaderMessage::ReportsTaken { sequence }).await?;
                 }
-                Event::Taken(Taken::Images(sequence)) => {
+                Event::Ack(Ack::Images(sequence)) => {
                     self.send(LeaderMessage::ImagesTaken { sequence }).await?;
                 }
                 Event::Replaced => {
                     // The end of the leadership has the same effect, and may be seen here first.
                     self.leadership_changed().await?;
-                    return Err(over("replaced by a newer session"));
+                    return Err(session_end("replaced by a newer session"));
                 }
-                Event::Silent => return Err(over("the node missed its heartbeats")),
+                Event::IdleTimeout => return Err(session_end("the node missed its heartbeats")),
             }
         }
     }
@@ -251,16 +251,16 @@ impl Session {
         tokio::select! {
             message = self.receiver.receive() => Event::Received(Box::new(message)),
             Ok(()) = consensus.state.changed() => Event::StateChanged,
-            () = std::future::ready(()), if self.orders.is_behind => Event::StateChanged,
+            () = std::future::ready(()), if self.assignments.is_behind => Event::StateChanged,
             Ok(()) = consensus.leadership.changed() => Event::LeadershipChanged,
             Ok(()) = self.context.maps.changed() => Event::MapChanged,
-            Some(taken) = self.taken.recv() => Event::Taken(taken),
+            Some(ack) = self.ack.recv() => Event::Ack(ack),
             _ = &mut self.replaced => Event::Replaced,
-            () = sleep_until(self.idle_deadline) => Event::Silent,
+            () = sleep_until(self.idle_deadline) => Event::IdleTimeout,
         }
     }
 
-    async fn received(&mut self, message: NodeMessage) -> Result<(), Over> {
+    async fn handle_message(&mut self, message: NodeMessage) -> Result<(), SessionEnd> {
         self.idle_deadline = Instant::now() + IDLE_TIMEOUT;
         let now = self.context.consensus.now();
         match message {
@@ -272,8 +272,8 @@ impl Session {
                 }
                 // The node must not rely on a leader without a live quorum.
                 if let Some(quorum_age) = self.context.consensus.live_quorum_age() {
-                    let answer = LeaderMessage::HeartbeatAnswer { number, now, quorum_age };
-                    self.send(answer).await?;
+                    let response = LeaderMessage::HeartbeatAnswer { number, now, quorum_age };
+                    self.send(response).await?;
                 }
             }
             NodeMessage::Reports { sequence, reports } => {
@@ -291,72 +291,74 @@ impl Session {
             NodeMessage::Prefetched(report) => {
                 let command = PrefetchCommand::Report(report);
                 let commands = vec![Command::Prefetch { node: self.node, command }];
-                self.change(Batch { commands, taken: None }).await?;
+                self.submit(Batch { commands, ack: None }).await?;
             }
             NodeMessage::Leaving => {
-                self.contact.leaving();
+                self.contact.mark_leaving();
                 self.is_leaving = true;
                 let state = self.context.consensus.state();
-                self.let_leave(&state).await?;
+                self.allow_leave(&state).await?;
             }
-            NodeMessage::Hello(_) => return Err(over("duplicate hello message")),
+            NodeMessage::Hello(_) => return Err(session_end("duplicate hello message")),
         }
         Ok(())
     }
 
-    async fn state_changed(&mut self) -> Result<(), Over> {
+    async fn state_changed(&mut self) -> Result<(), SessionEnd> {
         let state = self.context.consensus.state.borrow_and_update().clone();
         if state.node(self.node).is_none() {
             let reason = "this node was removed from the cluster".to_owned();
             self.send(LeaderMessage::Refused { reason }).await?;
-            return Err(over("the node was removed"));
+            return Err(session_end("the node was removed"));
         }
         self.assign(&state).await?;
-        self.let_leave(&state).await?;
+        self.allow_leave(&state).await?;
         let is_due = state.is_ingress_enabled() || self.deferred_description.is_some();
-        let whole = self.awaiting_ingress.take_if(|_| is_due);
-        if let Some(description) = whole.or_else(|| self.deferred_description.take()) {
+        let full = self.awaiting_ingress.take_if(|_| is_due);
+        if let Some(description) = full.or_else(|| self.deferred_description.take()) {
             self.describe(&state, description).await?;
         }
         self.send_managers(&state).await
     }
 
-    async fn leadership_changed(&mut self) -> Result<(), Over> {
+    async fn leadership_changed(&mut self) -> Result<(), SessionEnd> {
         let leadership = self.context.consensus.leadership.borrow_and_update().clone();
         if leadership.is_leader_here && leadership.term == self.term {
             let state = self.context.consensus.state();
             return self.send_managers(&state).await;
         }
-        let (_, managers) = self.context.directions();
+        let (_, managers) = self.context.redirect_targets();
         let state = self.context.consensus.state();
         let leader = leadership.leader.filter(|leader| *leader != self.context.consensus.me);
         let leader = leader.and_then(|leader| peer(&state, leader));
         self.send(LeaderMessage::NotLeader { leader, managers }).await?;
-        Err(over("this node is no longer the leader"))
+        Err(session_end("this node is no longer the leader"))
     }
 
     /// Sends any changes to the node's assignment.
-    async fn assign(&mut self, state: &Arc<ClusterState>) -> Result<(), Over> {
-        if let Some(orders) = self.prefetches.changed(state, self.node) {
-            self.send(LeaderMessage::Prefetches(orders)).await?;
+    async fn assign(&mut self, state: &Arc<ClusterState>) -> Result<(), SessionEnd> {
+        if let Some(prefetches) = self.prefetches.changed(state, self.node) {
+            self.send(LeaderMessage::Prefetches(prefetches)).await?;
         }
-        let Some(change) = self.orders.news(state, self.node, self.term) else { return Ok(()) };
+        let Some(change) = self.assignments.next_change(state, self.node, self.term) else {
+            return Ok(());
+        };
         self.send(LeaderMessage::Assignment(Box::new(change))).await
     }
 
     /// Sends network map changes. The term's first map may not exist yet.
-    async fn send_map(&mut self) -> Result<(), Over> {
-        let drawn = self.context.maps.borrow_and_update().clone();
-        if drawn.map.generation.term != self.term {
+    async fn send_map(&mut self) -> Result<(), SessionEnd> {
+        let computed = self.context.maps.borrow_and_update().clone();
+        if computed.map.generation.term != self.term {
             return Ok(());
         }
-        let change = drawn.change_for(self.map.as_ref());
-        self.map = Some(drawn.map);
+        let change = computed.change_for(self.map.as_ref());
+        self.map = Some(computed.map);
         self.send(LeaderMessage::NetworkMap(change)).await
     }
 
     /// Notifies a leaving node, once, when it may shut down.
-    async fn let_leave(&mut self, state: &ClusterState) -> Result<(), Over> {
+    async fn allow_leave(&mut self, state: &ClusterState) -> Result<(), SessionEnd> {
         if self.is_leaving && may_leave(state, self.node) {
             self.is_leaving = false;
             self.send(LeaderMessage::MayLeave).await?;
@@ -364,7 +366,7 @@ impl Session {
         Ok(())
     }
 
-    async fn send_managers(&mut self, state: &ClusterState) -> Result<(), Over> {
+    async fn send_managers(&mut self, state: &ClusterState) -> Result<(), SessionEnd> {
         let leadership = self.context.consensus.leadership();
         let managers = managers(state, &leadership.voters);
         if managers == self.managers {
@@ -374,21 +376,25 @@ impl Session {
         self.send(LeaderMessage::Managers(managers)).await
     }
 
-    async fn report(&mut self, sequence: u64, mut reports: Vec<TaskReport>) -> Result<(), Over> {
+    async fn report(
+        &mut self,
+        sequence: u64,
+        mut reports: Vec<TaskReport>,
+    ) -> Result<(), SessionEnd> {
         // Nodes always send reasons, because an earlier leader skips unknown fields.
         for TaskReport { status, .. } in &mut reports {
             status.reason = self.context.consensus.state().storable_reason(status.reason);
         }
         let command = Command::ReportTasks { node: self.node, reports };
-        let taken = Some((self.taken_sender.clone(), Taken::Reports(sequence)));
-        self.change(Batch { commands: vec![command], taken }).await
+        let ack = Some((self.ack_sender.clone(), Ack::Reports(sequence)));
+        self.submit(Batch { commands: vec![command], ack }).await
     }
 
     async fn describe(
         &mut self,
         state: &ClusterState,
         mut description: NodeDescription,
-    ) -> Result<(), Over> {
+    ) -> Result<(), SessionEnd> {
         self.awaiting_ingress = None;
         if !state.is_ingress_enabled() && !description.gateways.is_empty() {
             self.awaiting_ingress = Some(description.clone());
@@ -409,7 +415,7 @@ impl Session {
         if state.node(id).is_some_and(|node| node.is_described_by(description)) {
             return Ok(());
         }
-        self.change(Batch { commands: vec![command], taken: None }).await
+        self.submit(Batch { commands: vec![command], ack: None }).await
     }
 
     async fn report_images(
@@ -417,24 +423,28 @@ impl Session {
         state: &ClusterState,
         sequence: u64,
         images: Vec<Image>,
-    ) -> Result<(), Over> {
-        if holds_exactly(state, self.node, &images) {
+    ) -> Result<(), SessionEnd> {
+        if has_same_images(state, self.node, &images) {
             return self.send(LeaderMessage::ImagesTaken { sequence }).await;
         }
         let command = Command::ReportImages { node: self.node, images };
-        let taken = Some((self.taken_sender.clone(), Taken::Images(sequence)));
-        self.change(Batch { commands: vec![command], taken }).await
+        let ack = Some((self.ack_sender.clone(), Ack::Images(sequence)));
+        self.submit(Batch { commands: vec![command], ack }).await
     }
 
-    async fn change(&mut self, batch: Batch) -> Result<(), Over> {
-        self.context.batches.send(batch).await.map_err(|_| over("the manager is shutting down"))
+    async fn submit(&mut self, batch: Batch) -> Result<(), SessionEnd> {
+        self.context
+            .batches
+            .send(batch)
+            .await
+            .map_err(|_| session_end("the manager is shutting down"))
     }
 
-    async fn send(&mut self, message: LeaderMessage) -> Result<(), Over> {
+    async fn send(&mut self, message: LeaderMessage) -> Result<(), SessionEnd> {
         match timeout(SEND_TIMEOUT, self.sender.send(message)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(error)) => Err(over(error)),
-            Err(_) => Err(over("timed out sending a message")),
+            Ok(Err(error)) => Err(session_end(error)),
+            Err(_) => Err(session_end("timed out sending a message")),
         }
     }
 }
@@ -457,19 +467,19 @@ fn may_leave(state: &ClusterState, node: NodeId) -> bool {
 }
 
 /// Whether the state already lists exactly these images and names for the node.
-fn holds_exactly(state: &ClusterState, node: NodeId, images: &[Image]) -> bool {
-    let held = state.images().values().filter(|image| image.holders.contains(&node)).count();
+fn has_same_images(state: &ClusterState, node: NodeId, images: &[Image]) -> bool {
+    let count = state.images().values().filter(|image| image.holders.contains(&node)).count();
     let is_known = |image: &Image| {
-        let Some(known) = state.images().get(&image.digest) else { return false };
-        let has_names = match known.holders.len() {
-            1 => image.names == known.names,
-            _ => image.names.is_subset(&known.names),
+        let Some(current) = state.images().get(&image.digest) else { return false };
+        let has_names = match current.holders.len() {
+            1 => image.names == current.names,
+            _ => image.names.is_subset(&current.names),
         };
-        known.holders.contains(&node) && has_names && image.named_at <= known.named_at
+        current.holders.contains(&node) && has_names && image.named_at <= current.named_at
     };
-    held == images.len() && images.iter().all(is_known)
+    count == images.len() && images.iter().all(is_known)
 }
 
-fn over(reason: impl ToString) -> Over {
-    Over(reason.to_string())
+fn session_end(reason: impl ToString) -> SessionEnd {
+    SessionEnd(reason.to_string())
 }

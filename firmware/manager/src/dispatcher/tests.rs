@@ -12,7 +12,7 @@ use bramble_peering::session::{
 };
 use tokio::{io::DuplexStream, task::JoinHandle, time::timeout};
 
-use super::{orders::is_same_order, *};
+use super::{assignments::is_same_assignment, *};
 use crate::{
     consensus_handle::in_memory::{InMemoryConsensus, description, id, service},
     leader::Leader,
@@ -47,11 +47,11 @@ struct Node {
 fn start_leader(nodes: u128) -> Fixture {
     let cluster = InMemoryConsensus::new(nodes);
     let contacts = Contacts::new();
-    let directions: RedirectTargets = Arc::new(|| {
+    let redirect_targets: RedirectTargets = Arc::new(|| {
         let leader = Peer { id: id(8), addresses: Vec::new() };
         (Some(leader.clone()), vec![leader])
     });
-    let dispatcher = Dispatcher::new(cluster.consensus.clone(), contacts.clone(), directions);
+    let dispatcher = Dispatcher::new(cluster.consensus.clone(), contacts.clone(), redirect_targets);
     let (_remote, remote_receiver) = mpsc::channel(8);
     let (callers, local_receiver) = mpsc::channel(8);
     let leader = Leader::new(cluster.consensus.clone(), contacts.clone());
@@ -63,7 +63,7 @@ fn start_leader(nodes: u128) -> Fixture {
 }
 
 impl Fixture {
-    async fn call(&self, number: u128, instance: u128, description: NodeDescription) -> Node {
+    async fn connect(&self, number: u128, instance: u128, description: NodeDescription) -> Node {
         let (near, far) = tokio::io::duplex(256 * 1024);
         let caller = Caller { node: id(number), stream: far };
         assert!(self.callers.send(caller).await.is_ok(), "the dispatcher runs");
@@ -75,7 +75,7 @@ impl Fixture {
 
     /// Opens a session for node `number` and receives its first assignment.
     async fn session(&self, number: u128) -> Node {
-        let mut node = self.call(number, number, description(number)).await;
+        let mut node = self.connect(number, number, description(number)).await;
         let welcome = node.receive().await;
         let LeaderMessage::Welcome(Welcome { leader, .. }) = welcome else {
             panic!("expected a welcome, got {welcome:?}");
@@ -85,7 +85,7 @@ impl Fixture {
         let LeaderMessage::Assignment(change) = first else {
             panic!("expected an assignment, got {first:?}")
         };
-        node.assigned(*change);
+        node.apply_assignment(*change);
         node
     }
 }
@@ -126,7 +126,7 @@ impl Node {
     async fn tasks(&mut self, count: usize) -> Vec<TaskId> {
         loop {
             if let LeaderMessage::Assignment(change) = self.receive().await {
-                let tasks = self.assigned(*change);
+                let tasks = self.apply_assignment(*change);
                 if tasks.len() >= count {
                     return tasks;
                 }
@@ -135,12 +135,12 @@ impl Node {
     }
 
     /// Applies a delta and returns the assigned tasks.
-    fn assigned(&mut self, change: AssignmentChange) -> Vec<TaskId> {
+    fn apply_assignment(&mut self, change: AssignmentChange) -> Vec<TaskId> {
         self.sent = self.sent.changed(change).expect("the delta applies to the previous state");
         self.sent.tasks.iter().map(|task| task.id).collect()
     }
 
-    async fn taken(&mut self) -> u64 {
+    async fn next_ack(&mut self) -> u64 {
         loop {
             if let LeaderMessage::ReportsTaken { sequence } = self.receive().await {
                 return sequence;
@@ -166,7 +166,7 @@ async fn a_service_becomes_an_assignment_and_reports_become_its_state() {
     let ids = node.tasks(3).await;
     node.send(NodeMessage::Reports { sequence: 4, reports: reports(&ids, TaskState::Running) })
         .await;
-    assert_eq!(node.taken().await, 4);
+    assert_eq!(node.next_ack().await, 4);
     assert_eq!(task_states(&fixture.cluster), [TaskState::Running; 3]);
 }
 
@@ -179,12 +179,12 @@ async fn a_duplicate_report_is_idempotent() {
     for sequence in [1, 2] {
         let reports = reports(&ids, TaskState::Running);
         node.send(NodeMessage::Reports { sequence, reports }).await;
-        assert_eq!(node.taken().await, sequence);
+        assert_eq!(node.next_ack().await, sequence);
     }
     let changes = fixture.cluster.state().tasks()[&ids[0]].version;
     node.send(NodeMessage::Reports { sequence: 3, reports: reports(&ids, TaskState::Starting) })
         .await;
-    assert_eq!(node.taken().await, 3);
+    assert_eq!(node.next_ack().await, 3);
     let task = fixture.cluster.state().tasks()[&ids[0]].clone();
     assert_eq!((task.status.state, task.version), (TaskState::Running, changes));
 }
@@ -218,8 +218,8 @@ async fn a_nodes_own_reports_cause_no_new_assignment() {
         .await;
     assert_eq!(node.receive().await, LeaderMessage::ReportsTaken { sequence: 1 });
     node.send(NodeMessage::Heartbeat { number: 1, sensor_readings: None }).await;
-    let answer = node.receive().await;
-    assert!(matches!(answer, LeaderMessage::HeartbeatAnswer { number: 1, .. }), "{answer:?}");
+    let response = node.receive().await;
+    assert!(matches!(response, LeaderMessage::HeartbeatAnswer { number: 1, .. }), "{response:?}");
 }
 
 /// The response confirms the node's assignment and lets it start those tasks. A task that has since
@@ -237,10 +237,10 @@ async fn assignment_changes_precede_the_heartbeat_response() {
         fixture
             .cluster
             .apply(vec![Command::SetDesiredState { id, desired: DesiredState::Shutdown }]);
-        let news = node.receive().await;
-        assert!(matches!(news, LeaderMessage::Assignment(_)), "heartbeat {number}: {news:?}");
-        let answer = node.receive().await;
-        assert!(matches!(answer, LeaderMessage::HeartbeatAnswer { .. }), "{answer:?}");
+        let message = node.receive().await;
+        assert!(matches!(message, LeaderMessage::Assignment(_)), "heartbeat {number}: {message:?}");
+        let response = node.receive().await;
+        assert!(matches!(response, LeaderMessage::HeartbeatAnswer { .. }), "{response:?}");
     }
 }
 
@@ -254,8 +254,8 @@ async fn releasing_a_withheld_task_changes_the_assignment() {
     let free = bramble_planner::assignment(&fixture.cluster.state(), id(1), 1);
     let mut withheld = free.clone();
     withheld.tasks[0].is_withheld = true;
-    assert!(is_same_order(&free, &free));
-    assert!(!is_same_order(&free, &withheld) && !is_same_order(&withheld, &free));
+    assert!(is_same_assignment(&free, &free));
+    assert!(!is_same_assignment(&free, &withheld) && !is_same_assignment(&withheld, &free));
 }
 
 #[tokio::test]
@@ -279,7 +279,7 @@ async fn reports_that_come_while_the_log_is_busy_share_an_entry() {
     }
     for node in &mut nodes {
         for sequence in 1..=20 {
-            assert_eq!(node.taken().await, sequence);
+            assert_eq!(node.next_ack().await, sequence);
         }
     }
     let written = fixture.cluster.entries().len() - before;
@@ -291,7 +291,7 @@ async fn a_follower_redirects_to_the_leader() {
     let fixture = start_leader(2);
     fixture.cluster.set_voters(&[1, 2]);
     fixture.cluster.depose(Some(id(2)));
-    let mut node = fixture.call(1, 1, description(1)).await;
+    let mut node = fixture.connect(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, managers } = node.receive().await else {
         panic!("expected a redirect");
     };
@@ -305,7 +305,7 @@ async fn a_worker_redirects_from_its_directory() {
     let fixture = start_leader(1);
     fixture.cluster.set_voters(&[]);
     fixture.cluster.depose(None);
-    let mut node = fixture.call(1, 1, description(1)).await;
+    let mut node = fixture.connect(1, 1, description(1)).await;
     let LeaderMessage::NotLeader { leader, .. } = node.receive().await else {
         panic!("expected a redirect");
     };
@@ -316,7 +316,7 @@ async fn a_worker_redirects_from_its_directory() {
 async fn a_hello_during_an_election_waits_for_the_result() {
     let fixture = start_leader(1);
     fixture.cluster.depose(None);
-    let mut node = fixture.call(1, 1, description(1)).await;
+    let mut node = fixture.connect(1, 1, description(1)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     fixture.cluster.lead(2);
     let LeaderMessage::Welcome(welcome) = node.receive().await else {
@@ -338,9 +338,9 @@ async fn a_deposed_leader_redirects_to_its_successor() {
         }
     }
     assert_eq!(node.receive_or_end().await, None);
-    let mut edges = fixture.contacts.edges();
+    let mut changes = fixture.contacts.changes();
     while fixture.contacts.term().is_some() {
-        timeout(TIMEOUT, edges.changed()).await.expect("in time").expect("open");
+        timeout(TIMEOUT, changes.changed()).await.expect("in time").expect("open");
     }
 }
 
@@ -352,19 +352,19 @@ async fn a_leader_without_a_quorum_neither_answers_nor_acknowledges() {
     fixture.cluster.is_stuck.store(true, Ordering::SeqCst);
     node.send(NodeMessage::Heartbeat { number: 1, sensor_readings: None }).await;
     node.send(NodeMessage::Reports { sequence: 1, reports: Vec::new() }).await;
-    let answer = timeout(Duration::from_millis(300), node.receive_or_end()).await;
-    assert!(answer.is_err(), "{answer:?}");
-    let mut other = fixture.call(1, 1, description(1)).await;
-    let answer = other.receive().await;
-    assert!(matches!(answer, LeaderMessage::NotLeader { leader: None, .. }), "{answer:?}");
+    let response = timeout(Duration::from_millis(300), node.receive_or_end()).await;
+    assert!(response.is_err(), "{response:?}");
+    let mut other = fixture.connect(1, 1, description(1)).await;
+    let response = other.receive().await;
+    assert!(matches!(response, LeaderMessage::NotLeader { leader: None, .. }), "{response:?}");
 }
 
 #[tokio::test]
 async fn unknown_and_removed_nodes_are_rejected() {
     let fixture = start_leader(2);
     let mut node = fixture.session(2).await;
-    let mut stranger = fixture.call(9, 9, description(9)).await;
-    let LeaderMessage::Refused { reason } = stranger.receive().await else {
+    let mut untrusted = fixture.connect(9, 9, description(9)).await;
+    let LeaderMessage::Refused { reason } = untrusted.receive().await else {
         panic!("expected a rejection")
     };
     assert!(reason.contains("not a member"), "{reason}");
@@ -379,8 +379,8 @@ async fn unknown_and_removed_nodes_are_rejected() {
             None => panic!("the session ended without a message"),
         }
     }
-    let mut again = fixture.call(2, 2, description(2)).await;
-    let LeaderMessage::Refused { reason } = again.receive().await else {
+    let mut reconnected = fixture.connect(2, 2, description(2)).await;
+    let LeaderMessage::Refused { reason } = reconnected.receive().await else {
         panic!("expected a rejection")
     };
     assert!(reason.contains("was removed"), "{reason}");
@@ -390,7 +390,7 @@ async fn unknown_and_removed_nodes_are_rejected() {
 async fn two_nodes_with_one_identity_are_detected() {
     let fixture = start_leader(2);
     let _node = fixture.session(2).await;
-    let mut copy = fixture.call(2, 77, description(2)).await;
+    let mut copy = fixture.connect(2, 77, description(2)).await;
     let LeaderMessage::Refused { reason } = copy.receive().await else {
         panic!("expected a rejection")
     };
@@ -399,18 +399,18 @@ async fn two_nodes_with_one_identity_are_detected() {
 
 /// Simulates a node whose tasks start immediately. Returns when it may leave.
 async fn run_everything(mut node: Node, mut leave: tokio::sync::oneshot::Receiver<()>) {
-    let (mut sequence, mut is_asked) = (0, false);
+    let (mut sequence, mut is_leaving) = (0, false);
     loop {
         tokio::select! {
-            asked = &mut leave, if !is_asked => {
-                is_asked = true;
-                asked.expect("the test decides");
+            signal = &mut leave, if !is_leaving => {
+                is_leaving = true;
+                signal.expect("the test decides");
                 node.send(NodeMessage::Leaving).await;
             }
             message = node.receiver.receive() => match message.expect("sound").expect("open") {
                 LeaderMessage::MayLeave => return,
                 LeaderMessage::Assignment(change) => {
-                    let ids = node.assigned(*change);
+                    let ids = node.apply_assignment(*change);
                     sequence += 1;
                     let reports = reports(&ids, TaskState::Running);
                     node.send(NodeMessage::Reports { sequence, reports }).await;
@@ -477,6 +477,6 @@ async fn a_connection_without_a_hello_is_dropped() {
     assert!(fixture.callers.send(Caller { node: id(1), stream: far }).await.is_ok());
     let (mut sender, mut receiver) = node_side(near);
     sender.send(NodeMessage::Leaving).await.expect("sends");
-    let ended = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
-    assert!(matches!(ended, Ok(None)), "{ended:?}");
+    let result = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
+    assert!(matches!(result, Ok(None)), "{result:?}");
 }

@@ -8,24 +8,24 @@ use super::*;
 use crate::consensus_handle::in_memory::{InMemoryConsensus, id, service};
 
 /// A running loop; it ends with the test.
-struct Running(tokio::task::JoinHandle<()>);
+struct LeaderTask(tokio::task::JoinHandle<()>);
 
-impl Drop for Running {
+impl Drop for LeaderTask {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-fn lead(cluster: &InMemoryConsensus) -> (Contacts, Running) {
+fn lead(cluster: &InMemoryConsensus) -> (Contacts, LeaderTask) {
     let contacts = Contacts::new();
     let leader = Leader::new(cluster.consensus.clone(), contacts.clone());
-    (contacts, Running(tokio::spawn(async { match leader.run().await {} })))
+    (contacts, LeaderTask(tokio::spawn(async { match leader.run().await {} })))
 }
 
-async fn until_leading(contacts: &Contacts, term: u64) {
-    let mut edges = contacts.edges();
+async fn wait_for_leadership(contacts: &Contacts, term: u64) {
+    let mut changes = contacts.changes();
     while contacts.term() != Some(term) {
-        edges.changed().await.expect("open");
+        changes.changed().await.expect("open");
     }
 }
 
@@ -33,11 +33,11 @@ async fn until_leading(contacts: &Contacts, term: u64) {
 async fn a_node_is_ready_with_heartbeats_and_is_down_in_time_without_them() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
-    until_leading(&contacts, 1).await;
+    wait_for_leadership(&contacts, 1).await;
     let (entry, _replaced) = contacts.open(1, (id(2), 1), cluster.consensus.now()).expect("opens");
-    let state_of = |number: u128, wanted: NodeState| {
+    let state_of = |number: u128, desired: NodeState| {
         move |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
-            state.node(id(number)).is_some_and(|node| node.status.state == wanted)
+            state.node(id(number)).is_some_and(|node| node.status.state == desired)
         }
     };
     cluster.until("ready", state_of(2, NodeState::Ready)).await;
@@ -46,16 +46,19 @@ async fn a_node_is_ready_with_heartbeats_and_is_down_in_time_without_them() {
     entry.heard(cluster.consensus.now(), None);
     drop(entry);
     cluster.until("down", state_of(2, NodeState::Down)).await;
-    let took = silent_since.elapsed();
-    assert!(took >= bramble_planner::timing::DOWN_AFTER, "{took:?}");
-    assert!(took < bramble_planner::timing::DOWN_AFTER + Duration::from_millis(150), "{took:?}");
+    let elapsed = silent_since.elapsed();
+    assert!(elapsed >= bramble_planner::timing::DOWN_AFTER, "{elapsed:?}");
+    assert!(
+        elapsed < bramble_planner::timing::DOWN_AFTER + Duration::from_millis(150),
+        "{elapsed:?}"
+    );
 }
 
 #[tokio::test]
 async fn an_idle_leader_writes_nothing_for_heartbeats() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
-    until_leading(&contacts, 1).await;
+    wait_for_leadership(&contacts, 1).await;
     let (first, _one) = contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("opens");
     let (second, _two) = contacts.open(1, (id(2), 2), cluster.consensus.now()).expect("opens");
     let all_ready = |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
@@ -83,7 +86,7 @@ async fn a_follower_plans_nothing() {
     assert_eq!(cluster.entries().len(), before);
     assert_eq!(contacts.term(), None);
     cluster.lead(2);
-    until_leading(&contacts, 2).await;
+    wait_for_leadership(&contacts, 2).await;
     let (_entry, _replaced) = contacts.open(2, (id(1), 1), cluster.consensus.now()).expect("opens");
     cluster.until("planned", |state| state.tasks().len() == 5).await;
 }
@@ -93,13 +96,13 @@ async fn a_hanging_proposal_is_abandoned_when_leadership_ends() {
     let cluster = InMemoryConsensus::new(1);
     cluster.is_stuck.store(true, Ordering::SeqCst);
     let (contacts, _running) = lead(&cluster);
-    until_leading(&contacts, 1).await;
+    wait_for_leadership(&contacts, 1).await;
     let (_entry, _replaced) = contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("opens");
     sleep(Duration::from_millis(200)).await;
     cluster.depose(None);
     cluster.is_stuck.store(false, Ordering::SeqCst);
     cluster.lead(3);
-    until_leading(&contacts, 3).await;
+    wait_for_leadership(&contacts, 3).await;
     let (_entry, _replaced) = contacts.open(3, (id(1), 1), cluster.consensus.now()).expect("opens");
     let ready = |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
         state.node(id(1)).is_some_and(|node| node.status.state == NodeState::Ready)

@@ -12,9 +12,9 @@ use super::{
 use crate::random::Random;
 
 /// DHCPDISCOVER retransmission delays in seconds. The last one repeats.
-const DISCOVER_PAUSES: &[u64] = &[1, 2, 4, 8, 16, 30];
+const DISCOVER_DELAYS: &[u64] = &[1, 2, 4, 8, 16, 30];
 /// DHCPREQUEST retransmission delays in seconds. After the last, the offer is discarded.
-const REQUEST_PAUSES: &[u64] = &[1, 2, 4];
+const REQUEST_DELAYS: &[u64] = &[1, 2, 4];
 /// Minimum interval between renewal requests for a long lease.
 const RENEW_PAUSE: Duration = Duration::from_secs(60);
 /// Backoff after a server rejects the address that it just offered.
@@ -31,9 +31,9 @@ pub(crate) struct Client {
     hardware: HardwareAddress,
     hostname: String,
     random: Random,
-    exchange: u32,
-    began: Instant,
-    held: Option<Held>,
+    transaction_id: u32,
+    started_at: Instant,
+    active: Option<ActiveLease>,
     /// An address from an earlier lease, to request before another one is accepted.
     previous: Option<Ipv4Addr>,
     state: State,
@@ -45,21 +45,21 @@ pub(crate) enum Action {
     /// Send a datagram to a server, or broadcast it.
     Send { to: Option<Ipv4Addr>, bytes: Vec<u8> },
     /// Replace the current lease with this one.
-    Take { lease: Lease, until: Instant },
+    Assign { lease: Lease, until: Instant },
     /// Drop the current lease.
-    GiveUp,
+    Release,
 }
 
 /// A lease and its start time.
 #[derive(Debug, Clone)]
-struct Held {
+struct ActiveLease {
     lease: Lease,
     since: Instant,
 }
 
-impl Held {
-    fn ends(&self) -> Instant {
-        self.since + self.lease.ends_after
+impl ActiveLease {
+    fn expires_at(&self) -> Instant {
+        self.since + self.lease.lease_time
     }
 }
 
@@ -84,10 +84,10 @@ impl Client {
         Self {
             hardware,
             hostname: hostname.to_owned(),
-            exchange: random.number(),
+            transaction_id: random.number(),
             random,
-            began: now,
-            held: None,
+            started_at: now,
+            active: None,
             previous: None,
             state: State::Selecting { attempt: 0, next: now },
         }
@@ -108,13 +108,13 @@ impl Client {
             | State::Reclaiming { next }
             | State::Bound { next } => next,
         };
-        self.held.as_ref().map_or(next, |held| next.min(held.ends()))
+        self.active.as_ref().map_or(next, |active| next.min(active.expires_at()))
     }
 
     /// Handles a new carrier, which may be on a different network.
-    pub(crate) fn plugged_in(&mut self, now: Instant) {
-        self.begin(now);
-        self.state = if self.held.is_some() {
+    pub(crate) fn handle_carrier_up(&mut self, now: Instant) {
+        self.start_transaction(now);
+        self.state = if self.active.is_some() {
             State::Confirming { attempt: 0, next: now }
         } else {
             State::Selecting { attempt: 0, next: now }
@@ -123,22 +123,22 @@ impl Client {
 
     /// Handles expired timers.
     pub(crate) fn tick(&mut self, now: Instant) -> Vec<Action> {
-        let mut orders = Vec::new();
-        if self.held.as_ref().is_some_and(|held| held.ends() <= now) {
-            self.held = None;
-            orders.push(Action::GiveUp);
-            self.select(now);
+        let mut actions = Vec::new();
+        if self.active.as_ref().is_some_and(|active| active.expires_at() <= now) {
+            self.active = None;
+            actions.push(Action::Release);
+            self.restart_discovery(now);
         }
         if self.wake_at() <= now {
-            orders.extend(self.send_due(now));
+            actions.extend(self.send_due(now));
         }
-        orders
+        actions
     }
 
     /// Handles a received datagram.
     pub(crate) fn handle_packet(&mut self, bytes: &[u8], now: Instant) -> Vec<Action> {
         let Some(reply) = decode(bytes) else { return Vec::new() };
-        if reply.exchange != self.exchange || reply.hardware != self.hardware {
+        if reply.transaction_id != self.transaction_id || reply.hardware != self.hardware {
             return Vec::new();
         }
         match (reply.kind, &self.state) {
@@ -147,23 +147,23 @@ impl Client {
                 self.handle_ack(&reply, now)
             }
             (ReplyKind::Nak, State::Reclaiming { .. }) if reply.server.is_some() => {
-                self.select(now);
-                vec![Action::GiveUp]
+                self.restart_discovery(now);
+                vec![Action::Release]
             }
             (
                 ReplyKind::Ack,
                 State::Confirming { .. } | State::Reclaiming { .. } | State::Bound { .. },
             ) => self.handle_ack(&reply, now),
             (ReplyKind::Nak, State::Requesting { server, .. }) if reply.server == Some(*server) => {
-                self.select(now + REFUSED_PAUSE);
+                self.restart_discovery(now + REFUSED_PAUSE);
                 Vec::new()
             }
             (ReplyKind::Nak, State::Confirming { .. } | State::Bound { .. })
                 if reply.server.is_some() =>
             {
-                self.held = None;
-                self.select(now);
-                vec![Action::GiveUp]
+                self.active = None;
+                self.restart_discovery(now);
+                vec![Action::Release]
             }
             _ => Vec::new(),
         }
@@ -171,11 +171,11 @@ impl Client {
 
     /// Declines the leased address because another device uses it.
     pub(crate) fn conflict(&mut self, now: Instant) -> Vec<Action> {
-        let Some(Held { lease, .. }) = self.held.take() else { return Vec::new() };
+        let Some(ActiveLease { lease, .. }) = self.active.take() else { return Vec::new() };
         let query = Query::Decline { address: lease.address, server: lease.server };
         let decline = Action::Send { to: None, bytes: self.encode(query, now) };
-        self.select(now + CONFLICT_PAUSE);
-        vec![decline, Action::GiveUp]
+        self.restart_discovery(now + CONFLICT_PAUSE);
+        vec![decline, Action::Release]
     }
 
     fn handle_offer(&mut self, reply: &Reply, now: Instant) -> Vec<Action> {
@@ -187,7 +187,7 @@ impl Client {
             && (previous.to_bits() ^ address.to_bits()) & mask(prefix) == 0
         {
             self.state = State::Reclaiming { next: now + RECLAIM_TIMEOUT };
-            return vec![self.call(Query::Request { address: previous, server: None }, now)];
+            return vec![self.broadcast(Query::Request { address: previous, server: None }, now)];
         }
         self.state = State::Requesting { address, server, attempt: 0, next: now };
         self.send_due(now)
@@ -196,45 +196,45 @@ impl Client {
     fn handle_ack(&mut self, reply: &Reply, now: Instant) -> Vec<Action> {
         let Some(lease) = Lease::new(reply) else { return Vec::new() };
         // A new transaction ID prevents a duplicate ACK from taking effect.
-        self.exchange = self.random.number();
+        self.transaction_id = self.random.number();
         self.state = State::Bound { next: now + lease.renew_after };
-        let held = Held { lease: lease.clone(), since: now };
-        let until = held.ends();
-        self.held = Some(held);
-        vec![Action::Take { lease, until }]
+        let active = ActiveLease { lease: lease.clone(), since: now };
+        let until = active.expires_at();
+        self.active = Some(active);
+        vec![Action::Assign { lease, until }]
     }
 
     /// Sends the message that is due and schedules the next.
     fn send_due(&mut self, now: Instant) -> Vec<Action> {
         match self.state.clone() {
             State::Selecting { attempt, .. } => {
-                let next = now + self.pause(DISCOVER_PAUSES, attempt);
+                let next = now + self.retransmit_delay(DISCOVER_DELAYS, attempt);
                 self.state = State::Selecting { attempt: attempt + 1, next };
-                vec![self.call(Query::Discover, now)]
+                vec![self.broadcast(Query::Discover, now)]
             }
             State::Requesting { attempt, .. } | State::Confirming { attempt, .. }
-                if attempt >= REQUEST_PAUSES.len() =>
+                if attempt >= REQUEST_DELAYS.len() =>
             {
                 // No server responded. Keep any current lease until it expires.
-                self.select(now);
+                self.restart_discovery(now);
                 self.send_due(now)
             }
             State::Requesting { address, server, attempt, .. } => {
-                let next = now + self.pause(REQUEST_PAUSES, attempt);
+                let next = now + self.retransmit_delay(REQUEST_DELAYS, attempt);
                 self.state = State::Requesting { address, server, attempt: attempt + 1, next };
-                vec![self.call(Query::Request { address, server: Some(server) }, now)]
+                vec![self.broadcast(Query::Request { address, server: Some(server) }, now)]
             }
             State::Confirming { attempt, .. } => {
-                let Some(address) = self.held.as_ref().map(|held| held.lease.address) else {
-                    self.select(now);
+                let Some(address) = self.active.as_ref().map(|active| active.lease.address) else {
+                    self.restart_discovery(now);
                     return self.send_due(now);
                 };
-                let next = now + self.pause(REQUEST_PAUSES, attempt);
+                let next = now + self.retransmit_delay(REQUEST_DELAYS, attempt);
                 self.state = State::Confirming { attempt: attempt + 1, next };
-                vec![self.call(Query::Request { address, server: None }, now)]
+                vec![self.broadcast(Query::Request { address, server: None }, now)]
             }
             State::Reclaiming { .. } => {
-                self.select(now);
+                self.restart_discovery(now);
                 self.send_due(now)
             }
             State::Bound { .. } => self.renew(now),
@@ -243,43 +243,43 @@ impl Client {
 
     /// Renews with the lease's server, or by broadcast after the rebinding time.
     fn renew(&mut self, now: Instant) -> Vec<Action> {
-        let Some(held) = self.held.clone() else {
-            self.select(now);
+        let Some(active) = self.active.clone() else {
+            self.restart_discovery(now);
             return self.send_due(now);
         };
-        let rebind_at = held.since + held.lease.rebind_after;
+        let rebind_at = active.since + active.lease.rebind_after;
         let is_early = now < rebind_at;
-        let stage_ends = if is_early { rebind_at } else { held.ends() };
-        let shortest = RENEW_PAUSE.min(held.lease.ends_after / 8);
-        let pause = (stage_ends.saturating_duration_since(now) / 2).max(shortest);
-        self.state = State::Bound { next: (now + pause).min(stage_ends.max(now + shortest)) };
-        let bytes = self.encode(Query::Renew { address: held.lease.address }, now);
-        vec![Action::Send { to: is_early.then_some(held.lease.server), bytes }]
+        let stage_ends = if is_early { rebind_at } else { active.expires_at() };
+        let min_delay = RENEW_PAUSE.min(active.lease.lease_time / 8);
+        let pause = (stage_ends.saturating_duration_since(now) / 2).max(min_delay);
+        self.state = State::Bound { next: (now + pause).min(stage_ends.max(now + min_delay)) };
+        let bytes = self.encode(Query::Renew { address: active.lease.address }, now);
+        vec![Action::Send { to: is_early.then_some(active.lease.server), bytes }]
     }
 
-    fn select(&mut self, next: Instant) {
-        self.begin(next);
+    fn restart_discovery(&mut self, next: Instant) {
+        self.start_transaction(next);
         self.state = State::Selecting { attempt: 0, next };
     }
 
-    fn begin(&mut self, now: Instant) {
-        self.exchange = self.random.number();
-        self.began = now;
+    fn start_transaction(&mut self, now: Instant) {
+        self.transaction_id = self.random.number();
+        self.started_at = now;
     }
 
-    fn call(&self, query: Query, now: Instant) -> Action {
+    fn broadcast(&self, query: Query, now: Instant) -> Action {
         Action::Send { to: None, bytes: self.encode(query, now) }
     }
 
     fn encode(&self, query: Query, now: Instant) -> Vec<u8> {
-        let seconds = now.saturating_duration_since(self.began).as_secs();
+        let seconds = now.saturating_duration_since(self.started_at).as_secs();
         let seconds = u16::try_from(seconds).unwrap_or(u16::MAX);
-        encode(query, self.exchange, seconds, self.hardware, &self.hostname)
+        encode(query, self.transaction_id, seconds, self.hardware, &self.hostname)
     }
 
     /// The retransmission delay, with jitter so that nodes do not send at the same time.
-    fn pause(&mut self, pauses: &[u64], attempt: usize) -> Duration {
-        let seconds = pauses[attempt.min(pauses.len() - 1)];
+    fn retransmit_delay(&mut self, delays: &[u64], attempt: usize) -> Duration {
+        let seconds = delays[attempt.min(delays.len() - 1)];
         self.random.around(Duration::from_secs(seconds))
     }
 }

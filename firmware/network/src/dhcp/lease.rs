@@ -5,9 +5,9 @@ use std::{net::Ipv4Addr, time::Duration};
 use super::message::{Reply, is_unicast_host, mask};
 
 /// Shorter leases are rejected, because they would cause constant renewals.
-const SHORTEST: Duration = Duration::from_secs(4);
+const MIN_LEASE_TIME: Duration = Duration::from_secs(4);
 /// Longer leases are capped, including `u32::MAX`, which means infinite.
-const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
+const MAX_LEASE_TIME: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 /// A leased address and its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub(crate) struct Lease {
     /// The rebinding time (T2).
     pub(crate) rebind_after: Duration,
     /// The lease time.
-    pub(crate) ends_after: Duration,
+    pub(crate) lease_time: Duration,
 }
 
 impl Lease {
@@ -42,11 +42,11 @@ impl Lease {
         if !is_unicast_host(&reply.address) || is_reserved {
             return None;
         }
-        let ends_after = Duration::from_secs(reply.lease_s?.into()).min(LONGEST);
-        if ends_after < SHORTEST {
+        let lease_time = Duration::from_secs(reply.lease_s?.into()).min(MAX_LEASE_TIME);
+        if lease_time < MIN_LEASE_TIME {
             return None;
         }
-        let (renew_after, rebind_after) = timers(reply, ends_after);
+        let (renew_after, rebind_after) = timers(reply, lease_time);
         Some(Self {
             address: reply.address,
             prefix,
@@ -57,20 +57,21 @@ impl Lease {
             time_servers: reply.time_servers.clone(),
             renew_after,
             rebind_after,
-            ends_after,
+            lease_time,
         })
     }
 }
 
 /// The server's T1 and T2 if they are consistent, otherwise the defaults of RFC 2131.
-fn timers(reply: &Reply, ends_after: Duration) -> (Duration, Duration) {
-    let said = |seconds: Option<u32>| seconds.map(|seconds| Duration::from_secs(seconds.into()));
-    let renew = said(reply.renewal_s).unwrap_or(ends_after / 2);
-    let rebind = said(reply.rebinding_s).unwrap_or(ends_after / 8 * 7);
-    if renew >= Duration::from_secs(1) && renew < rebind && rebind < ends_after {
+fn timers(reply: &Reply, lease_time: Duration) -> (Duration, Duration) {
+    let to_duration =
+        |seconds: Option<u32>| seconds.map(|seconds| Duration::from_secs(seconds.into()));
+    let renew = to_duration(reply.renewal_s).unwrap_or(lease_time / 2);
+    let rebind = to_duration(reply.rebinding_s).unwrap_or(lease_time / 8 * 7);
+    if renew >= Duration::from_secs(1) && renew < rebind && rebind < lease_time {
         (renew, rebind)
     } else {
-        (ends_after / 2, ends_after / 8 * 7)
+        (lease_time / 2, lease_time / 8 * 7)
     }
 }
 
@@ -84,14 +85,14 @@ fn routes(reply: &Reply) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
 }
 
 /// The prefix length, or `None` for an invalid mask. Defaults to the classful mask.
-fn prefix(said: Option<Ipv4Addr>, address: Ipv4Addr) -> Option<u8> {
-    let Some(said) = said else {
+fn prefix(netmask: Option<Ipv4Addr>, address: Ipv4Addr) -> Option<u8> {
+    let Some(netmask) = netmask else {
         return Some(match address.octets()[0] {
             0..=127 => 8,
             128..=191 => 16,
             _ => 24,
         });
     };
-    let prefix = u8::try_from(said.to_bits().leading_ones()).ok()?;
-    (prefix > 0 && mask(prefix) == said.to_bits()).then_some(prefix)
+    let prefix = u8::try_from(netmask.to_bits().leading_ones()).ok()?;
+    (prefix > 0 && mask(prefix) == netmask.to_bits()).then_some(prefix)
 }

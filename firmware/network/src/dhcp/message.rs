@@ -42,8 +42,8 @@ const LEASE_TIME: u8 = 51;
 const OVERLOAD: u8 = 52;
 const KIND: u8 = 53;
 const SERVER: u8 = 54;
-const WANTED: u8 = 55;
-const LARGEST: u8 = 57;
+const PARAMETER_REQUEST_LIST: u8 = 55;
+const MAX_MESSAGE_SIZE: u8 = 57;
 const RENEWAL_TIME: u8 = 58;
 const REBINDING_TIME: u8 = 59;
 const CLIENT: u8 = 61;
@@ -76,7 +76,7 @@ pub(crate) enum ReplyKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) kind: ReplyKind,
-    pub(crate) exchange: u32,
+    pub(crate) transaction_id: u32,
     pub(crate) hardware: HardwareAddress,
     pub(crate) address: Ipv4Addr,
     pub(crate) server: Option<Ipv4Addr>,
@@ -94,21 +94,21 @@ pub(crate) struct Reply {
 /// Encodes a client message.
 pub(crate) fn encode(
     query: Query,
-    exchange: u32,
+    transaction_id: u32,
     seconds: u16,
     hardware: HardwareAddress,
     hostname: &str,
 ) -> Vec<u8> {
     let mut bytes = vec![REQUEST, ETHERNET, 6, 0];
-    bytes.extend(exchange.to_be_bytes());
+    bytes.extend(transaction_id.to_be_bytes());
     bytes.extend(seconds.to_be_bytes());
     // A renewing client has an address and can receive a unicast reply.
-    let (flags, ours) = match query {
+    let (flags, client_address) = match query {
         Query::Renew { address } => (0, address),
         _ => (FLAG_BROADCAST, Ipv4Addr::UNSPECIFIED),
     };
     bytes.extend(flags.to_be_bytes());
-    bytes.extend(ours.octets());
+    bytes.extend(client_address.octets());
     bytes.resize(28, 0);
     bytes.extend(hardware);
     bytes.resize(OPTIONS_AT - COOKIE.len(), 0);
@@ -133,10 +133,10 @@ pub(crate) fn encode(
         option(SERVER, &server.octets());
     }
     if !matches!(query, Query::Decline { .. }) {
-        option(LARGEST, &SIZE_MAX.to_be_bytes());
-        let wanted =
+        option(MAX_MESSAGE_SIZE, &SIZE_MAX.to_be_bytes());
+        let requested =
             [MASK, ROUTES, ROUTER, DNS, DOMAIN, TIME_SERVERS, RENEWAL_TIME, REBINDING_TIME];
-        option(WANTED, &wanted);
+        option(PARAMETER_REQUEST_LIST, &requested);
         let name = hostname.as_bytes();
         let name = &name[..name.len().min(HOSTNAME_MAX)];
         if !name.is_empty() {
@@ -174,7 +174,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Reply> {
     };
     Some(Reply {
         kind,
-        exchange: u32::from_be_bytes(header[4..8].try_into().ok()?),
+        transaction_id: u32::from_be_bytes(header[4..8].try_into().ok()?),
         hardware: header[28..34].try_into().ok()?,
         address: address(&header[16..20])?,
         server: address(options.bytes(SERVER)),
@@ -202,8 +202,8 @@ impl Options {
                 (END, _) => return,
                 (code, [length, rest @ ..]) if rest.len() >= usize::from(*length) => {
                     let (value, rest) = rest.split_at(usize::from(*length));
-                    match self.0.iter_mut().find(|(known, _)| *known == code) {
-                        Some((_, known)) => known.extend(value),
+                    match self.0.iter_mut().find(|(existing, _)| *existing == code) {
+                        Some((_, existing)) => existing.extend(value),
                         None => self.0.push((code, value.to_vec())),
                     }
                     bytes = rest;
@@ -215,7 +215,7 @@ impl Options {
     }
 
     fn bytes(&self, code: u8) -> &[u8] {
-        self.0.iter().find(|(known, _)| *known == code).map_or(&[], |(_, value)| value)
+        self.0.iter().find(|(existing, _)| *existing == code).map_or(&[], |(_, value)| value)
     }
 
     fn seconds(&self, code: u8) -> Option<u32> {

@@ -7,8 +7,10 @@ use super::table::{Chain, Condition, Rule, Table, Tool, Verdict};
 pub(super) fn parse(program: &'static str, text: &str) -> Table {
     let mut chains = BTreeMap::<String, Chain>::new();
     for line in text.lines() {
-        let words = words(line);
-        let [command @ ("-P" | "-N" | "-A"), name, rest @ ..] = words.as_slice() else { continue };
+        let arguments = arguments(line);
+        let [command @ ("-P" | "-N" | "-A"), name, rest @ ..] = arguments.as_slice() else {
+            continue;
+        };
         let chain = chains.entry((*name).to_owned()).or_default();
         match *command {
             "-P" => (chain.hook, chain.drops_by_default) = (name.to_lowercase(), rest == ["DROP"]),
@@ -19,7 +21,7 @@ pub(super) fn parse(program: &'static str, text: &str) -> Table {
 }
 
 /// Splits at spaces outside quotes. Quotes are kept, so a comment never looks like an option.
-fn words(line: &str) -> Vec<&str> {
+fn arguments(line: &str) -> Vec<&str> {
     let (mut is_quoted, mut is_escaped) = (false, false);
     let is_separator = |letter: char| {
         is_quoted ^= letter == '"' && !is_escaped;
@@ -30,13 +32,13 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 /// `None` for a rule without a target.
-fn rule(words: &[&str]) -> Option<Rule> {
-    let mut words = words.iter().copied().peekable();
+fn rule(arguments: &[&str]) -> Option<Rule> {
+    let mut arguments = arguments.iter().copied().peekable();
     let mut conditions = Vec::new();
     let verdict = loop {
-        let is_negated = words.next_if_eq(&"!").is_some();
-        let option = words.next()?;
-        let value = words.next_if(|it| option == "--comment" || !it.starts_with(['-', '!']));
+        let is_negated = arguments.next_if_eq(&"!").is_some();
+        let option = arguments.next()?;
+        let value = arguments.next_if(|it| option == "--comment" || !it.starts_with(['-', '!']));
         match (option, value.unwrap_or_default()) {
             ("-j", "ACCEPT" | "NFQUEUE") => break Verdict::Accept,
             ("-j", "DROP" | "REJECT") => break Verdict::Drop,

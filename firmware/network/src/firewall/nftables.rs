@@ -80,8 +80,8 @@ fn verdict(statement: &Value) -> Option<Verdict> {
 }
 
 /// A comparison, and the protocol that it implies.
-fn compare(left: &Value, operator: &str, right: &Value) -> Vec<Condition> {
-    let header = text(&left["payload"]["protocol"]);
+fn compare(remaining: &Value, operator: &str, right: &Value) -> Vec<Condition> {
+    let header = text(&remaining["payload"]["protocol"]);
     let implied = match header {
         "" | "ip" | "th" | "ether" => Condition::Constant(true),
         _ => Condition::Protocol(vec![header.to_owned()]),
@@ -97,8 +97,11 @@ fn compare(left: &Value, operator: &str, right: &Value) -> Vec<Condition> {
         Some(ends) => Some(port(&ends[0])?..=port(&ends[1])?),
         None => Some(port(value)?..=port(value)?),
     };
-    let key =
-        (text(&left["meta"]["key"]), text(&left["ct"]["key"]), text(&left["payload"]["field"]));
+    let key = (
+        text(&remaining["meta"]["key"]),
+        text(&remaining["ct"]["key"]),
+        text(&remaining["payload"]["field"]),
+    );
     let condition = match key {
         ("iif" | "iifname", ..) => names().map(Condition::From),
         ("oif" | "oifname", ..) => names().map(Condition::To),

@@ -50,7 +50,7 @@ impl Traffic {
         let drops = packets.iter().filter_map(|packet| table.drops(packet));
         let dropped = drops.max_by_key(|dropped| dropped.is_certain)?;
         let Dropped { chain, is_certain, .. } = dropped;
-        let what = match self {
+        let description = match self {
             Self::Containers => "traffic from containers".to_owned(),
             Self::Published(None) => "traffic to published ports".to_owned(),
             Self::Published(Some((protocol, port))) => {
@@ -61,10 +61,12 @@ impl Traffic {
         };
         let text = match is_certain {
             true => format!(
-                "the host firewall drops {what}; allow with `{}`",
+                "the host firewall drops {description}; allow with `{}`",
                 self.commands(table, dropped)
             ),
-            false => format!("the host firewall may drop some {what}: see its chain {chain}"),
+            false => {
+                format!("the host firewall may drop some {description}: see its chain {chain}")
+            }
         };
         Some(Block { traffic: self, is_certain, text })
     }

@@ -23,13 +23,13 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(150);
 const FOREIGN_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The address is free after this long without a reply, which means two lost probes.
 const FREE_AFTER: Duration = Duration::from_millis(350);
-/// Extra delay per preceding node, for at most `TURNS` nodes.
-const TURN: Duration = Duration::from_millis(50);
-const TURNS: u32 = 6;
+/// Extra delay per preceding node, for at most `MAX_STAGGER_STEPS` nodes.
+const STAGGER: Duration = Duration::from_millis(50);
+const MAX_STAGGER_STEPS: u32 = 6;
 /// The holder's announcement interval.
-const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 /// The announcement interval during a conflict.
-const DEFEND_EVERY: Duration = Duration::from_millis(50);
+const DEFEND_INTERVAL: Duration = Duration::from_millis(50);
 /// A holder that neither yields nor answers for a node's address within this time is foreign.
 const FOREIGN_AFTER: Duration = Duration::from_secs(1);
 
@@ -37,7 +37,7 @@ const FOREIGN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Candidates {
     /// How many of them precede this node.
-    pub(super) before: u32,
+    pub(super) preceding: u32,
     /// Their own addresses on the segment.
     pub(super) addresses: Vec<Ipv4Addr>,
 }
@@ -47,7 +47,7 @@ pub(super) struct Candidates {
 pub(super) struct Claim {
     address: Ipv4Addr,
     hardware: HardwareAddress,
-    company: Candidates,
+    candidates: Candidates,
     state: State,
 }
 
@@ -57,36 +57,36 @@ pub(super) enum Action {
     /// Send a packet to one device, or broadcast it.
     Send { to: Option<HardwareAddress>, arp: Arp },
     /// Assign the address.
-    Take,
+    Assign,
     /// Remove the address.
-    GiveUp,
+    Release,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum State {
-    Watching { next: Instant, unanswered: Option<Instant>, holder: Option<Other> },
-    Holding { announced: Option<Instant>, rival: Option<Other> },
+    Watching { next: Instant, unanswered: Option<Instant>, holder: Option<Holder> },
+    Holding { announced: Option<Instant>, rival: Option<Holder> },
 }
 
 /// Another device that has the address.
 #[derive(Debug, Clone, Copy)]
-struct Other {
+struct Holder {
     hardware: HardwareAddress,
     since: Instant,
-    heard: Instant,
-    kind: Kind,
+    last_seen: Instant,
+    kind: HolderKind,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum HolderKind {
     Unknown,
     Node,
-    Stranger,
+    Foreign,
 }
 
-impl Other {
+impl Holder {
     fn new(hardware: HardwareAddress, now: Instant) -> Self {
-        Self { hardware, since: now, heard: now, kind: Kind::Unknown }
+        Self { hardware, since: now, last_seen: now, kind: HolderKind::Unknown }
     }
 }
 
@@ -103,18 +103,18 @@ impl Claim {
             true => State::Holding { announced: None, rival: None },
             false => State::Watching { next: now, unanswered: None, holder: None },
         };
-        Self { address, hardware, company: Candidates::default(), state }
+        Self { address, hardware, candidates: Candidates::default(), state }
     }
 
     /// Sets the other candidates.
-    pub(super) fn set_candidates(&mut self, company: Candidates) {
-        self.company = company;
+    pub(super) fn set_candidates(&mut self, candidates: Candidates) {
+        self.candidates = candidates;
     }
 
     /// The MAC address of a foreign device that has the address.
-    pub(super) fn stranger(&self) -> Option<HardwareAddress> {
+    pub(super) fn foreign_holder(&self) -> Option<HardwareAddress> {
         match self.state {
-            State::Watching { holder: Some(holder), .. } if holder.kind == Kind::Stranger => {
+            State::Watching { holder: Some(holder), .. } if holder.kind == HolderKind::Foreign => {
                 Some(holder.hardware)
             }
             _ => None,
@@ -125,7 +125,7 @@ impl Claim {
     pub(super) fn wake_at(&self) -> Option<Instant> {
         match self.state {
             State::Watching { next, .. } => Some(next),
-            State::Holding { announced, .. } => announced.map(|at| at + ANNOUNCE_EVERY),
+            State::Holding { announced, .. } => announced.map(|at| at + ANNOUNCE_INTERVAL),
         }
     }
 
@@ -136,72 +136,72 @@ impl Claim {
         }
         match self.state {
             State::Holding { .. } => vec![self.announce(now)],
-            State::Watching { unanswered, holder, .. } => self.ask(unanswered, holder, now),
+            State::Watching { unanswered, holder, .. } => self.send_probes(unanswered, holder, now),
         }
     }
 
-    fn ask(
+    fn send_probes(
         &mut self,
         unanswered: Option<Instant>,
-        mut holder: Option<Other>,
+        mut holder: Option<Holder>,
         now: Instant,
     ) -> Vec<Action> {
-        let timeout = FREE_AFTER + TURN * self.company.before.min(TURNS);
+        let timeout = FREE_AFTER + STAGGER * self.candidates.preceding.min(MAX_STAGGER_STEPS);
         if unanswered.is_some_and(|since| now >= since + timeout) {
             self.state = State::Holding { announced: None, rival: None };
-            return vec![Action::Take, self.announce(now)];
+            return vec![Action::Assign, self.announce(now)];
         }
         // Probe the last holder by unicast, and broadcast if it does not reply.
         let known = holder.filter(|_| unanswered.is_none()).map(|holder| holder.hardware);
-        let question = |to, address| Action::Send { to, arp: Arp::probe(self.hardware, address) };
-        let mut orders = vec![question(known, self.address)];
-        if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != Kind::Node) {
+        let probe = |to, address| Action::Send { to, arp: Arp::probe(self.hardware, address) };
+        let mut actions = vec![probe(known, self.address)];
+        if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != HolderKind::Node) {
             // A node answers for its own address as well.
-            let addresses = self.company.addresses.iter();
-            orders.extend(addresses.map(|address| question(Some(holder.hardware), *address)));
+            let addresses = self.candidates.addresses.iter();
+            actions.extend(addresses.map(|address| probe(Some(holder.hardware), *address)));
             if now >= holder.since + FOREIGN_AFTER {
-                holder.kind = Kind::Stranger;
+                holder.kind = HolderKind::Foreign;
             }
         }
         let since = unanswered.unwrap_or(now);
         let next = (now + PROBE_INTERVAL).min(since + timeout);
         self.state = State::Watching { next, unanswered: Some(since), holder };
-        orders
+        actions
     }
 
     /// Handles an ARP packet from another device.
     pub(super) fn handle_packet(&mut self, arp: &Arp, now: Instant) -> Vec<Action> {
-        let is_it = arp.sender_address == self.address;
+        let has_address = arp.sender_address == self.address;
         match &mut self.state {
             State::Watching { next, unanswered, holder } => {
-                if is_it {
+                if has_address {
                     let same = holder.filter(|holder| holder.hardware == arp.sender);
-                    let known = same.unwrap_or_else(|| Other::new(arp.sender, now));
-                    if known.kind == Kind::Stranger && unanswered.is_some() {
+                    let known = same.unwrap_or_else(|| Holder::new(arp.sender, now));
+                    if known.kind == HolderKind::Foreign && unanswered.is_some() {
                         *next = now + FOREIGN_PROBE_INTERVAL;
                     }
-                    *holder = Some(Other { heard: now, ..known });
+                    *holder = Some(Holder { last_seen: now, ..known });
                     *unanswered = None;
                 } else if let Some(holder) = holder
                     && holder.hardware == arp.sender
-                    && self.company.addresses.contains(&arp.sender_address)
+                    && self.candidates.addresses.contains(&arp.sender_address)
                 {
-                    holder.kind = Kind::Node;
+                    holder.kind = HolderKind::Node;
                 }
                 Vec::new()
             }
-            State::Holding { announced, rival } if is_it => {
-                let recent = rival.filter(|rival| now < rival.heard + FOREIGN_AFTER);
-                let other = recent.unwrap_or_else(|| Other::new(arp.sender, now));
-                *rival = Some(Other { heard: now, ..other });
+            State::Holding { announced, rival } if has_address => {
+                let recent = rival.filter(|rival| now < rival.last_seen + FOREIGN_AFTER);
+                let other = recent.unwrap_or_else(|| Holder::new(arp.sender, now));
+                *rival = Some(Holder { last_seen: now, ..other });
                 let is_announced = arp.target_address == self.address;
-                let is_stubborn = now >= other.since + FOREIGN_AFTER;
-                if is_stubborn || (is_announced && arp.sender < self.hardware) {
-                    let holder = Some(Other::new(arp.sender, now));
+                let is_persistent = now >= other.since + FOREIGN_AFTER;
+                if is_persistent || (is_announced && arp.sender < self.hardware) {
+                    let holder = Some(Holder::new(arp.sender, now));
                     self.state = State::Watching { next: now, unanswered: None, holder };
-                    return vec![Action::GiveUp];
+                    return vec![Action::Release];
                 }
-                if announced.is_some_and(|at| now < at + DEFEND_EVERY) {
+                if announced.is_some_and(|at| now < at + DEFEND_INTERVAL) {
                     return Vec::new();
                 }
                 vec![self.announce(now)]

@@ -13,12 +13,12 @@ pub(super) fn slot_count(targets: usize) -> usize {
 }
 
 /// Divides the slots evenly among the backends, give or take one, and moves as few as possible.
-/// Beyond [`MAX_SLOTS`] backends, `turn` selects which ones are used.
-pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
+/// Beyond [`MAX_SLOTS`] backends, `offset` selects which ones are used.
+pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], offset: usize) -> Vec<T> {
     if targets.is_empty() {
         return Vec::new();
     }
-    let (chosen, total) = (choose(targets, turn), slot_count(targets.len()));
+    let (chosen, total) = (choose(targets, offset), slot_count(targets.len()));
     // The kernel scales a client's hash to the slot count, so clients keep their relative position.
     let before: Vec<T> =
         (0..total).filter_map(|slot| before.get(slot * before.len() / total).copied()).collect();
@@ -27,43 +27,44 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
     // The remainder goes to the backends that already have the most slots.
     let mut quotas: Vec<(T, usize)> = chosen.iter().map(|target| (*target, held(target))).collect();
     quotas.sort_by_key(|(target, held)| (std::cmp::Reverse(*held), *target));
-    let (each, more) = (total / chosen.len(), total % chosen.len());
-    let mut open = BTreeMap::new();
+    let (base, remainder) = (total / chosen.len(), total % chosen.len());
+    let mut unfilled = BTreeMap::new();
     for (index, (target, _)) in quotas.iter().enumerate() {
-        *open.entry(*target).or_insert(0_usize) += each + usize::from(index < more);
+        *unfilled.entry(*target).or_insert(0_usize) += base + usize::from(index < remainder);
     }
     let mut slots: Vec<Option<T>> = vec![None; total];
     for (slot, target) in slots.iter_mut().zip(&before) {
-        if let Some(quota) = open.get_mut(target).filter(|quota| **quota > 0) {
+        if let Some(quota) = unfilled.get_mut(target).filter(|quota| **quota > 0) {
             *quota -= 1;
             *slot = Some(*target);
         }
     }
     for (target, quota) in &mut quotas {
-        *quota = open.remove(&*target).unwrap_or(0);
+        *quota = unfilled.remove(&*target).unwrap_or(0);
     }
     let round = |round| quotas.iter().filter(move |(_, count)| *count > round);
-    let mut left = (0..total).flat_map(round).map(|(target, _)| *target);
-    slots.into_iter().filter_map(|slot| slot.or_else(|| left.next())).collect()
+    let mut unassigned = (0..total).flat_map(round).map(|(target, _)| *target);
+    slots.into_iter().filter_map(|slot| slot.or_else(|| unassigned.next())).collect()
 }
 
 /// Like [`share`], but restores round-robin order when a backend is added. A replacement gets
 /// exactly its predecessor's slots.
-pub(super) fn round_robin<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
-    let mut free = choose(targets, turn);
+pub(super) fn round_robin<T: Copy + Ord>(before: &[T], targets: &[T], offset: usize) -> Vec<T> {
+    let mut free = choose(targets, offset);
     let (held, total) = (counts(before), slot_count(targets.len()));
     if before.len() == total && free.iter().all(|target| held.contains_key(target)) {
-        return share(before, targets, turn);
+        return share(before, targets, offset);
     }
     let count = free.len();
-    let keeps = |place: usize| {
-        let holder = before.get(place)?;
-        let has_all = before[place..].iter().step_by(count).all(|other| other == holder);
+    let retain = |position: usize| {
+        let holder = before.get(position)?;
+        let has_all = before[position..].iter().step_by(count).all(|other| other == holder);
         let index = free.iter().position(|target| has_all && target == holder)?;
         Some(free.remove(index))
     };
-    let kept: Vec<Option<T>> = (0..count).map(keeps).collect();
-    let round: Vec<T> = kept.into_iter().filter_map(|kept| kept.or_else(|| free.pop())).collect();
+    let retained: Vec<Option<T>> = (0..count).map(retain).collect();
+    let round: Vec<T> =
+        retained.into_iter().filter_map(|retained| retained.or_else(|| free.pop())).collect();
     round.into_iter().cycle().take(total).collect()
 }
 
@@ -75,8 +76,10 @@ fn counts<T: Copy + Ord>(slots: &[T]) -> BTreeMap<T, usize> {
     counts
 }
 
-fn choose<T: Copy>(targets: &[T], turn: usize) -> Vec<T> {
-    (0..targets.len().min(MAX_SLOTS)).map(|index| targets[(turn + index) % targets.len()]).collect()
+fn choose<T: Copy>(targets: &[T], offset: usize) -> Vec<T> {
+    (0..targets.len().min(MAX_SLOTS))
+        .map(|index| targets[(offset + index) % targets.len()])
+        .collect()
 }
 
 #[cfg(test)]
@@ -101,8 +104,8 @@ mod tests {
             let counts = counts(&new);
             prop_assert_eq!(counts.len(), after.len());
             prop_assert!(counts.keys().all(|target| after.contains(target)));
-            let (least, most) = (counts.values().min(), counts.values().max());
-            prop_assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1));
+            let (min, max) = (counts.values().min(), counts.values().max());
+            prop_assert!(max.zip(min).is_some_and(|(max, min)| max - min <= 1));
             prop_assert_eq!(share(&new, &after, 3), new);
         }
     }
@@ -113,8 +116,8 @@ mod tests {
         assert!(five.windows(5).all(|round| counts(round).len() == 5), "{five:?}");
         let four = round_robin(&five, &[1, 2, 4, 5], 0);
         assert!(five.iter().zip(&four).all(|(old, new)| old == new || *old == 3));
-        let succeeded: Vec<u8> = five.iter().map(|it| if *it == 3 { 6 } else { *it }).collect();
-        assert_eq!(round_robin(&four, &[1, 2, 4, 5, 6], 0), succeeded);
+        let expected: Vec<u8> = five.iter().map(|it| if *it == 3 { 6 } else { *it }).collect();
+        assert_eq!(round_robin(&four, &[1, 2, 4, 5, 6], 0), expected);
     }
 
     #[test]

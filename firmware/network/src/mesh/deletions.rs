@@ -12,15 +12,15 @@ use nlink::{
     },
 };
 
-use super::{KernelError, explain, routes::ROUTE_PROTOCOL};
+use super::{KernelError, failed_to, routes::ROUTE_PROTOCOL};
 
 pub(super) struct Deletions(OwnedEventStream<Route>);
 
 impl Deletions {
     pub(super) async fn listen() -> Result<Self, KernelError> {
-        let connection = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
+        let connection = Connection::<Route>::new().map_err(failed_to("open a netlink socket"))?;
         let groups = [Ipv4Rule, Ipv6Rule, Ipv4Route, Ipv6Route];
-        connection.subscribe(&groups).map_err(explain("watch the routes"))?;
+        connection.subscribe(&groups).map_err(failed_to("watch the routes"))?;
         Ok(Self(connection.into_events().await))
     }
 
@@ -41,7 +41,7 @@ impl Deletions {
                 }
                 Ok(_) => false,
                 Err(error) if error.is_no_buffer_space() => true,
-                Err(error) => return Err(explain("watch the routes")(error)),
+                Err(error) => return Err(failed_to("watch the routes")(error)),
             };
             if is_missing {
                 return Ok(());

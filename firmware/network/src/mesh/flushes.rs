@@ -10,7 +10,7 @@ use nlink::netlink::{
 };
 
 use super::{
-    KernelError, explain,
+    KernelError, failed_to,
     rules::{STATIC_CHAIN, TABLE},
 };
 
@@ -19,8 +19,9 @@ pub(super) struct Flushes(OwnedEventStream<Nftables>);
 
 impl Flushes {
     pub(super) async fn listen() -> Result<Self, KernelError> {
-        let connection = Connection::<Nftables>::new().map_err(explain("open a netlink socket"))?;
-        connection.subscribe_all().map_err(explain("watch the firewall's rules"))?;
+        let connection =
+            Connection::<Nftables>::new().map_err(failed_to("open a netlink socket"))?;
+        connection.subscribe_all().map_err(failed_to("watch the firewall's rules"))?;
         Ok(Self(connection.into_events().await))
     }
 
@@ -30,7 +31,7 @@ impl Flushes {
             match poll_fn(|context| Pin::new(&mut self.0).poll_next(context)).await {
                 Some(Ok(event)) if !is_flush(&event) => {}
                 Some(Err(error)) if !error.is_no_buffer_space() => {
-                    return Err(explain("watch the firewall's rules")(error));
+                    return Err(failed_to("watch the firewall's rules")(error));
                 }
                 // Either a flush, or an overflow that may have hidden one.
                 Some(_) => return Ok(()),

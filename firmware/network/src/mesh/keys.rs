@@ -13,14 +13,14 @@ use nlink::{
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::{KernelError, explain};
+use super::{KernelError, failed_to};
 
 /// A temporary interface on which the kernel derives a public key.
 const KEYGEN_INTERFACE: &str = "bramble-key";
 /// How long a key is used.
 const KEY_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// The active key and the one being distributed.
-const KEPT: usize = 2;
+const MAX_KEYS: usize = 2;
 
 /// The keys, newest first. Clones share them.
 #[derive(Clone, Default)]
@@ -41,7 +41,7 @@ impl TunnelKeys {
     /// Generates and rotates keys.
     pub async fn renew(&self) -> Infallible {
         loop {
-            match draw().await {
+            match generate().await {
                 Ok(pair) => self.add(pair),
                 Err(error) => {
                     let error = chain(&error);
@@ -75,41 +75,42 @@ impl TunnelKeys {
         self.0.send_modify(|pairs| {
             let pairs = pairs.get_or_insert_default();
             pairs.insert(0, pair);
-            pairs.truncate(KEPT);
+            pairs.truncate(MAX_KEYS);
         });
     }
 }
 
-async fn draw() -> Result<KeyPair, KernelError> {
+async fn generate() -> Result<KeyPair, KernelError> {
     let mut private = [0; 32];
     getrandom::fill(&mut private).map_err(|error| {
-        explain("generate a key")(std::io::Error::other(error.to_string()).into())
+        failed_to("generate a key")(std::io::Error::other(error.to_string()).into())
     })?;
-    let kernel = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
+    let kernel = Connection::<Route>::new().map_err(failed_to("open a netlink socket"))?;
     remove(&kernel).await?;
     kernel
         .add_link(WireguardLink::new(KEYGEN_INTERFACE))
         .await
-        .map_err(explain("use WireGuard"))?;
-    let public = public_of(private).await;
+        .map_err(failed_to("use WireGuard"))?;
+    let public = derive_public_key(private).await;
     remove(&kernel).await?;
     Ok(KeyPair { public: public?, private })
 }
 
-async fn public_of(private: [u8; 32]) -> Result<TunnelKey, KernelError> {
+async fn derive_public_key(private: [u8; 32]) -> Result<TunnelKey, KernelError> {
     let action = "generate a key for encrypted networks";
-    let wireguard = Connection::<Wireguard>::new_async().await.map_err(explain(action))?;
+    let wireguard = Connection::<Wireguard>::new_async().await.map_err(failed_to(action))?;
     let set =
         wireguard.set_device_by_name(KEYGEN_INTERFACE, |device| device.private_key(private)).await;
-    set.map_err(explain(action))?;
-    let device = wireguard.get_device_by_name(KEYGEN_INTERFACE).await.map_err(explain(action))?;
-    let nothing = || explain(action)(std::io::Error::from(std::io::ErrorKind::InvalidData).into());
-    device.public_key.ok_or_else(nothing)
+    set.map_err(failed_to(action))?;
+    let device = wireguard.get_device_by_name(KEYGEN_INTERFACE).await.map_err(failed_to(action))?;
+    let missing_key =
+        || failed_to(action)(std::io::Error::from(std::io::ErrorKind::InvalidData).into());
+    device.public_key.ok_or_else(missing_key)
 }
 
 async fn remove(kernel: &Connection<Route>) -> Result<(), KernelError> {
     let removed = kernel.del_link_if_exists(KEYGEN_INTERFACE).await;
-    removed.map(drop).map_err(explain("remove the temporary WireGuard interface"))
+    removed.map(drop).map_err(failed_to("remove the temporary WireGuard interface"))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The LISTEN state in `/proc/net/tcp`.
-const LISTENS: &str = "0A";
+const LISTEN_STATE: &str = "0A";
 
 /// The TCP ports among `ports` on which another process listens.
 pub(super) fn among(ports: &BTreeSet<u16>) -> BTreeSet<u16> {
@@ -37,15 +37,15 @@ pub(super) async fn changed(ports: &BTreeSet<u16>, known: &BTreeSet<u16>) {
 pub fn is_own_listener(port: u16) -> bool {
     let files = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
     let own: BTreeSet<PathBuf> = files.filter_map(|file| fs::read_link(file.path()).ok()).collect();
-    let ending = format!(":{port:04X}");
+    let suffix = format!(":{port:04X}");
     let mut sockets = Vec::new();
     for name in ["tcp", "tcp6"] {
         let table = fs::read_to_string(format!("/proc/self/net/{name}")).unwrap_or_default();
         for line in table.lines().skip(1) {
             let fields: Vec<&str> = line.split_whitespace().collect();
             if let [_, local, _, state, _, _, _, _, _, inode, ..] = fields.as_slice()
-                && local.ends_with(&ending)
-                && *state == LISTENS
+                && local.ends_with(&suffix)
+                && *state == LISTEN_STATE
             {
                 sockets.push(PathBuf::from(format!("socket:[{inode}]")));
             }

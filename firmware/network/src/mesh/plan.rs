@@ -46,7 +46,7 @@ pub(super) struct Plan {
     /// The subnets of encrypted networks.
     pub(super) encrypted: BTreeSet<Subnet>,
     /// The encrypted tunnel, if a container of this node is on a network that needs it.
-    pub(super) secure: Option<Secure>,
+    pub(super) secure: Option<SecureConfig>,
     /// The subnets of node-local networks.
     pub(super) own_subnets: BTreeSet<Subnet>,
     /// The node's addresses on those networks.
@@ -59,7 +59,7 @@ pub(super) struct Plan {
 
 /// The configuration of the encrypted tunnel.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Secure {
+pub(super) struct SecureConfig {
     /// This node's public key in the map.
     pub(super) key: Option<TunnelKey>,
     /// The nodes that have tasks on the same networks.
@@ -105,14 +105,14 @@ pub(super) struct Slots {
     /// The number of slots that the rule chooses from.
     pub(super) count: usize,
     /// The backend of each slot.
-    pub(super) targets: Vec<Target>,
+    pub(super) targets: Vec<Backend>,
     /// Whether to hash the client's address instead of using round-robin.
     pub(super) has_affinity: bool,
 }
 
 /// A load balancer backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Target {
+pub(super) struct Backend {
     pub(super) ip: IpAddr,
     /// 0 keeps the original destination port.
     pub(super) port: u16,
@@ -120,7 +120,7 @@ pub(super) struct Target {
 
 impl MeshNode {
     /// A node without a mesh number. Its containers still have local and outbound connectivity.
-    const ALONE: Self =
+    const STANDALONE: Self =
         Self { number: 0, ip: RESOLVER.0, underlay: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
 
     /// The node's end of the tunnel for IPv6.
@@ -152,11 +152,11 @@ impl Plan {
         map: &NetworkMap,
         me: NodeId,
         containers: &LinkMap,
-        silent: &BTreeSet<NodeId>,
+        unreachable: &BTreeSet<NodeId>,
         before: &Self,
     ) -> Self {
         let own = map.nodes.get(&me).and_then(mesh_node);
-        let own = own.or_else(|| (!containers.is_empty()).then_some(MeshNode::ALONE));
+        let own = own.or_else(|| (!containers.is_empty()).then_some(MeshNode::STANDALONE));
         let Some(own) = own else { return Self::default() };
         let numbers: BTreeMap<NodeId, u16> = map
             .nodes
@@ -164,11 +164,11 @@ impl Plan {
             .filter(|(id, _)| **id != me)
             .filter_map(|(id, it)| Some((*id, mesh_node(it)?.number)))
             .collect();
-        let ips = |are_kept_in: bool| {
-            let is_kept_in = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_egress);
+        let ips = |only_isolated: bool| {
+            let is_isolated = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_egress);
             let containers = containers.values();
-            let containers = containers.filter(|it| !are_kept_in || is_kept_in(it));
-            containers.flat_map(|it| &it.places).map(|place| place.ip).collect()
+            let containers = containers.filter(|it| !only_isolated || is_isolated(it));
+            containers.flat_map(|it| &it.places).map(|attachment| attachment.ip).collect()
         };
         let own_subnets = own_subnets(containers);
         let encrypted = map.networks.values().filter(|network| network.is_encrypted);
@@ -193,7 +193,7 @@ impl Plan {
                 .copied()
                 .collect(),
             subnets: all_subnets(map, me, &own_subnets),
-            frontends: frontends(map, me, silent, usize::from(own.number), before),
+            frontends: frontends(map, me, unreachable, usize::from(own.number), before),
             primaries: primaries(containers),
             gated: gated(containers),
             proxy_backends: ingress::backends(map, me),
@@ -285,16 +285,17 @@ fn primaries(containers: &LinkMap) -> BTreeMap<IpAddr, IpAddr> {
 
 fn gated(containers: &LinkMap) -> BTreeSet<IpAddr> {
     let gated = containers.values().filter(|container| container.gate.is_some());
-    gated.flat_map(|container| &container.places).map(|place| place.ip).collect()
+    gated.flat_map(|container| &container.places).map(|attachment| attachment.ip).collect()
 }
 
 /// The subnets of node-local networks that have a container.
 fn own_subnets(containers: &LinkMap) -> BTreeSet<Subnet> {
-    let places = containers.values().flat_map(|container| {
-        let is_own = |place: &&Attachment| container.own_networks.contains_key(&place.network);
-        container.places.iter().filter(is_own)
+    let attachments = containers.values().flat_map(|container| {
+        let is_local =
+            |attachment: &&Attachment| container.own_networks.contains_key(&attachment.network);
+        container.places.iter().filter(is_local)
     });
-    places.map(|place| place.subnet).collect()
+    attachments.map(|attachment| attachment.subnet).collect()
 }
 
 fn all_subnets(map: &NetworkMap, me: NodeId, own_subnets: &BTreeSet<Subnet>) -> BTreeSet<Subnet> {
@@ -329,9 +330,9 @@ fn is_encrypted(map: &NetworkMap, id: NetworkId) -> bool {
 }
 
 /// The WireGuard configuration for the encrypted networks of this node's containers.
-fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> {
-    let places = containers.values().flat_map(|container| &container.places);
-    let ids = places.map(|place| place.network).filter(|id| is_encrypted(map, *id));
+fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<SecureConfig> {
+    let attachments = containers.values().flat_map(|container| &container.places);
+    let ids = attachments.map(|attachment| attachment.network).filter(|id| is_encrypted(map, *id));
     let networks: BTreeSet<NetworkId> = ids.collect();
     if networks.is_empty() {
         return None;
@@ -339,16 +340,16 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
     let mut peers: BTreeMap<TunnelKey, Peer> = BTreeMap::new();
     let others = map.container_addresses().filter(|(node, _)| *node != me);
     for (node, address) in others.filter(|(_, address)| networks.contains(&address.network)) {
-        let reached = map.nodes.get(&node).and_then(|node| {
+        let key_and_endpoint = map.nodes.get(&node).and_then(|node| {
             Some((node.tunnel_key?, SocketAddr::new(node.addresses.first()?.ip(), SECURE_PORT)))
         });
-        if let Some((key, endpoint)) = reached {
+        if let Some((key, endpoint)) = key_and_endpoint {
             let peer = peers.entry(key).or_insert(Peer { endpoint, ips: BTreeSet::new() });
             peer.ips.insert(address.ip);
         }
     }
     let subnets = networks.iter().filter_map(|id| map.networks.get(id));
-    Some(Secure {
+    Some(SecureConfig {
         key: map.nodes.get(&me)?.tunnel_key,
         peers,
         subnets: subnets.flat_map(|network| network.subnets.iter().copied()).collect(),
@@ -358,8 +359,8 @@ fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> 
 fn frontends(
     map: &NetworkMap,
     me: NodeId,
-    silent: &BTreeSet<NodeId>,
-    turn: usize,
+    unreachable: &BTreeSet<NodeId>,
+    offset: usize,
     before: &Plan,
 ) -> BTreeMap<Frontend, Slots> {
     let mut tasks: BTreeMap<ServiceId, Vec<&MappedTask>> = BTreeMap::new();
@@ -373,20 +374,21 @@ fn frontends(
         let endpoint = map.endpoints.get(service).unwrap_or(&no_endpoint);
         let tasks = tasks.get(service).map(Vec::as_slice).unwrap_or_default();
         // Local tasks always stay: this node may be healthy even if others cannot reach it.
-        let is_reachable = |task: &&&MappedTask| task.node == me || !silent.contains(&task.node);
-        let mut heard: Vec<&MappedTask> = tasks.iter().filter(is_reachable).copied().collect();
-        if heard.is_empty() {
+        let is_reachable =
+            |task: &&&MappedTask| task.node == me || !unreachable.contains(&task.node);
+        let mut reachable: Vec<&MappedTask> = tasks.iter().filter(is_reachable).copied().collect();
+        if reachable.is_empty() {
             // Trying unreachable backends is better than refusing the connection.
-            tasks.clone_into(&mut heard);
+            tasks.clone_into(&mut reachable);
         }
-        let mut all = of_service(map, me, endpoint, &heard);
-        all.extend(proxy.and_then(|proxy| ingress::upstream(map, proxy, *service, &heard)));
-        all.extend(ingress::fallbacks(map, me, *service, &heard));
+        let mut all = service_frontends(map, me, endpoint, &reachable);
+        all.extend(proxy.and_then(|proxy| ingress::upstream(map, proxy, *service, &reachable)));
+        all.extend(ingress::fallbacks(map, me, *service, &reachable));
         for (frontend, mut targets) in all {
             targets.sort_unstable();
             let old = before.frontends.get(&frontend).map(|slots| slots.targets.as_slice());
             let spread = if endpoint.has_affinity { share } else { round_robin };
-            let targets = spread(old.unwrap_or_default(), &targets, turn);
+            let targets = spread(old.unwrap_or_default(), &targets, offset);
             let (count, has_affinity) = (slot_count(targets.len()), endpoint.has_affinity);
             frontends.insert(frontend, Slots { count, targets, has_affinity });
         }
@@ -395,12 +397,12 @@ fn frontends(
 }
 
 /// A service's frontends, each with all its backends.
-fn of_service(
+fn service_frontends(
     map: &NetworkMap,
     me: NodeId,
     endpoint: &MappedEndpoint,
     tasks: &[&MappedTask],
-) -> Vec<(Frontend, Vec<Target>)> {
+) -> Vec<(Frontend, Vec<Backend>)> {
     let is_ingress = |address: &&Address| {
         map.networks.get(&address.network).is_some_and(|network| network.is_ingress)
     };
@@ -408,32 +410,33 @@ fn of_service(
     let is_open = |address: &&Address| address.ip.is_ipv6() && !is_encrypted(map, address.network);
     let published = endpoint.ports.iter().filter(|port| port.published != 0);
     let ports = published.flat_map(|port| {
-        let is_own = port.mode == PublishMode::Host;
-        let behind = || tasks.iter().filter(|task| !is_own || task.node == me);
-        let target = |address: &Address| Target { ip: address.ip, port: port.target };
-        let ipv4 = behind().filter_map(|task| task.addresses.iter().find(is_ingress).map(target));
-        let ipv6 = behind().filter_map(|task| task.addresses.iter().find(is_open).map(target));
-        let (ipv4, ipv6): (Vec<Target>, Vec<Target>) = (ipv4.collect(), ipv6.collect());
-        of_port(port).into_iter().filter_map(move |frontend| {
+        let is_local = port.mode == PublishMode::Host;
+        let backends = || tasks.iter().filter(|task| !is_local || task.node == me);
+        let target = |address: &Address| Backend { ip: address.ip, port: port.target };
+        let ipv4 = backends().filter_map(|task| task.addresses.iter().find(is_ingress).map(target));
+        let ipv6 = backends().filter_map(|task| task.addresses.iter().find(is_open).map(target));
+        let (ipv4, ipv6): (Vec<Backend>, Vec<Backend>) = (ipv4.collect(), ipv6.collect());
+        port_frontends(port).into_iter().filter_map(move |frontend| {
             let targets = if frontend.is_ipv4() { &ipv4 } else { &ipv6 };
             // A host-mode port is free on nodes without a task.
-            let is_served = !targets.is_empty() || (frontend.is_ipv4() && !is_own);
+            let is_served = !targets.is_empty() || (frontend.is_ipv4() && !is_local);
             is_served.then(|| (frontend, targets.clone()))
         })
     });
-    let virtual_ones = endpoint.addresses.iter().filter_map(|address| {
+    let virtual_ips = endpoint.addresses.iter().filter_map(|address| {
         let network = map.networks.get(&address.network)?;
         let subnet = network.subnets.iter().find(|subnet| subnet.contains(address.ip))?;
-        let there = tasks.iter().flat_map(|task| &task.addresses);
-        let its = there.filter(|it| it.network == address.network && subnet.contains(it.ip));
-        let targets = its.map(|it| Target { ip: it.ip, port: 0 }).collect();
+        let addresses = tasks.iter().flat_map(|task| &task.addresses);
+        let in_subnet =
+            addresses.filter(|it| it.network == address.network && subnet.contains(it.ip));
+        let targets = in_subnet.map(|it| Backend { ip: it.ip, port: 0 }).collect();
         Some((Frontend::Virtual(address.ip, *subnet), targets))
     });
-    ports.chain(virtual_ones).collect()
+    ports.chain(virtual_ips).collect()
 }
 
 /// The frontends of a published port. An unspecified host address means all of its family.
-fn of_port(port: &PortConfig) -> Vec<Frontend> {
+fn port_frontends(port: &PortConfig) -> Vec<Frontend> {
     let (protocol, number) = (port.protocol, port.published);
     if port.host_ips.is_empty() {
         return vec![Frontend::Port(protocol, number), Frontend::Port6(protocol, number)];

@@ -24,7 +24,7 @@ const SUSPENSION: Duration = MappedIngress::IDLE_TIMEOUT.saturating_add(Duration
 pub(super) struct Pools {
     directory: Option<PathBuf>,
     deadlines: BTreeMap<PathBuf, Instant>,
-    silent: BTreeSet<NodeId>,
+    unreachable: BTreeSet<NodeId>,
 }
 
 impl Pools {
@@ -37,16 +37,16 @@ impl Pools {
             })
             .map(|marker| (marker.path(), Instant::now() + SUSPENSION))
             .collect();
-        Self { directory, deadlines, silent: BTreeSet::new() }
+        Self { directory, deadlines, unreachable: BTreeSet::new() }
     }
 
     /// Marks the upstreams whose open connections may not match `plan`.
-    pub(super) fn suspend(&mut self, plan: &Plan, before: &Plan, silent: BTreeSet<NodeId>) {
+    pub(super) fn suspend(&mut self, plan: &Plan, before: &Plan, unreachable: BTreeSet<NodeId>) {
         let Some(directory) = &self.directory else { return };
         // A new daemon does not know the former backends, and a service's only backend stays in the
         // plan while it is unreachable.
-        let affects_all = before.own != plan.own || !silent.is_subset(&self.silent);
-        self.silent = silent;
+        let affects_all = before.own != plan.own || !unreachable.is_subset(&self.unreachable);
+        self.unreachable = unreachable;
         let former = before.upstreams();
         for (ip, (_, backends)) in plan.upstreams() {
             if affects_all

@@ -43,7 +43,7 @@ macro_rules! route {
 
 impl MeshRoute {
     /// An unreachable route, which keeps traffic from leaking to the LAN router.
-    pub(super) const fn nowhere(to: Subnet) -> Self {
+    pub(super) const fn unreachable(to: Subnet) -> Self {
         Self { to, device: None, gateway: None, table: MAIN }
     }
 

@@ -27,8 +27,8 @@ use nlink::netlink::{
 };
 
 use super::{
-    KernelError, PORT, TUNNEL, explain,
-    plan::{Frontend, MeshNode, Plan, Slots, Target},
+    KernelError, PORT, TUNNEL, failed_to,
+    plan::{Backend, Frontend, MeshNode, Plan, Slots},
 };
 use crate::linked::{HAIRPIN, PREFIX, RESOLVER, RESOLVER_INSIDE};
 
@@ -51,7 +51,7 @@ const SEND_BUFFER_BYTES: usize = 8 << 20;
 pub(super) struct Rules {
     kernel: Connection<Nftables>,
     /// The plan that the table is known to follow.
-    known: Option<Plan>,
+    applied: Option<Plan>,
 }
 
 impl Rules {
@@ -59,78 +59,81 @@ impl Rules {
         if let Err(error) = setsockopt(kernel.socket(), SndBufForce, &SEND_BUFFER_BYTES) {
             tracing::debug!(%error, "failed to enlarge the nftables send buffer");
         }
-        Self { kernel, known: None }
+        Self { kernel, applied: None }
     }
 
     /// Forces the table to be read again after an external change.
     pub(super) fn invalidate(&mut self) {
-        self.known = None;
+        self.applied = None;
     }
 
     /// Applies the plan, sending only differences. Reads nothing if only tasks have changed.
     pub(super) async fn apply(&mut self, next: Plan) -> Result<(), KernelError> {
         let plan = &next;
-        match (plan.own, self.known.take()) {
+        match (plan.own, self.applied.take()) {
             (None, _) => {
-                let nothing = NftablesConfig::new().absent_table(TABLE, Family::Inet);
-                self.change(nothing.diff(&self.kernel).await).await?;
+                let empty = NftablesConfig::new().absent_table(TABLE, Family::Inet);
+                self.change(empty.diff(&self.kernel).await).await?;
             }
-            (Some(_), Some(known)) if without_tasks(&known) == without_tasks(plan) => {
-                if (&known.containers, &known.without_egress)
+            (Some(_), Some(applied)) if without_tasks(&applied) == without_tasks(plan) => {
+                if (&applied.containers, &applied.without_egress)
                     != (&plan.containers, &plan.without_egress)
-                    || known.primaries != plan.primaries
+                    || applied.primaries != plan.primaries
                 {
-                    let of = |plan| {
+                    let config = |plan| {
                         NftablesConfig::new().table(TABLE, Family::Inet, |it| sets(it, plan))
                     };
-                    self.change(of(plan).diff_against(&of(&known), &NftDiffOptions::default()))
-                        .await?;
+                    self.change(
+                        config(plan).diff_against(&config(&applied), &NftDiffOptions::default()),
+                    )
+                    .await?;
                 }
-                self.move_slots(&known, plan).await?;
+                self.move_slots(&applied, plan).await?;
             }
-            (Some(own), known) => {
-                self.change(table(plan, own, known.as_ref()).diff(&self.kernel).await).await?;
+            (Some(own), applied) => {
+                self.change(table(plan, own, applied.as_ref()).diff(&self.kernel).await).await?;
             }
         }
-        self.known = Some(next);
+        self.applied = Some(next);
         Ok(())
     }
 
     async fn change(&self, difference: Result<NftablesDiff, Error>) -> Result<(), KernelError> {
-        let difference = difference.map_err(explain("read the firewall's rules"))?;
-        difference.apply(&self.kernel).await.map_err(explain("change the firewall's rules"))?;
+        let difference = difference.map_err(failed_to("read the firewall's rules"))?;
+        difference.apply(&self.kernel).await.map_err(failed_to("change the firewall's rules"))?;
         Ok(())
     }
 
     /// Updates all changed slots in one transaction. This is on the critical path of failover.
-    async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), KernelError> {
+    async fn move_slots(&self, applied: &Plan, plan: &Plan) -> Result<(), KernelError> {
         let mut change = None;
-        for ((frontend, old), new) in known.frontends.iter().zip(plan.frontends.values()) {
+        for ((frontend, old), new) in applied.frontends.iter().zip(plan.frontends.values()) {
             if old == new {
                 continue;
             }
             let (old, new) = (&old.targets, &new.targets);
             let map = Set::new(TABLE, &map_name(frontend)).family(Family::Inet);
-            let map = map.key_type(SetKeyType::Mark).map(value_of(frontend));
-            let gone: Vec<_> = only_in(old, new).map(|(slot, _)| SetElement::mark(slot)).collect();
-            let come: Vec<_> = only_in(new, old).map(|slot| element(frontend, slot)).collect();
+            let map = map.key_type(SetKeyType::Mark).map(value_type(frontend));
+            let removed: Vec<_> =
+                only_in(old, new).map(|(slot, _)| SetElement::mark(slot)).collect();
+            let added: Vec<_> = only_in(new, old).map(|slot| element(frontend, slot)).collect();
             let mut all = change.unwrap_or_else(|| self.kernel.transaction());
             // Deleting an empty list would flush the map.
-            if !gone.is_empty() {
-                all = all.del_set_elements(&map, &gone);
+            if !removed.is_empty() {
+                all = all.del_set_elements(&map, &removed);
             }
-            change = Some(if come.is_empty() { all } else { all.add_set_elements(&map, &come) });
+            change = Some(if added.is_empty() { all } else { all.add_set_elements(&map, &added) });
         }
         let Some(change) = change else { return Ok(()) };
-        change.commit(&self.kernel).await.map_err(explain("update the load balancer backends"))
+        change.commit(&self.kernel).await.map_err(failed_to("update the load balancer backends"))
     }
 }
 
 /// The slots that differ or are missing in `other`.
 fn only_in<'a>(
-    targets: &'a [Target],
-    other: &'a [Target],
-) -> impl Iterator<Item = (u32, &'a Target)> {
+    targets: &'a [Backend],
+    other: &'a [Backend],
+) -> impl Iterator<Item = (u32, &'a Backend)> {
     let others = other.iter().map(Some).chain(std::iter::repeat(None));
     (0..).zip(targets).zip(others).filter(|((_, own), other)| Some(*own) != *other).map(|it| it.0)
 }
@@ -147,12 +150,12 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan
 }
 
-fn table(plan: &Plan, own: MeshNode, known: Option<&Plan>) -> NftablesConfig {
+fn table(plan: &Plan, own: MeshNode, applied: Option<&Plan>) -> NftablesConfig {
     NftablesConfig::new().table(TABLE, Family::Inet, |table| {
         let table = sets(table, plan);
         let table = super::volume_tunnel::guard(guard(table, plan), STATIC_CHAIN);
-        let table = remember_nodes(table);
-        let mut table = balance(table, plan, known);
+        let table = mark_entry_node(table);
+        let mut table = balance(table, plan, applied);
         // A routed task on the host network may listen on the LAN address alone.
         if let IpAddr::V4(lan) = own.underlay
             && !lan.is_unspecified()
@@ -215,8 +218,8 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
         // Every packet passes this chain, so keep the common case to one comparison.
         .chain("loopback", |chain| chain)
         .try_rule(STATIC_CHAIN, |it| it.match_daddr_v4(loopback, 8).try_jump("loopback"))
-        .rule("loopback", |it| look_up(it, PortProtocol::Udp).accept())
-        .rule("loopback", |it| look_up(it, PortProtocol::Tcp).accept())
+        .rule("loopback", |it| match_dns(it, PortProtocol::Udp).accept())
+        .rule("loopback", |it| match_dns(it, PortProtocol::Tcp).accept())
         .rule("loopback", |it| it.match_iif_prefix(PREFIX).drop())
         .rule("loopback", |it| it.match_iif(TUNNEL).drop());
     // Plaintext tunnel traffic for an encrypted network is forged.
@@ -227,39 +230,39 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
 }
 
 /// Matches a container's DNS queries.
-fn look_up(rule: Rule, protocol: PortProtocol) -> Rule {
-    matched_port(rule.match_daddr_v4(RESOLVER_INSIDE, 32).match_iif_prefix(PREFIX), protocol, DNS)
+fn match_dns(rule: Rule, protocol: PortProtocol) -> Rule {
+    match_port(rule.match_daddr_v4(RESOLVER_INSIDE, 32).match_iif_prefix(PREFIX), protocol, DNS)
 }
 
 /// Marks a tunnelled connection with the number of the node where it entered, taken from the source
 /// MAC address. Replies are routed by that mark. Every packet refreshes it, because a client may
 /// reuse its source port through another node.
-fn remember_nodes(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
+fn mark_entry_node(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
     let after = BaseChain::filter(FilterHook::Prerouting, Priority::Custom(AFTER_TRACKING));
     let number =
         Expr::Payload { dreg: Register::R0, base: PayloadBase::LinkLayer, offset: 8, len: 4 };
     table
         .chain("boards", |chain| chain.base(after))
         .rule("boards", |it| {
-            let asked = it.match_iif(TUNNEL).match_ct_direction(CtDirection::Original);
-            asked.expr(number).set_ct_from(CtKey::Mark)
+            let request = it.match_iif(TUNNEL).match_ct_direction(CtDirection::Original);
+            request.expr(number).set_ct_from(CtKey::Mark)
         })
         .rule("boards", |it| {
             let mark = Expr::Ct { dreg: Register::R0, key: CtKey::Mark };
             let is_set = Expr::Cmp { sreg: Register::R0, op: CmpOp::Neq, data: vec![0; 4] };
-            let answer = it
+            let reply = it
                 .expr(mark)
                 .expr(is_set)
                 .match_iif_prefix(PREFIX)
                 .match_ct_direction(CtDirection::Reply);
-            answer.restore_mark_from_ct()
+            reply.restore_mark_from_ct()
         })
 }
 
 fn balance(
     mut table: DeclaredTableBuilder,
     plan: &Plan,
-    known: Option<&Plan>,
+    applied: Option<&Plan>,
 ) -> DeclaredTableBuilder {
     let to = |hook| BaseChain::nat(hook, Priority::DstNat);
     let resolver = RESOLVER.0;
@@ -268,7 +271,8 @@ fn balance(
         .chain("incoming", |chain| chain.base(to(NatHook::Prerouting)))
         .chain("own", |chain| chain.base(to(NatHook::Output)));
     for protocol in [PortProtocol::Udp, PortProtocol::Tcp] {
-        table = table.rule("incoming", |it| look_up(it, protocol).dnat(resolver, Some(RESOLVER.1)));
+        table =
+            table.rule("incoming", |it| match_dns(it, protocol).dnat(resolver, Some(RESOLVER.1)));
     }
     table = resolved::exempt(table, plan);
     for chain in ["incoming", "own"] {
@@ -287,21 +291,23 @@ fn balance(
     if plan.has_ipv6() {
         table = ipv6::jump_to_ports(table);
     }
-    table = node_ports::lead(table, plan);
+    table = node_ports::add_rules(table, plan);
     for (frontend, slots) in &plan.frontends {
         let map = map_name(frontend);
-        let is_known = known.is_some_and(|known| known.frontends.get(frontend) == Some(slots));
+        let is_known =
+            applied.is_some_and(|applied| applied.frontends.get(frontend) == Some(slots));
         table = table.set(&map, |set| match is_known {
             // Its elements are neither read nor touched.
-            true => set_of(set, frontend, &[]).element_mode(SetElementMode::Ensure),
-            false => set_of(set, frontend, &slots.targets),
+            true => backend_map(set, frontend, &[]).element_mode(SetElementMode::Ensure),
+            false => backend_map(set, frontend, &slots.targets),
         });
         let chain = match frontend {
             Frontend::Port(..) | Frontend::Bound(_, _, IpAddr::V4(_)) => "ports",
             Frontend::Port6(..) | Frontend::Bound(_, _, IpAddr::V6(_)) => ipv6::PORTS,
             Frontend::Virtual(..) => "incoming",
         };
-        table = table.rule(chain, |rule| send(matched(rule, frontend), frontend, slots, &map));
+        table = table
+            .rule(chain, |rule| dnat_rule(match_frontend(rule, frontend), frontend, slots, &map));
     }
     table
 }
@@ -316,13 +322,17 @@ fn map_name(frontend: &Frontend) -> String {
     }
 }
 
-fn set_of(set: DeclaredSetBuilder, frontend: &Frontend, targets: &[Target]) -> DeclaredSetBuilder {
+fn backend_map(
+    set: DeclaredSetBuilder,
+    frontend: &Frontend,
+    targets: &[Backend],
+) -> DeclaredSetBuilder {
     let elements = (0..).zip(targets).map(|slot| element(frontend, slot));
-    set.key_type(SetKeyType::Mark).map(value_of(frontend)).elements(elements)
+    set.key_type(SetKeyType::Mark).map(value_type(frontend)).elements(elements)
 }
 
 /// The value type of a frontend's map.
-fn value_of(frontend: &Frontend) -> SetDataType {
+fn value_type(frontend: &Frontend) -> SetDataType {
     let ip = if frontend.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
     SetDataType::Value(match frontend {
         Frontend::Virtual(..) => ip,
@@ -330,7 +340,7 @@ fn value_of(frontend: &Frontend) -> SetDataType {
     })
 }
 
-fn element(frontend: &Frontend, (slot, target): (u32, &Target)) -> SetElement {
+fn element(frontend: &Frontend, (slot, target): (u32, &Backend)) -> SetElement {
     let ip = address(target.ip);
     SetElement::mark(slot).value(match frontend {
         Frontend::Virtual(..) => ip,
@@ -339,22 +349,22 @@ fn element(frontend: &Frontend, (slot, target): (u32, &Target)) -> SetElement {
 }
 
 /// Matches a frontend's connections.
-fn matched(rule: Rule, frontend: &Frontend) -> Rule {
-    let whole = if frontend.is_ipv4() { 32 } else { 128 };
+fn match_frontend(rule: Rule, frontend: &Frontend) -> Rule {
+    let prefix = if frontend.is_ipv4() { 32 } else { 128 };
     match frontend {
         Frontend::Bound(protocol, port, ip) => {
-            matched_port(rule.match_daddr(*ip, whole), *protocol, *port)
+            match_port(rule.match_daddr(*ip, prefix), *protocol, *port)
         }
         Frontend::Port(protocol, port) | Frontend::Port6(protocol, port) => {
-            matched_port(rule, *protocol, *port)
+            match_port(rule, *protocol, *port)
         }
         Frontend::Virtual(ip, subnet) => {
-            rule.match_saddr(subnet.first(), subnet.prefix()).match_daddr(*ip, whole)
+            rule.match_saddr(subnet.first(), subnet.prefix()).match_daddr(*ip, prefix)
         }
     }
 }
 
-fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
+fn match_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
     match protocol {
         PortProtocol::Tcp => rule.match_tcp_dport(port),
         PortProtocol::Udp => rule.match_udp_dport(port),
@@ -369,9 +379,9 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
 }
 
 /// Selects a slot and translates the destination to its backend.
-fn send(rule: Rule, frontend: &Frontend, slots: &Slots, map: &str) -> Rule {
+fn dnat_rule(rule: Rule, frontend: &Frontend, slots: &Slots, map: &str) -> Rule {
     let modulus = u32::try_from(slots.count).unwrap_or(u32::MAX);
-    let drawn = rule.generate(match slots.has_affinity {
+    let slot = rule.generate(match slots.has_affinity {
         true => {
             let ip = frontend.is_ipv4();
             let fields = vec![if ip { PacketField::Ip4Saddr } else { PacketField::Ip6Saddr }];
@@ -383,8 +393,8 @@ fn send(rule: Rule, frontend: &Frontend, slots: &Slots, map: &str) -> Rule {
     let target = LookupExpr::new(map, Register::R0).dreg(Register::R0);
     let has_port = !matches!(frontend, Frontend::Virtual(..));
     match destination(frontend.is_ipv4(), has_port) {
-        Some(nat) => drawn.expr(target).expr(nat),
-        None => drawn.expr(target),
+        Some(nat) => slot.expr(target).expr(nat),
+        None => slot.expr(target),
     }
 }
 
@@ -446,11 +456,11 @@ fn rewrite_sources(
 
 /// The network isolation rules.
 fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
-    let passing = BaseChain::filter(FilterHook::Forward, Priority::Filter);
+    let forward = BaseChain::filter(FilterHook::Forward, Priority::Filter);
     let incoming = BaseChain::filter(FilterHook::Input, Priority::Filter);
     let mut table = table
         .chain("members", |chain| chain)
-        .chain("forward", |chain| chain.base(passing))
+        .chain("forward", |chain| chain.base(forward))
         .chain("input", |chain| chain.base(incoming))
         .rule("forward", |it| it.match_ct_state(CtState::ESTABLISHED | CtState::RELATED).accept())
         // The sending node has already filtered it.
@@ -482,11 +492,11 @@ fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
 
 #[cfg(test)]
 mod tests {
-    use super::{Target, destination, only_in};
+    use super::{Backend, destination, only_in};
 
     #[test]
     fn only_changed_slots_are_sent() {
-        let [a, b] = [1, 2].map(|last| Target { ip: [10, 0, 0, last].into(), port: 80 });
+        let [a, b] = [1, 2].map(|last| Backend { ip: [10, 0, 0, last].into(), port: 80 });
         let slots = |targets, other| only_in(targets, other).map(|it| it.0).collect::<Vec<_>>();
         let (both, one) = ([a, b, a, b], [a; 4]);
         assert_eq!(slots(&both, &one), [1, 3]);

@@ -20,9 +20,9 @@ use nlink::{
 };
 
 use super::{
-    KernelError, SECURE_PORT, explain,
+    KernelError, SECURE_PORT, failed_to,
     keys::TunnelKeys,
-    plan::{Peer, Plan, Secure},
+    plan::{Peer, Plan, SecureConfig},
     routes::{self, MeshRoute},
 };
 
@@ -46,7 +46,7 @@ pub(super) struct SecureTunnel {
 struct Device {
     settings: Connection<Wireguard>,
     /// The kernel's current configuration.
-    known: Secure,
+    applied: SecureConfig,
 }
 
 impl SecureTunnel {
@@ -56,69 +56,70 @@ impl SecureTunnel {
 
     /// Adds the parts of the plan that the kernel lacks.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
-        let Some(wanted) = &plan.secure else { return Ok(()) };
+        let Some(desired) = &plan.secure else { return Ok(()) };
         let device = match &mut self.device {
             Some(device) => device,
             None => self.device.insert(Device::open(&self.kernel).await?),
         };
-        let own = wanted.key.filter(|key| device.known.key != Some(*key));
+        let own = desired.key.filter(|key| device.applied.key != Some(*key));
         // The previous daemon's key stays in use until the map lists this daemon's.
         let private = own.and_then(|key| self.keys.private(key));
         if let Some(private) = private {
             let set = device.settings.set_device_by_name(SECURE, |it| it.private_key(private));
-            set.await.map_err(explain("change the key of encrypted networks"))?;
-            device.known.key = own;
+            set.await.map_err(failed_to("change the key of encrypted networks"))?;
+            device.applied.key = own;
         }
-        for (key, peer) in &wanted.peers {
-            let known = device.known.peers.get(key);
-            if private.is_some() || known != Some(peer) {
-                device.set_peer(*key, peer, known.is_some(), private.is_some()).await?;
-                let known = device.known.peers.entry(*key).or_insert_with(|| peer.clone());
-                known.endpoint = peer.endpoint;
-                known.ips.extend(&peer.ips);
+        for (key, peer) in &desired.peers {
+            let applied = device.applied.peers.get(key);
+            if private.is_some() || applied != Some(peer) {
+                device.set_peer(*key, peer, applied.is_some(), private.is_some()).await?;
+                let applied = device.applied.peers.entry(*key).or_insert_with(|| peer.clone());
+                applied.endpoint = peer.endpoint;
+                applied.ips.extend(&peer.ips);
             }
         }
-        for subnet in wanted.subnets.difference(&device.known.subnets.clone()) {
+        for subnet in desired.subnets.difference(&device.applied.subnets.clone()) {
             let replaced = MeshRoute::through(*subnet, SECURE).replace(&self.kernel).await;
-            replaced.map_err(explain(format!("route to {subnet}")))?;
-            device.known.subnets.insert(*subnet);
+            replaced.map_err(failed_to(format!("route to {subnet}")))?;
+            device.applied.subnets.insert(*subnet);
         }
         Ok(())
     }
 
     /// Removes everything that is not in the plan.
     pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
-        let Some(wanted) = &plan.secure else {
+        let Some(desired) = &plan.secure else {
             if self.device.take().is_some() || self.is_unknown {
                 let removed = self.kernel.del_link_if_exists(SECURE).await;
-                removed.map_err(explain("remove the encrypted tunnel"))?;
+                removed.map_err(failed_to("remove the encrypted tunnel"))?;
                 self.is_unknown = false;
             }
             return Ok(());
         };
         let Some(device) = &mut self.device else { return Ok(()) };
-        for (key, known) in device.known.peers.clone() {
-            let peer = wanted.peers.get(&key);
-            if peer == Some(&known) {
+        for (key, applied) in device.applied.peers.clone() {
+            let peer = desired.peers.get(&key);
+            if peer == Some(&applied) {
                 continue;
             }
-            let action = || explain(format!("update the WireGuard peer {}", known.endpoint));
+            let action = || failed_to(format!("update the WireGuard peer {}", applied.endpoint));
             if let Some(peer) = peer {
                 let ips = |it: WgPeerBuilder| it.replace_allowed_ips().allowed_ips(allowed(peer));
                 let set = device.settings.set_peer_by_name(SECURE, key, ips).await;
                 set.map_err(action())?;
-                device.known.peers.insert(key, peer.clone());
+                device.applied.peers.insert(key, peer.clone());
             } else {
                 let removed = device.settings.del_peer_by_name(SECURE, key).await;
                 removed.map_err(action())?;
-                device.known.peers.remove(&key);
+                device.applied.peers.remove(&key);
             }
         }
-        for subnet in device.known.subnets.difference(&wanted.subnets).copied().collect::<Vec<_>>()
+        for subnet in
+            device.applied.subnets.difference(&desired.subnets).copied().collect::<Vec<_>>()
         {
             let removed = MeshRoute::through(subnet, SECURE).remove(&self.kernel).await;
-            removed.map_err(explain(format!("remove the route to {subnet}")))?;
-            device.known.subnets.remove(&subnet);
+            removed.map_err(failed_to(format!("remove the route to {subnet}")))?;
+            device.applied.subnets.remove(&subnet);
         }
         Ok(())
     }
@@ -127,7 +128,7 @@ impl SecureTunnel {
 impl Device {
     /// Creates the interface, or adopts the previous daemon's without breaking connections.
     async fn open(kernel: &Connection<Route>) -> Result<Self, KernelError> {
-        let action = || explain("create the encrypted tunnel to the other nodes");
+        let action = || failed_to("create the encrypted tunnel to the other nodes");
         if kernel.get_link_by_name(SECURE).await.map_err(action())?.is_none() {
             let added = kernel.add_link(WireguardLink::new(SECURE).mtu(MTU)).await;
             added.map_err(action())?;
@@ -138,8 +139,8 @@ impl Device {
         kernel.set_link_up(SECURE).await.map_err(action())?;
         let device = settings.get_device_by_name(SECURE).await.map_err(action())?;
         let subnets = routes::through(kernel, SECURE).await.map_err(action())?;
-        let peers = device.peers.iter().filter_map(known).collect();
-        Ok(Self { settings, known: Secure { key: device.public_key, peers, subnets } })
+        let peers = device.peers.iter().filter_map(parse_peer).collect();
+        Ok(Self { settings, applied: SecureConfig { key: device.public_key, peers, subnets } })
     }
 
     async fn set_peer(
@@ -150,10 +151,10 @@ impl Device {
         is_changed: bool,
     ) -> Result<(), KernelError> {
         let action =
-            || explain(format!("reach node {} through the encrypted tunnel", peer.endpoint));
+            || failed_to(format!("reach node {} through the encrypted tunnel", peer.endpoint));
         if is_known && is_changed {
-            let silence = |it: WgPeerBuilder| it.persistent_keepalive(0);
-            let set = self.settings.set_peer_by_name(SECURE, key, silence).await;
+            let disable_keepalive = |it: WgPeerBuilder| it.persistent_keepalive(0);
+            let set = self.settings.set_peer_by_name(SECURE, key, disable_keepalive).await;
             set.map_err(action())?;
         }
         let set = |it: WgPeerBuilder| {
@@ -171,7 +172,7 @@ fn allowed(peer: &Peer) -> impl Iterator<Item = AllowedIp> {
     })
 }
 
-fn known(peer: &WgPeer) -> Option<(TunnelKey, Peer)> {
+fn parse_peer(peer: &WgPeer) -> Option<(TunnelKey, Peer)> {
     let ips: BTreeSet<IpAddr> = peer.allowed_ips.iter().map(|allowed| allowed.addr).collect();
     Some((peer.public_key, Peer { endpoint: peer.endpoint?, ips }))
 }

@@ -17,7 +17,7 @@ use nlink::{
 };
 
 use super::{
-    KernelError, PORT, TUNNEL, explain,
+    KernelError, PORT, TUNNEL, failed_to,
     plan::{MeshNode, Plan},
     routes::{MAIN, MeshRoute, ROUTE_PROTOCOL},
 };
@@ -41,11 +41,11 @@ const TABLES: u32 = 74_200;
 pub(super) struct Tunnel {
     kernel: Connection<Route>,
     /// The kernel's last known state.
-    known: Known,
+    applied: AppliedState,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct AppliedState {
     own: Option<MeshNode>,
     /// The interface by which the other nodes are reached, and the tunnel's MTU.
     uplink: Option<u32>,
@@ -62,7 +62,7 @@ struct Known {
 }
 
 /// The hardware address of a node's end of the tunnel: its last bytes are the node's number.
-fn hardware(number: u16) -> [u8; 6] {
+fn mac_address(number: u16) -> [u8; 6] {
     let [high, low] = number.to_be_bytes();
     [0x02, 0x62, 0, 0, high, low]
 }
@@ -77,62 +77,65 @@ fn mark(number: u16) -> u32 {
 impl Tunnel {
     /// Reads the state left by a previous daemon.
     pub(super) async fn open(kernel: Connection<Route>) -> Result<Self, KernelError> {
-        let mut tunnel = Self { kernel, known: Known::default() };
-        tunnel.known = tunnel.read().await?;
+        let mut tunnel = Self { kernel, applied: AppliedState::default() };
+        tunnel.applied = tunnel.read().await?;
         Ok(tunnel)
     }
 
-    async fn read(&self) -> Result<Known, KernelError> {
-        let mut known = Known::default();
+    async fn read(&self) -> Result<AppliedState, KernelError> {
+        let mut applied = AppliedState::default();
         let routes = self.kernel.get_routes_for_table(MAIN).await;
-        for route in routes.map_err(explain("list the routes"))? {
+        for route in routes.map_err(failed_to("list the routes"))? {
             let Some(ip) = route.destination().copied() else { continue };
             if route.protocol() != RouteProtocol::from(ROUTE_PROTOCOL) {
                 continue;
             }
             match route.gateway() {
                 // Node number 0 forces the route to be rewritten.
-                Some(_) => drop(known.routes.insert(ip, 0)),
+                Some(_) => drop(applied.routes.insert(ip, 0)),
                 None if route.route_type() == RouteType::Unreachable => {
-                    known.subnets.insert(Subnet::new(ip, route.dst_len()));
+                    applied.subnets.insert(Subnet::new(ip, route.dst_len()));
                 }
                 None => {}
             }
         }
-        let rules = self.kernel.get_rules_v4().await.map_err(explain("list the routing rules"))?;
+        let rules =
+            self.kernel.get_rules_v4().await.map_err(failed_to("list the routing rules"))?;
         for rule in rules.iter().filter(|rule| rule.priority() == RULE_TUNNEL) {
             if let Some([0, 0, high, low]) = rule.fwmark().map(u32::to_ne_bytes) {
                 let number = u16::from_be_bytes([high, low]);
-                let nobody = Ipv4Addr::UNSPECIFIED;
-                known
-                    .nodes
-                    .insert(number, MeshNode { number, ip: nobody, underlay: nobody.into() });
+                let unspecified = Ipv4Addr::UNSPECIFIED;
+                applied.nodes.insert(
+                    number,
+                    MeshNode { number, ip: unspecified, underlay: unspecified.into() },
+                );
             }
         }
-        let rules = self.kernel.get_rules_v6().await.map_err(explain("list the routing rules"))?;
-        known.has_ipv6 = rules.iter().any(|rule| rule.priority() == RULE_TUNNEL);
-        Ok(known)
+        let rules =
+            self.kernel.get_rules_v6().await.map_err(failed_to("list the routing rules"))?;
+        applied.has_ipv6 = rules.iter().any(|rule| rule.priority() == RULE_TUNNEL);
+        Ok(applied)
     }
 
     /// Whether the subnet should have an unreachable route.
     pub(super) fn rejects(&self, subnet: Subnet) -> bool {
-        self.known.subnets.contains(&subnet)
+        self.applied.subnets.contains(&subnet)
     }
 
     /// Makes the next `extend` add all routing rules and unreachable routes again.
     pub(super) fn schedule_repair(&mut self) {
-        self.known.needs_repair = true;
+        self.applied.needs_repair = true;
     }
 
     async fn repair(&mut self) -> Result<(), KernelError> {
-        if !std::mem::take(&mut self.known.needs_repair) {
+        if !std::mem::take(&mut self.applied.needs_repair) {
             return Ok(());
         }
-        self.known.subnets = self.read().await?.subnets;
-        for number in self.known.nodes.keys() {
-            self.add_rules(answers(RuleBuilder::v4(), *number)).await?;
-            if self.known.has_ipv6 {
-                self.add_rules(answers(RuleBuilder::v6(), *number)).await?;
+        self.applied.subnets = self.read().await?.subnets;
+        for number in self.applied.nodes.keys() {
+            self.add_rules(reply_rules(RuleBuilder::v4(), *number)).await?;
+            if self.applied.has_ipv6 {
+                self.add_rules(reply_rules(RuleBuilder::v6(), *number)).await?;
             }
         }
         Ok(())
@@ -141,40 +144,40 @@ impl Tunnel {
     /// Adds the parts of the plan that the kernel lacks.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(own) = plan.own else { return Ok(()) };
-        if self.known.own != Some(own) {
-            self.make(own).await?;
+        if self.applied.own != Some(own) {
+            self.create(own).await?;
             self.remove_old_node_routes(plan).await?;
-            self.known.own = Some(own);
-            self.known.gateways = self.gateways(own).await?;
+            self.applied.own = Some(own);
+            self.applied.gateways = self.gateways(own).await?;
             let address = self.kernel.get_address_by_ip(own.underlay).await;
-            let address = address.map_err(explain("read the node's address"))?;
-            (self.known.uplink, self.known.mtu) = (address.map(|it| it.ifindex()), None);
+            let address = address.map_err(failed_to("read the node's address"))?;
+            (self.applied.uplink, self.applied.mtu) = (address.map(|it| it.ifindex()), None);
         }
-        self.fit().await?;
+        self.update_mtu().await?;
         self.repair().await?;
-        let is_ipv6_new = plan.has_ipv6() && !self.known.has_ipv6;
+        let is_ipv6_new = plan.has_ipv6() && !self.applied.has_ipv6;
         if is_ipv6_new {
             // Also keeps accepting router advertisements, which forwarding would disable.
             let routes = sysctl::route_ipv6(TUNNEL);
-            routes.map_err(|error| explain("enable IPv6 forwarding")(error.into()))?;
+            routes.map_err(|error| failed_to("enable IPv6 forwarding")(error.into()))?;
         }
         for node in plan.nodes.values() {
-            let is_new = self.known.nodes.get(&node.number) != Some(node);
+            let is_new = self.applied.nodes.get(&node.number) != Some(node);
             if is_new {
                 self.add_node(node).await?;
             }
             if is_ipv6_new || (is_new && plan.has_ipv6()) {
                 self.add_node_by_ipv6(node).await?;
             }
-            self.known.nodes.insert(node.number, *node);
+            self.applied.nodes.insert(node.number, *node);
         }
-        self.known.has_ipv6 |= is_ipv6_new;
-        for subnet in plan.unrouted().difference(&self.known.subnets.clone()) {
-            let replaced = MeshRoute::nowhere(*subnet).replace(&self.kernel).await;
-            replaced.map_err(explain(format!("add an unreachable route for {subnet}")))?;
-            self.known.subnets.insert(*subnet);
+        self.applied.has_ipv6 |= is_ipv6_new;
+        for subnet in plan.unrouted().difference(&self.applied.subnets.clone()) {
+            let replaced = MeshRoute::unreachable(*subnet).replace(&self.kernel).await;
+            replaced.map_err(failed_to(format!("add an unreachable route for {subnet}")))?;
+            self.applied.subnets.insert(*subnet);
         }
-        for ip in plan.gateways.difference(&self.known.gateways.clone()) {
+        for ip in plan.gateways.difference(&self.applied.gateways.clone()) {
             let added = match ip {
                 IpAddr::V4(ip) => {
                     self.kernel.replace_address(Ipv4Address::new(TUNNEL, *ip, 32)).await
@@ -184,11 +187,11 @@ impl Tunnel {
                     self.kernel.replace_address(address).await
                 }
             };
-            added.map_err(explain(format!("assign the address {ip} to the node")))?;
-            self.known.gateways.insert(*ip);
+            added.map_err(failed_to(format!("assign the address {ip} to the node")))?;
+            self.applied.gateways.insert(*ip);
         }
         for (ip, number) in &plan.routes {
-            if self.known.routes.get(ip) == Some(number) {
+            if self.applied.routes.get(ip) == Some(number) {
                 continue;
             }
             let Some(node) = plan.nodes.get(number) else { continue };
@@ -196,71 +199,74 @@ impl Tunnel {
                 IpAddr::V4(_) => node.ip.into(),
                 IpAddr::V6(_) => node.link_local().into(),
             };
-            let way =
-                MeshRoute { gateway: Some(gateway), ..MeshRoute::through(alone(*ip), TUNNEL) };
-            let replaced = way.replace(&self.kernel).await;
-            replaced.map_err(explain(format!("route to {ip} via node {}", node.ip)))?;
-            self.known.routes.insert(*ip, *number);
+            let route = MeshRoute {
+                gateway: Some(gateway),
+                ..MeshRoute::through(host_subnet(*ip), TUNNEL)
+            };
+            let replaced = route.replace(&self.kernel).await;
+            replaced.map_err(failed_to(format!("route to {ip} via node {}", node.ip)))?;
+            self.applied.routes.insert(*ip, *number);
         }
         Ok(())
     }
 
     /// Removes everything that is not in the plan.
     pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
-        let gone = self.known.routes.keys().filter(|ip| !plan.routes.contains_key(ip));
-        for ip in gone.copied().collect::<Vec<_>>() {
+        let stale = self.applied.routes.keys().filter(|ip| !plan.routes.contains_key(ip));
+        for ip in stale.copied().collect::<Vec<_>>() {
             // Matches any next hop.
-            let removed = MeshRoute::through(alone(ip), TUNNEL).remove(&self.kernel).await;
-            removed.map_err(explain(format!("remove the route to {ip}")))?;
-            self.known.routes.remove(&ip);
+            let removed = MeshRoute::through(host_subnet(ip), TUNNEL).remove(&self.kernel).await;
+            removed.map_err(failed_to(format!("remove the route to {ip}")))?;
+            self.applied.routes.remove(&ip);
         }
-        for subnet in self.known.subnets.difference(&plan.unrouted()).copied().collect::<Vec<_>>() {
+        for subnet in self.applied.subnets.difference(&plan.unrouted()).copied().collect::<Vec<_>>()
+        {
             // If the subnet is still planned, a route through a device has replaced this one.
             if !plan.subnets.contains(&subnet) {
-                let removed = MeshRoute::nowhere(subnet).remove(&self.kernel).await;
-                removed.map_err(explain(format!("remove the route to {subnet}")))?;
+                let removed = MeshRoute::unreachable(subnet).remove(&self.kernel).await;
+                removed.map_err(failed_to(format!("remove the route to {subnet}")))?;
             }
-            self.known.subnets.remove(&subnet);
+            self.applied.subnets.remove(&subnet);
         }
-        for ip in self.known.gateways.difference(&plan.gateways).copied().collect::<Vec<_>>() {
-            let prefix = alone(ip).prefix();
+        for ip in self.applied.gateways.difference(&plan.gateways).copied().collect::<Vec<_>>() {
+            let prefix = host_subnet(ip).prefix();
             let removed = self.kernel.del_address_if_exists(TUNNEL, ip, prefix).await;
-            removed.map_err(explain(format!("remove the address {ip} from the node")))?;
-            self.known.gateways.remove(&ip);
+            removed.map_err(failed_to(format!("remove the address {ip} from the node")))?;
+            self.applied.gateways.remove(&ip);
         }
-        let is_ipv6_gone = self.known.has_ipv6 && !plan.has_ipv6();
-        for number in self.known.nodes.keys().copied().collect::<Vec<_>>() {
+        let is_ipv6_gone = self.applied.has_ipv6 && !plan.has_ipv6();
+        for number in self.applied.nodes.keys().copied().collect::<Vec<_>>() {
             let is_gone = !plan.nodes.contains_key(&number);
-            if self.known.has_ipv6 && (is_gone || is_ipv6_gone) {
-                self.remove_rules(answers(RuleBuilder::v6(), number)).await?;
+            if self.applied.has_ipv6 && (is_gone || is_ipv6_gone) {
+                self.remove_rules(reply_rules(RuleBuilder::v6(), number)).await?;
             }
             if is_gone {
-                self.remove_rules(answers(RuleBuilder::v4(), number)).await?;
-                self.known.nodes.remove(&number);
+                self.remove_rules(reply_rules(RuleBuilder::v4(), number)).await?;
+                self.applied.nodes.remove(&number);
             }
         }
         if is_ipv6_gone {
-            self.known.has_ipv6 = false;
+            self.applied.has_ipv6 = false;
         }
         if plan.own.is_none() {
             self.tear_down().await?;
-            self.known = Known::default();
+            self.applied = AppliedState::default();
         }
         Ok(())
     }
 
-    async fn make(&self, own: MeshNode) -> Result<(), KernelError> {
+    async fn create(&self, own: MeshNode) -> Result<(), KernelError> {
         let link = self.kernel.get_link_by_name(TUNNEL).await;
-        let link = link.map_err(explain("inspect the tunnel"))?;
-        let is_ours = |address: &[u8]| address == hardware(own.number);
+        let link = link.map_err(failed_to("inspect the tunnel"))?;
+        let is_ours = |address: &[u8]| address == mac_address(own.number);
         if link.as_ref().is_some_and(|link| !link.address().is_some_and(is_ours)) {
             let removed = self.kernel.del_link_if_exists(TUNNEL).await;
-            removed.map_err(explain("replace the tunnel"))?;
+            removed.map_err(failed_to("replace the tunnel"))?;
         }
         if !link.is_some_and(|link| link.address().is_some_and(is_ours)) {
             let link = VxlanLink::new(TUNNEL, NETWORK).port(PORT).learning(false);
-            let added = self.kernel.add_link(link.mtu(MTU).address(hardware(own.number))).await;
-            added.map_err(explain("create the tunnel to the other nodes"))?;
+            let added = self.kernel.add_link(link.mtu(MTU).address(mac_address(own.number))).await;
+            added.map_err(failed_to("create the tunnel to the other nodes"))?;
         }
         if nlink::netlink::sysctl::get("net.ipv4.ip_forward").is_ok_and(|value| value == "0") {
             tracing::info!("enabling IPv4 forwarding on all interfaces");
@@ -272,25 +278,25 @@ impl Tunnel {
             ("conf/bramble0/route_localnet", "1"),
         ] {
             sysctl::write_ipv4(name, value)
-                .map_err(|error| explain("enable IP forwarding")(error.into()))?;
+                .map_err(|error| failed_to("enable IP forwarding")(error.into()))?;
         }
         let address = self.kernel.replace_address(Ipv4Address::new(TUNNEL, own.ip, 32)).await;
-        address.map_err(explain("assign the tunnel's address"))?;
+        address.map_err(failed_to("assign the tunnel's address"))?;
         let resolver = self.kernel.replace_address(Ipv4Address::new(TUNNEL, RESOLVER.0, 32)).await;
-        resolver.map_err(explain("assign the resolver's address"))?;
+        resolver.map_err(failed_to("assign the resolver's address"))?;
         let up = self.kernel.set_link_up(TUNNEL).await;
-        up.map_err(explain("open the tunnel"))
+        up.map_err(failed_to("open the tunnel"))
     }
 
     /// Sets the tunnel's MTU to fit the uplink. Senders adapt through path MTU discovery.
-    async fn fit(&mut self) -> Result<(), KernelError> {
-        let Some(uplink) = self.known.uplink else { return Ok(()) };
+    async fn update_mtu(&mut self) -> Result<(), KernelError> {
+        let Some(uplink) = self.applied.uplink else { return Ok(()) };
         let link = self.kernel.get_link_by_index(uplink).await;
-        let carried = link.map_err(explain("inspect the uplink"))?.and_then(|link| link.mtu());
-        let mtu = carried.map_or(MTU, |it| it.saturating_sub(OVERHEAD).clamp(IPV6_MTU, MTU));
-        if self.known.mtu.replace(mtu) != Some(mtu) {
+        let uplink_mtu = link.map_err(failed_to("inspect the uplink"))?.and_then(|link| link.mtu());
+        let mtu = uplink_mtu.map_or(MTU, |it| it.saturating_sub(OVERHEAD).clamp(IPV6_MTU, MTU));
+        if self.applied.mtu.replace(mtu) != Some(mtu) {
             let set = self.kernel.set_link_mtu(TUNNEL, mtu).await;
-            set.map_err(explain("set the tunnel's MTU"))?;
+            set.map_err(failed_to("set the tunnel's MTU"))?;
         }
         Ok(())
     }
@@ -298,7 +304,7 @@ impl Tunnel {
     /// The additional addresses that a previous daemon assigned to the tunnel.
     async fn gateways(&self, own: MeshNode) -> Result<BTreeSet<IpAddr>, KernelError> {
         let addresses = self.kernel.get_addresses_by_name(TUNNEL).await;
-        let addresses = addresses.map_err(explain("inspect the tunnel's addresses"))?;
+        let addresses = addresses.map_err(failed_to("inspect the tunnel's addresses"))?;
         let ips = addresses.iter().filter_map(|address| address.address().copied());
         let is_gateway = |ip: &IpAddr| match ip {
             IpAddr::V4(ip) => *ip != own.ip && *ip != RESOLVER.0,
@@ -311,10 +317,10 @@ impl Tunnel {
     /// addresses.
     async fn remove_old_node_routes(&self, plan: &Plan) -> Result<(), KernelError> {
         let routes = super::routes::through(&self.kernel, TUNNEL).await;
-        for to in routes.map_err(explain("list the routes"))? {
+        for to in routes.map_err(failed_to("list the routes"))? {
             if !plan.subnets.iter().any(|subnet| subnet.contains_subnet(to)) {
                 let removed = MeshRoute::through(to, TUNNEL).remove(&self.kernel).await;
-                removed.map_err(explain(format!("remove the route to {to}")))?;
+                removed.map_err(failed_to(format!("remove the route to {to}")))?;
             }
         }
         Ok(())
@@ -322,41 +328,46 @@ impl Tunnel {
 
     async fn tear_down(&self) -> Result<(), KernelError> {
         let removed = self.kernel.del_link_if_exists(TUNNEL).await;
-        removed.map(drop).map_err(explain("remove the tunnel"))
+        removed.map(drop).map_err(failed_to("remove the tunnel"))
     }
 
     async fn add_node(&self, node: &MeshNode) -> Result<(), KernelError> {
         let action = || format!("reach node {} through the tunnel", node.underlay);
-        let hardware = hardware(node.number);
-        let way = FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(node.underlay).self_().permanent();
-        self.kernel.replace_fdb(way).await.map_err(explain(action()))?;
+        let hardware = mac_address(node.number);
+        let route =
+            FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(node.underlay).self_().permanent();
+        self.kernel.replace_fdb(route).await.map_err(failed_to(action()))?;
         let neighbour = Neighbor::new_v4(TUNNEL, node.ip).lladdr(hardware).permanent();
-        self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
+        self.kernel.replace_neighbor(neighbour).await.map_err(failed_to(action()))?;
         let to_node = Ipv4Route::new(node.ip, 32).dev(TUNNEL).protocol(ROUTE_PROTOCOL.into());
-        self.kernel.replace_route(to_node).await.map_err(explain(action()))?;
-        let back = Ipv4Route::default_route().gateway(node.ip).dev(TUNNEL).onlink();
-        let back = back.table(TABLES + u32::from(node.number)).protocol(ROUTE_PROTOCOL.into());
-        self.kernel.replace_route(back).await.map_err(explain(action()))?;
-        self.add_rules(answers(RuleBuilder::v4(), node.number)).await
+        self.kernel.replace_route(to_node).await.map_err(failed_to(action()))?;
+        let return_route = Ipv4Route::default_route().gateway(node.ip).dev(TUNNEL).onlink();
+        let return_route =
+            return_route.table(TABLES + u32::from(node.number)).protocol(ROUTE_PROTOCOL.into());
+        self.kernel.replace_route(return_route).await.map_err(failed_to(action()))?;
+        self.add_rules(reply_rules(RuleBuilder::v4(), node.number)).await
     }
 
     async fn add_node_by_ipv6(&self, node: &MeshNode) -> Result<(), KernelError> {
         let action = || format!("reach node {} through the tunnel over IPv6", node.underlay);
         let neighbour = Neighbor::new_v6(TUNNEL, node.link_local());
-        let neighbour = neighbour.lladdr(hardware(node.number)).permanent();
-        self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;
-        let back = MeshRoute {
+        let neighbour = neighbour.lladdr(mac_address(node.number)).permanent();
+        self.kernel.replace_neighbor(neighbour).await.map_err(failed_to(action()))?;
+        let return_route = MeshRoute {
             gateway: Some(node.link_local().into()),
             table: TABLES + u32::from(node.number),
             ..MeshRoute::through(Subnet::new(Ipv6Addr::UNSPECIFIED.into(), 0), TUNNEL)
         };
-        back.replace(&self.kernel).await.map_err(explain(action()))?;
-        self.add_rules(answers(RuleBuilder::v6(), node.number)).await
+        return_route.replace(&self.kernel).await.map_err(failed_to(action()))?;
+        self.add_rules(reply_rules(RuleBuilder::v6(), node.number)).await
     }
 
     async fn remove_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), KernelError> {
         for rule in rules.into_iter().rev() {
-            self.kernel.del_rule_if_exists(rule).await.map_err(explain("remove a routing rule"))?;
+            self.kernel
+                .del_rule_if_exists(rule)
+                .await
+                .map_err(failed_to("remove a routing rule"))?;
         }
         Ok(())
     }
@@ -366,7 +377,7 @@ impl Tunnel {
             if let Err(error) = self.kernel.add_rule(rule).await
                 && !error.is_already_exists()
             {
-                return Err(explain("add a routing rule")(error));
+                return Err(failed_to("add a routing rule")(error));
             }
         }
         Ok(())
@@ -374,14 +385,14 @@ impl Tunnel {
 }
 
 /// The subnet of one address.
-fn alone(ip: IpAddr) -> Subnet {
+fn host_subnet(ip: IpAddr) -> Subnet {
     Subnet::new(ip, if ip.is_ipv4() { 32 } else { 128 })
 }
 
 /// Rules that route replies back through the node where the connection entered, and the
 /// encapsulated packets by the main table. The latter are matched by input interface, because a
 /// port match would make the kernel dissect every packet.
-fn answers(family: RuleBuilder, number: u16) -> [RuleBuilder; 2] {
+fn reply_rules(family: RuleBuilder, number: u16) -> [RuleBuilder; 2] {
     let marked = family.fwmark(mark(number)).protocol(ROUTE_PROTOCOL);
     [
         marked.clone().priority(RULE_TUNNEL).iif("lo").table(MAIN),

@@ -21,7 +21,7 @@ use nlink::{
 };
 use ring::hmac;
 
-use super::{KernelError, SECURE_PORT, explain};
+use super::{KernelError, SECURE_PORT, failed_to};
 use crate::blocking::blocking;
 
 /// The interfaces are named by this and the DRBD minor.
@@ -52,7 +52,7 @@ impl VolumeTunnel {
     /// with an earlier clock.
     pub async fn open(&self) -> Result<[SocketAddr; 2], KernelError> {
         let action = format!("create the WireGuard tunnel to {}", self.endpoint);
-        let addresses = blocking(self.create()).await.map_err(explain(action))?;
+        let addresses = blocking(self.create()).await.map_err(failed_to(action))?;
         Ok(addresses.map(|ip| SocketAddr::from((ip, SECURE_PORT))))
     }
 
@@ -66,7 +66,7 @@ impl VolumeTunnel {
     pub async fn close(minor: u16) -> Result<(), KernelError> {
         let name = format!("{PREFIX}{minor}");
         let remove = async { Connection::<Route>::new()?.del_link_if_exists(name.as_str()).await };
-        blocking(remove).await.map(drop).map_err(explain("remove a volume's tunnel"))
+        blocking(remove).await.map(drop).map_err(failed_to("remove a volume's tunnel"))
     }
 
     async fn create(&self) -> Result<[Ipv4Addr; 2], Error> {

@@ -35,7 +35,7 @@ pub(super) enum Answer {
     /// The name exists, possibly without records of the requested type.
     Known(Vec<Record>),
     /// The address is in a cluster subnet but has no visible name.
-    Nobody,
+    NxDomain,
     /// The name is not in the cluster. An upstream resolver may know it.
     Foreign {
         /// Whether the map has all of the client's networks. If not, the map is stale and the name
@@ -58,20 +58,20 @@ pub(super) fn answer(question: &Question, networks: &[NetworkId], map: &NetworkM
     let name = question.name.to_ascii_lowercase();
     let is_certain = networks.iter().all(|id| map.networks.contains_key(id));
     let foreign = Answer::Foreign { is_certain };
-    if let Some(ip) = reversed(&name) {
-        return name_of(ip, question.kind, networks, map).unwrap_or(foreign);
+    if let Some(ip) = parse_reverse_name(&name) {
+        return reverse_lookup(ip, question.kind, networks, map).unwrap_or(foreign);
     }
     let shared = || {
         let known = networks.iter().filter_map(|id| Some((*id, map.networks.get(id)?)));
         known.filter(|(_, network)| !network.is_ingress)
     };
-    let whole = shared().map(|(id, _)| (id, name.as_str()));
+    let unqualified = shared().map(|(id, _)| (id, name.as_str()));
     let qualified =
         shared().filter_map(|(id, network)| Some((id, without_network(&name, network)?)));
-    let candidates: Vec<(NetworkId, &str)> = whole.chain(qualified).collect();
+    let candidates: Vec<(NetworkId, &str)> = unqualified.chain(qualified).collect();
     let known = |found: Vec<IpAddr>| {
-        let wanted = found.into_iter().filter(|ip| is_wanted(question.kind, *ip));
-        Answer::Known(wanted.map(Record::Address).collect())
+        let matching = found.into_iter().filter(|ip| matches_type(question.kind, *ip));
+        Answer::Known(matching.map(Record::Address).collect())
     };
     let mut is_known = false;
     // Use only the first network with a match, so that unrelated services are not mixed.
@@ -100,7 +100,7 @@ fn hosts(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>
     })
 }
 
-pub(super) fn is_wanted(kind: Rtype, ip: IpAddr) -> bool {
+pub(super) fn matches_type(kind: Rtype, ip: IpAddr) -> bool {
     kind == Rtype::ANY || kind == if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA }
 }
 
@@ -150,22 +150,22 @@ pub(super) fn is_shared(
 
 /// The addresses of the standalone containers with this name on a network. Several may share it.
 fn attached_containers(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
-    let is_meant = |attached: &&MappedAttachedContainer| {
+    let has_name = |attached: &&MappedAttachedContainer| {
         let mut names = attached.names.get(&network).into_iter().flatten();
         attached.is_node_up && names.any(|known| known.eq_ignore_ascii_case(name))
     };
-    let places = map
+    let attachments = map
         .attached_containers
         .values()
-        .filter(is_meant)
+        .filter(has_name)
         .flat_map(|attached| &attached.attachments);
-    let found: Vec<_> = places.filter(|it| it.network == network).map(|it| it.ip).collect();
+    let found: Vec<_> = attachments.filter(|it| it.network == network).map(|it| it.ip).collect();
     (!found.is_empty()).then_some(found)
 }
 
 /// The services of that name or alias on a network.
 fn services(name: &str, network: NetworkId, map: &NetworkMap) -> Vec<ServiceId> {
-    let is_meant = |(id, own): &(&ServiceId, &String)| {
+    let has_name = |(id, own): &(&ServiceId, &String)| {
         let aliases = map.endpoints.get(id).and_then(|endpoint| endpoint.names.get(&network));
         if own.eq_ignore_ascii_case(name) {
             // A service that changed networks has tasks on the old one until all are replaced.
@@ -173,7 +173,7 @@ fn services(name: &str, network: NetworkId, map: &NetworkMap) -> Vec<ServiceId> 
         }
         aliases.is_some_and(|all| all.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
     };
-    map.services.iter().filter(is_meant).map(|(id, _)| *id).collect()
+    map.services.iter().filter(has_name).map(|(id, _)| *id).collect()
 }
 
 /// A service's virtual IPs, or its tasks' addresses if it has none.
@@ -201,8 +201,8 @@ fn tasks(
 ) -> impl Iterator<Item = (TaskId, &MappedTask, IpAddr)> {
     let all = map.tasks.iter().filter(move |(_, task)| task.service == service);
     all.flat_map(move |(id, task)| {
-        let here = task.addresses.iter().filter(move |address| address.network == network);
-        here.map(move |address| (*id, task, address.ip))
+        let on_network = task.addresses.iter().filter(move |address| address.network == network);
+        on_network.map(move |address| (*id, task, address.ip))
     })
 }
 
@@ -219,8 +219,9 @@ fn task_addresses(
     let id = id.map(str::parse::<TaskId>).transpose().ok()?;
     let services = services(service, network, map);
     let all = services.iter().flat_map(|service| tasks(*service, network, map));
-    let mut found: Vec<_> =
-        all.filter(|(its, task, _)| task.slot == slot && id.is_none_or(|id| id == *its)).collect();
+    let mut found: Vec<_> = all
+        .filter(|(task_id, task, _)| task.slot == slot && id.is_none_or(|id| id == *task_id))
+        .collect();
     // While a task is replaced there may be two in its slot.
     if found.iter().any(|(_, task, _)| task.is_serving) {
         found.retain(|(_, task, _)| task.is_serving);
@@ -229,13 +230,18 @@ fn task_addresses(
 }
 
 /// Reverse lookup. Returns `None` for an address outside the cluster.
-fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) -> Option<Answer> {
-    let is_its = |network: &MappedNetwork| network.subnets.iter().any(|it| it.contains(ip));
-    let (id, network) = map.networks.iter().find(|(_, network)| is_its(network))?;
+fn reverse_lookup(
+    ip: IpAddr,
+    kind: Rtype,
+    networks: &[NetworkId],
+    map: &NetworkMap,
+) -> Option<Answer> {
+    let contains_ip = |network: &MappedNetwork| network.subnets.iter().any(|it| it.contains(ip));
+    let (id, network) = map.networks.iter().find(|(_, network)| contains_ip(network))?;
     // Other LAN addresses are left to the upstream resolver.
-    let nobody = (!network.driver.is_lan()).then_some(Answer::Nobody);
+    let not_found = (!network.driver.is_lan()).then_some(Answer::NxDomain);
     if network.is_ingress || !networks.contains(id) {
-        return nobody;
+        return not_found;
     }
     let address = Address { network: *id, ip };
     let task = map.tasks.iter().find(|(_, task)| task.addresses.contains(&address));
@@ -251,19 +257,19 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
         service.and_then(|(id, _)| map.services.get(id)).cloned()
     };
     let attached = || {
-        let is_there = |attached: &&MappedAttachedContainer| {
-            attached.attachments.iter().any(|place| place.ip == ip)
+        let has_ip = |attached: &&MappedAttachedContainer| {
+            attached.attachments.iter().any(|attachment| attachment.ip == ip)
         };
-        map.attached_containers.values().find(is_there)?.names.get(id)?.first().cloned()
+        map.attached_containers.values().find(has_ip)?.names.get(id)?.first().cloned()
     };
-    let Some(name) = task.or_else(service).or_else(attached) else { return nobody };
-    let is_wanted = kind == Rtype::PTR || kind == Rtype::ANY;
-    let record = is_wanted.then(|| Record::Name(format!("{name}.{}", network.name)));
+    let Some(name) = task.or_else(service).or_else(attached) else { return not_found };
+    let matches_type = kind == Rtype::PTR || kind == Rtype::ANY;
+    let record = matches_type.then(|| Record::Name(format!("{name}.{}", network.name)));
     Some(Answer::Known(record.into_iter().collect()))
 }
 
 /// Parses a reverse name such as `5.1.0.10.in-addr.arpa`, or its `ip6.arpa` equivalent.
-pub(super) fn reversed(name: &str) -> Option<IpAddr> {
+pub(super) fn parse_reverse_name(name: &str) -> Option<IpAddr> {
     if let Some(numbers) = name.strip_suffix(".in-addr.arpa") {
         let numbers: Vec<_> = numbers.rsplit('.').collect();
         return numbers.join(".").parse::<Ipv4Addr>().ok().map(IpAddr::V4);

@@ -12,7 +12,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::answer::{Question, Record, is_wanted};
+use super::answer::{Question, Record, matches_type};
 
 /// Lets a DNS server that serves `.local` take precedence, as on the node itself.
 const UNICAST_HEAD_START: Duration = Duration::from_millis(100);
@@ -65,6 +65,6 @@ fn records(question: &Question, ips: impl IntoIterator<Item = IpAddr>) -> Vec<Re
     let is_routed = |ip: &IpAddr| {
         !ip.is_loopback() && !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
     };
-    let wanted = ips.into_iter().filter(is_routed).filter(|ip| is_wanted(question.kind, *ip));
-    wanted.map(Record::Address).collect()
+    let matching = ips.into_iter().filter(is_routed).filter(|ip| matches_type(question.kind, *ip));
+    matching.map(Record::Address).collect()
 }

@@ -16,13 +16,13 @@ use super::answer::{Question, Record};
 /// Maximum query size: one question plus options.
 pub(super) const QUERY_BYTES_MAX: usize = 4_096;
 /// The UDP response size that every client accepts.
-const ANSWER_BYTES: usize = 512;
+const RESPONSE_BYTES: usize = 512;
 /// Maximum UDP response size, whatever the client advertises.
-const ANSWER_BYTES_MAX: usize = 4_096;
+const RESPONSE_BYTES_MAX: usize = 4_096;
 /// The size of an OPT record without options.
 const OPT_BYTES: usize = 11;
 /// The offset of the question, after the header.
-const QUESTION: usize = 12;
+const QUESTION_OFFSET: usize = 12;
 
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,50 +57,51 @@ impl Query {
     /// The question, if this is a standard query of class IN or ANY.
     pub(super) fn question(&self) -> Option<Question> {
         let question = self.message.sole_question().ok()?;
-        let is_usual = self.message.header().opcode() == Opcode::QUERY
+        let is_standard = self.message.header().opcode() == Opcode::QUERY
             && [Class::IN, Class::ANY].contains(&question.qclass());
         let name = question.qname().to_string();
-        is_usual.then(|| Question { name, kind: question.qtype() })
+        is_standard.then(|| Question { name, kind: question.qtype() })
     }
 
     /// A copy of the query with another message ID.
-    pub(super) fn numbered(&self, number: u16) -> Message<Vec<u8>> {
+    pub(super) fn with_id(&self, id: u16) -> Message<Vec<u8>> {
         let mut message = self.message.clone();
-        message.header_mut().set_id(number);
+        message.header_mut().set_id(id);
         message
     }
 
-    /// Rewrites a resolver's response to [`Query::numbered`] for the original client. Returns
+    /// Rewrites a resolver's response to [`Query::with_id`] for the original client. Returns
     /// `None` if it does not match.
-    pub(super) fn adopt(&self, number: u16, answer: Vec<u8>) -> Option<Relayed> {
-        let mut answer = Message::from_octets(answer).ok()?;
-        let header = answer.header();
+    pub(super) fn accept_response(&self, id: u16, response: Vec<u8>) -> Option<RelayedResponse> {
+        let mut response = Message::from_octets(response).ok()?;
+        let header = response.header();
         // Some resolvers omit the question from error responses.
-        let is_bare = answer.header_counts().qdcount() == 0 && header.rcode() != Rcode::NOERROR;
-        let is_its = answer.question() == self.message.question()
-            && question_end(&answer) == self.end
-            && answer.header_counts().qdcount() == 1;
-        if !header.qr() || header.id() != number || !(is_bare || is_its) {
+        let is_bare = response.header_counts().qdcount() == 0 && header.rcode() != Rcode::NOERROR;
+        let has_same_question = response.question() == self.message.question()
+            && question_end(&response) == self.end
+            && response.header_counts().qdcount() == 1;
+        if !header.qr() || header.id() != id || !(is_bare || has_same_question) {
             return None;
         }
-        answer.header_mut().set_id(self.message.header().id());
-        let has_records = answer.header_counts().ancount() > 0;
-        let mut bytes = answer.into_octets();
-        if is_its {
+        response.header_mut().set_id(self.message.header().id());
+        let has_records = response.header_counts().ancount() > 0;
+        let mut bytes = response.into_octets();
+        if has_same_question {
             // Some resolvers change the case of the name.
-            bytes[QUESTION..self.end].copy_from_slice(&self.message.as_slice()[QUESTION..self.end]);
+            bytes[QUESTION_OFFSET..self.end]
+                .copy_from_slice(&self.message.as_slice()[QUESTION_OFFSET..self.end]);
         }
-        Some(Relayed { bytes, code: header.rcode(), has_records })
+        Some(RelayedResponse { bytes, code: header.rcode(), has_records })
     }
 
     /// Builds a response with as many records as fit, setting the TC flag if any are omitted.
     pub(super) fn answer(&self, code: Rcode, records: &[Record], transport: Transport) -> Vec<u8> {
-        let asked = self.message.opt();
-        let size = match (transport, &asked) {
+        let request = self.message.opt();
+        let size = match (transport, &request) {
             (Transport::Tcp, _) => usize::from(u16::MAX),
-            (Transport::Udp, None) => ANSWER_BYTES,
+            (Transport::Udp, None) => RESPONSE_BYTES,
             (Transport::Udp, Some(opt)) => {
-                usize::from(opt.udp_payload_size()).clamp(ANSWER_BYTES, ANSWER_BYTES_MAX)
+                usize::from(opt.udp_payload_size()).clamp(RESPONSE_BYTES, RESPONSE_BYTES_MAX)
             }
         };
         let target = StaticCompressor::new(Vec::new());
@@ -117,7 +118,7 @@ impl Query {
         }
         builder.clear_push_limit();
         let mut builder = builder.additional();
-        if asked.is_some() {
+        if request.is_some() {
             let size = u16::try_from(QUERY_BYTES_MAX).unwrap_or(u16::MAX);
             // Cannot fail, because space was reserved above.
             let _ = builder.opt(|opt| {
@@ -131,7 +132,7 @@ impl Query {
 
 /// A resolver's response, rewritten for the client.
 #[derive(Debug)]
-pub(super) struct Relayed {
+pub(super) struct RelayedResponse {
     pub(super) bytes: Vec<u8>,
     pub(super) code: Rcode,
     pub(super) has_records: bool,

@@ -10,7 +10,7 @@ use domain::base::iana::Rtype;
 
 use super::{
     DnsClient,
-    answer::{Answer, Question, Record, is_shared, is_wanted, reversed},
+    answer::{Answer, Question, Record, is_shared, matches_type, parse_reverse_name},
 };
 use crate::linked::{Identity, LinkMap};
 
@@ -39,26 +39,26 @@ impl OwnNames {
     pub(crate) fn of(containers: &LinkMap) -> Self {
         let mut networks: BTreeMap<NetworkId, Network> = BTreeMap::new();
         for container in containers.values() {
-            for place in &container.places {
-                let Some(own) = container.own_networks.get(&place.network) else { continue };
-                let network = networks.entry(place.network).or_default();
+            for attachment in &container.places {
+                let Some(own) = container.own_networks.get(&attachment.network) else { continue };
+                let network = networks.entry(attachment.network).or_default();
                 network.name = own.name.to_ascii_lowercase();
                 network.is_nameless = own.is_nameless;
-                network.subnets.insert(place.subnet);
+                network.subnets.insert(attachment.subnet);
                 for name in &own.names {
                     let name = name.to_ascii_lowercase();
-                    network.containers.entry(name).or_default().insert(place.ip);
+                    network.containers.entry(name).or_default().insert(attachment.ip);
                 }
                 if let Some(first) = own.names.first() {
-                    network.names.insert(place.ip, format!("{first}.{}", own.name));
+                    network.names.insert(attachment.ip, format!("{first}.{}", own.name));
                 }
             }
         }
         let identities = containers.iter().filter_map(|(id, container)| {
             let identity = container.identity.clone()?;
-            let places =
+            let attachments =
                 container.places.iter().filter(|it| it.network == identity.primary.network);
-            let ips = places.map(|place| place.ip).collect();
+            let ips = attachments.map(|attachment| attachment.ip).collect();
             Some((*id, (identity, ips)))
         });
         Self { networks, identities: identities.collect() }
@@ -66,17 +66,17 @@ impl OwnNames {
 
     /// Answers a Compose task that asks for its own name, unless other replicas serve under it.
     /// It can neither bind a virtual IP nor reach itself there before it is healthy.
-    pub(super) fn itself(
+    pub(super) fn answer_own_name(
         &self,
         question: &Question,
-        asker: &DnsClient,
+        client: &DnsClient,
         map: &NetworkMap,
     ) -> Option<Answer> {
-        let (identity, ips) = self.identities.get(&asker.container)?;
+        let (identity, ips) = self.identities.get(&client.container)?;
         let name = identity.names.iter().find(|it| it.eq_ignore_ascii_case(&question.name))?;
-        let wanted = ips.iter().copied().filter(|ip| is_wanted(question.kind, *ip));
+        let matching = ips.iter().copied().filter(|ip| matches_type(question.kind, *ip));
         (!is_shared(name, identity.primary.network, identity.replica, map))
-            .then(|| Answer::Known(wanted.map(Record::Address).collect()))
+            .then(|| Answer::Known(matching.map(Record::Address).collect()))
     }
 
     /// Whether a network is node-local.
@@ -85,20 +85,20 @@ impl OwnNames {
     }
 
     /// Answers a container's question. Returns `None` if the lookup should continue elsewhere.
-    pub(super) fn answer(&self, question: &Question, asker: &DnsClient) -> Option<Answer> {
+    pub(super) fn answer(&self, question: &Question, client: &DnsClient) -> Option<Answer> {
         let mut name = question.name.to_ascii_lowercase();
-        let own = || asker.networks.iter().filter_map(|id| self.networks.get(id));
-        if let Some(ip) = reversed(&name) {
+        let own = || client.networks.iter().filter_map(|id| self.networks.get(id));
+        if let Some(ip) = parse_reverse_name(&name) {
             let network = own().find(|network| network.subnets.iter().any(|it| it.contains(ip)))?;
-            let Some(name) = network.names.get(&ip) else { return Some(Answer::Nobody) };
-            let is_wanted = question.kind == Rtype::PTR || question.kind == Rtype::ANY;
-            let record = is_wanted.then(|| Record::Name(name.clone()));
+            let Some(name) = network.names.get(&ip) else { return Some(Answer::NxDomain) };
+            let matches_type = question.kind == Rtype::PTR || question.kind == Rtype::ANY;
+            let record = matches_type.then(|| Record::Name(name.clone()));
             return Some(Answer::Known(record.into_iter().collect()));
         }
-        let link = asker.links.iter().find(|(own, _)| own.eq_ignore_ascii_case(&name));
+        let link = client.links.iter().find(|(own, _)| own.eq_ignore_ascii_case(&name));
         let is_linked = link.is_some();
-        if let Some((_, theirs)) = link {
-            name = theirs.to_ascii_lowercase();
+        if let Some((_, target)) = link {
+            name = target.to_ascii_lowercase();
         }
         let known = own().filter(|network| is_linked || !network.is_nameless);
         let found = known.into_iter().find_map(|network| {
@@ -106,8 +106,8 @@ impl OwnNames {
             let named = network.containers.get(&name);
             named.or_else(|| network.containers.get(qualified()?))
         })?;
-        let wanted = found.iter().filter(|ip| is_wanted(question.kind, **ip));
-        Some(Answer::Known(wanted.copied().map(Record::Address).collect()))
+        let matching = found.iter().filter(|ip| matches_type(question.kind, **ip));
+        Some(Answer::Known(matching.copied().map(Record::Address).collect()))
     }
 }
 
@@ -145,9 +145,9 @@ mod tests {
         ];
         let containers = (1..).map(ContainerId::from_random).zip(all).collect();
         let names = OwnNames::of(&containers);
-        let ask = |name: &str, network: u8| {
+        let resolve = |name: &str, network: u8| {
             let question = Question { name: name.to_owned(), kind: Rtype::ANY };
-            let asker = DnsClient {
+            let client = DnsClient {
                 container: ContainerId::default(),
                 networks: vec![NetworkId::from_random(network.into())],
                 resolvers: Vec::new(),
@@ -155,18 +155,18 @@ mod tests {
                 own_names: std::sync::Arc::default(),
                 links: vec![("db".to_owned(), "old".to_owned())],
             };
-            names.answer(&question, &asker)
+            names.answer(&question, &client)
         };
         let ip = |network, last| Record::Address([172, 18, network, last].into());
-        assert_eq!(ask("web", 1), Some(Answer::Known(vec![ip(1, 2), ip(1, 3)])));
-        assert_eq!(ask("WEB.net1", 1), Some(Answer::Known(vec![ip(1, 2), ip(1, 3)])));
-        assert_eq!(ask("shop-web-2", 1), Some(Answer::Known(vec![ip(1, 3)])));
-        assert_eq!(ask("redis", 1), None);
-        assert_eq!(ask("old", 9), None, "names do not resolve on this network");
-        assert_eq!(ask("db", 9), Some(Answer::Known(vec![ip(9, 2)])), "links still resolve");
+        assert_eq!(resolve("web", 1), Some(Answer::Known(vec![ip(1, 2), ip(1, 3)])));
+        assert_eq!(resolve("WEB.net1", 1), Some(Answer::Known(vec![ip(1, 2), ip(1, 3)])));
+        assert_eq!(resolve("shop-web-2", 1), Some(Answer::Known(vec![ip(1, 3)])));
+        assert_eq!(resolve("redis", 1), None);
+        assert_eq!(resolve("old", 9), None, "names do not resolve on this network");
+        assert_eq!(resolve("db", 9), Some(Answer::Known(vec![ip(9, 2)])), "links still resolve");
         let name = Record::Name("redis.net2".to_owned());
-        assert_eq!(ask("2.2.18.172.in-addr.arpa", 2), Some(Answer::Known(vec![name])));
-        assert_eq!(ask("9.2.18.172.in-addr.arpa", 2), Some(Answer::Nobody));
-        assert_eq!(ask("2.2.18.172.in-addr.arpa", 1), None);
+        assert_eq!(resolve("2.2.18.172.in-addr.arpa", 2), Some(Answer::Known(vec![name])));
+        assert_eq!(resolve("9.2.18.172.in-addr.arpa", 2), Some(Answer::NxDomain));
+        assert_eq!(resolve("2.2.18.172.in-addr.arpa", 1), None);
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::message::{Query, Relayed, Transport};
+use super::message::{Query, RelayedResponse, Transport};
 
 /// The same limit as in C libraries.
 const RESOLVERS_MAX: usize = 3;
@@ -30,20 +30,22 @@ pub(super) async fn relay(
     query: &Query,
     resolvers: &[SocketAddr],
     transport: Transport,
-) -> Option<Relayed> {
+) -> Option<RelayedResponse> {
     let deadline = Instant::now() + TIMEOUT;
     let mut next = resolvers.iter().take(RESOLVERS_MAX);
-    let mut asked = FuturesUnordered::new();
-    let mut useless = None;
+    let mut pending = FuturesUnordered::new();
+    let mut error_response = None;
     loop {
         match next.next() {
-            Some(resolver) => asked.push(timeout_at(deadline, ask(query, *resolver, transport))),
-            None if asked.is_empty() => return useless,
+            Some(resolver) => {
+                pending.push(timeout_at(deadline, query_resolver(query, *resolver, transport)))
+            }
+            None if pending.is_empty() => return error_response,
             None => {}
         }
-        match timeout(HEAD_START, asked.next()).await {
-            Ok(Some(Ok(Ok(answer)))) if is_useful(answer.code) => return Some(answer),
-            Ok(Some(Ok(Ok(answer)))) => useless = Some(answer),
+        match timeout(HEAD_START, pending.next()).await {
+            Ok(Some(Ok(Ok(response)))) if is_conclusive(response.code) => return Some(response),
+            Ok(Some(Ok(Ok(response)))) => error_response = Some(response),
             // The query failed, or its head start is over.
             _ => {}
         }
@@ -51,16 +53,20 @@ pub(super) async fn relay(
 }
 
 /// Whether the response is conclusive, so that another resolver would likely agree.
-fn is_useful(code: Rcode) -> bool {
+fn is_conclusive(code: Rcode) -> bool {
     code == Rcode::NOERROR || code == Rcode::NXDOMAIN
 }
 
-async fn ask(query: &Query, resolver: SocketAddr, transport: Transport) -> io::Result<Relayed> {
+async fn query_resolver(
+    query: &Query,
+    resolver: SocketAddr,
+    transport: Transport,
+) -> io::Result<RelayedResponse> {
     // An off-path attacker must guess both this ID and the source port.
-    let mut number = [0; 2];
-    getrandom::fill(&mut number).map_err(|error| io::Error::other(error.to_string()))?;
-    let number = u16::from_ne_bytes(number);
-    let question = query.numbered(number);
+    let mut id = [0; 2];
+    getrandom::fill(&mut id).map_err(|error| io::Error::other(error.to_string()))?;
+    let id = u16::from_ne_bytes(id);
+    let request = query.with_id(id);
     match transport {
         Transport::Udp => {
             let local: SocketAddr = match resolver {
@@ -70,19 +76,19 @@ async fn ask(query: &Query, resolver: SocketAddr, transport: Transport) -> io::R
             let socket = UdpSocket::bind(local).await?;
             // A connected socket ignores datagrams from other addresses.
             socket.connect(resolver).await?;
-            socket.send(question.as_slice()).await?;
+            socket.send(request.as_slice()).await?;
             loop {
-                let answer = receive(&socket).await?;
-                if let Some(answer) = query.adopt(number, answer) {
-                    return Ok(answer);
+                let response = receive(&socket).await?;
+                if let Some(response) = query.accept_response(id, response) {
+                    return Ok(response);
                 }
             }
         }
         Transport::Tcp => {
             let mut stream = TcpStream::connect(resolver).await?;
-            write(&mut stream, question.as_slice()).await?;
-            let answer = read(&mut stream, usize::from(u16::MAX)).await?;
-            query.adopt(number, answer).ok_or_else(|| io::ErrorKind::InvalidData.into())
+            write(&mut stream, request.as_slice()).await?;
+            let response = read(&mut stream, usize::from(u16::MAX)).await?;
+            query.accept_response(id, response).ok_or_else(|| io::ErrorKind::InvalidData.into())
         }
     }
 }
@@ -101,9 +107,9 @@ async fn receive(socket: &UdpSocket) -> io::Result<Vec<u8>> {
 }
 
 /// Reads a length-prefixed message.
-pub(super) async fn read(stream: &mut TcpStream, longest: usize) -> io::Result<Vec<u8>> {
+pub(super) async fn read(stream: &mut TcpStream, max_length: usize) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
-    if length > longest {
+    if length > max_length {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut bytes = vec![0; length];

@@ -16,9 +16,9 @@ pub(super) async fn read(path: &Path) -> Vec<SocketAddr> {
 /// A port may follow the address.
 fn parse(text: &str) -> Vec<SocketAddr> {
     let resolver = |line: &str| {
-        let mut words = line.split_whitespace();
+        let mut fields = line.split_whitespace();
         let address =
-            words.next().filter(|word| *word == "nameserver").and_then(|_| words.next())?;
+            fields.next().filter(|field| *field == "nameserver").and_then(|_| fields.next())?;
         let plain = address.parse::<IpAddr>().map(|ip| SocketAddr::new(ip, PORT));
         plain.or_else(|_| address.parse()).ok()
     };

@@ -6,7 +6,7 @@ use super::vote::Sample;
 
 const SIZE: usize = 48;
 /// The first byte of a request: version 4, client mode.
-const QUESTION: u8 = 4 << 3 | 3;
+const REQUEST_HEADER: u8 = 4 << 3 | 3;
 const MODE_SERVER: u8 = 4;
 const UNSYNCHRONIZED: u8 = 3;
 const STRATUM_MAX: u8 = 15;
@@ -24,7 +24,7 @@ const LATEST_S: u64 = 4_102_444_800;
 pub(super) enum ResponseError {
     /// The response does not match the request.
     #[error("the response does not match the request")]
-    Foreign,
+    Mismatched,
     /// The server sent a kiss-of-death packet.
     #[error("the server sent a kiss-of-death packet ({code})")]
     KissOfDeath {
@@ -35,10 +35,10 @@ pub(super) enum ResponseError {
     #[error("the server is not synchronized")]
     Unsynchronized,
     /// The response is implausible.
-    #[error("invalid response: {what}")]
+    #[error("invalid response: {reason}")]
     Implausible {
         /// The failed check.
-        what: &'static str,
+        reason: &'static str,
     },
 }
 
@@ -46,22 +46,22 @@ pub(super) enum ResponseError {
 /// prevents off-path spoofing.
 pub(super) fn request(nonce: [u8; 8]) -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
-    bytes[0] = QUESTION;
+    bytes[0] = REQUEST_HEADER;
     bytes[40..].copy_from_slice(&nonce);
     bytes
 }
 
-/// Validates a response that arrived `took` after `sent_at`.
+/// Validates a response that arrived `round_trip` after `sent_at`.
 pub(super) fn read(
     bytes: &[u8],
     nonce: [u8; 8],
     sent_at: SystemTime,
-    took: Duration,
+    round_trip: Duration,
 ) -> Result<Sample, ResponseError> {
-    let implausible = |what| Err(ResponseError::Implausible { what });
-    let Some(bytes) = bytes.first_chunk::<SIZE>() else { return Err(ResponseError::Foreign) };
+    let implausible = |reason| Err(ResponseError::Implausible { reason });
+    let Some(bytes) = bytes.first_chunk::<SIZE>() else { return Err(ResponseError::Mismatched) };
     if bytes[0] & 7 != MODE_SERVER || bytes[24..32] != nonce {
-        return Err(ResponseError::Foreign);
+        return Err(ResponseError::Mismatched);
     }
     let stratum = bytes[1];
     // A server that has no time yet also reports stratum 0, with another code or none.
@@ -74,44 +74,44 @@ pub(super) fn read(
     if bytes[0] >> 6 == UNSYNCHRONIZED || !(1..=STRATUM_MAX).contains(&stratum) {
         return Err(ResponseError::Unsynchronized);
     }
-    let (root_delay, root_dispersion) = (short(bytes, 4), short(bytes, 8));
+    let (root_delay, root_dispersion) = (read_short_format(bytes, 4), read_short_format(bytes, 8));
     let root_error = root_delay / 2 + root_dispersion;
     if root_error > ERROR_MAX {
         return implausible("the root distance is too large");
     }
-    let (Some(received), Some(answered)) = (timestamp(bytes, 32), timestamp(bytes, 40)) else {
+    let (Some(received), Some(transmitted)) = (timestamp(bytes, 32), timestamp(bytes, 40)) else {
         return implausible("the timestamp is out of range");
     };
-    let Some(worked) = answered.checked_sub(received) else {
+    let Some(processing_time) = transmitted.checked_sub(received) else {
         return implausible("the transmit time precedes the receive time");
     };
-    if worked > took {
+    if processing_time > round_trip {
         return implausible("the processing time exceeds the round-trip time");
     }
     let sent = nanoseconds(sent_at);
-    let travelled = took - worked;
-    let middle_there = as_nanoseconds(received) / 2 + as_nanoseconds(answered) / 2;
-    let middle_here = sent + as_nanoseconds(took) / 2;
-    Ok(Sample { ahead_ns: middle_there - middle_here, error: travelled / 2 + root_error })
+    let network_delay = round_trip - processing_time;
+    let server_midpoint = as_nanoseconds(received) / 2 + as_nanoseconds(transmitted) / 2;
+    let local_midpoint = sent + as_nanoseconds(round_trip) / 2;
+    Ok(Sample { ahead_ns: server_midpoint - local_midpoint, error: network_delay / 2 + root_error })
 }
 
 /// Reads a timestamp as Unix time, if it is plausible.
 fn timestamp(bytes: &[u8; SIZE], at: usize) -> Option<Duration> {
-    let whole = u64::from(word(bytes, at));
-    let fraction = u64::from(word(bytes, at + 4));
+    let whole_seconds = u64::from(read_u32(bytes, at));
+    let fraction = u64::from(read_u32(bytes, at + 4));
     // Era 0 starts in 1900, and era 1 at the overflow in 2036.
-    let since_1900 = if whole >> 31 == 1 { whole } else { whole + ERA_S };
+    let since_1900 = if whole_seconds >> 31 == 1 { whole_seconds } else { whole_seconds + ERA_S };
     let seconds = since_1900.checked_sub(EPOCH_OFFSET_S)?;
     let nanoseconds = u32::try_from((fraction * 1_000_000_000) >> 32).ok()?;
     (EARLIEST_S..LATEST_S).contains(&seconds).then(|| Duration::new(seconds, nanoseconds))
 }
 
 /// Reads a duration in NTP's 16.16 fixed-point format.
-fn short(bytes: &[u8; SIZE], at: usize) -> Duration {
-    Duration::from_secs(1) * word(bytes, at) / (1 << 16)
+fn read_short_format(bytes: &[u8; SIZE], at: usize) -> Duration {
+    Duration::from_secs(1) * read_u32(bytes, at) / (1 << 16)
 }
 
-fn word(bytes: &[u8; SIZE], at: usize) -> u32 {
+fn read_u32(bytes: &[u8; SIZE], at: usize) -> u32 {
     u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
@@ -144,7 +144,7 @@ mod tests {
     }
 
     /// A valid response from a server whose clock is three seconds ahead.
-    fn answer() -> [u8; 48] {
+    fn valid_response() -> [u8; 48] {
         let mut bytes = [0; 48];
         bytes[..4].copy_from_slice(&[4 << 3 | 4, 2, 6, 0xec]);
         bytes[24..32].copy_from_slice(&NONCE);
@@ -153,13 +153,13 @@ mod tests {
         bytes
     }
 
-    fn judge(bytes: &[u8]) -> Result<super::Sample, ResponseError> {
+    fn evaluate(bytes: &[u8]) -> Result<super::Sample, ResponseError> {
         read(bytes, NONCE, sent_at(), Duration::from_millis(20))
     }
 
     #[test]
     fn a_valid_response_gives_the_clock_offset() {
-        let sample = judge(&answer()).expect("a valid response");
+        let sample = evaluate(&valid_response()).expect("a valid response");
         assert_eq!(sample.ahead_ns, 2_990_000_000);
         assert_eq!(sample.error, Duration::from_millis(10));
         assert_eq!(request(NONCE)[40..], NONCE);
@@ -168,18 +168,18 @@ mod tests {
     #[test]
     fn invalid_responses_are_rejected() {
         let with = |change: &dyn Fn(&mut [u8; 48])| {
-            let mut bytes = answer();
+            let mut bytes = valid_response();
             change(&mut bytes);
-            judge(&bytes).expect_err("an invalid response")
+            evaluate(&bytes).expect_err("an invalid response")
         };
-        assert_eq!(with(&|bytes| bytes[0] = 4 << 3 | 3), ResponseError::Foreign);
-        assert_eq!(with(&|bytes| bytes[31] ^= 1), ResponseError::Foreign, "wrong nonce");
-        assert_eq!(judge(&answer()[..47]), Err(ResponseError::Foreign));
-        let unwelcome = with(&|bytes| {
+        assert_eq!(with(&|bytes| bytes[0] = 4 << 3 | 3), ResponseError::Mismatched);
+        assert_eq!(with(&|bytes| bytes[31] ^= 1), ResponseError::Mismatched, "wrong nonce");
+        assert_eq!(evaluate(&valid_response()[..47]), Err(ResponseError::Mismatched));
+        let refused = with(&|bytes| {
             bytes[1] = 0;
             bytes[12..16].copy_from_slice(b"RATE");
         });
-        assert_eq!(unwelcome, ResponseError::KissOfDeath { code: "RATE".to_owned() });
+        assert_eq!(refused, ResponseError::KissOfDeath { code: "RATE".to_owned() });
         assert_eq!(with(&|bytes| bytes[0] |= 0xc0), ResponseError::Unsynchronized);
         assert_eq!(with(&|bytes| bytes[1] = 0), ResponseError::Unsynchronized);
         assert_eq!(with(&|bytes| bytes[1] = 16), ResponseError::Unsynchronized);
@@ -198,11 +198,11 @@ mod tests {
 
     #[test]
     fn timestamps_survive_the_2036_rollover() {
-        let mut bytes = answer();
+        let mut bytes = valid_response();
         // Ten seconds after the counter's overflow, on 7 February 2036.
         bytes[32..36].copy_from_slice(&10_u32.to_be_bytes());
         bytes[40..44].copy_from_slice(&10_u32.to_be_bytes());
-        let sample = judge(&bytes).expect("a valid response");
+        let sample = evaluate(&bytes).expect("a valid response");
         let years = sample.ahead_ns / 1_000_000_000 / 86_400 / 365;
         assert_eq!(years, 9);
     }
@@ -210,7 +210,7 @@ mod tests {
     proptest! {
         #[test]
         fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-            let _ = judge(&bytes);
+            let _ = evaluate(&bytes);
         }
 
         #[test]
@@ -219,7 +219,7 @@ mod tests {
         ) {
             bytes[0] = 4 << 3 | 4;
             bytes[24..32].copy_from_slice(&NONCE);
-            if let Ok(sample) = judge(&bytes) {
+            if let Ok(sample) = evaluate(&bytes) {
                 prop_assert!(sample.ahead_ns.abs() < 100 * 365 * 86_400 * 1_000_000_000);
             }
         }

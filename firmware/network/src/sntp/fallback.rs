@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Instant};
 
-use super::{QueryError, Sample, ask, policy::KISS_OF_DEATH_BACKOFF};
+use super::{QueryError, Sample, policy::KISS_OF_DEATH_BACKOFF, query};
 
 /// Remembers which servers have refused requests, so that they are skipped while others are used.
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ impl Fallback {
     ///
     /// # Errors
     /// If no group has the time; [`QueryError::KissOfDeath`] only if all of them refuse requests.
-    pub async fn ask(&mut self, groups: &[Vec<String>]) -> Result<Sample, QueryError> {
+    pub async fn query(&mut self, groups: &[Vec<String>]) -> Result<Sample, QueryError> {
         self.refused_at.retain(|_, at| at.elapsed() < KISS_OF_DEATH_BACKOFF);
         let mut failures: Option<Vec<String>> = None;
         for group in groups {
@@ -24,17 +24,18 @@ impl Fallback {
             if servers.is_empty() {
                 continue;
             }
-            match ask(&servers).await {
+            match query(&servers).await {
                 Ok(sample) => return Ok(sample),
                 Err(QueryError::KissOfDeath) => {
                     self.refused_at.extend(servers.into_iter().map(|it| (it, Instant::now())));
                 }
-                Err(QueryError::Nobody { reasons }) => {
+                Err(QueryError::NoValidResponse { reasons }) => {
                     failures.get_or_insert_default().extend(reasons)
                 }
                 Err(error) => failures.get_or_insert_default().push(error.to_string()),
             }
         }
-        Err(failures.map_or(QueryError::KissOfDeath, |reasons| QueryError::Nobody { reasons }))
+        Err(failures
+            .map_or(QueryError::KissOfDeath, |reasons| QueryError::NoValidResponse { reasons }))
     }
 }

@@ -7,9 +7,9 @@ use super::{QueryError, Sample};
 /// The largest offset that causes no step. Leaders and certificates tolerate it.
 const TOLERATED_NS: u128 = 500_000_000;
 /// The initial retry delay. It doubles with each failure.
-const FAILED_PAUSE: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The maximum retry delay.
-const FAILED_PAUSE_MAX: Duration = Duration::from_secs(900);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(900);
 /// Poll intervals in seconds after each success. The last repeats, because a crystal drifts by a
 /// few seconds a day.
 const POLL_INTERVALS: &[u64] = &[60, 300, 1800];
@@ -18,11 +18,11 @@ pub(super) const KISS_OF_DEATH_BACKOFF: Duration = Duration::from_secs(3600);
 
 /// The action to take after a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Verdict {
+pub struct PollDecision {
     /// Whether to step the clock.
     pub is_step: bool,
     /// The delay before the next poll.
-    pub pause: Duration,
+    pub delay: Duration,
 }
 
 /// Tracks successes and failures to schedule polls.
@@ -34,23 +34,23 @@ pub struct Policy {
 
 impl Policy {
     /// Records a poll's outcome and decides what to do.
-    pub fn judge(&mut self, outcome: &Result<Sample, QueryError>) -> Verdict {
+    pub fn evaluate(&mut self, outcome: &Result<Sample, QueryError>) -> PollDecision {
         match outcome {
             Ok(sample) => {
                 self.failures = 0;
                 let seconds = POLL_INTERVALS[self.successes.min(POLL_INTERVALS.len() - 1)];
                 self.successes = self.successes.saturating_add(1);
                 let is_step = sample.ahead_ns.unsigned_abs() > TOLERATED_NS;
-                Verdict { is_step, pause: Duration::from_secs(seconds) }
+                PollDecision { is_step, delay: Duration::from_secs(seconds) }
             }
             Err(error) => {
-                let doubled = FAILED_PAUSE * 2_u32.saturating_pow(self.failures.min(16));
+                let doubled = RETRY_DELAY * 2_u32.saturating_pow(self.failures.min(16));
                 self.failures = self.failures.saturating_add(1);
-                let pause = match error {
+                let delay = match error {
                     QueryError::KissOfDeath => KISS_OF_DEATH_BACKOFF,
-                    _ => doubled.min(FAILED_PAUSE_MAX),
+                    _ => doubled.min(RETRY_DELAY_MAX),
                 };
-                Verdict { is_step: false, pause }
+                PollDecision { is_step: false, delay }
             }
         }
     }
@@ -60,39 +60,40 @@ impl Policy {
 mod tests {
     use std::time::Duration;
 
-    use super::{Policy, Verdict};
+    use super::{Policy, PollDecision};
     use crate::sntp::{QueryError, Sample};
 
     fn off_by(milliseconds: i128) -> Result<Sample, QueryError> {
         Ok(Sample { ahead_ns: milliseconds * 1_000_000, error: Duration::from_millis(5) })
     }
 
-    fn verdict(is_step: bool, seconds: u64) -> Verdict {
-        Verdict { is_step, pause: Duration::from_secs(seconds) }
+    fn decision(is_step: bool, seconds: u64) -> PollDecision {
+        PollDecision { is_step, delay: Duration::from_secs(seconds) }
     }
 
     #[test]
     fn only_a_clock_that_is_clearly_wrong_is_stepped() {
         let mut policy = Policy::default();
-        assert_eq!(policy.judge(&off_by(-86_400_000)), verdict(true, 60));
-        assert_eq!(policy.judge(&off_by(500)), verdict(false, 300));
-        assert_eq!(policy.judge(&off_by(501)), verdict(true, 1800));
-        assert_eq!(policy.judge(&off_by(0)), verdict(false, 1800));
+        assert_eq!(policy.evaluate(&off_by(-86_400_000)), decision(true, 60));
+        assert_eq!(policy.evaluate(&off_by(500)), decision(false, 300));
+        assert_eq!(policy.evaluate(&off_by(501)), decision(true, 1800));
+        assert_eq!(policy.evaluate(&off_by(0)), decision(false, 1800));
     }
 
     #[test]
     fn failed_polls_back_off() {
         let mut policy = Policy::default();
-        let silent = || Err(QueryError::Nobody { reasons: vec![] });
-        let pauses: Vec<u64> = (0..10).map(|_| policy.judge(&silent()).pause.as_secs()).collect();
+        let silent = || Err(QueryError::NoValidResponse { reasons: vec![] });
+        let pauses: Vec<u64> =
+            (0..10).map(|_| policy.evaluate(&silent()).delay.as_secs()).collect();
         assert_eq!(pauses, [5, 10, 20, 40, 80, 160, 320, 640, 900, 900]);
-        policy.judge(&off_by(0));
-        assert_eq!(policy.judge(&silent()), verdict(false, 5), "a response resets the backoff");
+        policy.evaluate(&off_by(0));
+        assert_eq!(policy.evaluate(&silent()), decision(false, 5), "a response resets the backoff");
     }
 
     #[test]
     fn a_refusal_pauses_polling_for_an_hour() {
-        let verdict = Policy::default().judge(&Err(QueryError::KissOfDeath));
-        assert_eq!(verdict.pause, Duration::from_secs(3600));
+        let decision = Policy::default().evaluate(&Err(QueryError::KissOfDeath));
+        assert_eq!(decision.delay, Duration::from_secs(3600));
     }
 }

@@ -15,10 +15,10 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Applies the offset to `shown`. Returns `None` on overflow.
-    pub fn correct(&self, shown: std::time::SystemTime) -> Option<std::time::SystemTime> {
+    /// Applies the offset to `time`. Returns `None` on overflow.
+    pub fn correct(&self, time: std::time::SystemTime) -> Option<std::time::SystemTime> {
         let size = Duration::from_nanos(u64::try_from(self.ahead_ns.unsigned_abs()).ok()?);
-        if self.ahead_ns < 0 { shown.checked_sub(size) } else { shown.checked_add(size) }
+        if self.ahead_ns < 0 { time.checked_sub(size) } else { time.checked_add(size) }
     }
 
     fn agrees(&self, other: &Self) -> bool {
@@ -39,7 +39,7 @@ pub struct Disagreement {
 
 /// The median of the largest agreeing group, if it is a majority. A single sample is accepted,
 /// because there is nothing to compare it with.
-pub(super) fn agree(samples: &[Sample]) -> Result<Sample, Disagreement> {
+pub(super) fn select_majority(samples: &[Sample]) -> Result<Sample, Disagreement> {
     let group = |middle: &Sample| -> Vec<Sample> {
         samples.iter().filter(|other| middle.agrees(other)).copied().collect()
     };
@@ -56,7 +56,7 @@ pub(super) fn agree(samples: &[Sample]) -> Result<Sample, Disagreement> {
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use super::{Sample, agree};
+    use super::{Sample, select_majority};
 
     fn sample(milliseconds: i128) -> Sample {
         Sample { ahead_ns: milliseconds * 1_000_000, error: Duration::from_millis(10) }
@@ -64,23 +64,24 @@ mod tests {
 
     #[test]
     fn a_single_sample_is_accepted() {
-        assert_eq!(agree(&[sample(5000)]), Ok(sample(5000)));
+        assert_eq!(select_majority(&[sample(5000)]), Ok(sample(5000)));
     }
 
     #[test]
     fn the_median_of_the_majority_is_chosen() {
         let samples = [sample(20), sample(86_400_000), sample(0), sample(10)];
-        assert_eq!(agree(&samples), Ok(sample(10)));
+        assert_eq!(select_majority(&samples), Ok(sample(10)));
     }
 
     #[test]
     fn two_conflicting_samples_are_both_rejected() {
-        let refused = agree(&[sample(0), sample(9000)]).expect_err("the samples conflict");
+        let refused =
+            select_majority(&[sample(0), sample(9000)]).expect_err("the samples conflict");
         assert_eq!(
             refused.to_string(),
             "the time servers contradict each other: only 1 of 2 agree"
         );
-        assert!(agree(&[]).is_err());
+        assert!(select_majority(&[]).is_err());
     }
 
     #[test]

@@ -11,16 +11,16 @@ use nlink::{
     },
 };
 
-use super::plan::{AddressPlan, KernelRoute, RoutePlan, Wanted};
+use super::plan::{AddressPlan, DesiredConfig, KernelRoute, RoutePlan};
 use crate::{
     dhcp::message::HardwareAddress,
-    netlink::{KernelError, explain},
+    netlink::{KernelError, failed_to},
 };
 
 const MAIN_TABLE: u32 = 254;
 /// The address label of the floating IP. It matches no interface name, so the address is not
 /// mistaken for one of the node's own.
-const SHARED: &str = "bramble-shared";
+const FLOATING_IP_LABEL: &str = "bramble-shared";
 
 /// One interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,12 +52,12 @@ impl std::fmt::Debug for Kernel {
 impl Kernel {
     /// Connects in this thread's network namespace.
     pub(crate) fn open() -> Result<Self, KernelError> {
-        Connection::<Route>::new().map(Self).map_err(explain("open a netlink socket"))
+        Connection::<Route>::new().map(Self).map_err(failed_to("open a netlink socket"))
     }
 
     /// All interfaces.
     pub(crate) async fn links(&self) -> Result<Vec<Link>, KernelError> {
-        let links = self.0.get_links().await.map_err(explain("list the network interfaces"))?;
+        let links = self.0.get_links().await.map_err(failed_to("list the network interfaces"))?;
         let link = |link: nlink::netlink::messages::LinkMessage| Link {
             index: link.ifindex(),
             name: link.name_or("?").to_owned(),
@@ -77,7 +77,7 @@ impl Kernel {
 
     pub(crate) async fn bring_up(&self, link: &Link) -> Result<(), KernelError> {
         let up = self.0.set_link_up_by_index(link.index).await;
-        up.map_err(explain(format!("bring up {}", link.name)))
+        up.map_err(failed_to(format!("bring up {}", link.name)))
     }
 
     /// Changes the MAC address of an interface that is down.
@@ -87,7 +87,7 @@ impl Kernel {
         address: HardwareAddress,
     ) -> Result<(), KernelError> {
         let set = self.0.set_link_address_by_index(link.index, address).await;
-        set.map_err(explain(format!("set the MAC address of {}", link.name)))
+        set.map_err(failed_to(format!("set the MAC address of {}", link.name)))
     }
 
     /// Creates a VLAN interface on `parent`.
@@ -98,15 +98,15 @@ impl Kernel {
         vlan: u16,
     ) -> Result<(), KernelError> {
         let link = VlanLink::with_parent_index(name, parent, vlan);
-        self.0.add_link(link).await.map_err(explain(format!("create {name} for VLAN {vlan}")))
+        self.0.add_link(link).await.map_err(failed_to(format!("create {name} for VLAN {vlan}")))
     }
 
     /// An interface's usable addresses and prefix lengths, excluding the floating IP.
     pub(crate) async fn addresses(&self, index: u32) -> Result<Vec<(IpAddr, u8)>, KernelError> {
         let addresses = self.0.get_addresses_by_index(index).await;
-        let addresses = addresses.map_err(explain("list a network interface's addresses"))?;
-        let sound = addresses.iter().filter(|address| {
-            !is_shared(address)
+        let addresses = addresses.map_err(failed_to("list a network interface's addresses"))?;
+        let usable = addresses.iter().filter(|address| {
+            !is_floating_ip(address)
                 && !(address.is_ipv6()
                     && (address.is_tentative()
                         || address.is_dad_failed()
@@ -115,48 +115,49 @@ impl Kernel {
         let pair = |address: &nlink::netlink::messages::AddressMessage| {
             address.primary_address().map(|primary| (*primary, address.prefix_len()))
         };
-        Ok(sound.filter_map(pair).collect())
+        Ok(usable.filter_map(pair).collect())
     }
 
     /// Assigns the floating IP. Its link scope keeps it from becoming the source address of
     /// outgoing or masqueraded connections.
-    pub(crate) async fn add_shared(
+    pub(crate) async fn add_floating_ip(
         &self,
         index: u32,
         address: Ipv4Addr,
     ) -> Result<(), KernelError> {
-        let config = Ipv4Address::with_index(index, address, 32).scope(Scope::Link).label(SHARED);
+        let config =
+            Ipv4Address::with_index(index, address, 32).scope(Scope::Link).label(FLOATING_IP_LABEL);
         let added = self.0.replace_address(config).await;
-        added.map_err(explain(format!("acquire the floating IP {address}")))
+        added.map_err(failed_to(format!("acquire the floating IP {address}")))
     }
 
     /// Whether the interface has `address` as its floating IP.
-    pub(crate) async fn has_shared(
+    pub(crate) async fn has_floating_ip(
         &self,
         index: u32,
         address: Ipv4Addr,
     ) -> Result<bool, KernelError> {
-        Ok(self.shared().await?.contains(&(index, address)))
+        Ok(self.floating_ips().await?.contains(&(index, address)))
     }
 
-    /// Removes all floating IPs except `kept`.
-    pub(crate) async fn keep_shared(
+    /// Removes all floating IPs except `retained`.
+    pub(crate) async fn retain_floating_ip(
         &self,
-        kept: Option<(u32, Ipv4Addr)>,
+        retained: Option<(u32, Ipv4Addr)>,
     ) -> Result<(), KernelError> {
-        for (index, address) in self.shared().await? {
-            if kept != Some((index, address)) {
+        for (index, address) in self.floating_ips().await? {
+            if retained != Some((index, address)) {
                 let removed = self.0.del_address_by_index(index, address.into(), 32).await;
                 let action = format!("release the floating IP {address}");
-                ignore_not_found(removed).map_err(explain(action))?;
+                ignore_not_found(removed).map_err(failed_to(action))?;
             }
         }
         Ok(())
     }
 
-    async fn shared(&self) -> Result<Vec<(u32, Ipv4Addr)>, KernelError> {
-        let addresses = self.0.get_addresses().await.map_err(explain("list the addresses"))?;
-        let shared = addresses.iter().filter(|address| is_shared(address));
+    async fn floating_ips(&self) -> Result<Vec<(u32, Ipv4Addr)>, KernelError> {
+        let addresses = self.0.get_addresses().await.map_err(failed_to("list the addresses"))?;
+        let shared = addresses.iter().filter(|address| is_floating_ip(address));
         let pair = |address: &nlink::netlink::messages::AddressMessage| {
             let IpAddr::V4(ip) = address.primary_address()? else { return None };
             Some((address.ifindex(), *ip))
@@ -164,38 +165,42 @@ impl Kernel {
         Ok(shared.filter_map(pair).collect())
     }
 
-    /// Makes an interface's IPv4 addresses and Bramble's routes match `wanted`. Idempotent.
-    pub(crate) async fn apply(&self, link: &Link, wanted: &Wanted) -> Result<(), KernelError> {
+    /// Makes an interface's IPv4 addresses and Bramble's routes match `desired`. Idempotent.
+    pub(crate) async fn apply(
+        &self,
+        link: &Link,
+        desired: &DesiredConfig,
+    ) -> Result<(), KernelError> {
         let name = &link.name;
-        let plan = AddressPlan::new(&self.addresses(link.index).await?, wanted.address);
+        let plan = AddressPlan::new(&self.addresses(link.index).await?, desired.address);
         for (address, prefix) in plan.remove {
             let action = format!("remove {address} from {name}");
             let removed = self.0.del_address_by_index(link.index, address.into(), prefix).await;
-            ignore_not_found(removed).map_err(explain(action))?;
+            ignore_not_found(removed).map_err(failed_to(action))?;
         }
-        if let Some((address, prefix)) = wanted.address {
+        if let Some((address, prefix)) = desired.address {
             let broadcast = address | Ipv4Addr::from_bits(!crate::dhcp::message::mask(prefix));
             let mut config = Ipv4Address::with_index(link.index, address, prefix);
             if prefix < 31 {
                 config = config.broadcast(broadcast);
             }
-            if let Some(seconds) = wanted.lifetime_s {
+            if let Some(seconds) = desired.lifetime_s {
                 config = config.valid_lifetime(seconds).preferred_lifetime(seconds);
             }
             let replaced = self.0.replace_address(config).await;
-            replaced.map_err(explain(format!("assign {address} to {name}")))?;
+            replaced.map_err(failed_to(format!("assign {address} to {name}")))?;
         }
-        let plan = RoutePlan::new(&self.routes(link.index).await?, wanted);
+        let plan = RoutePlan::new(&self.routes(link.index).await?, desired);
         for route in plan.remove {
             let config = route_config(link.index, &route, false);
             let removed = self.0.del_route(config).await;
             let action = format!("remove the route to {} on {name}", route.destination);
-            ignore_not_found(removed).map_err(explain(action))?;
+            ignore_not_found(removed).map_err(failed_to(action))?;
         }
         for (route, is_on_link) in plan.add {
             let added = self.0.replace_route(route_config(link.index, &route, is_on_link)).await;
             let action = format!("route to {} via {} on {name}", route.destination, route.router);
-            added.map_err(explain(action))?;
+            added.map_err(failed_to(action))?;
         }
         Ok(())
     }
@@ -203,8 +208,8 @@ impl Kernel {
     /// Bramble's routes through an interface.
     async fn routes(&self, index: u32) -> Result<Vec<KernelRoute>, KernelError> {
         let routes = self.0.get_routes_for_table(MAIN_TABLE).await;
-        let routes = routes.map_err(explain("list the routes"))?;
-        let ours = |route: &nlink::netlink::messages::RouteMessage| {
+        let routes = routes.map_err(failed_to("list the routes"))?;
+        let managed_route = |route: &nlink::netlink::messages::RouteMessage| {
             if route.oif() != Some(index) || route.protocol() != RouteProtocol::Dhcp {
                 return None;
             }
@@ -221,12 +226,12 @@ impl Kernel {
                 metric: route.priority().unwrap_or(0),
             })
         };
-        Ok(routes.iter().filter_map(ours).collect())
+        Ok(routes.iter().filter_map(managed_route).collect())
     }
 }
 
-fn is_shared(address: &nlink::netlink::messages::AddressMessage) -> bool {
-    address.label() == Some(SHARED)
+fn is_floating_ip(address: &nlink::netlink::messages::AddressMessage) -> bool {
+    address.label() == Some(FLOATING_IP_LABEL)
 }
 
 /// Whether an address is valid beyond its own link.

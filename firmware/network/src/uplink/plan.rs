@@ -9,7 +9,7 @@ use crate::dhcp::message::mask;
 
 /// An interface's desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct DesiredConfig {
     /// The address and prefix length.
     pub(crate) address: Option<(Ipv4Addr, u8)>,
     /// The address lifetime, or `None` for permanent.
@@ -37,12 +37,12 @@ pub(crate) struct AddressPlan {
 
 impl AddressPlan {
     /// Compares current and desired IPv4 addresses. The kernel manages IPv6.
-    pub(crate) fn new(current: &[(IpAddr, u8)], wanted: Option<(Ipv4Addr, u8)>) -> Self {
-        let in_the_way = |(address, prefix): &(IpAddr, u8)| match address {
-            IpAddr::V4(address) => Some((*address, *prefix)).filter(|pair| Some(*pair) != wanted),
+    pub(crate) fn new(current: &[(IpAddr, u8)], desired: Option<(Ipv4Addr, u8)>) -> Self {
+        let obsolete = |(address, prefix): &(IpAddr, u8)| match address {
+            IpAddr::V4(address) => Some((*address, *prefix)).filter(|pair| Some(*pair) != desired),
             IpAddr::V6(_) => None,
         };
-        Self { remove: current.iter().filter_map(in_the_way).collect() }
+        Self { remove: current.iter().filter_map(obsolete).collect() }
     }
 }
 
@@ -57,8 +57,8 @@ pub(crate) struct RoutePlan {
 
 impl RoutePlan {
     /// Compares our routes through an interface with those that it should have.
-    pub(crate) fn new(current: &[KernelRoute], wanted: &Wanted) -> Self {
-        let metric = wanted.metric;
+    pub(crate) fn new(current: &[KernelRoute], desired: &DesiredConfig) -> Self {
+        let metric = desired.metric;
         let route = |(destination, prefix, router): &(Ipv4Addr, u8, Ipv4Addr)| KernelRoute {
             destination: *destination,
             prefix: *prefix,
@@ -66,11 +66,11 @@ impl RoutePlan {
             metric,
         };
         let target: BTreeSet<KernelRoute> =
-            wanted.address.iter().flat_map(|_| wanted.routes.iter().map(route)).collect();
+            desired.address.iter().flat_map(|_| desired.routes.iter().map(route)).collect();
         let remove = current.iter().filter(|route| !target.contains(route)).copied().collect();
         let missing = target.iter().filter(|route| !current.contains(route));
         let is_on_link = |route: &KernelRoute| {
-            wanted.address.is_some_and(|(address, prefix)| {
+            desired.address.is_some_and(|(address, prefix)| {
                 (address.to_bits() ^ route.router.to_bits()) & mask(prefix) != 0
             })
         };
@@ -84,24 +84,24 @@ impl RoutePlan {
 mod tests {
     use std::net::{IpAddr, Ipv4Addr};
 
-    use super::{AddressPlan, KernelRoute, RoutePlan, Wanted};
+    use super::{AddressPlan, DesiredConfig, KernelRoute, RoutePlan};
 
     const ME: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 9);
     const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
     const ANYWHERE: Ipv4Addr = Ipv4Addr::UNSPECIFIED;
 
-    fn wanted() -> Wanted {
+    fn desired_config() -> DesiredConfig {
         let routes = vec![(ANYWHERE, 0, ROUTER)];
-        Wanted { address: Some((ME, 24)), lifetime_s: None, routes, metric: 100 }
+        DesiredConfig { address: Some((ME, 24)), lifetime_s: None, routes, metric: 100 }
     }
 
     #[test]
     fn a_matching_configuration_is_unchanged() {
         let current =
             [(IpAddr::V4(ME), 24), (IpAddr::V6([0xfe80, 0, 0, 0, 0, 0, 0, 1].into()), 64)];
-        assert_eq!(AddressPlan::new(&current, wanted().address).remove, []);
+        assert_eq!(AddressPlan::new(&current, desired_config().address).remove, []);
         let route = KernelRoute { destination: ANYWHERE, prefix: 0, router: ROUTER, metric: 100 };
-        let plan = RoutePlan::new(&[route], &wanted());
+        let plan = RoutePlan::new(&[route], &desired_config());
         assert_eq!(plan, RoutePlan { remove: vec![], add: vec![] });
     }
 
@@ -109,25 +109,28 @@ mod tests {
     fn an_old_address_and_route_are_replaced() {
         let old = Ipv4Addr::new(10, 0, 0, 8);
         let current = [(IpAddr::V4(old), 24), (IpAddr::V4(ME), 16)];
-        assert_eq!(AddressPlan::new(&current, wanted().address).remove, [(old, 24), (ME, 16)]);
-        let gone = KernelRoute { destination: ANYWHERE, prefix: 0, router: old, metric: 100 };
-        let plan = RoutePlan::new(&[gone], &wanted());
-        assert_eq!(plan.remove, [gone]);
+        assert_eq!(
+            AddressPlan::new(&current, desired_config().address).remove,
+            [(old, 24), (ME, 16)]
+        );
+        let stale = KernelRoute { destination: ANYWHERE, prefix: 0, router: old, metric: 100 };
+        let plan = RoutePlan::new(&[stale], &desired_config());
+        assert_eq!(plan.remove, [stale]);
         assert_eq!(plan.add.len(), 1);
     }
 
     #[test]
     fn a_router_outside_the_subnet_is_marked_onlink() {
-        let mut wanted = wanted();
-        wanted.routes = vec![(ANYWHERE, 0, [192, 168, 0, 1].into()), (ANYWHERE, 0, ROUTER)];
-        let add = RoutePlan::new(&[], &wanted).add;
+        let mut desired = desired_config();
+        desired.routes = vec![(ANYWHERE, 0, [192, 168, 0, 1].into()), (ANYWHERE, 0, ROUTER)];
+        let add = RoutePlan::new(&[], &desired).add;
         let flags: Vec<_> = add.iter().map(|(route, flag)| (route.router, *flag)).collect();
         assert_eq!(flags, [(ROUTER, false), ([192, 168, 0, 1].into(), true)]);
     }
 
     #[test]
     fn without_an_address_there_are_no_routes() {
-        let none = Wanted { address: None, ..wanted() };
+        let none = DesiredConfig { address: None, ..desired_config() };
         assert_eq!(RoutePlan::new(&[], &none).add, []);
     }
 }

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::{
     kernel::{Kernel, Link},
     last_lease::{Binding, LastLease},
-    plan::Wanted,
+    plan::DesiredConfig,
     settings::{Method, Origin, Settings},
     socket::{ArpSocket, DhcpSocket},
 };
@@ -37,7 +37,7 @@ const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the kernel keeps an address after its lease, so that the port can take it over.
 const EXPIRY_GRACE: Duration = Duration::from_secs(5);
 /// How long to wait when nothing is due.
-const NOTHING_DUE: Duration = Duration::from_secs(3600);
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// Why a port ended.
 #[derive(Debug, thiserror::Error)]
@@ -91,14 +91,14 @@ pub(super) struct Port {
     claim: Claim,
     lease: Option<(Lease, Instant)>,
     last: LastLease,
-    chosen: Option<Ipv4Addr>,
+    link_local_address: Option<Ipv4Addr>,
     has_carrier: bool,
     claim_at: Option<Instant>,
     defended: Option<Instant>,
     /// Describes an address conflict.
     conflict: Option<String>,
     /// Why the last DHCP message could not be sent.
-    silence: Option<String>,
+    send_error: Option<String>,
 }
 
 impl Port {
@@ -130,12 +130,12 @@ impl Port {
             metric,
             hardware,
             lease: None,
-            chosen: None,
+            link_local_address: None,
             has_carrier: false,
             claim_at: None,
             defended: None,
             conflict: None,
-            silence: None,
+            send_error: None,
         })
     }
 
@@ -182,8 +182,8 @@ impl Port {
         }
         // Even if there was a carrier before: it may have flapped since the last check.
         if link.has_carrier && self.is_dynamic() {
-            self.client.plugged_in(now);
-            self.claim.plugged_in(now);
+            self.client.handle_carrier_up(now);
+            self.claim.handle_carrier_up(now);
             let has_expired = self.lease.as_ref().is_some_and(|(_, until)| *until <= now);
             if has_expired || self.last.usable().is_none() {
                 self.last.probe_from(now + DHCP_WAIT);
@@ -200,7 +200,7 @@ impl Port {
 
     /// The next deadline. No timers run without a carrier; the kernel then expires the lease.
     fn due(&self, now: Instant) -> Instant {
-        let mut due = now + NOTHING_DUE;
+        let mut due = now + IDLE_INTERVAL;
         if !self.is_dynamic() || !self.has_carrier {
             return due;
         }
@@ -208,7 +208,7 @@ impl Port {
         if self.last.address().is_some() {
             due = self.last.wake_at().map_or(due, |probe| due.min(probe));
         } else {
-            let claim = if self.claim.is_made() { self.claim.wake_at() } else { self.claim_at };
+            let claim = if self.claim.is_active() { self.claim.wake_at() } else { self.claim_at };
             due = claim.map_or(due, |claim| due.min(claim));
         }
         due
@@ -220,15 +220,15 @@ impl Port {
         }
         let now = Instant::now();
         if self.client.wake_at() <= now {
-            let mut orders = self.client.tick(now);
-            if orders.contains(&client::Action::GiveUp) {
+            let mut actions = self.client.tick(now);
+            if actions.contains(&client::Action::Release) {
                 // The lease has expired, but no server has revoked it: its address stays in use.
-                orders.retain(|order| *order != client::Action::GiveUp);
+                actions.retain(|action| *action != client::Action::Release);
                 self.lease = None;
                 self.client.prefer(self.last.address());
                 self.apply().await?;
             }
-            self.perform_dhcp_actions(orders, now).await?;
+            self.perform_dhcp_actions(actions, now).await?;
         }
         if self.last.wake_at().is_some_and(|at| at <= now) {
             if let Some(probe) = self.last.step(now) {
@@ -240,10 +240,10 @@ impl Port {
         }
         if self.last.address().is_none() {
             if self.claim_at.is_some_and(|at| at <= now) {
-                self.claim.make(now);
+                self.claim.start(now);
             }
-            let orders = self.claim.tick(now);
-            self.perform_claim_actions(orders).await?;
+            let actions = self.claim.tick(now);
+            self.perform_claim_actions(actions).await?;
         }
         Ok(())
     }
@@ -253,34 +253,34 @@ impl Port {
             return Ok(());
         }
         let now = Instant::now();
-        let orders = self.client.handle_packet(bytes, now);
-        self.perform_dhcp_actions(orders, now).await
+        let actions = self.client.handle_packet(bytes, now);
+        self.perform_dhcp_actions(actions, now).await
     }
 
     async fn handle_arp(&mut self, arp: &Arp) -> Result<(), PortError> {
         let now = Instant::now();
         if self.last.usable().is_none() && self.is_dynamic() {
             if self.last.is_contested(arp) {
-                return self.give_up(now).await;
+                return self.release_address(now).await;
             }
-            let orders = self.claim.handle_packet(arp, now);
-            return self.perform_claim_actions(orders).await;
+            let actions = self.claim.handle_packet(arp, now);
+            return self.perform_claim_actions(actions).await;
         }
-        let Some((address, _)) = self.wanted(now).address else { return Ok(()) };
+        let Some((address, _)) = self.desired_config(now).address else { return Ok(()) };
         if arp.sender == self.hardware || arp.sender_address != address {
             return Ok(());
         }
-        let is_second =
+        let is_repeated =
             self.defended.is_some_and(|at| now.saturating_duration_since(at) < DEFEND_INTERVAL);
-        if is_second && self.is_dynamic() {
+        if is_repeated && self.is_dynamic() {
             self.defended = None;
             if self.lease.is_none() {
-                return self.give_up(now).await;
+                return self.release_address(now).await;
             }
-            let orders = self.client.conflict(now);
-            return self.perform_dhcp_actions(orders, now).await;
+            let actions = self.client.conflict(now);
+            return self.perform_dhcp_actions(actions, now).await;
         }
-        if !is_second {
+        if !is_repeated {
             self.defended = Some(now);
             self.broadcast_arp(&Arp::announcement(self.hardware, address));
         }
@@ -295,18 +295,18 @@ impl Port {
 
     async fn perform_dhcp_actions(
         &mut self,
-        orders: Vec<client::Action>,
+        actions: Vec<client::Action>,
         now: Instant,
     ) -> Result<(), PortError> {
-        for order in orders {
-            match order {
+        for action in actions {
+            match action {
                 client::Action::Send { to, bytes } => self.send(to, &bytes).await,
-                client::Action::Take { lease, until } => {
+                client::Action::Assign { lease, until } => {
                     let is_new = self.lease.as_ref().is_none_or(|(held, _)| *held != lease);
                     self.last.set(Some(Binding::new(self.hardware, lease.clone())));
                     self.lease = Some((lease, until));
                     self.claim.withdraw();
-                    self.chosen = None;
+                    self.link_local_address = None;
                     if is_new {
                         self.conflict = None;
                     }
@@ -317,14 +317,14 @@ impl Port {
                     }
                     self.last.save().await;
                 }
-                client::Action::GiveUp => self.give_up(now).await?,
+                client::Action::Release => self.release_address(now).await?,
             }
         }
         Ok(())
     }
 
     /// Drops an address that a server has revoked or another device uses.
-    async fn give_up(&mut self, now: Instant) -> Result<(), PortError> {
+    async fn release_address(&mut self, now: Instant) -> Result<(), PortError> {
         self.lease = None;
         self.last.set(None);
         self.client.prefer(None);
@@ -336,17 +336,17 @@ impl Port {
 
     async fn perform_claim_actions(
         &mut self,
-        orders: Vec<link_local::Action>,
+        actions: Vec<link_local::Action>,
     ) -> Result<(), PortError> {
-        for order in orders {
-            match order {
+        for action in actions {
+            match action {
                 link_local::Action::Send(arp) => self.broadcast_arp(&arp),
-                link_local::Action::Take(address) => {
-                    self.chosen = Some(address);
+                link_local::Action::Assign(address) => {
+                    self.link_local_address = Some(address);
                     self.apply().await?;
                 }
-                link_local::Action::GiveUp => {
-                    self.chosen = None;
+                link_local::Action::Release => {
+                    self.link_local_address = None;
                     self.apply().await?;
                 }
             }
@@ -357,7 +357,7 @@ impl Port {
     /// Sends a DHCP message. A failed send is retried like a lost packet.
     async fn send(&mut self, to: Option<Ipv4Addr>, bytes: &[u8]) {
         let sent = self.dhcp.send(to, bytes).await;
-        self.silence = sent.err().map(|error| format!("cannot request a DHCP lease: {error}"));
+        self.send_error = sent.err().map(|error| format!("cannot request a DHCP lease: {error}"));
         self.publish_status();
     }
 
@@ -369,37 +369,43 @@ impl Port {
     /// Applies the desired state to the kernel and publishes the status.
     async fn apply(&mut self) -> Result<(), PortError> {
         let link = self.link.borrow().clone();
-        let wanted = self.wanted(Instant::now());
-        self.kernel.apply(&link, &wanted).await?;
+        let desired = self.desired_config(Instant::now());
+        self.kernel.apply(&link, &desired).await?;
         self.publish_status();
         Ok(())
     }
 
-    fn wanted(&self, now: Instant) -> Wanted {
+    fn desired_config(&self, now: Instant) -> DesiredConfig {
         let metric = self.metric;
         if let Method::Static { address, prefix, gateway } = self.settings.method {
             let routes = gateway.iter().map(|router| (Ipv4Addr::UNSPECIFIED, 0, *router)).collect();
-            return Wanted { address: Some((address, prefix)), lifetime_s: None, routes, metric };
+            return DesiredConfig {
+                address: Some((address, prefix)),
+                lifetime_s: None,
+                routes,
+                metric,
+            };
         }
         if let Some(lease) = self.last.usable() {
             // With a lifetime, the kernel removes the address even if the daemon dies.
-            let left = self.lease.as_ref().map(|(_, until)| until.saturating_duration_since(now));
-            return Wanted {
+            let remaining =
+                self.lease.as_ref().map(|(_, until)| until.saturating_duration_since(now));
+            return DesiredConfig {
                 address: Some((lease.address, lease.prefix)),
-                lifetime_s: left
-                    .and_then(|left| u32::try_from((left + EXPIRY_GRACE).as_secs()).ok()),
+                lifetime_s: remaining
+                    .and_then(|remaining| u32::try_from((remaining + EXPIRY_GRACE).as_secs()).ok()),
                 routes: lease.routes.clone(),
                 metric,
             };
         }
-        let address = self.chosen.map(|address| (address, link_local::PREFIX));
-        Wanted { address, lifetime_s: None, routes: Vec::new(), metric }
+        let address = self.link_local_address.map(|address| (address, link_local::PREFIX));
+        DesiredConfig { address, lifetime_s: None, routes: Vec::new(), metric }
     }
 
     fn publish_status(&self) {
         let addresses = |list: &[Ipv4Addr]| list.iter().copied().map(IpAddr::V4).collect();
         let mut report = Report {
-            problem: self.conflict.clone().or_else(|| self.silence.clone()),
+            problem: self.conflict.clone().or_else(|| self.send_error.clone()),
             ..Report::default()
         };
         if let Method::Static { gateway, .. } = self.settings.method {
@@ -413,7 +419,7 @@ impl Port {
             report.dns = addresses(&lease.dns);
             report.domain = lease.domain.clone();
             report.time_servers = addresses(&lease.time_servers);
-        } else if self.chosen.is_some() {
+        } else if self.link_local_address.is_some() {
             report.origin = Some(Origin::LinkLocal);
         }
         publish(&self.report, report);
@@ -437,7 +443,7 @@ mod tests {
         let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).expect("lo"));
         let (settings, report) = (Arc::new(Settings::new("pi")), watch::Sender::default());
         let mut port = Port::open(settings, link.subscribe(), report, 0).expect("this needs root");
-        let plug = |is_in| link.send_modify(|link| link.has_carrier = is_in);
+        let plug = |has_carrier| link.send_modify(|link| link.has_carrier = has_carrier);
         plug(true);
         port.handle_link_change();
         assert_eq!(port.client.tick(Instant::now()).len(), 1);

@@ -3,7 +3,7 @@
 #![expect(clippy::tests_outside_test_module, reason = "this file contains only tests")]
 
 mod first_rules;
-mod world;
+mod test_cluster;
 
 use std::{
     collections::BTreeSet,
@@ -12,63 +12,66 @@ use std::{
 };
 
 use bramble_cluster::{PublishMode, TaskId};
-use world::{
-    BACK, CLIENT, INGRESS, LAN_NETWORK, OTHER, Placed, World, address, address6, ask, eventually,
-    is_refused, lan6, serve, virtual_address, virtual_address6,
+use test_cluster::{
+    BACK, CLIENT, INGRESS, LAN_NETWORK, OTHER, TestCluster, TestTask, address, address6,
+    eventually, is_refused, lan6, request, serve, virtual_address, virtual_address6,
 };
 
 /// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
-const TASKS: [Placed; 4] = [
-    Placed { number: 1, node: 1, service: 1, network: BACK },
-    Placed { number: 2, node: 2, service: 1, network: BACK },
-    Placed { number: 3, node: 1, service: 2, network: OTHER },
-    Placed { number: 4, node: 2, service: 2, network: INGRESS },
+const TASKS: [TestTask; 4] = [
+    TestTask { number: 1, node: 1, service: 1, network: BACK },
+    TestTask { number: 2, node: 2, service: 1, network: BACK },
+    TestTask { number: 3, node: 1, service: 2, network: OTHER },
+    TestTask { number: 4, node: 2, service: 2, network: INGRESS },
 ];
 
 /// The tasks that respond over many attempts.
-fn answering(ask: impl Fn() -> Option<(u8, String)>) -> BTreeSet<u8> {
-    (0..40).filter_map(|_| Some(ask()?.0)).collect()
+fn responders(request: impl Fn() -> Option<(u8, String)>) -> BTreeSet<u8> {
+    (0..40).filter_map(|_| Some(request()?.0)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_published_port_answers_on_every_node_and_sees_its_client() {
-    let world = World::new(3, &TASKS).await;
-    let client = world.lan(CLIENT).to_string();
+    let cluster = TestCluster::new(3, &TASKS).await;
+    let client = cluster.lan(CLIENT).to_string();
     for is_udp in [false, true] {
         for node in 1..=3 {
-            let ask = || ask(world.node(CLIENT), world.lan(node), 8080, is_udp);
-            eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
-            let seen: BTreeSet<_> = (0..20).map(|_| ask().map(|(_, seen)| seen)).collect();
-            assert_eq!(seen, [Some(client.clone())].into(), "node {node}, udp: {is_udp}");
+            let request = || request(cluster.node(CLIENT), cluster.lan(node), 8080, is_udp);
+            eventually("both tasks respond through every node", || {
+                responders(request) == [1, 2].into()
+            });
+            let observed: BTreeSet<_> =
+                (0..20).map(|_| request().map(|(_, observed)| observed)).collect();
+            assert_eq!(observed, [Some(client.clone())].into(), "node {node}, udp: {is_udp}");
         }
     }
     // Connect from the node itself, at each of its addresses, and from a container.
     for (from, ip) in [
-        (world.node(1), world.lan(1)),
-        (world.node(3), IpAddr::from([127, 0, 0, 1])),
-        (world.node(1), IpAddr::from([127, 0, 0, 1])),
-        (world.node(1), world.lan(2)),
-        (world.task(&TASKS[2]), world.lan(1)),
-        (world.task(&TASKS[2]), world.lan(2)),
+        (cluster.node(1), cluster.lan(1)),
+        (cluster.node(3), IpAddr::from([127, 0, 0, 1])),
+        (cluster.node(1), IpAddr::from([127, 0, 0, 1])),
+        (cluster.node(1), cluster.lan(2)),
+        (cluster.task(&TASKS[2]), cluster.lan(1)),
+        (cluster.task(&TASKS[2]), cluster.lan(2)),
     ] {
-        let all = answering(|| ask(from.clone(), ip, 8080, false));
+        let all = responders(|| request(from.clone(), ip, 8080, false));
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
-    assert_eq!(ask(world.node(CLIENT), world.lan(1), 8081, false), None);
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(request(cluster.node(CLIENT), cluster.lan(1), 8081, false), None);
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
-    let world = World::new(2, &TASKS).await;
+    let cluster = TestCluster::new(2, &TASKS).await;
     let [one, two, other, plain] = &TASKS;
-    let ip = |network, task: &Placed| address(network, task.number).ip;
-    let seen = |from: &Placed, ip| ask(world.task(from), ip, 80, false);
-    eventually("tasks of a network reach each other", || seen(one, ip(BACK, two)).is_some());
-    assert_eq!(seen(one, ip(BACK, two)), Some((2, ip(BACK, one).to_string())));
-    assert_eq!(seen(two, ip(BACK, one)), Some((1, ip(BACK, two).to_string())));
+    let ip = |network, task: &TestTask| address(network, task.number).ip;
+    let observed = |from: &TestTask, ip| request(cluster.task(from), ip, 80, false);
+    eventually("tasks of a network reach each other", || observed(one, ip(BACK, two)).is_some());
+    assert_eq!(observed(one, ip(BACK, two)), Some((2, ip(BACK, one).to_string())));
+    assert_eq!(observed(two, ip(BACK, one)), Some((1, ip(BACK, two).to_string())));
     for from in [one, two] {
-        let all = answering(|| seen(from, virtual_address(BACK)));
+        let all = responders(|| observed(from, virtual_address(BACK)));
         assert_eq!(all, [1, 2].into(), "through the virtual IP, including hairpin");
     }
     for (from, to) in [
@@ -80,241 +83,257 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
         (one, ip(INGRESS, plain)),
         (one, ip(BACK, one).to_string().replace(".11", ".99").parse().expect("an address")),
     ] {
-        assert_eq!(seen(from, to), None, "{from:?} -> {to}");
+        assert_eq!(observed(from, to), None, "{from:?} -> {to}");
     }
     // A LAN host cannot use a node as a router into the mesh.
     let route = ["route", "add", "10.1.0.0/24", "via"];
     let mut command = std::process::Command::new("ip");
-    command.args(route).arg(world.lan(1).to_string());
-    let added = nlink::netlink::namespace::spawn_path(world.node(CLIENT), command);
+    command.args(route).arg(cluster.lan(1).to_string());
+    let added = nlink::netlink::namespace::spawn_path(cluster.node(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
-    assert_eq!(ask(world.node(CLIENT), ip(BACK, one), 80, false), None);
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(request(cluster.node(CLIENT), ip(BACK, one), 80, false), None);
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_macvlan_container_is_a_device_on_the_lan() {
-    let tasks = [Placed { number: 5, node: 1, service: 1, network: LAN_NETWORK }, TASKS[1]];
-    let world = World::new(2, &tasks).await;
+    let tasks = [TestTask { number: 5, node: 1, service: 1, network: LAN_NETWORK }, TASKS[1]];
+    let cluster = TestCluster::new(2, &tasks).await;
     let [attached, _] = &tasks;
     let ip = address(LAN_NETWORK, attached.number).ip;
     // A LAN device, another node and its own node all reach it without NAT.
     for from in [CLIENT, 2, 1] {
-        let seen = Some((attached.number, world.lan(from).to_string()));
-        eventually("the task responds on the LAN", || ask(world.node(from), ip, 80, false) == seen);
+        let observed = Some((attached.number, cluster.lan(from).to_string()));
+        eventually("the task responds on the LAN", || {
+            request(cluster.node(from), ip, 80, false) == observed
+        });
         // Its outbound connections keep their source address too.
-        serve(from, world.node(from));
-        let seen = Some((from, ip.to_string()));
-        assert_eq!(ask(world.task(attached), world.lan(from), 80, false), seen, "to {from}");
+        serve(from, cluster.node(from));
+        let observed = Some((from, ip.to_string()));
+        assert_eq!(
+            request(cluster.task(attached), cluster.lan(from), 80, false),
+            observed,
+            "to {from}"
+        );
     }
     // Its default route is the LAN router.
-    let beyond = IpAddr::from([192, 0, 2, 1]);
+    let external = IpAddr::from([192, 0, 2, 1]);
     let mut command = std::process::Command::new("ip");
-    command.args(["address", "add", &format!("{beyond}/32"), "dev", "lo"]);
-    let added = nlink::netlink::namespace::spawn_path(world.node(CLIENT), command);
+    command.args(["address", "add", &format!("{external}/32"), "dev", "lo"]);
+    let added = nlink::netlink::namespace::spawn_path(cluster.node(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
-    let seen = Some((CLIENT, ip.to_string()));
-    assert_eq!(ask(world.task(attached), beyond, 80, false), seen);
+    let observed = Some((CLIENT, ip.to_string()));
+    assert_eq!(request(cluster.task(attached), external, 80, false), observed);
     // Published ports work as usual and preserve the client address.
-    let client = world.lan(CLIENT).to_string();
+    let client = cluster.lan(CLIENT).to_string();
     for node in [1, 2] {
-        let ask = || ask(world.node(CLIENT), world.lan(node), 8080, false);
-        eventually("both tasks respond through every node", || answering(ask) == [2, 5].into());
-        assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "node {node}");
+        let request = || request(cluster.node(CLIENT), cluster.lan(node), 8080, false);
+        eventually("both tasks respond through every node", || {
+            responders(request) == [2, 5].into()
+        });
+        assert!(
+            (0..20).all(|_| request().is_some_and(|(_, observed)| observed == client)),
+            "node {node}"
+        );
     }
     // The mesh has no routes for LAN addresses.
-    assert!(!world.run(2, "ip", &["route"]).contains(&ip.to_string()));
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert!(!cluster.run(2, "ip", &["route"]).contains(&ip.to_string()));
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
-    let world = World::new(3, &TASKS).await;
-    let ask = || ask(world.node(CLIENT), world.lan(3), 8080, false);
-    eventually("both tasks respond", || answering(ask) == [1, 2].into());
-    world.set_silent(&[2]);
-    eventually("only the task on the reachable node responds", || answering(ask) == [1].into());
-    world.set_silent(&[]);
-    eventually("both tasks respond again", || answering(ask) == [1, 2].into());
-    world.set_tasks(3, &TASKS[1..]);
-    eventually("only the remaining task responds", || answering(ask) == [2].into());
-    world.set_tasks(3, &[]);
-    eventually("no task responds", || ask().is_none());
+    let cluster = TestCluster::new(3, &TASKS).await;
+    let request = || request(cluster.node(CLIENT), cluster.lan(3), 8080, false);
+    eventually("both tasks respond", || responders(request) == [1, 2].into());
+    cluster.set_unreachable(&[2]);
+    eventually("only the task on the reachable node responds", || {
+        responders(request) == [1].into()
+    });
+    cluster.set_unreachable(&[]);
+    eventually("both tasks respond again", || responders(request) == [1, 2].into());
+    cluster.set_tasks(3, &TASKS[1..]);
+    eventually("only the remaining task responds", || responders(request) == [2].into());
+    cluster.set_tasks(3, &[]);
+    eventually("no task responds", || request().is_none());
     let route = address(INGRESS, TASKS[1].number).ip.to_string();
-    eventually("their routes are removed", || !world.run(3, "ip", &["route"]).contains(&route));
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    eventually("their routes are removed", || !cluster.run(3, "ip", &["route"]).contains(&route));
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 /// Models a VPN or syslog client, which sends continuously from one port.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_continuous_udp_flow_moves_to_a_live_backend() {
-    let world = World::new(3, &TASKS).await;
-    let (lan, to) = (world.node(CLIENT), (world.lan(3), 8080));
+    let cluster = TestCluster::new(3, &TASKS).await;
+    let (lan, to) = (cluster.node(CLIENT), (cluster.lan(3), 8080));
     let open = std::thread::spawn(move || {
         let _inside = nlink::netlink::namespace::enter_path(&lan).expect("the client's network");
         UdpSocket::bind("0.0.0.0:0").expect("a port is free")
     });
     let socket = open.join().expect("it is open");
     socket.set_read_timeout(Some(Duration::from_millis(300))).expect("the timeout is valid");
-    let ask = || {
-        let mut answer = [0];
-        socket.send_to(b"?", to).and_then(|_| socket.recv(&mut answer)).ok()?;
-        Some(answer[0] - b'0')
+    let request = || {
+        let mut response = [0];
+        socket.send_to(b"?", to).and_then(|_| socket.recv(&mut response)).ok()?;
+        Some(response[0] - b'0')
     };
-    world.set_silent(&[1]);
-    eventually("the second task responds", || ask() == Some(2));
+    cluster.set_unreachable(&[1]);
+    eventually("the second task responds", || request() == Some(2));
     // After two seconds, conntrack treats the flow as a stream.
     std::thread::sleep(Duration::from_millis(2_200));
-    assert_eq!([ask(), ask()], [Some(2); 2]);
-    world.set_silent(&[2]);
-    eventually("the first task responds instead", || ask() == Some(1));
-    world.set_tasks(3, &[]);
-    eventually("no task responds", || ask().is_none());
-    world.set_tasks(3, &TASKS);
-    eventually("the new task responds", || ask() == Some(1));
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!([request(), request()], [Some(2); 2]);
+    cluster.set_unreachable(&[2]);
+    eventually("the first task responds instead", || request() == Some(1));
+    cluster.set_tasks(3, &[]);
+    eventually("no task responds", || request().is_none());
+    cluster.set_tasks(3, &TASKS);
+    eventually("the new task responds", || request() == Some(1));
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flushed_firewall_rules_are_restored() {
-    let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.node(CLIENT), world.lan(1), 8080, false);
-    eventually("both tasks respond", || answering(ask) == [1, 2].into());
-    let rules = || world.run(1, "nft", &["--stateless", "list", "ruleset"]);
+    let cluster = TestCluster::new(2, &TASKS).await;
+    let request = || request(cluster.node(CLIENT), cluster.lan(1), 8080, false);
+    eventually("both tasks respond", || responders(request) == [1, 2].into());
+    let rules = || cluster.run(1, "nft", &["--stateless", "list", "ruleset"]);
     let before = rules();
     for flush in [["flush", "ruleset"].as_slice(), &["flush", "table", "inet", "bramble"]] {
-        world.run(1, "nft", flush);
+        cluster.run(1, "nft", flush);
         eventually("all rules are back", || rules() == before);
-        assert_eq!(answering(ask), [1, 2].into(), "{flush:?}");
+        assert_eq!(responders(request), [1, 2].into(), "{flush:?}");
     }
     // Restoring the rules must not trigger another restore.
-    let generation = || world.run(1, "nft", &["--json", "list", "ruleset"]);
+    let generation = || cluster.run(1, "nft", &["--json", "list", "ruleset"]);
     let settled = generation();
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(generation(), settled);
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
-    let world = World::new(3, &TASKS).await;
-    let shared = world.lan(50);
-    let ask = || ask(world.node(CLIENT), shared, 8080, false);
-    world.share(shared);
-    eventually("one node holds the floating IP", || world.holders().len() == 1);
-    eventually("a published port responds at the floating IP", || ask().is_some());
-    let [first] = world.holders()[..] else { panic!("{:?}", world.holders()) };
+    let cluster = TestCluster::new(3, &TASKS).await;
+    let floating_ip = cluster.lan(50);
+    let request = || request(cluster.node(CLIENT), floating_ip, 8080, false);
+    cluster.set_floating_ip(floating_ip);
+    eventually("one node holds the floating IP", || cluster.holders().len() == 1);
+    eventually("a published port responds at the floating IP", || request().is_some());
+    let [first] = cluster.holders()[..] else { panic!("{:?}", cluster.holders()) };
     let first = u8::try_from(first).expect("the number fits");
-    let to_client = world.ip(first, &["route", "get", &world.lan(CLIENT).to_string()]);
-    let own = format!("src {} ", world.lan(first));
+    let to_client = cluster.ip(first, &["route", "get", &cluster.lan(CLIENT).to_string()]);
+    let own = format!("src {} ", cluster.lan(first));
     assert!(to_client.contains(&own), "a node uses its own source address: {to_client}");
 
-    world.set_silent(&[first]);
-    world.set_cable(first, false).await;
-    eventually("another node responds at the same address", || ask().is_some());
-    eventually("only one node holds the floating IP", || world.holders().len() == 1);
-    let second = world.holders();
+    cluster.set_unreachable(&[first]);
+    cluster.set_cable(first, false).await;
+    eventually("another node responds at the same address", || request().is_some());
+    eventually("only one node holds the floating IP", || cluster.holders().len() == 1);
+    let second = cluster.holders();
     assert_ne!(second, [usize::from(first)]);
-    world.set_cable(first, true).await;
-    world.set_silent(&[]);
+    cluster.set_cable(first, true).await;
+    cluster.set_unreachable(&[]);
     eventually("the first node is back", || {
-        answering(|| self::ask(world.node(CLIENT), world.lan(first), 8080, false)) == [1, 2].into()
+        responders(|| self::request(cluster.node(CLIENT), cluster.lan(first), 8080, false))
+            == [1, 2].into()
     });
-    assert_eq!(world.holders(), second, "the floating IP does not fail back");
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.holders(), second, "the floating IP does not fail back");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_floating_ip_conflict_is_reported() {
-    let world = World::new(2, &[]).await;
-    let taken = world.lan(CLIENT);
-    world.share(taken);
-    let link = world.ip(CLIENT, &["-o", "link", "show", "eth0"]);
+    let cluster = TestCluster::new(2, &[]).await;
+    let taken = cluster.lan(CLIENT);
+    cluster.set_floating_ip(taken);
+    let link = cluster.ip(CLIENT, &["-o", "link", "show", "eth0"]);
     let (_, hardware) = link.split_once("link/ether ").expect("an Ethernet interface");
     let hardware = &hardware[..17];
     eventually("the warning names the conflicting device", || {
-        let problem = world.problem.borrow().clone().unwrap_or_default();
+        let problem = cluster.problem.borrow().clone().unwrap_or_default();
         problem.contains(&taken.to_string()) && problem.contains(hardware)
     });
-    assert_eq!(world.holders(), Vec::<usize>::new());
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.holders(), Vec::<usize>::new());
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ipv6_behaves_like_ipv4() {
-    let world = World::new(3, &TASKS).await;
+    let cluster = TestCluster::new(3, &TASKS).await;
     let [one, two, other, _] = &TASKS;
     let client = lan6(CLIENT).to_string();
     for is_udp in [false, true] {
         for node in 1..=3 {
-            let ask = || ask(world.node(CLIENT), lan6(node), 8080, is_udp);
-            eventually("both tasks respond through every node", || answering(ask) == [1, 2].into());
-            let is_client = |(_, seen): (u8, String)| seen == client;
-            assert!((0..20).all(|_| ask().is_some_and(is_client)), "node {node}");
+            let request = || request(cluster.node(CLIENT), lan6(node), 8080, is_udp);
+            eventually("both tasks respond through every node", || {
+                responders(request) == [1, 2].into()
+            });
+            let is_client = |(_, observed): (u8, String)| observed == client;
+            assert!((0..20).all(|_| request().is_some_and(is_client)), "node {node}");
         }
     }
     for (from, ip) in [
-        (world.node(1), lan6(1)),
-        (world.node(1), lan6(2)),
-        (world.task(one), lan6(1)),
-        (world.task(one), lan6(2)),
+        (cluster.node(1), lan6(1)),
+        (cluster.node(1), lan6(2)),
+        (cluster.task(one), lan6(1)),
+        (cluster.task(one), lan6(2)),
     ] {
-        let all = answering(|| ask(from.clone(), ip, 8080, false));
+        let all = responders(|| request(from.clone(), ip, 8080, false));
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
     let loopback = std::net::Ipv6Addr::LOCALHOST.into();
     assert!(
-        is_refused(world.node(3), loopback, 8080),
+        is_refused(cluster.node(3), loopback, 8080),
         "::1 is refused, so clients fall back to 127.0.0.1"
     );
-    let seen = |from: &Placed, ip| ask(world.task(from), ip, 80, false);
-    assert_eq!(seen(one, address6(2).ip), Some((2, address6(1).ip.to_string())));
+    let observed = |from: &TestTask, ip| request(cluster.task(from), ip, 80, false);
+    assert_eq!(observed(one, address6(2).ip), Some((2, address6(1).ip.to_string())));
     for from in [one, two] {
-        let all = answering(|| seen(from, virtual_address6()));
+        let all = responders(|| observed(from, virtual_address6()));
         assert_eq!(all, [1, 2].into(), "through the virtual IP, including hairpin");
     }
     for ip in [address6(1).ip, address6(2).ip, virtual_address6()] {
-        assert_eq!(seen(other, ip), None, "{ip} is on another network");
+        assert_eq!(observed(other, ip), None, "{ip} is on another network");
     }
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_port_answers_only_at_its_host_addresses() {
-    let world = World::new(2, &TASKS).await;
+    let cluster = TestCluster::new(2, &TASKS).await;
     let (loopback, ingress) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
-    let answers = |from, ip| ask(from, ip, 8080, false).is_some();
-    eventually("a task reaches ports at its node", || answers(world.task(&TASKS[2]), ingress));
+    let responds = |from, ip| request(from, ip, 8080, false).is_some();
+    eventually("a task reaches ports at its node", || responds(cluster.task(&TASKS[2]), ingress));
     // The client sends packets for 127.0.0.1 to the first node.
-    world.ip(CLIENT, &["address", "flush", "dev", "lo"]);
-    world.run(CLIENT, "sh", &["-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet"]);
-    world.ip(CLIENT, &["route", "add", "127.0.0.1", "via", &world.lan(1).to_string()]);
+    cluster.ip(CLIENT, &["address", "flush", "dev", "lo"]);
+    cluster.run(CLIENT, "sh", &["-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet"]);
+    cluster.ip(CLIENT, &["route", "add", "127.0.0.1", "via", &cluster.lan(1).to_string()]);
     for (mode, tasks) in [(PublishMode::Ingress, 2), (PublishMode::Host, 1)] {
-        world.change_map(|map| {
+        cluster.change_map(|map| {
             for port in map.endpoints.values_mut().flat_map(|it| &mut it.ports) {
-                (port.mode, port.host_ips) = (mode, vec![loopback, world.lan(2)]);
+                (port.mode, port.host_ips) = (mode, vec![loopback, cluster.lan(2)]);
             }
         });
-        eventually("other addresses close", || !answers(world.node(CLIENT), world.lan(1)));
+        eventually("other addresses close", || !responds(cluster.node(CLIENT), cluster.lan(1)));
         for node in [1, 2] {
-            let local = || ask(world.node(node), loopback, 8080, false);
-            eventually("the loopback answers", || answering(local).len() == tasks);
+            let local = || request(cluster.node(node), loopback, 8080, false);
+            eventually("the loopback answers", || responders(local).len() == tasks);
         }
-        assert!(answers(world.node(CLIENT), world.lan(2)));
-        assert!(!answers(world.node(CLIENT), loopback));
-        for ip in [world.lan(1), ingress] {
-            assert!(!answers(world.task(&TASKS[2]), ip), "{ip}");
+        assert!(responds(cluster.node(CLIENT), cluster.lan(2)));
+        assert!(!responds(cluster.node(CLIENT), loopback));
+        for ip in [cluster.lan(1), ingress] {
+            assert!(!responds(cluster.task(&TASKS[2]), ip), "{ip}");
         }
     }
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
-    let world = World::new(2, &TASKS).await;
-    let ask = || ask(world.node(CLIENT), world.lan(1), 8080, false);
-    eventually("both tasks respond", || answering(ask) == [1, 2].into());
-    world.change_map(|map| {
+    let cluster = TestCluster::new(2, &TASKS).await;
+    let request = || request(cluster.node(CLIENT), cluster.lan(1), 8080, false);
+    eventually("both tasks respond", || responders(request) == [1, 2].into());
+    cluster.change_map(|map| {
         for number in 1_000_u16..1_998 {
             let mut task = map.tasks[&TaskId::from_random(2)].clone();
             let [high, low] = number.to_be_bytes();
@@ -325,44 +344,44 @@ async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
         }
     });
     let list =
-        |kind: &str, name: &str| world.run(1, "nft", &["list", kind, "inet", "bramble", name]);
+        |kind: &str, name: &str| cluster.run(1, "nft", &["list", kind, "inet", "bramble", name]);
     eventually("the rule grows", || list("chain", "ports").contains("mod 1020"));
     let map = list("map", "tcp-8080");
     let backends: BTreeSet<_> =
         map.split_whitespace().filter(|it| it.starts_with("10.0.")).collect();
     assert_eq!(backends.len(), 1_000);
-    world.set_tasks(2, &TASKS);
+    cluster.set_tasks(2, &TASKS);
     eventually("the rule shrinks", || !list("chain", "ports").contains("mod 1020"));
-    assert_eq!(answering(ask), [1, 2].into());
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(responders(request), [1, 2].into());
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namespace_that_outlives_its_link_has_no_interface() {
-    let task = Placed { number: 5, node: 1, service: 1, network: LAN_NETWORK };
-    let world = World::new(1, &[task]).await;
+    let task = TestTask { number: 5, node: 1, service: 1, network: LAN_NETWORK };
+    let cluster = TestCluster::new(1, &[task]).await;
     let inside =
-        nlink::netlink::Connection::<nlink::Route>::new_in(world.task(&task).as_path()).unwrap();
-    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+        nlink::netlink::Connection::<nlink::Route>::new_in(cluster.task(&task).as_path()).unwrap();
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
     let links = inside.get_links().await.unwrap();
     assert!(!links.iter().any(|link| matches!(link.kind(), Some("veth" | "macvlan"))));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_address_of_a_volume_tunnel_is_closed_to_the_lan_and_to_containers() {
-    let world = World::new(2, &TASKS).await;
+    let cluster = TestCluster::new(2, &TASKS).await;
     let [open, closed] = [254, 255].map(|third| IpAddr::from([169, 254, third, 1]));
     for ip in [open, closed].map(|ip| ip.to_string()) {
-        world.ip(1, &["address", "add", &ip, "dev", "eth0"]);
-        world.ip(CLIENT, &["route", "add", &ip, "via", &world.lan(1).to_string()]);
+        cluster.ip(1, &["address", "add", &ip, "dev", "eth0"]);
+        cluster.ip(CLIENT, &["route", "add", &ip, "via", &cluster.lan(1).to_string()]);
     }
-    serve(7, world.node(1));
+    serve(7, cluster.node(1));
     eventually("the rules are in place", || {
-        ask(world.node(CLIENT), world.lan(1), 8080, false).is_some()
+        request(cluster.node(CLIENT), cluster.lan(1), 8080, false).is_some()
     });
-    for from in [world.node(CLIENT), world.task(&TASKS[0])] {
-        eventually("another address answers", || ask(from.clone(), open, 80, false).is_some());
-        assert_eq!(ask(from, closed, 80, false), None);
+    for from in [cluster.node(CLIENT), cluster.task(&TASKS[0])] {
+        eventually("another address answers", || request(from.clone(), open, 80, false).is_some());
+        assert_eq!(request(from, closed, 80, false), None);
     }
-    assert_eq!(world.end(), Vec::<String>::new());
+    assert_eq!(cluster.shutdown(), Vec::<String>::new());
 }

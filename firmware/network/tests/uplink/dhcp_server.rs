@@ -30,7 +30,7 @@ pub(crate) struct ClientMessage {
     /// The kind of message: 1 discover, 3 request, 4 decline.
     pub(crate) kind: u8,
     /// The client's current address.
-    pub(crate) has: Ipv4Addr,
+    pub(crate) client_address: Ipv4Addr,
     /// The client's name.
     pub(crate) hostname: String,
 }
@@ -38,39 +38,44 @@ pub(crate) struct ClientMessage {
 /// A server that runs until it is dropped.
 pub(crate) struct DhcpServer {
     policy: Arc<Mutex<Policy>>,
-    heard: Arc<Mutex<Vec<ClientMessage>>>,
+    received: Arc<Mutex<Vec<ClientMessage>>>,
     _helper: Helper,
 }
 
 impl DhcpServer {
-    /// Starts in a namespace, on its `eth0`. `me` is the server's address, and the router's.
-    pub(crate) fn start(namespace: &Path, interface: &str, me: Ipv4Addr, policy: Policy) -> Self {
+    /// Starts in a namespace, on its `eth0`. `server_address` is the server's address, and the router's.
+    pub(crate) fn start(
+        namespace: &Path,
+        interface: &str,
+        server_address: Ipv4Addr,
+        policy: Policy,
+    ) -> Self {
         let policy = Arc::new(Mutex::new(policy));
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let (policy_there, heard_there) = (Arc::clone(&policy), Arc::clone(&heard));
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let (thread_policy, thread_received) = (Arc::clone(&policy), Arc::clone(&received));
         let interface = interface.to_owned();
         let helper = in_namespace(namespace, move |stop| {
             let socket = open(&interface);
             let mut bytes = [0; 1500];
             while !stop() {
                 let Ok((length, from)) = socket.recv_from(&mut bytes) else { continue };
-                let policy = policy_there.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let policy = thread_policy.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let query = &bytes[..length];
-                let told = ClientMessage {
+                let message = ClientMessage {
                     kind: option(query, 53).map_or(0, |value| value[0]),
-                    has: address(&query[12..16]),
+                    client_address: address(&query[12..16]),
                     hostname: option(query, 12)
                         .map_or_else(String::new, |name| String::from_utf8_lossy(name).into()),
                 };
-                heard_there.lock().unwrap_or_else(PoisonError::into_inner).push(told);
-                if let Some(reply) = answer(query, me, &policy) {
+                thread_received.lock().unwrap_or_else(PoisonError::into_inner).push(message);
+                if let Some(reply) = build_reply(query, server_address, &policy) {
                     let is_known = query[10] & 0x80 == 0;
                     let to = if is_known { from } else { ([255; 4], 68).into() };
                     socket.send_to(&reply, SocketAddr::new(to.ip(), 68)).expect("it is sent");
                 }
             }
         });
-        Self { policy, heard, _helper: helper }
+        Self { policy, received, _helper: helper }
     }
 
     /// Changes the policy.
@@ -79,8 +84,8 @@ impl DhcpServer {
     }
 
     /// The messages received so far.
-    pub(crate) fn heard(&self) -> Vec<ClientMessage> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn received(&self) -> Vec<ClientMessage> {
+        self.received.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -94,10 +99,10 @@ fn open(interface: &str) -> UdpSocket {
     socket.into()
 }
 
-fn answer(query: &[u8], me: Ipv4Addr, policy: &Policy) -> Option<Vec<u8>> {
+fn build_reply(query: &[u8], server_address: Ipv4Addr, policy: &Policy) -> Option<Vec<u8>> {
     let kind = option(query, 53)?[0];
-    let wanted = option(query, 50).map_or_else(|| address(&query[12..16]), address);
-    let is_ours = wanted == policy.address;
+    let requested = option(query, 50).map_or_else(|| address(&query[12..16]), address);
+    let is_ours = requested == policy.address;
     let kind = match kind {
         1 => 2,
         3 if is_ours && !(policy.refuses && option(query, 54).is_none()) => 5,
@@ -112,16 +117,16 @@ fn answer(query: &[u8], me: Ipv4Addr, policy: &Policy) -> Option<Vec<u8>> {
     reply.extend(&query[28..44]);
     reply.resize(236, 0);
     reply.extend([99, 130, 83, 99, 53, 1, kind, 54, 4]);
-    reply.extend(me.octets());
+    reply.extend(server_address.octets());
     if kind != 6 {
         reply.extend([1, 4, 255, 255, 255, 0, 3, 4]);
-        reply.extend(me.octets());
+        reply.extend(server_address.octets());
         reply.extend([6, 4]);
-        reply.extend(me.octets());
+        reply.extend(server_address.octets());
         reply.extend([15, 9]);
         reply.extend(b"home.arpa");
         reply.extend([42, 4]);
-        reply.extend(me.octets());
+        reply.extend(server_address.octets());
         reply.extend([51, 4]);
         reply.extend(policy.lease_s.to_be_bytes());
         reply.extend([58, 4]);
@@ -131,7 +136,7 @@ fn answer(query: &[u8], me: Ipv4Addr, policy: &Policy) -> Option<Vec<u8>> {
     Some(reply)
 }
 
-fn option(query: &[u8], wanted: u8) -> Option<&[u8]> {
+fn option(query: &[u8], requested: u8) -> Option<&[u8]> {
     let mut rest = query.get(240..)?;
     loop {
         match rest {
@@ -139,7 +144,7 @@ fn option(query: &[u8], wanted: u8) -> Option<&[u8]> {
             [255, ..] | [] | [_] => return None,
             [code, length, more @ ..] => {
                 let value = more.get(..usize::from(*length))?;
-                if *code == wanted {
+                if *code == requested {
                     return Some(value);
                 }
                 rest = &more[value.len()..];

@@ -18,12 +18,12 @@ use bramble_network::uplink::{Method, Origin, Settings};
 use nlink::{Ipv4Address, Route, netlink::Connection};
 
 use dhcp_server::{DhcpServer, Policy};
-use test_node::{Network, has};
+use test_node::{Network, has_address};
 
 fn run(network: &Network, number: u8, line: &str) -> bool {
-    let mut words = line.split(' ');
-    let mut command = Command::new(words.next().expect("a program"));
-    command.args(words).stdout(std::process::Stdio::null());
+    let mut arguments = line.split(' ');
+    let mut command = Command::new(arguments.next().expect("a program"));
+    command.args(arguments).stdout(std::process::Stdio::null());
     let child = network.segment.spawn(number, command);
     child.expect("the command starts").wait().expect("the command exits").success()
 }
@@ -40,8 +40,8 @@ async fn dhcp_assigns_an_address_and_its_options() {
     let server = DhcpServer::start(&network.namespace(2), "eth0", server_address, policy(first));
     let mut node = network.start(network.settings());
 
-    let took = node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    let elapsed = node.wait(5, |status| has_address(status, first, Origin::Dhcp)).await;
+    assert!(elapsed < Duration::from_secs(2), "{elapsed:?}");
     node.wait(1, |status| status.gateway == Some(server_address)).await;
     let status = node.status();
     assert_eq!(status.problems, Vec::<String>::new());
@@ -49,19 +49,24 @@ async fn dhcp_assigns_an_address_and_its_options() {
     assert_eq!(status.time_servers, [IpAddr::V4(server_address)]);
     let text = std::fs::read_to_string(network.resolv_conf()).expect("it is written");
     assert!(text.contains(&format!("search home.arpa\nnameserver {server_address}\n")), "{text}");
-    assert_eq!(server.heard()[0].hostname, "rubus", "the server learns our name");
+    assert_eq!(server.received()[0].hostname, "rubus", "the server learns our name");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")), "it is reachable");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
 
     // Renewals keep the address beyond the first lease time.
     tokio::time::sleep(Duration::from_secs(9)).await;
-    assert!(has(&node.status(), first, Origin::Dhcp));
-    assert!(server.heard().iter().any(|heard| heard.kind == 3 && heard.has == first));
+    assert!(has_address(&node.status(), first, Origin::Dhcp));
+    assert!(
+        server
+            .received()
+            .iter()
+            .any(|message| message.kind == 3 && message.client_address == first)
+    );
 
     // The server switches to another address at the next renewal.
     let second = network.segment.address(60);
     server.change(|policy| policy.address = second);
-    node.wait(6, |status| has(status, second, Origin::Dhcp)).await;
+    node.wait(6, |status| has_address(status, second, Origin::Dhcp)).await;
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "the default route is restored");
 }
 
@@ -69,19 +74,19 @@ async fn dhcp_assigns_an_address_and_its_options() {
 async fn a_link_local_address_is_used_until_a_dhcp_server_appears() {
     let network = Network::new([10, 67, 102, 0].into()).await;
     let mut node = network.start(network.settings());
-    let took = node
+    let elapsed = node
         .wait(14, |status| {
             status.addresses.iter().any(|address| address.origin == Origin::LinkLocal)
         })
         .await;
-    assert!(took > Duration::from_secs(4), "servers were given time: {took:?}");
+    assert!(elapsed > Duration::from_secs(4), "servers were given time: {elapsed:?}");
     let IpAddr::V4(chosen) = node.status().addresses[0].address else { panic!("an IPv4 address") };
     assert!(chosen.is_link_local());
 
     let leased = network.segment.address(70);
     let server_address = network.segment.address(2);
     let _server = DhcpServer::start(&network.namespace(2), "eth0", server_address, policy(leased));
-    node.wait(35, |status| has(status, leased, Origin::Dhcp)).await;
+    node.wait(35, |status| has_address(status, leased, Origin::Dhcp)).await;
 }
 
 #[tokio::test]
@@ -92,8 +97,8 @@ async fn a_static_address_holds_without_a_server() {
     let method = Method::Static { address, prefix: 24, gateway: Some(gateway) };
     let dns = vec!["2001:db8::53".parse().expect("an address")];
     let mut node = network.start(Settings { method, dns, ..network.settings() });
-    let took = node.wait(3, |status| has(status, address, Origin::Static)).await;
-    assert!(took < Duration::from_secs(1), "{took:?}");
+    let elapsed = node.wait(3, |status| has_address(status, address, Origin::Static)).await;
+    assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {gateway}")), "the gateway is reachable");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
     let text = std::fs::read_to_string(network.resolv_conf()).expect("it is written");
@@ -105,20 +110,20 @@ async fn a_rejected_address_restarts_dhcp_discovery() {
     let network = Network::new([10, 67, 104, 0].into()).await;
     let server_address = network.segment.address(2);
     let first = network.segment.address(50);
-    let mut lazy = policy(first);
-    lazy.lease_s = 3600;
-    lazy.renew_s = 1800;
-    let server = DhcpServer::start(&network.namespace(2), "eth0", server_address, lazy);
+    let mut long_lease = policy(first);
+    long_lease.lease_s = 3600;
+    long_lease.renew_s = 1800;
+    let server = DhcpServer::start(&network.namespace(2), "eth0", server_address, long_lease);
     let mut node = network.start(network.settings());
-    node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
+    node.wait(5, |status| has_address(status, first, Origin::Dhcp)).await;
 
     // Without a carrier, the status lists no address.
     network.segment.set_cable(1, false).await.expect("a cable is pulled");
     node.wait(3, |status| status.addresses.is_empty()).await;
     // The carrier returns within the lease time, and the address is confirmed.
     network.segment.set_cable(1, true).await.expect("a cable is plugged in");
-    let took = node.wait(5, |status| has(status, first, Origin::Dhcp)).await;
-    assert!(took < Duration::from_secs(3), "{took:?}");
+    let elapsed = node.wait(5, |status| has_address(status, first, Origin::Dhcp)).await;
+    assert!(elapsed < Duration::from_secs(3), "{elapsed:?}");
 
     // On a network that rejects the old address, the node gets a new one immediately.
     let second = network.segment.address(60);
@@ -129,7 +134,7 @@ async fn a_rejected_address_restarts_dhcp_discovery() {
         policy.refuses = true;
     });
     network.segment.set_cable(1, true).await.expect("a cable is plugged in");
-    node.wait(8, |status| has(status, second, Origin::Dhcp)).await;
+    node.wait(8, |status| has_address(status, second, Origin::Dhcp)).await;
 }
 
 #[tokio::test]
@@ -153,7 +158,7 @@ async fn a_node_can_live_on_a_vlan() {
     let _server =
         DhcpServer::start(&network.namespace(2), "eth0.10", server_address, policy(leased));
     let mut node = network.start(Settings { vlan: Some(10), ..network.settings() });
-    node.wait(5, |status| has(status, leased, Origin::Dhcp)).await;
+    node.wait(5, |status| has_address(status, leased, Origin::Dhcp)).await;
     assert_eq!(node.status().interface.as_deref(), Some("eth0.10"));
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")));
 }
@@ -164,7 +169,7 @@ async fn an_address_conflict_is_reported() {
     let address = network.segment.address(2);
     let method = Method::Static { address, prefix: 24, gateway: None };
     let mut node = network.start(Settings { method, ..network.settings() });
-    node.wait(3, |status| has(status, address, Origin::Static)).await;
+    node.wait(3, |status| has_address(status, address, Origin::Static)).await;
     // The other device's ARP request reveals the conflict.
     run(&network, 2, "ping -c1 -W1 -q 10.67.106.200");
     node.wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
@@ -181,26 +186,26 @@ async fn a_missing_interface_is_reported_and_used_when_it_appears() {
     let mut node = network.start(Settings { method, ..network.settings() });
     node.wait(3, |status| status.problems.iter().any(|text| text.contains("\"eth0\""))).await;
     assert!(run(&network, 1, "ip link set away name eth0"));
-    node.wait(3, |status| has(status, address, Origin::Static)).await;
+    node.wait(3, |status| has_address(status, address, Origin::Static)).await;
     assert_eq!(node.status().problems, Vec::<String>::new());
 }
 
 #[tokio::test]
 async fn the_floating_ip_is_neither_removed_nor_reported_as_a_node_address() {
     let network = Network::new([10, 67, 108, 0].into()).await;
-    let (own, shared) = (network.segment.address(7), network.segment.address(50));
+    let (own, floating_ip) = (network.segment.address(7), network.segment.address(50));
     let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("the node's network");
-    let address = Ipv4Address::new("eth0", shared, 32).label("bramble-shared");
+    let address = Ipv4Address::new("eth0", floating_ip, 32).label("bramble-shared");
     kernel.add_address(address).await.expect("it is free");
     let method = Method::Static { address: own, prefix: 24, gateway: None };
     let mut node = network.start(Settings { method, ..network.settings() });
-    let is_alone = |status: &bramble_network::uplink::Status| {
+    let has_only_own_address = |status: &bramble_network::uplink::Status| {
         let v4 = status.addresses.iter().filter(|address| address.address.is_ipv4());
-        has(status, own, Origin::Static) && v4.count() == 1
+        has_address(status, own, Origin::Static) && v4.count() == 1
     };
-    node.wait(5, is_alone).await;
+    node.wait(5, has_only_own_address).await;
     let addresses = kernel.get_addresses().await.expect("the kernel answers");
-    let ours = addresses.iter().filter_map(|it| it.primary_address());
-    let ours: Vec<&IpAddr> = ours.filter(|it| it.is_ipv4() && !it.is_loopback()).collect();
-    assert!(ours.contains(&&shared.into()) && ours.len() == 2, "{ours:?}");
+    let assigned = addresses.iter().filter_map(|it| it.primary_address());
+    let assigned: Vec<&IpAddr> = assigned.filter(|it| it.is_ipv4() && !it.is_loopback()).collect();
+    assert!(assigned.contains(&&floating_ip.into()) && assigned.len() == 2, "{assigned:?}");
 }

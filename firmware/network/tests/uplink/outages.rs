@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::{
     dhcp_server::{DhcpServer, Policy},
     run,
-    test_node::{Network, has, in_namespace},
+    test_node::{Network, has_address, in_namespace},
 };
 
 #[tokio::test]
@@ -30,17 +30,19 @@ async fn a_lease_outlasts_its_server_and_a_reboot_but_not_a_conflict() {
     let server = DhcpServer::start(&network.namespace(2), "eth0", router, policy);
     let mut node = boot();
     let written_after = async |renewals: usize| {
-        while server.heard().iter().filter(|heard| heard.has == address).count() < renewals {
+        while server.received().iter().filter(|message| message.client_address == address).count()
+            < renewals
+        {
             sleep(Duration::from_millis(50)).await;
         }
         fs::metadata(&file).unwrap().modified().unwrap()
     };
-    node.wait(30, |status| has(status, address, Origin::Dhcp)).await;
+    node.wait(30, |status| has_address(status, address, Origin::Dhcp)).await;
     assert_eq!(written_after(1).await, written_after(3).await, "renewals write nothing");
 
     drop(server);
-    node.wait(30, |status| !has(status, address, Origin::Dhcp)).await;
-    assert!(has(&node.status(), address, Origin::LastLease), "{:?}", node.status());
+    node.wait(30, |status| !has_address(status, address, Origin::Dhcp)).await;
+    assert!(has_address(&node.status(), address, Origin::LastLease), "{:?}", node.status());
     let addresses =
         nlink::netlink::Connection::<nlink::Route>::new_in(network.namespace(1)).unwrap();
     let assigned = addresses.get_address_by_ip(address.into()).await.unwrap().unwrap();
@@ -48,7 +50,7 @@ async fn a_lease_outlasts_its_server_and_a_reboot_but_not_a_conflict() {
 
     drop(node);
     let mut node = boot();
-    node.wait(30, |status| has(status, address, Origin::LastLease)).await;
+    node.wait(30, |status| has_address(status, address, Origin::LastLease)).await;
     assert_eq!((node.status().gateway, node.status().dns), (Some(router), vec![router.into()]));
 
     drop(node);

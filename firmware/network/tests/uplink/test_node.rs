@@ -27,9 +27,9 @@ pub(crate) struct Helper {
 impl Drop for Helper {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        let ended = self.thread.take().map(JoinHandle::join);
+        let result = self.thread.take().map(JoinHandle::join);
         if !std::thread::panicking() {
-            assert!(!matches!(ended, Some(Err(_))), "a helper has panicked");
+            assert!(!matches!(result, Some(Err(_))), "a helper has panicked");
         }
     }
 }
@@ -87,7 +87,7 @@ impl Network {
 
     /// Starts the uplink of node 1.
     pub(crate) fn start(&self, settings: Settings) -> TestNode {
-        let (told, status) = watch::channel(Status::default());
+        let (sender, status) = watch::channel(Status::default());
         let helper = in_namespace(&self.namespace(1), move |stop| {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
@@ -100,7 +100,7 @@ impl Network {
                     }
                 };
                 tokio::select! {
-                    ended = uplink::run(settings, told) => panic!("the uplink ended: {ended:?}"),
+                    result = uplink::run(settings, sender) => panic!("the uplink ended: {result:?}"),
                     () = stopped => {}
                 }
             });
@@ -125,17 +125,17 @@ pub(crate) struct TestNode {
 }
 
 impl TestNode {
-    /// Waits until the status satisfies `is_right`, and returns the elapsed time.
+    /// Waits until the status satisfies `condition`, and returns the elapsed time.
     pub(crate) async fn wait(
         &mut self,
         seconds: u64,
-        is_right: impl Fn(&Status) -> bool,
+        condition: impl Fn(&Status) -> bool,
     ) -> Duration {
-        let began = Instant::now();
-        let waited = self.status.wait_for(|status| is_right(status));
+        let started_at = Instant::now();
+        let waited = self.status.wait_for(|status| condition(status));
         let outcome = tokio::time::timeout(Duration::from_secs(seconds), waited).await.map(drop);
         assert!(outcome.is_ok(), "after {seconds} s: {:?}", *self.status.borrow());
-        began.elapsed()
+        started_at.elapsed()
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -144,7 +144,8 @@ impl TestNode {
 }
 
 /// Whether this is the node's only IPv4 address and has this origin.
-pub(crate) fn has(status: &Status, address: Ipv4Addr, origin: Origin) -> bool {
-    let ours: Vec<_> = status.addresses.iter().filter(|known| known.address.is_ipv4()).collect();
-    matches!(ours[..], [known] if known.address == IpAddr::V4(address) && known.origin == origin)
+pub(crate) fn has_address(status: &Status, address: Ipv4Addr, origin: Origin) -> bool {
+    let addresses: Vec<_> =
+        status.addresses.iter().filter(|known| known.address.is_ipv4()).collect();
+    matches!(addresses[..], [known] if known.address == IpAddr::V4(address) && known.origin == origin)
 }

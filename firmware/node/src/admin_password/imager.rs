@@ -27,11 +27,11 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn read(sources: &Sources) -> Option<Self> {
-        let places = Places { card: sources.card.clone()?, ..Places::default() };
-        let script = imagers_script(&places).into_bytes();
+        let paths = Places { card: sources.card.clone()?, ..Places::default() };
+        let script = imagers_script(&paths).into_bytes();
         imager_password::erased(&script)?;
         let hash = imager_password::hash(&script);
-        Some(Self { hash, path: places.card.join(FILE), disk: sources.disk.clone() })
+        Some(Self { hash, path: paths.card.join(FILE), disk: sources.disk.clone() })
     }
 
     /// The hash, or a health warning that says why it cannot be used.

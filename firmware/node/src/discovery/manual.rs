@@ -70,9 +70,9 @@ impl Discovery {
         token: &JoinToken,
         managers: &[SocketAddr],
     ) -> Result<(), JoinError> {
-        let place = self.peering.request_membership_by_token(token, managers).await?;
-        let (into, was_member) = (place.cluster(), self.is_member());
-        self.peering.install_membership(place)?;
+        let membership = self.peering.request_membership_by_token(token, managers).await?;
+        let (into, was_member) = (membership.cluster(), self.is_member());
+        self.peering.install_membership(membership)?;
         if was_member && let Err(error) = leave::discard_log_at_next_start(&self.data_dir) {
             error!(%error, "failed to mark the unused cluster's Raft log for removal");
         }

@@ -17,14 +17,14 @@ pub async fn watch(
     manager: Manager,
     warnings: HealthWarnings,
 ) -> Result<Infallible, Stopped> {
-    let mut found = peering.problems();
+    let mut problems = peering.problems();
     let mut state = manager.state();
     loop {
-        let texts = found.borrow_and_update().iter().map(ToString::to_string).collect();
+        let texts = problems.borrow_and_update().iter().map(ToString::to_string).collect();
         warnings.set("identity", texts);
         warnings.set("name", duplicate_names(&state.borrow_and_update()));
         tokio::select! {
-            changed = found.changed() => changed.map_err(|_| Stopped("peering"))?,
+            changed = problems.changed() => changed.map_err(|_| Stopped("peering"))?,
             changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,
         }
     }

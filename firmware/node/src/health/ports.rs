@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const RELEASE_GRACE: Duration = Duration::from_secs(5);
 
 /// Published ports, and the name of the service or container behind each.
-type Published = BTreeMap<(PortProtocol, u16), String>;
+type PublishedPorts = BTreeMap<(PortProtocol, u16), String>;
 
 /// Keeps these warnings current.
 ///
@@ -31,28 +31,28 @@ pub async fn watch(
     let mut maps = agent.network_map();
     loop {
         let before = published(&maps.borrow_and_update(), agent.node_id());
-        let is_any = !before.is_empty();
+        let has_ports = !before.is_empty();
         let mut texts = Vec::new();
-        if is_any {
+        if has_ports {
             sleep(RELEASE_GRACE).await;
             // The dashboard takes back a port that was unpublished in the meantime.
             let mut published = published(&maps.borrow(), agent.node_id());
             published.retain(|port, _| before.contains_key(port));
-            texts = taken_by_containers(&published, &of_containers(&engine));
+            texts = taken_by_containers(&published, &container_ports(&engine));
             let proxy = proxy_name(&maps.borrow());
             let check = move || shadowed(&published, proxy.as_deref(), &Sources::default());
             texts.extend(bramble_threads::blocking(check).await);
         }
         warnings.set("ports", texts);
-        let wait = if is_any { POLL_INTERVAL } else { Duration::MAX };
+        let wait = if has_ports { POLL_INTERVAL } else { Duration::MAX };
         if let Ok(changed) = timeout(wait, maps.changed()).await {
             changed.map_err(|_| Stopped("the agent"))?;
         }
     }
 }
 
-pub(crate) fn published(map: &NetworkMap, me: NodeId) -> Published {
-    let mut published = Published::new();
+pub(crate) fn published(map: &NetworkMap, me: NodeId) -> PublishedPorts {
+    let mut published = PublishedPorts::new();
     for (id, endpoint) in &map.endpoints {
         let has_task = || map.tasks.values().any(|task| task.service == *id && task.node == me);
         for port in endpoint.ports.iter().filter(|port| port.published != 0) {
@@ -70,7 +70,7 @@ fn proxy_name(map: &NetworkMap) -> Option<String> {
 }
 
 /// The ports that standalone containers publish.
-fn of_containers(engine: &Engine) -> Published {
+fn container_ports(engine: &Engine) -> PublishedPorts {
     let running = engine.list().into_iter().filter(|container| container.is_running());
     let ports = running.flat_map(|container| {
         let linked = engine.networks().container(container.state.run);
@@ -81,9 +81,12 @@ fn of_containers(engine: &Engine) -> Published {
 }
 
 /// A warning for each container that publishes a service's port.
-fn taken_by_containers(published: &Published, own: &Published) -> Vec<String> {
+fn taken_by_containers(
+    published: &PublishedPorts,
+    container_ports: &PublishedPorts,
+) -> Vec<String> {
     let texts = published.iter().filter_map(|((protocol, port), service)| {
-        let container = own.get(&(*protocol, *port))?;
+        let container = container_ports.get(&(*protocol, *port))?;
         Some(format!(
             "port {port}/{protocol} is published by service {service}: container {container} \
              also publishes it and receives its traffic on this node; publish another port, or \
@@ -95,7 +98,7 @@ fn taken_by_containers(published: &Published, own: &Published) -> Vec<String> {
 
 /// A warning for each host process that a published port makes unreachable, or that keeps a port from
 /// the ingress proxy.
-fn shadowed(published: &Published, proxy: Option<&str>, sources: &Sources) -> Vec<String> {
+fn shadowed(published: &PublishedPorts, proxy: Option<&str>, sources: &Sources) -> Vec<String> {
     let mut texts = Vec::new();
     for listener in listeners(sources) {
         let (protocol, port) = (listener.protocol, listener.port);
@@ -174,11 +177,12 @@ mod tests {
     #[test]
     fn a_container_that_publishes_a_services_port_causes_a_warning() {
         let published = published(&map(PublishMode::Ingress, 80), NodeId::from_random(1));
-        let own = |port| Published::from([((PortProtocol::Tcp, port), "site".to_owned())]);
-        let texts = taken_by_containers(&published, &own(80));
+        let container_ports =
+            |port| PublishedPorts::from([((PortProtocol::Tcp, port), "site".to_owned())]);
+        let texts = taken_by_containers(&published, &container_ports(80));
         assert!(texts[0].starts_with("port 80/tcp is published by service web: "), "{texts:?}");
         assert!(texts[0].ends_with("publish another port, or remove site"), "{texts:?}");
-        assert_eq!(taken_by_containers(&published, &own(81)), Vec::<String>::new());
+        assert_eq!(taken_by_containers(&published, &container_ports(81)), Vec::<String>::new());
     }
 
     #[test]

@@ -48,8 +48,9 @@ impl Health {
 }
 
 /// How long a trial boot may be unhealthy, according to the kernel command line.
-pub(super) fn trial_timeout(words: &[String]) -> Duration {
-    let seconds = words.iter().rev().find_map(|word| word.strip_prefix(TIMEOUT_PARAMETER));
+pub(super) fn trial_timeout(arguments: &[String]) -> Duration {
+    let seconds =
+        arguments.iter().rev().find_map(|argument| argument.strip_prefix(TIMEOUT_PARAMETER));
     seconds.and_then(|seconds| seconds.parse().ok()).map_or(DEFAULT_TIMEOUT, Duration::from_secs)
 }
 
@@ -94,21 +95,23 @@ mod tests {
 
     #[test]
     fn a_kernel_parameter_sets_the_timeout() {
-        let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
-        assert_eq!(trial_timeout(&words("quiet bramble.slot=b")), DEFAULT_TIMEOUT);
-        assert_eq!(trial_timeout(&words("bramble.trial=30 quiet")), Duration::from_secs(30));
-        assert_eq!(trial_timeout(&words("bramble.trial=soon")), DEFAULT_TIMEOUT);
+        let arguments = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        assert_eq!(trial_timeout(&arguments("quiet bramble.slot=b")), DEFAULT_TIMEOUT);
+        assert_eq!(trial_timeout(&arguments("bramble.trial=30 quiet")), Duration::from_secs(30));
+        assert_eq!(trial_timeout(&arguments("bramble.trial=soon")), DEFAULT_TIMEOUT);
     }
 
-    /// A server that answers every request with `answer`, or never if that is `None`.
-    fn serve(socket: &Path, answer: Option<&'static str>) {
+    /// A server that answers every request with `response`, or never if that is `None`.
+    fn serve(socket: &Path, response: Option<&'static str>) {
         let listener = UnixListener::bind(socket).expect("a socket");
         tokio::spawn(async move {
             let mut silent = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {
                 let _ = stream.read(&mut [0; 64]).await;
-                match answer {
-                    Some(answer) => stream.write_all(answer.as_bytes()).await.expect("it is read"),
+                match response {
+                    Some(response) => {
+                        stream.write_all(response.as_bytes()).await.expect("it is read")
+                    }
                     None => silent.push(stream),
                 }
             }

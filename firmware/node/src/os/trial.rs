@@ -62,19 +62,19 @@ pub async fn record_start(os: &LocalOs) -> Result<TrialState, NodeError> {
     os.change(|os| {
         let (slot, mut card) = os.open()?;
         let is_default = card.default_slot().map_err(failed)? == slot;
-        let mut ledger = Ledger::read(&os.data_dir);
-        let is_changed = ledger.started(slot, is_default, now());
+        let mut state = Ledger::read(&os.data_dir);
+        let is_changed = state.started(slot, is_default, now());
         if is_changed {
-            ledger.write(&os.data_dir).map_err(failed)?;
+            state.write(&os.data_dir).map_err(failed)?;
         }
-        if let Some(failure) = &ledger.failure {
+        if let Some(failure) = &state.failure {
             warn!(version = %failure.version, reason = failure.reason, "an OS update was rolled back");
         }
         Ok(match is_default {
-            true if is_changed && ledger.trial.is_none() => TrialState::Ended,
+            true if is_changed && state.trial.is_none() => TrialState::Ended,
             true => TrialState::None,
             false => TrialState::Running {
-                starts: ledger.trial.map_or(0, |trial| trial.starts),
+                starts: state.trial.map_or(0, |trial| trial.starts),
                 can_update: choose_try_boot(&mut card, &Sources::default()).is_available(),
             },
         })
@@ -161,9 +161,9 @@ impl TrialMonitor {
     /// Reboots into the old slot, even if the reason cannot be recorded.
     async fn roll_back(&self, reason: String) -> Result<(), NodeError> {
         let roll_back = move |os: &LocalOs| {
-            let mut ledger = Ledger::read(&os.data_dir);
-            ledger.fail(reason, now());
-            if let Err(error) = ledger.write(&os.data_dir) {
+            let mut state = Ledger::read(&os.data_dir);
+            state.fail(reason, now());
+            if let Err(error) = state.write(&os.data_dir) {
                 warn!(error = chain(&error), "failed to record why the update failed");
             }
             os.shutdown.send_replace(Some(Power::Reboot));

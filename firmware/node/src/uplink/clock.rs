@@ -51,11 +51,11 @@ pub(super) async fn synchronize(
             let status = status.borrow_and_update();
             (egress(&status), groups(servers, &status))
         };
-        let outcome = fallback.ask(&servers).await;
-        let mut verdict = policy.judge(&outcome);
+        let outcome = fallback.query(&servers).await;
+        let mut decision = policy.evaluate(&outcome);
         unset_since = unset_since.filter(|_| outcome.is_err());
         if unset_since.is_some() && !matches!(outcome, Err(QueryError::KissOfDeath)) {
-            verdict.pause = verdict.pause.min(UNSET_PAUSE_MAX);
+            decision.delay = decision.delay.min(UNSET_PAUSE_MAX);
         }
         let is_unknown = unset_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             && !Path::new("/sys/class/rtc/rtc0").exists();
@@ -63,7 +63,7 @@ pub(super) async fn synchronize(
         match outcome {
             Ok(sample) => {
                 has_logged_failure = false;
-                if let Some(to) = sample.correct(SystemTime::now()).filter(|_| verdict.is_step) {
+                if let Some(to) = sample.correct(SystemTime::now()).filter(|_| decision.is_step) {
                     let seconds = sample.ahead_ns / 1_000_000_000;
                     match set_clock(to) {
                         Ok(()) => info!(seconds, "clock synchronized with NTP"),
@@ -80,12 +80,12 @@ pub(super) async fn synchronize(
         }
         // A new route may reach more servers.
         let changed = async {
-            let is_other = |status: &Status| self::egress(status) != egress;
-            if status.wait_for(is_other).await.is_err() {
+            let has_changed = |status: &Status| self::egress(status) != egress;
+            if status.wait_for(has_changed).await.is_err() {
                 std::future::pending::<()>().await;
             }
         };
-        if timeout(verdict.pause, changed).await.is_ok() {
+        if timeout(decision.delay, changed).await.is_ok() {
             policy = Policy::default();
             // Routes and resolvers of one change come in several reports.
             sleep(Duration::from_millis(200)).await;

@@ -57,14 +57,14 @@ impl MemberList {
         if newer.version < self.version {
             return;
         }
-        let former = std::mem::replace(self, newer);
+        let previous = std::mem::replace(self, newer);
         if self.keys.is_empty() {
-            self.keys = former.keys;
+            self.keys = previous.keys;
             self.keys.retain(|node, _| !self.removed.contains(node));
             return;
         }
-        self.removed.extend(former.removed);
-        self.removed.extend(former.keys.into_keys());
+        self.removed.extend(previous.removed);
+        self.removed.extend(previous.keys.into_keys());
         self.removed.retain(|node| !self.keys.contains_key(node));
     }
 }
@@ -91,7 +91,9 @@ impl MembersFile {
     /// Loads the list. Returns an empty one if the file is corrupt or from another cluster.
     pub(crate) fn load(&self, cluster: ClusterId) -> Result<MemberList, StoreError> {
         match private_file::read_cached(&self.0)? {
-            Some(Stored::V1 { cluster: its, version, keys, removed }) if its == cluster => {
+            Some(Stored::V1 { cluster: saved_cluster, version, keys, removed })
+                if saved_cluster == cluster =>
+            {
                 Ok(MemberList { version, keys, removed })
             }
             _ => Ok(MemberList::default()),
@@ -100,7 +102,7 @@ impl MembersFile {
 
     /// Saves the list if it has changed.
     pub(crate) fn save(&self, cluster: ClusterId, members: &MemberList) -> Result<(), StoreError> {
-        if self.load(cluster).is_ok_and(|kept| kept == *members) {
+        if self.load(cluster).is_ok_and(|saved| saved == *members) {
             return Ok(());
         }
         let MemberList { version, keys, removed } = members.clone();

@@ -79,25 +79,25 @@ pub(crate) struct ConnectionTable(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    lists: Mutex<Lists>,
+    state: Mutex<TableState>,
     /// Signals a change of the member list.
-    news: Notify,
+    members_changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Lists {
+struct TableState {
     members: MemberList,
-    connected: BTreeMap<NodeId, Connected>,
+    connected: BTreeMap<NodeId, ConnectedNode>,
 }
 
 /// A node that is, or was, connected.
 #[derive(Debug, Default)]
-struct Connected {
+struct ConnectedNode {
     /// Closes all of the node's connections.
-    end: CancellationToken,
+    cancellation: CancellationToken,
     current: Option<(Instance, SocketAddr)>,
     replaced: Option<(Instance, Instant)>,
-    barred: Option<Instance>,
+    blocked: Option<Instance>,
 }
 
 /// A connection's table entry, which signals when it must close.
@@ -106,7 +106,7 @@ pub(crate) struct ConnectionEntry(CancellationToken);
 
 impl ConnectionEntry {
     /// Resolves when the connection must close.
-    pub(crate) fn ended(&self) -> WaitForCancellationFutureOwned {
+    pub(crate) fn cancelled(&self) -> WaitForCancellationFutureOwned {
         self.0.clone().cancelled_owned()
     }
 }
@@ -120,14 +120,14 @@ impl ConnectionTable {
         address: SocketAddr,
         now: Instant,
     ) -> Result<ConnectionEntry, Refusal> {
-        let mut lists = self.lock();
-        if lists.members.removed.contains(&node) {
+        let mut state = self.lock();
+        if state.members.removed.contains(&node) {
             return Err(Refusal::Removed);
         }
-        let member = lists.connected.entry(node).or_default();
+        let member = state.connected.entry(node).or_default();
         match member.current {
             Some((current, _)) if current == instance => {}
-            Some((_, at)) if member.barred == Some(instance) => {
+            Some((_, at)) if member.blocked == Some(instance) => {
                 return Err(Refusal::SameIdentity { address: at });
             }
             Some((current, at)) if member.was_replaced(instance) => {
@@ -136,14 +136,14 @@ impl ConnectionTable {
                 }
                 tracing::error!(%node, here = %address, there = %at, "two nodes have the same identity");
                 // The instance that connected first wins.
-                member.barred = Some(current);
+                member.blocked = Some(current);
                 member.replace(now);
             }
             Some(_) => member.replace(now),
             None => {}
         }
         member.current = Some((instance, address));
-        Ok(ConnectionEntry(member.end.clone()))
+        Ok(ConnectionEntry(member.cancellation.clone()))
     }
 
     /// Returns a node's membership state. Waits briefly if the node is unknown, because it may have
@@ -153,16 +153,16 @@ impl ConnectionTable {
         node: NodeId,
         key: Digest,
     ) -> MembershipState {
-        let heard = async {
+        let resolved = async {
             loop {
-                let news = self.0.news.notified();
+                let members_changed = self.0.members_changed.notified();
                 match self.membership_state(node, key) {
-                    MembershipState::Unknown => news.await,
+                    MembershipState::Unknown => members_changed.await,
                     membership_state => return membership_state,
                 }
             }
         };
-        timeout(MEMBER_LIST_TIMEOUT, heard).await.unwrap_or(MembershipState::Unknown)
+        timeout(MEMBER_LIST_TIMEOUT, resolved).await.unwrap_or(MembershipState::Unknown)
     }
 
     /// Returns the membership state of a node that presents `key`.
@@ -172,16 +172,16 @@ impl ConnectionTable {
 
     /// Updates the member list and disconnects removed nodes. Returns the merged list.
     pub(crate) fn set_members(&self, members: MemberList) -> MemberList {
-        let mut lists = self.lock();
-        lists.members.replace(members);
-        let members = lists.members.clone();
+        let mut state = self.lock();
+        state.members.replace(members);
+        let members = state.members.clone();
         for node in &members.removed {
-            if let Some(connected) = lists.connected.remove(node) {
-                connected.end.cancel();
+            if let Some(connected) = state.connected.remove(node) {
+                connected.cancellation.cancel();
             }
         }
-        drop(lists);
-        self.0.news.notify_waiters();
+        drop(state);
+        self.0.members_changed.notify_waiters();
         members
     }
 
@@ -191,15 +191,15 @@ impl ConnectionTable {
 
     /// Whether the node is a known member, or no member list has arrived yet.
     pub(crate) fn knows(&self, node: NodeId) -> bool {
-        let lists = self.lock();
-        lists.members.keys.is_empty() || lists.members.keys.contains_key(&node)
+        let state = self.lock();
+        state.members.keys.is_empty() || state.members.keys.contains_key(&node)
     }
 
     /// Closes all connections.
     pub(crate) fn clear(&self) {
         let connected = std::mem::take(&mut self.lock().connected);
         for connected in connected.values() {
-            connected.end.cancel();
+            connected.cancellation.cancel();
         }
     }
 
@@ -209,19 +209,19 @@ impl ConnectionTable {
         self.lock().members = MemberList::default();
     }
 
-    fn lock(&self) -> MutexGuard<'_, Lists> {
-        self.0.lists.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, TableState> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Connected {
+impl ConnectedNode {
     fn was_replaced(&self, instance: Instance) -> bool {
         self.replaced.is_some_and(|(replaced, _)| replaced == instance)
     }
 
     fn replace(&mut self, now: Instant) {
         self.replaced = self.current.map(|(current, _)| (current, now));
-        std::mem::take(&mut self.end).cancel();
+        std::mem::take(&mut self.cancellation).cancel();
     }
 }
 
@@ -241,9 +241,9 @@ mod tests {
     fn a_restarted_node_replaces_its_previous_instance() {
         let (table, now) = (ConnectionTable::default(), Instant::now());
         let before = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
-        let also = table.insert(NODE, Instance(1), address(2), now).expect("welcome");
+        let second = table.insert(NODE, Instance(1), address(2), now).expect("welcome");
         let after = table.insert(NODE, Instance(2), address(1), now).expect("welcome");
-        assert!(before.0.is_cancelled() && also.0.is_cancelled());
+        assert!(before.0.is_cancelled() && second.0.is_cancelled());
         // A late connection from the previous instance does not imply a duplicate.
         let late = table.insert(NODE, Instance(1), address(1), now + SETTLED_AFTER / 2);
         assert_eq!(late.err(), Some(Refusal::Busy));
@@ -272,10 +272,10 @@ mod tests {
     #[test]
     fn a_removed_node_loses_its_connections_and_gets_no_new_ones() {
         let (table, now) = (ConnectionTable::default(), Instant::now());
-        let held = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
+        let entry = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
         let removed = BTreeSet::from([NODE]);
         table.set_members(MemberList { removed, ..MemberList::default() });
-        assert!(held.0.is_cancelled());
+        assert!(entry.0.is_cancelled());
         let refused = table.insert(NODE, Instance(1), address(1), now);
         assert_eq!(refused.err(), Some(Refusal::Removed));
         assert!(table.is_removed(NODE));

@@ -165,7 +165,7 @@ mod tests {
         #[test]
         fn arbitrary_records_do_not_panic_the_parser(
             announcement in announcements(),
-            damaged in 0usize..8,
+            corrupt in 0usize..8,
             value in proptest::collection::vec(any::<u8>(), 0..255),
             others in proptest::collection::vec(
                 ("(v|id|in|st|cl|ci|mg|us|fo)", proptest::collection::vec(any::<u8>(), 0..60)), 0..12,
@@ -174,8 +174,8 @@ mod tests {
             let properties = announcement.properties().into_iter();
             let mut properties: Vec<_> =
                 properties.map(|(key, value)| (key.to_owned(), value.into_bytes())).collect();
-            let damaged = damaged % properties.len();
-            properties[damaged].1 = value;
+            let corrupt = corrupt % properties.len();
+            properties[corrupt].1 = value;
             let _ = parse(&properties);
             let _ = parse(&others);
         }

@@ -14,9 +14,9 @@ use bramble_cluster::{NodeId, Peer, limits};
 use tokio::sync::watch;
 
 /// Maximum address hints per node.
-pub(crate) const HINTS: usize = 8;
+pub(crate) const MAX_HINTS: usize = 8;
 /// Maximum confirmed addresses per node.
-pub(crate) const CONFIRMED: usize = 4;
+pub(crate) const MAX_CONFIRMED: usize = 4;
 
 /// The known node addresses, managers and leader. Clones share state.
 #[derive(Debug, Clone, Default)]
@@ -24,13 +24,13 @@ pub struct Directory(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    book: Mutex<Book>,
+    state: Mutex<DirectoryState>,
     changes: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
-    places: BTreeMap<NodeId, NodeAddresses>,
+struct DirectoryState {
+    nodes: BTreeMap<NodeId, NodeAddresses>,
     managers: BTreeSet<NodeId>,
     leader: Option<NodeId>,
 }
@@ -47,7 +47,7 @@ struct NodeAddresses {
 impl Directory {
     /// Returns the node's addresses, most promising first.
     pub fn addresses(&self, node: NodeId) -> Vec<SocketAddr> {
-        self.book().addresses(node)
+        self.state().addresses(node)
     }
 
     /// Returns the node with its known addresses.
@@ -56,22 +56,22 @@ impl Directory {
     }
 
     /// Whether any node has authenticated at this IP address, on any port.
-    pub(crate) fn has_answered_at(&self, ip: IpAddr) -> bool {
-        let book = self.book();
-        let mut confirmed = book.places.values().flat_map(|places| &places.confirmed);
+    pub(crate) fn is_confirmed_ip(&self, ip: IpAddr) -> bool {
+        let state = self.state();
+        let mut confirmed = state.nodes.values().flat_map(|entry| &entry.confirmed);
         confirmed.any(|address| address.ip() == ip)
     }
 
     /// The last known managers.
     pub fn managers(&self) -> Vec<Peer> {
-        let book = self.book();
-        let peer = |id: &NodeId| Peer { id: *id, addresses: book.addresses(*id) };
-        book.managers.iter().map(peer).collect()
+        let state = self.state();
+        let peer = |id: &NodeId| Peer { id: *id, addresses: state.addresses(*id) };
+        state.managers.iter().map(peer).collect()
     }
 
     /// The last known leader.
     pub fn leader(&self) -> Option<NodeId> {
-        self.book().leader
+        self.state().leader
     }
 
     /// A counter that increases with every change to the directory.
@@ -84,16 +84,18 @@ impl Directory {
         if !is_connectable(&address) {
             return;
         }
-        self.change(|book| book.places(node).is_some_and(|places| places.confirm(address)));
+        self.change(|state| state.entry_for(node).is_some_and(|entry| entry.confirm(address)));
     }
 
     /// Adds unconfirmed addresses for the node.
     pub fn hint(&self, node: NodeId, addresses: &[SocketAddr]) {
-        self.change(|book| {
-            let Some(places) = book.places(node) else { return false };
+        self.change(|state| {
+            let Some(entry) = state.entry_for(node) else { return false };
             let mut is_changed = false;
-            for address in addresses.iter().filter(|address| is_connectable(address)).take(HINTS) {
-                is_changed |= places.hint(*address);
+            for address in
+                addresses.iter().filter(|address| is_connectable(address)).take(MAX_HINTS)
+            {
+                is_changed |= entry.hint(*address);
             }
             is_changed
         });
@@ -101,7 +103,7 @@ impl Directory {
 
     /// Puts the addresses from a node's current announcement ahead of its other hints.
     pub(crate) fn announced(&self, node: NodeId, addresses: &[SocketAddr]) {
-        self.change(|book| book.places(node).is_some_and(|places| places.announce(addresses)));
+        self.change(|state| state.entry_for(node).is_some_and(|entry| entry.announce(addresses)));
     }
 
     /// Sets the managers and adds their addresses as hints.
@@ -110,51 +112,51 @@ impl Directory {
             self.hint(manager.id, &manager.addresses);
         }
         let ids = managers.iter().take(limits::NODES).map(|manager| manager.id).collect();
-        self.change(|book| std::mem::replace(&mut book.managers, ids) != book.managers);
+        self.change(|state| std::mem::replace(&mut state.managers, ids) != state.managers);
     }
 
     /// Sets the leader.
     pub fn set_leader(&self, leader: Option<NodeId>) {
-        self.change(|book| std::mem::replace(&mut book.leader, leader) != book.leader);
+        self.change(|state| std::mem::replace(&mut state.leader, leader) != state.leader);
     }
 
     /// Forgets a permanently removed node.
     pub fn forget(&self, node: NodeId) {
-        self.change(|book| {
-            let was_known = book.places.remove(&node).is_some();
-            book.managers.remove(&node) || was_known
+        self.change(|state| {
+            let was_known = state.nodes.remove(&node).is_some();
+            state.managers.remove(&node) || was_known
         });
     }
 
     /// Clears the directory after this node has left its cluster.
     pub(crate) fn clear(&self) {
-        self.change(|book| {
-            *book = Book::default();
+        self.change(|state| {
+            *state = DirectoryState::default();
             true
         });
     }
 
-    fn change(&self, change: impl FnOnce(&mut Book) -> bool) {
-        let is_changed = change(&mut self.book());
+    fn change(&self, change: impl FnOnce(&mut DirectoryState) -> bool) {
+        let is_changed = change(&mut self.state());
         if is_changed {
             self.0.changes.send_modify(|count| *count += 1);
         }
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.0.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, DirectoryState> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Book {
+impl DirectoryState {
     fn addresses(&self, node: NodeId) -> Vec<SocketAddr> {
-        let Some(places) = self.places.get(&node) else { return Vec::new() };
-        places.confirmed.iter().chain(&places.hinted).copied().collect()
+        let Some(entry) = self.nodes.get(&node) else { return Vec::new() };
+        entry.confirmed.iter().chain(&entry.hinted).copied().collect()
     }
 
-    fn places(&mut self, node: NodeId) -> Option<&mut NodeAddresses> {
-        let is_full = self.places.len() >= 2 * limits::NODES && !self.places.contains_key(&node);
-        if is_full { None } else { Some(self.places.entry(node).or_default()) }
+    fn entry_for(&mut self, node: NodeId) -> Option<&mut NodeAddresses> {
+        let is_full = self.nodes.len() >= 2 * limits::NODES && !self.nodes.contains_key(&node);
+        if is_full { None } else { Some(self.nodes.entry(node).or_default()) }
     }
 }
 
@@ -166,13 +168,13 @@ impl NodeAddresses {
         self.hinted.retain(|other| *other != address);
         self.confirmed.retain(|other| *other != address);
         self.confirmed.insert(0, address);
-        self.confirmed.truncate(CONFIRMED);
+        self.confirmed.truncate(MAX_CONFIRMED);
         true
     }
 
     fn hint(&mut self, address: SocketAddr) -> bool {
         let is_known = self.confirmed.contains(&address) || self.hinted.contains(&address);
-        if is_known || self.hinted.len() >= HINTS {
+        if is_known || self.hinted.len() >= MAX_HINTS {
             return false;
         }
         self.hinted.push(address);
@@ -181,12 +183,12 @@ impl NodeAddresses {
 
     fn announce(&mut self, addresses: &[SocketAddr]) -> bool {
         let before = self.hinted.clone();
-        let is_news =
+        let is_new =
             |address: &&SocketAddr| is_connectable(address) && !self.confirmed.contains(address);
-        let news = addresses.iter().filter(is_news).take(HINTS);
-        let mut hinted: Vec<_> = news.copied().collect();
+        let new_addresses = addresses.iter().filter(is_new).take(MAX_HINTS);
+        let mut hinted: Vec<_> = new_addresses.copied().collect();
         hinted.extend(before.iter().filter(|address| !addresses.contains(address)));
-        hinted.truncate(HINTS);
+        hinted.truncate(MAX_HINTS);
         self.hinted = hinted;
         self.hinted != before
     }
@@ -229,11 +231,11 @@ mod tests {
             directory.announced(NODE, &[address(port + 1)]);
         }
         let addresses = directory.addresses(NODE);
-        assert_eq!((addresses[0], addresses.len()), (address(1), 1 + HINTS));
+        assert_eq!((addresses[0], addresses.len()), (address(1), 1 + MAX_HINTS));
         for node in 0..10_000 {
             directory.hint(NodeId::from_random(node), &[address(1)]);
         }
-        assert!(directory.book().places.len() <= 2 * limits::NODES);
+        assert!(directory.state().nodes.len() <= 2 * limits::NODES);
     }
 
     #[test]

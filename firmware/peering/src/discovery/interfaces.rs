@@ -80,7 +80,7 @@ fn networks() -> Vec<Subnet> {
         if interface.flags.contains(InterfaceFlags::IFF_LOOPBACK) {
             return None;
         }
-        let (ip, prefix, whole): (IpAddr, u32, u32) = match address.as_sockaddr_in6() {
+        let (ip, prefix, max_prefix): (IpAddr, u32, u32) = match address.as_sockaddr_in6() {
             None => (
                 address.as_sockaddr_in()?.ip().into(),
                 mask.as_sockaddr_in()?.ip().to_bits().count_ones(),
@@ -90,7 +90,7 @@ fn networks() -> Vec<Subnet> {
         };
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
         let prefix = u8::try_from(prefix).ok()?;
-        (!is_link_local && u32::from(prefix) < whole).then(|| Subnet::new(ip, prefix))
+        (!is_link_local && u32::from(prefix) < max_prefix).then(|| Subnet::new(ip, prefix))
     };
     let networks: BTreeSet<Subnet> = interfaces.filter_map(network).collect();
     let mut networks = Vec::from_iter(networks.into_iter().take(limits::NODE_ADDRESSES));
@@ -138,13 +138,13 @@ impl OwnDescription {
     /// The MAC address of the interface with this node's first address, as a router lists it.
     pub(crate) fn mac_address(&self) -> Option<String> {
         let own = self.current().addresses.first()?.ip();
-        let has_it = |it: &InterfaceAddress| {
+        let has_address = |it: &InterfaceAddress| {
             it.address.is_some_and(|address| {
                 address.as_sockaddr_in().is_some_and(|v4| v4.ip() == own)
                     || address.as_sockaddr_in6().is_some_and(|v6| v6.ip() == own)
             })
         };
-        let name = getifaddrs().ok()?.find(has_it)?.interface_name;
+        let name = getifaddrs().ok()?.find(has_address)?.interface_name;
         let mut entries = getifaddrs().ok()?.filter(|it| it.interface_name == name);
         let bytes = entries.find_map(|it| it.address?.as_link_addr()?.addr())?;
         Some(bytes.map(|byte| format!("{byte:02x}")).join(":"))
@@ -216,14 +216,14 @@ mod tests {
         let labels = [("room".to_owned(), "attic".to_owned())].into();
         let description = NodeDescription { engine_labels: labels, ..NodeDescription::default() };
         let listen = SocketAddr::from(([192, 0, 2, 1], 7420));
-        let ours = OwnDescription::new(description, Interfaces::Physical, listen);
-        let clone = ours.clone();
+        let own = OwnDescription::new(description, Interfaces::Physical, listen);
+        let clone = own.clone();
         let before = clone.current();
-        ours.set_label("problems", Some("no cable".to_owned()));
-        ours.set_label("problems", Some("no address".to_owned()));
+        own.set_label("problems", Some("no cable".to_owned()));
+        own.set_label("problems", Some("no address".to_owned()));
         assert_eq!(clone.current().engine_labels["problems"], "no address");
         assert_eq!(clone.current().engine_labels["room"], "attic");
-        ours.set_label("problems", None);
+        own.set_label("problems", None);
         assert_eq!(clone.current(), before);
     }
 }

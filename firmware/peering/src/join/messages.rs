@@ -13,7 +13,7 @@ pub(crate) const JOIN_FRAME_BYTES: usize = 64 * 1_024;
 
 /// The join request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum JoinRequest {
     V1 {
         credential: CredentialProof,
         node: NodeId,
@@ -41,7 +41,7 @@ pub(crate) enum CredentialProof {
 
 /// The join response.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum JoinResponse {
     Admitted(Box<Admitted>),
     Elsewhere(Elsewhere),
     Refused(JoinRefusal),
@@ -124,14 +124,14 @@ mod tests {
     proptest! {
         #[test]
         fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..500)) {
-            let _ = postcard::from_bytes::<Ask>(&bytes);
-            let _ = postcard::from_bytes::<Answer>(&bytes);
+            let _ = postcard::from_bytes::<JoinRequest>(&bytes);
+            let _ = postcard::from_bytes::<JoinResponse>(&bytes);
         }
     }
 
     #[test]
     fn the_wire_format_is_stable() -> anyhow::Result<()> {
-        let ask = Ask::V1 {
+        let request = JoinRequest::V1 {
             credential: CredentialProof::Token(Proof([1; 32])),
             node: NodeId::from_random(2),
             description: NodeDescription { hostname: "a".to_owned(), ..Default::default() },
@@ -141,10 +141,10 @@ mod tests {
         let ones = "01".repeat(32);
         let threes = "03".repeat(32);
         assert_eq!(
-            hex::encode(postcard::to_stdvec(&ask)?),
+            hex::encode(postcard::to_stdvec(&request)?),
             format!("0001{ones}02 0401020161 {threes}020405").replace(' ', "")
         );
-        let admitted = Answer::Admitted(Box::new(Admitted {
+        let admitted = JoinResponse::Admitted(Box::new(Admitted {
             proof: Some(Proof([1; 32])),
             cluster: ClusterId::from_random(6),
             bootstrapped_at: Timestamp::from_millis(10),
@@ -157,9 +157,9 @@ mod tests {
             hex::encode(postcard::to_stdvec(&admitted)?),
             format!("0001{ones}060a01070108 0009").replace(' ', "")
         );
-        let elsewhere = Answer::Elsewhere(Elsewhere { proof: None, managers: vec![] });
+        let elsewhere = JoinResponse::Elsewhere(Elsewhere { proof: None, managers: vec![] });
         assert_eq!(postcard::to_stdvec(&elsewhere)?, [1, 0, 0]);
-        let refused = Answer::Refused(JoinRefusal::SameIdentity);
+        let refused = JoinResponse::Refused(JoinRefusal::SameIdentity);
         assert_eq!(postcard::to_stdvec(&refused)?, [2, 4]);
         Ok(())
     }

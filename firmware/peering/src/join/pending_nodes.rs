@@ -21,7 +21,7 @@ const PENDING_NODES_MAX: usize = 32;
 /// A pending node and its approval expire after this long without a request.
 const EXPIRY: Duration = Duration::from_secs(60);
 /// Maximum length of a self-reported text.
-const NAME: usize = 63;
+const MAX_TEXT_LENGTH: usize = 63;
 
 /// A node waiting for approval to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,18 +55,18 @@ pub(crate) struct PendingNodes(Vec<(PendingNode, Instant)>);
 
 impl PendingNodes {
     /// Records a request, and refuses it unless the node is approved.
-    pub(crate) fn ask(
+    pub(crate) fn record_request(
         &mut self,
         node: &NodeAdmission,
         address: IpAddr,
         now: Instant,
     ) -> Result<(), JoinRefusal> {
-        self.forget(now);
-        let is_it = |it: &PendingNode| (it.key, it.node) == (node.key, node.id);
-        if let Some((known, asked)) = self.0.iter_mut().find(|(it, _)| is_it(it)) {
-            *asked = now;
-            return match std::mem::take(&mut known.must_blink) {
-                _ if known.has_consent => Ok(()),
+        self.remove_expired(now);
+        let is_same_node = |it: &PendingNode| (it.key, it.node) == (node.key, node.id);
+        if let Some((entry, requested_at)) = self.0.iter_mut().find(|(it, _)| is_same_node(it)) {
+            *requested_at = now;
+            return match std::mem::take(&mut entry.must_blink) {
+                _ if entry.has_consent => Ok(()),
                 true => Err(JoinRefusal::Blink),
                 false => Err(JoinRefusal::Waiting),
             };
@@ -95,7 +95,7 @@ impl PendingNodes {
 
     /// Approves the pending node with this key. Returns `false` if there is none.
     pub(crate) fn consent(&mut self, key: Digest, name: &str, now: Instant) -> bool {
-        self.forget(now);
+        self.remove_expired(now);
         self.find(key).map(|it| (it.has_consent, it.name) = (true, name.to_owned())).is_some()
     }
 
@@ -116,17 +116,17 @@ impl PendingNodes {
     }
 
     pub(crate) fn list(&mut self, now: Instant) -> Vec<PendingNode> {
-        self.forget(now);
+        self.remove_expired(now);
         self.0.iter().map(|(it, _)| it.clone()).collect()
     }
 
-    fn forget(&mut self, now: Instant) {
-        self.0.retain(|(_, asked)| now.saturating_duration_since(*asked) < EXPIRY);
+    fn remove_expired(&mut self, now: Instant) {
+        self.0.retain(|(_, requested_at)| now.saturating_duration_since(*requested_at) < EXPIRY);
     }
 }
 
 fn printable(text: &str) -> String {
-    text.chars().filter(|letter| matches!(letter, ' '..='~')).take(NAME).collect()
+    text.chars().filter(|letter| matches!(letter, ' '..='~')).take(MAX_TEXT_LENGTH).collect()
 }
 
 #[cfg(test)]
@@ -148,38 +148,47 @@ mod tests {
 
     #[test]
     fn approval_is_bound_to_one_key_and_expires() {
-        let (mut all, now, pi) = (PendingNodes::default(), Instant::now(), node(1, 1));
-        assert!(!all.consent(pi.key, "", now), "a node must ask first");
-        assert!(all.ask(&pi, at(1), now).is_err() && all.ask(&pi, at(1), now).is_err());
-        assert_eq!(all.list(now)[0].hostname, "pi-4");
-        assert!(all.consent(pi.key, "", now));
-        assert!(all.ask(&node(1, 2), at(2), now).is_err(), "the same name and id are not enough");
-        assert!(all.ask(&pi, at(1), now).is_ok());
-        assert!(all.ask(&pi, at(1), now + EXPIRY).is_err());
+        let (mut pending, now, pi) = (PendingNodes::default(), Instant::now(), node(1, 1));
+        assert!(!pending.consent(pi.key, "", now), "a node must ask first");
+        assert!(
+            pending.record_request(&pi, at(1), now).is_err()
+                && pending.record_request(&pi, at(1), now).is_err()
+        );
+        assert_eq!(pending.list(now)[0].hostname, "pi-4");
+        assert!(pending.consent(pi.key, "", now));
+        assert!(
+            pending.record_request(&node(1, 2), at(2), now).is_err(),
+            "the same name and id are not enough"
+        );
+        assert!(pending.record_request(&pi, at(1), now).is_ok());
+        assert!(pending.record_request(&pi, at(1), now + EXPIRY).is_err());
     }
 
     #[test]
     fn hardware_is_bounded_text_and_an_older_release_is_not_asked_to_blink() {
-        let (mut all, now, mut new) = (PendingNodes::default(), Instant::now(), node(1, 1));
+        let (mut pending, now, mut new) = (PendingNodes::default(), Instant::now(), node(1, 1));
         new.description.engine_labels.insert(MAC_LABEL.to_owned(), "\u{202e}a\r".repeat(99));
-        for (node, host, answer) in
+        for (node, host, response) in
             [(new, 1, JoinRefusal::Blink), (node(2, 2), 2, JoinRefusal::Waiting)]
         {
-            all.ask(&node, at(host), now).unwrap_err();
-            all.blink(node.key);
-            assert_eq!(all.ask(&node, at(host), now), Err(answer));
-            assert_eq!(all.ask(&node, at(host), now), Err(JoinRefusal::Waiting));
+            pending.record_request(&node, at(host), now).unwrap_err();
+            pending.blink(node.key);
+            assert_eq!(pending.record_request(&node, at(host), now), Err(response));
+            assert_eq!(pending.record_request(&node, at(host), now), Err(JoinRefusal::Waiting));
         }
-        assert_eq!(all.list(now)[0].mac, "a".repeat(NAME));
+        assert_eq!(pending.list(now)[0].mac, "a".repeat(MAX_TEXT_LENGTH));
     }
 
     #[test]
     fn each_address_gets_one_entry_and_evicts_no_other() {
-        let (mut all, now) = (PendingNodes::default(), Instant::now());
-        all.ask(&node(1, 1), at(1), now).unwrap_err();
-        assert!(!(2..200).any(|key| all.ask(&node(2, key), at(2), now).is_ok()));
-        assert_eq!(all.list(now).len(), 2);
-        assert!(!(2..200).any(|key| all.ask(&node(2, key), at(key), now).is_ok()));
-        assert_eq!((all.list(now).len(), all.list(now)[0].address), (PENDING_NODES_MAX, at(1)));
+        let (mut pending, now) = (PendingNodes::default(), Instant::now());
+        pending.record_request(&node(1, 1), at(1), now).unwrap_err();
+        assert!(!(2..200).any(|key| pending.record_request(&node(2, key), at(2), now).is_ok()));
+        assert_eq!(pending.list(now).len(), 2);
+        assert!(!(2..200).any(|key| pending.record_request(&node(2, key), at(key), now).is_ok()));
+        assert_eq!(
+            (pending.list(now).len(), pending.list(now)[0].address),
+            (PENDING_NODES_MAX, at(1))
+        );
     }
 }

@@ -24,7 +24,8 @@ use crate::{
     connection::{frame, handshake_limit::HandshakePermit, table::ConnectionTable},
     hello::HANDSHAKE_TIMEOUT,
     join::messages::{
-        Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
+        Admitted, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, JoinRequest, JoinResponse,
+        possession_message,
     },
     join::pending_nodes::{MAC_LABEL, PendingNodes, SERIAL_LABEL},
     trust::{
@@ -37,7 +38,7 @@ use crate::{
 };
 
 /// Maximum admissions queued for the manager. Further nodes must retry.
-const WAITING: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// Timeout for the manager to commit an admission.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(6);
@@ -145,7 +146,7 @@ impl JoinServer {
         key: CurrentKey,
         is_manager: watch::Receiver<bool>,
     ) -> Self {
-        let (sender, receiver) = mpsc::channel(WAITING);
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         Self {
             trust,
             directory,
@@ -182,33 +183,40 @@ impl JoinServer {
     ) -> Result<(), ServeError> {
         let binding = ChannelBinding::of(stream.get_ref().1).map_err(ServeError::Binding)?;
         let mut buffer = BytesMut::new();
-        let asked = frame::receive(&mut stream, &mut buffer, JOIN_FRAME_BYTES);
-        let asked = timeout(HANDSHAKE_TIMEOUT, asked).await.map_err(|_| ServeError::TimedOut)?;
-        let Ask::V1 { credential, node, description, public_key, possession } =
-            asked.map_err(ServeError::Receive)?;
-        let shown = self.shown(&stream);
-        let question =
-            Question { credential, node, public_key, shown, description: &description, from };
-        let judged = match public_key.has_signed(&possession_message(&binding), &possession) {
-            true => self.authenticate(&question, &binding),
+        let received = frame::receive(&mut stream, &mut buffer, JOIN_FRAME_BYTES);
+        let received =
+            timeout(HANDSHAKE_TIMEOUT, received).await.map_err(|_| ServeError::TimedOut)?;
+        let JoinRequest::V1 { credential, node, description, public_key, possession } =
+            received.map_err(ServeError::Receive)?;
+        let presented = self.peer_certificate(&stream);
+        let request = AuthRequest {
+            credential,
+            node,
+            public_key,
+            presented,
+            description: &description,
+            from,
+        };
+        let result = match public_key.has_signed(&possession_message(&binding), &possession) {
+            true => self.authenticate(&request, &binding),
             false => Err(JoinRefusal::NotProven),
         };
-        let answer = match judged {
+        let response = match result {
             Ok((method, proof)) => {
                 // The peer is authenticated, so the commit time does not count against its limit.
                 drop(permit);
                 let admission = admission(node, description, public_key, method);
-                self.answer(admission, public_key, method, proof, from).await
+                self.respond(admission, public_key, method, proof, from).await
             }
             Err(refusal) => {
-                permit.failed(Instant::now());
+                permit.record_failure(Instant::now());
                 if !matches!(refusal, JoinRefusal::Waiting | JoinRefusal::Blink) {
                     tracing::warn!(%node, %from, "join request rejected: {refusal}");
                 }
-                Answer::Refused(refusal)
+                JoinResponse::Refused(refusal)
             }
         };
-        frame::encode(&answer, JOIN_FRAME_BYTES, &mut buffer).map_err(ServeError::Send)?;
+        frame::encode(&response, JOIN_FRAME_BYTES, &mut buffer).map_err(ServeError::Send)?;
         let sent = async {
             frame::flush(&mut stream, &mut buffer).await?;
             tokio::io::AsyncWriteExt::shutdown(&mut stream).await
@@ -218,7 +226,7 @@ impl JoinServer {
     }
 
     /// Renews this node's certificate locally. Returns `None` unless it is a manager.
-    pub(crate) async fn renew_here(
+    pub(crate) async fn renew_locally(
         &self,
         description: NodeDescription,
         from: SocketAddr,
@@ -234,8 +242,8 @@ impl JoinServer {
     }
 
     /// The peer's verified TLS certificate, if it presented one.
-    fn shown(&self, stream: &TlsStream<TcpStream>) -> Option<NodeCertificate> {
-        let certificate = certificate::shown(stream.get_ref().1)?;
+    fn peer_certificate(&self, stream: &TlsStream<TcpStream>) -> Option<NodeCertificate> {
+        let certificate = certificate::peer_certificate(stream.get_ref().1)?;
         let member = self.trust.member()?;
         NodeCertificate::verify(&certificate, &member.authority).ok()
     }
@@ -243,42 +251,43 @@ impl JoinServer {
     /// Authenticates the request. Returns the method and this side's proof of the same secret.
     fn authenticate(
         &self,
-        question: &Question<'_>,
+        request: &AuthRequest<'_>,
         binding: &ChannelBinding,
     ) -> Result<(JoinMethod, Option<Proof>), JoinRefusal> {
-        if self.connections.is_removed(question.node) {
+        if self.connections.is_removed(request.node) {
             return Err(JoinRefusal::Removed);
         }
-        let proven = |secret: &[u8], proof: Proof| {
-            let ours = || Proof::make(secret, Side::Member, binding);
-            proof.holds(secret, Side::Joiner, binding).then(ours)
+        let verify = |secret: &[u8], proof: Proof| {
+            let own_proof = || Proof::new(secret, Side::Member, binding);
+            proof.is_valid(secret, Side::Joiner, binding).then(own_proof)
         };
-        match question.credential {
+        match request.credential {
             CredentialProof::Key(proof) => {
                 let key = self.key.get().ok_or(JoinRefusal::NotProven)?;
-                let ours = proven(key.secret(), proof).ok_or(JoinRefusal::NotProven)?;
-                Ok((JoinMethod::Key, Some(ours)))
+                let own_proof = verify(key.secret(), proof).ok_or(JoinRefusal::NotProven)?;
+                Ok((JoinMethod::Key, Some(own_proof)))
             }
             CredentialProof::Token(proof) => {
                 let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner);
                 let secrets = secrets.as_ref().ok_or(JoinRefusal::NotManager)?;
-                let of = |role, secret: &[u8]| {
-                    proven(secret, proof).map(|ours| (JoinMethod::Token(role), Some(ours)))
+                let try_role = |role, secret: &[u8]| {
+                    verify(secret, proof)
+                        .map(|own_proof| (JoinMethod::Token(role), Some(own_proof)))
                 };
-                of(Role::Manager, &secrets.manager)
-                    .or_else(|| of(Role::Worker, &secrets.worker))
+                try_role(Role::Manager, &secrets.manager)
+                    .or_else(|| try_role(Role::Worker, &secrets.worker))
                     .ok_or(JoinRefusal::NotProven)
             }
             CredentialProof::Nothing => {
-                let (description, method) = (question.description.clone(), JoinMethod::Consent);
-                let node = admission(question.node, description, question.public_key, method);
-                self.pending_nodes().ask(&node, question.from.ip(), Instant::now())?;
+                let (description, method) = (request.description.clone(), JoinMethod::Consent);
+                let node = admission(request.node, description, request.public_key, method);
+                self.pending_nodes().record_request(&node, request.from.ip(), Instant::now())?;
                 Ok((method, None))
             }
             CredentialProof::Certificate => {
-                let shown = question.shown.ok_or(JoinRefusal::NotProven)?;
+                let presented = request.presented.ok_or(JoinRefusal::NotProven)?;
                 let is_same =
-                    shown.node == question.node && shown.public_key == question.public_key;
+                    presented.node == request.node && presented.public_key == request.public_key;
                 if is_same {
                     Ok((JoinMethod::Certificate, None))
                 } else {
@@ -288,17 +297,17 @@ impl JoinServer {
         }
     }
 
-    async fn answer(
+    async fn respond(
         &self,
         node: NodeAdmission,
         public_key: PublicKey,
         method: JoinMethod,
         proof: Option<Proof>,
         from: SocketAddr,
-    ) -> Answer {
+    ) -> JoinResponse {
         let managers = self.managers();
         if !*self.is_manager.borrow() {
-            return Answer::Elsewhere(Elsewhere { proof, managers });
+            return JoinResponse::Elsewhere(Elsewhere { proof, managers });
         }
         match self.request(node, public_key, method, from).await {
             Ok(Admission { cluster, bootstrapped_at, authority, certificate }) => {
@@ -312,9 +321,9 @@ impl JoinServer {
                     managers,
                     at,
                 };
-                Answer::Admitted(Box::new(admitted))
+                JoinResponse::Admitted(Box::new(admitted))
             }
-            Err(refusal) => Answer::Refused(refusal),
+            Err(refusal) => JoinResponse::Refused(refusal),
         }
     }
 
@@ -325,12 +334,12 @@ impl JoinServer {
         method: JoinMethod,
         from: SocketAddr,
     ) -> Result<Admission, JoinRefusal> {
-        let (reply, answered) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         node.description.engine_labels.retain(|key, _| key != MAC_LABEL && key != SERIAL_LABEL);
         let name = self.pending_nodes().chosen_name(node.key);
         let request = AdmissionRequest { node, public_key, method, from, name, reply };
         self.sender.try_send(request).map_err(|_| JoinRefusal::Busy)?;
-        match timeout(ADMISSION_TIMEOUT, answered).await {
+        match timeout(ADMISSION_TIMEOUT, receiver).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(JoinRefusal::Busy),
             Err(_) => Err(JoinRefusal::Failed(
@@ -346,13 +355,13 @@ impl JoinServer {
     }
 }
 
-struct Question<'a> {
+struct AuthRequest<'a> {
     description: &'a NodeDescription,
     from: SocketAddr,
     credential: CredentialProof,
     node: NodeId,
     public_key: PublicKey,
-    shown: Option<NodeCertificate>,
+    presented: Option<NodeCertificate>,
 }
 
 fn admission(

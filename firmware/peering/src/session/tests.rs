@@ -27,7 +27,7 @@ fn hello() -> NodeMessage {
 /// Released firmware uses these bytes. Extending a message must not change them.
 #[test]
 fn the_wire_format_is_frozen() {
-    let said = [
+    let requests = [
         hello(),
         NodeMessage::Heartbeat { number: 300, sensor_readings: None },
         NodeMessage::Reports { sequence: 1, reports: Vec::new() },
@@ -41,10 +41,10 @@ fn the_wire_format_is_frozen() {
         "03010102",
         "05",
     ];
-    assert_eq!(said.map(encoded), frozen);
+    assert_eq!(requests.map(encoded), frozen);
     let generation = Generation { term: 1, version: Version(2) };
     let assignment = Assignment { generation, ..Assignment::default() };
-    let answered = [
+    let responses = [
         LeaderMessage::Welcome(Welcome {
             leader: NodeId::from_random(5),
             term: 2,
@@ -77,7 +77,7 @@ fn the_wire_format_is_frozen() {
         "08",
         "0900",
     ];
-    assert_eq!(answered.map(encoded), frozen);
+    assert_eq!(responses.map(encoded), frozen);
 }
 
 #[tokio::test]

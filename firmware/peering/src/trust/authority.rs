@@ -93,11 +93,11 @@ pub struct Successor {
 }
 
 /// Creates the CA that will replace the cluster's current one.
-pub fn succeed(cluster: &Cluster) -> Result<Successor, AuthorityError> {
+pub fn create_successor(cluster: &Cluster) -> Result<Successor, AuthorityError> {
     let before = Authority::load(&cluster.authority)?;
     let key = KeyPair::generate_for(&PKCS_ED25519).map_err(AuthorityError::Key)?;
     // Verifiers look up issuers by name, so each CA needs a distinct one.
-    let number = identity::draw().ok_or(AuthorityError::Randomness)? >> 96;
+    let number = identity::random_u128().ok_or(AuthorityError::Randomness)? >> 96;
     let mut parameters = parameters(format!("Bramble cluster {} {number:08x}", cluster.id));
     let subject = || format!("the next CA of cluster {}", cluster.id);
     let error = |source| AuthorityError::Sign { subject: subject(), source };
@@ -123,14 +123,15 @@ pub fn links(cluster: &Cluster) -> Vec<u8> {
 
 /// Returns a CA certificate's subject and public key in DER.
 pub fn signer(certificate: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let (_, read) = X509Certificate::from_der(certificate).ok()?;
-    Some((read.subject().as_raw().to_vec(), read.public_key().raw.to_vec()))
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some((parsed.subject().as_raw().to_vec(), parsed.public_key().raw.to_vec()))
 }
 
 /// Generates join secrets for a new cluster or a token rotation.
 pub fn generate_join_secrets() -> Result<JoinSecrets, AuthorityError> {
-    let draw = || identity::draw().map(u128::to_le_bytes).ok_or(AuthorityError::Randomness);
-    Ok(JoinSecrets { worker: draw()?, manager: draw()? })
+    let generate =
+        || identity::random_u128().map(u128::to_le_bytes).ok_or(AuthorityError::Randomness);
+    Ok(JoinSecrets { worker: generate()?, manager: generate()? })
 }
 
 /// The fingerprint of a CA certificate, as used in join tokens.

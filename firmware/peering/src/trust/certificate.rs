@@ -70,23 +70,24 @@ impl NodeCertificate {
     /// Does not check the validity period; see [`Self::has_expired`]. A certificate that is not
     /// *yet* valid is trusted: the CA signed it, so the local clock must be behind.
     pub fn verify(certificate: &[u8], authority: &[u8]) -> Result<Self, CertificateError> {
-        let read = Self::read(chain::first(certificate))?;
+        let contents = Self::read(chain::first(certificate))?;
         let mut roots = RootCertStore::empty();
         for trusted in chain::split(authority) {
             roots.add(trusted.into_owned()).map_err(|_| CertificateError::Unreadable)?;
         }
-        let shown = chain::split(certificate);
-        let (certificate, between) = shown.split_first().ok_or(CertificateError::Unreadable)?;
+        let presented = chain::split(certificate);
+        let (certificate, intermediates) =
+            presented.split_first().ok_or(CertificateError::Unreadable)?;
         let parsed = ParsedCertificate::try_from(certificate);
         verify_server_cert_signed_by_trust_anchor(
             &parsed.map_err(|_| CertificateError::Unreadable)?,
             &roots,
-            between,
-            unix_time(read.not_before),
+            intermediates,
+            unix_time(contents.not_before),
             default_provider().signature_verification_algorithms.all,
         )
         .map_err(CertificateError::Foreign)?;
-        Ok(read)
+        Ok(contents)
     }
 
     /// Whether the certificate has expired. Its holder may have been offline, or `now` be wrong.
@@ -163,8 +164,8 @@ impl MemberVerifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<NodeCertificate, TlsError> {
-        let shown = joined(certificate, intermediates);
-        let verified = NodeCertificate::verify(&shown, &self.authority).map_err(tls_error)?;
+        let presented = joined(certificate, intermediates);
+        let verified = NodeCertificate::verify(&presented, &self.authority).map_err(tls_error)?;
         if verified.cluster != self.cluster {
             return Err(TlsCertificateError::ApplicationVerificationFailure.into());
         }
@@ -298,8 +299,8 @@ impl ServerCertVerifier for JoinVerifier {
                 .iter()
                 .find(|certificate| identity::sha256(certificate) == fingerprint)
                 .ok_or(TlsCertificateError::UnknownIssuer)?;
-            let shown = joined(certificate, intermediates);
-            NodeCertificate::verify(&shown, authority).map_err(tls_error)?;
+            let presented = joined(certificate, intermediates);
+            NodeCertificate::verify(&presented, authority).map_err(tls_error)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -333,7 +334,7 @@ fn joined(certificate: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Ve
 }
 
 /// The peer's certificate chain as concatenated DER.
-pub(crate) fn shown<Data>(connection: &ConnectionCommon<Data>) -> Option<Vec<u8>> {
+pub(crate) fn peer_certificate<Data>(connection: &ConnectionCommon<Data>) -> Option<Vec<u8>> {
     let (first, others) = connection.peer_certificates()?.split_first()?;
     Some(joined(first, others))
 }
@@ -387,12 +388,12 @@ mod tests {
     #[test]
     fn a_signed_certificate_contains_its_subject_and_validity() -> anyhow::Result<()> {
         let (cluster, certificate) = signed()?;
-        let read = NodeCertificate::verify(&certificate, &cluster.certificate)?;
+        let parsed = NodeCertificate::verify(&certificate, &cluster.certificate)?;
         let Subject { cluster, node, public_key } = subject();
-        assert_eq!((read.cluster, read.node, read.public_key), (cluster, node, public_key));
-        assert_eq!(read.not_before, NOW - BACK_DATED);
-        assert_eq!(read.not_after, NOW + CERTIFICATE_LIFETIME);
-        assert!(read.renew_at() > NOW && read.renew_at() < read.not_after);
+        assert_eq!((parsed.cluster, parsed.node, parsed.public_key), (cluster, node, public_key));
+        assert_eq!(parsed.not_before, NOW - BACK_DATED);
+        assert_eq!(parsed.not_after, NOW + CERTIFICATE_LIFETIME);
+        assert!(parsed.renew_at() > NOW && parsed.renew_at() < parsed.not_after);
         Ok(())
     }
 
@@ -409,10 +410,10 @@ mod tests {
     #[test]
     fn a_certificate_is_valid_at_any_time_before_expiry() -> anyhow::Result<()> {
         let (cluster, certificate) = signed()?;
-        let read = NodeCertificate::verify(&certificate, &cluster.certificate)?;
-        assert!(!read.has_expired(Timestamp::from_millis(0)));
-        assert!(!read.has_expired(NOW + CERTIFICATE_LIFETIME));
-        assert!(read.has_expired(NOW + CERTIFICATE_LIFETIME + Duration::from_secs(1)));
+        let parsed = NodeCertificate::verify(&certificate, &cluster.certificate)?;
+        assert!(!parsed.has_expired(Timestamp::from_millis(0)));
+        assert!(!parsed.has_expired(NOW + CERTIFICATE_LIFETIME));
+        assert!(parsed.has_expired(NOW + CERTIFICATE_LIFETIME + Duration::from_secs(1)));
         Ok(())
     }
 
@@ -422,8 +423,8 @@ mod tests {
         for index in 0..certificate.len() {
             let mut changed = certificate.clone();
             changed[index] ^= 1;
-            let judged = NodeCertificate::verify(&changed, &cluster.certificate);
-            assert!(judged.is_err(), "byte {index} may be changed");
+            let result = NodeCertificate::verify(&changed, &cluster.certificate);
+            assert!(result.is_err(), "byte {index} may be changed");
         }
         Ok(())
     }

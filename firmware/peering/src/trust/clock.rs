@@ -37,32 +37,32 @@ pub struct Clock(Arc<Inner>);
 struct Inner {
     path: PathBuf,
     latest_plausible: Timestamp,
-    heard: Mutex<ClockReports>,
+    reports: Mutex<ClockReports>,
 }
 
 #[derive(Debug)]
 struct ClockReports {
     /// The time saved by a previous run, used until a member reports one.
-    kept: ClockReading,
+    saved: ClockReading,
     members: BTreeMap<NodeId, ClockReading>,
     /// The first and the latest cluster time that a leader reported to this process.
     cluster: Option<(Timestamp, ClockReading)>,
 }
 
-/// A clock reading: `time` at the monotonic instant `seen`.
+/// A clock reading: `time` at the monotonic instant `read_at`.
 #[derive(Debug, Clone, Copy)]
 struct ClockReading {
     time: Timestamp,
-    seen: Instant,
+    read_at: Instant,
 }
 
 impl ClockReading {
     fn new(time: Timestamp) -> Self {
-        Self { time, seen: Instant::now() }
+        Self { time, read_at: Instant::now() }
     }
 
     fn now(&self) -> Timestamp {
-        self.time + self.seen.elapsed()
+        self.time + self.read_at.elapsed()
     }
 }
 
@@ -79,29 +79,29 @@ impl Clock {
         let saved = private_file::read_cached(&path)?;
         let saved = saved.map_or(built_at, |Stored::V1 { at }| at);
         let time = if saved > latest_plausible { built_at } else { saved.max(built_at) };
-        let heard = Mutex::new(ClockReports {
-            kept: ClockReading::new(time),
+        let reports = Mutex::new(ClockReports {
+            saved: ClockReading::new(time),
             members: BTreeMap::new(),
             cluster: None,
         });
-        Ok(Self(Arc::new(Inner { path, latest_plausible, heard })))
+        Ok(Self(Arc::new(Inner { path, latest_plausible, reports })))
     }
 
     /// The best estimate of the current time.
     pub fn now(&self) -> Timestamp {
-        system_time().max(self.heard().now())
+        system_time().max(self.reports().now())
     }
 
     /// The local time to report to peers. Includes the saved time until a member reports one.
     pub fn own(&self) -> Timestamp {
-        let heard = self.heard();
-        let kept = heard.members.is_empty().then(|| heard.kept.now());
-        system_time().max(kept.unwrap_or_default())
+        let reports = self.reports();
+        let saved = reports.members.is_empty().then(|| reports.saved.now());
+        system_time().max(saved.unwrap_or_default())
     }
 
     /// The other members' clocks, extrapolated from the last connection to each.
     pub fn members(&self) -> BTreeMap<NodeId, Timestamp> {
-        self.heard().members.iter().map(|(node, word)| (*node, word.now())).collect()
+        self.reports().members.iter().map(|(node, reading)| (*node, reading.now())).collect()
     }
 
     /// Whether this firmware could be running at that time.
@@ -111,13 +111,13 @@ impl Clock {
 
     /// Records the cluster time that the leader reports.
     pub fn follow(&self, time: Timestamp) {
-        let cluster = &mut self.heard().cluster;
+        let cluster = &mut self.reports().cluster;
         *cluster = Some((cluster.map_or(time, |(first, _)| first), ClockReading::new(time)));
     }
 
     /// The cluster time, once a leader has reported it.
     pub fn cluster_time(&self) -> Option<Timestamp> {
-        self.heard().cluster.map(|(_, latest)| latest.now())
+        self.reports().cluster.map(|(_, latest)| latest.now())
     }
 
     /// The time by which client credentials expire. The cluster clock dates them.
@@ -127,7 +127,7 @@ impl Clock {
 
     /// The first cluster time that a leader reported.
     pub fn first_cluster_time(&self) -> Option<Timestamp> {
-        self.heard().cluster.map(|(first, _)| first)
+        self.reports().cluster.map(|(first, _)| first)
     }
 
     /// Completes once this clock or the cluster's has stepped forward since the call.
@@ -135,7 +135,11 @@ impl Clock {
         let read = move || [self.now(), self.cluster_time().unwrap_or_default()];
         let before = read().map(ClockReading::new);
         async move {
-            while read().iter().zip(&before).all(|(now, word)| now.since(word.now()) < TOLERANCE) {
+            while read()
+                .iter()
+                .zip(&before)
+                .all(|(now, reading)| now.since(reading.now()) < TOLERANCE)
+            {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
@@ -147,12 +151,12 @@ impl Clock {
             return;
         }
         let before = self.now();
-        let mut heard = self.heard();
-        if heard.members.len() >= limits::NODES && !heard.members.contains_key(&member) {
-            heard.members.pop_first();
+        let mut reports = self.reports();
+        if reports.members.len() >= limits::NODES && !reports.members.contains_key(&member) {
+            reports.members.pop_first();
         }
-        heard.members.insert(member, ClockReading::new(reported));
-        drop(heard);
+        reports.members.insert(member, ClockReading::new(reported));
+        drop(reports);
         let now = self.now();
         if now > before + TOLERANCE {
             tracing::info!(behind = ?now.since(before), "the clock was behind the cluster's");
@@ -161,18 +165,18 @@ impl Clock {
 
     /// Saves the time for the next start, if members have confirmed it.
     pub fn save(&self) -> Result<(), StoreError> {
-        let Some(at) = self.heard().confirmed_time() else { return Ok(()) };
+        let Some(at) = self.reports().confirmed_time() else { return Ok(()) };
         private_file::save(&self.0.path, &Stored::V1 { at: at.min(self.now()) })
     }
 
-    fn heard(&self) -> MutexGuard<'_, ClockReports> {
-        self.0.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reports(&self) -> MutexGuard<'_, ClockReports> {
+        self.0.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl ClockReports {
     fn now(&self) -> Timestamp {
-        self.confirmed_time().unwrap_or_else(|| self.kept.now())
+        self.confirmed_time().unwrap_or_else(|| self.saved.now())
     }
 
     /// The latest time that half of the members have reached.
@@ -224,11 +228,11 @@ mod tests {
     fn time_learnt_from_a_peer_survives_a_restart() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let reported = system_time() + HOUR;
-        let learning = clock(directory.path())?;
-        learning.learn(PEER, reported);
-        assert!(learning.now() >= reported);
-        assert!(learning.own() < reported, "peers receive the local time, not their own reports");
-        learning.save()?;
+        let node_clock = clock(directory.path())?;
+        node_clock.learn(PEER, reported);
+        assert!(node_clock.now() >= reported);
+        assert!(node_clock.own() < reported, "peers receive the local time, not their own reports");
+        node_clock.save()?;
         assert!(clock(directory.path())?.now() >= reported);
         Ok(())
     }
@@ -237,11 +241,11 @@ mod tests {
     fn a_wrong_time_lasts_only_until_corrected() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
-        let learning = clock(directory.path())?;
-        learning.learn(PEER, wrong);
-        learning.save()?;
-        learning.learn(PEER, true_time);
-        assert!(learning.now().since(true_time) < HOUR);
+        let node_clock = clock(directory.path())?;
+        node_clock.learn(PEER, wrong);
+        node_clock.save()?;
+        node_clock.learn(PEER, true_time);
+        assert!(node_clock.now().since(true_time) < HOUR);
         // A saved time is corrected too.
         let restarted = clock(directory.path())?;
         assert!(restarted.now() >= wrong);
@@ -254,11 +258,11 @@ mod tests {
     fn a_minority_cannot_move_the_clock() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
-        let learning = clock(directory.path())?;
+        let node_clock = clock(directory.path())?;
         for (member, reported) in (1..).zip([true_time, wrong, true_time]) {
-            learning.learn(NodeId::from_random(member), reported);
+            node_clock.learn(NodeId::from_random(member), reported);
         }
-        assert!(learning.now().since(true_time) < HOUR);
+        assert!(node_clock.now().since(true_time) < HOUR);
         Ok(())
     }
 

@@ -147,9 +147,9 @@ pub fn is_fresh(certified: &CertifiedKey, now: Timestamp) -> bool {
 
 /// Whether `name` is valid as a DNS name in a certificate.
 fn is_domain(name: &str) -> bool {
-    let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     (1..=200).contains(&name.len())
-        && name.bytes().all(is_sound)
+        && name.bytes().all(is_valid)
         && name.split('.').all(|label| !label.is_empty())
 }
 
@@ -159,7 +159,7 @@ pub struct ServerKey(KeyPair);
 
 impl ServerKey {
     /// Generates a key.
-    pub fn draw() -> Result<Self, AuthorityError> {
+    pub fn generate() -> Result<Self, AuthorityError> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(AuthorityError::Key)
     }
 
@@ -242,11 +242,11 @@ fn config(
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
     certificate: Arc<dyn ResolvesServerCert>,
-    is_needed: bool,
+    is_required: bool,
 ) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(ring::default_provider());
     let verifier =
-        CredentialVerifier { provider: provider.clone(), clock: clock.clone(), maps, is_needed };
+        CredentialVerifier { provider: provider.clone(), clock: clock.clone(), maps, is_required };
     let mut config = ServerConfig::builder_with_details(provider, Arc::new(clock))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -265,12 +265,12 @@ struct CredentialVerifier {
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
     /// Whether a client certificate is mandatory.
-    is_needed: bool,
+    is_required: bool,
 }
 
 impl ClientCertVerifier for CredentialVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_needed
+        self.is_required
     }
 
     /// Empty, because some clients withhold a certificate that does not seem to match the hints.
@@ -284,9 +284,9 @@ impl ClientCertVerifier for CredentialVerifier {
         _intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
-        let read = CredentialCertificate::read(certificate);
-        let read = read.ok_or(TlsCertificateError::ApplicationVerificationFailure)?;
-        match read.find(&self.maps.borrow().credentials, self.clock.credential_time()) {
+        let parsed = CredentialCertificate::read(certificate);
+        let parsed = parsed.ok_or(TlsCertificateError::ApplicationVerificationFailure)?;
+        match parsed.find(&self.maps.borrow().credentials, self.clock.credential_time()) {
             Some(_) => Ok(ClientCertVerified::assertion()),
             None => Err(TlsCertificateError::Revoked.into()),
         }

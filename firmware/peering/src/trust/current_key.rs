@@ -19,7 +19,7 @@ pub(crate) struct CurrentKey(Arc<Inner>);
 struct Inner {
     configured: Option<ClusterKey>,
     file: PathBuf,
-    present: watch::Sender<Option<ClusterKey>>,
+    current: watch::Sender<Option<ClusterKey>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -35,25 +35,25 @@ impl CurrentKey {
         cluster: Option<ClusterId>,
     ) -> Result<Self, StoreError> {
         let file = directory.join("cluster-key");
-        let present = match private_file::read_cached(&file)? {
-            Some(Stored::V1 { cluster: its, key }) if Some(its) == cluster => {
+        let current = match private_file::read_cached(&file)? {
+            Some(Stored::V1 { cluster: saved_cluster, key }) if Some(saved_cluster) == cluster => {
                 Some(ClusterKey::from_bytes(key))
             }
             _ => configured.clone(),
         };
-        Ok(Self(Arc::new(Inner { configured, file, present: watch::Sender::new(present) })))
+        Ok(Self(Arc::new(Inner { configured, file, current: watch::Sender::new(current) })))
     }
 
     pub(crate) fn get(&self) -> Option<ClusterKey> {
-        self.0.present.borrow().clone()
+        self.0.current.borrow().clone()
     }
 
     pub(crate) fn tag(&self) -> Option<ClusterTag> {
-        self.0.present.borrow().as_ref().map(ClusterKey::tag)
+        self.0.current.borrow().as_ref().map(ClusterKey::tag)
     }
 
     pub(crate) fn changes(&self) -> watch::Receiver<Option<ClusterKey>> {
-        self.0.present.subscribe()
+        self.0.current.subscribe()
     }
 
     /// Saves a key that overrides the configured one in this cluster.
@@ -62,7 +62,7 @@ impl CurrentKey {
             return Ok(());
         }
         private_file::save(&self.0.file, &Stored::V1 { cluster, key: *key.secret() })?;
-        self.0.present.send_replace(Some(key));
+        self.0.current.send_replace(Some(key));
         tracing::info!("the cluster key has changed");
         Ok(())
     }
@@ -73,10 +73,10 @@ impl CurrentKey {
             // Harmless: the file names its cluster and is ignored in any other.
             tracing::warn!(%error, "failed to remove the previous cluster's key from disk");
         }
-        self.0.present.send_if_modified(|present| {
-            let is_other = *present != self.0.configured;
-            present.clone_from(&self.0.configured);
-            is_other
+        self.0.current.send_if_modified(|current| {
+            let has_changed = *current != self.0.configured;
+            current.clone_from(&self.0.configured);
+            has_changed
         });
     }
 }

@@ -33,14 +33,14 @@ impl DiskKey {
         }))
     }
 
-    /// Encrypts `value` deterministically, with `place` as associated data.
+    /// Encrypts `value` deterministically, with `associated_data` as associated data.
     ///
     /// The nonce is derived from both, so it is never reused for different values, even without
     /// randomness or after a disk rollback.
-    pub fn seal(&self, place: &[u8], value: &[u8]) -> Vec<u8> {
+    pub fn seal(&self, associated_data: &[u8], value: &[u8]) -> Vec<u8> {
         let mut nonce = hmac::Context::with_key(&self.0.nonces);
-        nonce.update(&(place.len() as u64).to_le_bytes());
-        nonce.update(place);
+        nonce.update(&(associated_data.len() as u64).to_le_bytes());
+        nonce.update(associated_data);
         nonce.update(value);
         let mut start = [0; NONCE_LEN];
         start.copy_from_slice(&nonce.sign().as_ref()[..NONCE_LEN]);
@@ -48,18 +48,20 @@ impl DiskKey {
         sealed.extend_from_slice(&start);
         sealed.extend_from_slice(value);
         let nonce = Nonce::assume_unique_for_key(start);
-        let inside = &mut sealed[NONCE_LEN..];
-        let tag = self.0.sealing.seal_in_place_separate_tag(nonce, Aad::from(place), inside);
+        let payload = &mut sealed[NONCE_LEN..];
+        let tag =
+            self.0.sealing.seal_in_place_separate_tag(nonce, Aad::from(associated_data), payload);
         sealed.extend_from_slice(tag.expect("values are smaller than 256 GiB").as_ref());
         sealed
     }
 
-    /// Decrypts a value. Returns `None` if the key or `place` is wrong, or the data is corrupt.
-    pub fn open(&self, place: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
-        let (nonce, inside) = sealed.split_at_checked(NONCE_LEN)?;
+    /// Decrypts a value. Returns `None` if the key or `associated_data` is wrong, or the data is corrupt.
+    pub fn open(&self, associated_data: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, payload) = sealed.split_at_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
-        let mut value = inside.to_vec();
-        let opened = self.0.sealing.open_in_place(nonce, Aad::from(place), &mut value).ok()?;
+        let mut value = payload.to_vec();
+        let opened =
+            self.0.sealing.open_in_place(nonce, Aad::from(associated_data), &mut value).ok()?;
         let length = opened.len();
         value.truncate(length);
         Some(value)
@@ -86,9 +88,9 @@ mod tests {
         assert_eq!(key.open(b"there", &sealed), None);
         assert_eq!(other.open(b"here", &sealed), None);
         for at in 0..sealed.len() {
-            let mut damaged = sealed.clone();
-            damaged[at] ^= 1;
-            assert_eq!(key.open(b"here", &damaged), None, "byte {at}");
+            let mut corrupt = sealed.clone();
+            corrupt[at] ^= 1;
+            assert_eq!(key.open(b"here", &corrupt), None, "byte {at}");
             assert_eq!(key.open(b"here", &sealed[..at]), None, "cut at {at}");
         }
     }
@@ -96,7 +98,9 @@ mod tests {
     #[test]
     fn different_inputs_get_different_nonces() {
         let key = DiskKey::derive(b"one");
-        let nonce = |place: &[u8], value: &[u8]| key.seal(place, value)[..NONCE_LEN].to_vec();
+        let nonce = |associated_data: &[u8], value: &[u8]| {
+            key.seal(associated_data, value)[..NONCE_LEN].to_vec()
+        };
         assert_eq!(nonce(b"a", b"b"), nonce(b"a", b"b"));
         assert_ne!(nonce(b"a", b"b"), nonce(b"a", b"c"));
         assert_ne!(nonce(b"ab", b"c"), nonce(b"a", b"bc"));

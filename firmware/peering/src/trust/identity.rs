@@ -65,15 +65,15 @@ impl Identity {
     pub fn load_or_create(directory: &Path) -> Result<Self, IdentityError> {
         let path = directory.join(FILE);
         if let Some(bytes) = private_file::read(&path).map_err(IdentityError::Store)? {
-            let damaged = || IdentityError::Damaged { path: path.clone() };
+            let corrupt = || IdentityError::Damaged { path: path.clone() };
             let Stored::V1 { id, private_key } =
-                postcard::from_bytes(&bytes).map_err(|_| damaged())?;
-            return Self::new(id, private_key).ok_or_else(damaged);
+                postcard::from_bytes(&bytes).map_err(|_| corrupt())?;
+            return Self::new(id, private_key).ok_or_else(corrupt);
         }
         let random = SystemRandom::new();
         let document = Ed25519KeyPair::generate_pkcs8(&random);
         let private_key = document.map_err(|_| IdentityError::Randomness)?.as_ref().to_vec();
-        let id = NodeId::from_random(draw().ok_or(IdentityError::Randomness)?);
+        let id = NodeId::from_random(random_u128().ok_or(IdentityError::Randomness)?);
         let bytes = postcard::to_stdvec(&Stored::V1 { id, private_key: private_key.clone() });
         let bytes = bytes.map_err(|_| IdentityError::Damaged { path: path.clone() })?;
         private_file::write(&path, &bytes).map_err(IdentityError::Store)?;
@@ -148,7 +148,7 @@ pub fn forget_identity(directory: &Path) -> Result<(), IdentityError> {
 }
 
 /// Generates 128 random bits. Returns `None` if the system random number generator fails.
-pub(crate) fn draw() -> Option<u128> {
+pub(crate) fn random_u128() -> Option<u128> {
     let mut bytes = [0; 16];
     SystemRandom::new().fill(&mut bytes).ok()?;
     Some(u128::from_le_bytes(bytes))

@@ -7,7 +7,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use crate::trust::disk_key::DiskKey;
 
 /// Associated data for the encrypted secret.
-const PLACE: &[u8] = b"bramble lock 1";
+const ASSOCIATED_DATA: &[u8] = b"bramble lock 1";
 
 /// The secret that encrypts an autolocked manager's log.
 #[derive(Clone)]
@@ -15,7 +15,7 @@ pub struct LogSecret([u8; 32]);
 
 impl LogSecret {
     /// Generates a secret. Returns `None` if the system random number generator fails.
-    pub fn draw() -> Option<Self> {
+    pub fn generate() -> Option<Self> {
         let mut bytes = [0; 32];
         SystemRandom::new().fill(&mut bytes).ok()?;
         Some(Self(bytes))
@@ -28,12 +28,12 @@ impl LogSecret {
 
     /// Encrypts the secret with the unlock key.
     pub fn lock(&self, key: &UnlockKey) -> Vec<u8> {
-        DiskKey::derive(&key.0).seal(PLACE, &self.0)
+        DiskKey::derive(&key.0).seal(ASSOCIATED_DATA, &self.0)
     }
 
     /// Decrypts a secret. Returns `None` if the key is wrong.
     pub fn unlock(locked: &[u8], key: &UnlockKey) -> Option<Self> {
-        let bytes = DiskKey::derive(&key.0).open(PLACE, locked)?;
+        let bytes = DiskKey::derive(&key.0).open(ASSOCIATED_DATA, locked)?;
         bytes.try_into().ok().map(Self)
     }
 }
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn unlocking_needs_the_right_key() {
-        let secret = LogSecret::draw().expect("randomness");
+        let secret = LogSecret::generate().expect("randomness");
         let (key, other) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
         let locked = secret.lock(&key);
         assert!(LogSecret::unlock(&locked, &other).is_none());

@@ -14,10 +14,10 @@ const FILE_BYTES: u64 = 64 * 1_024;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// An I/O operation failed.
-    #[error("cannot {what} {}", path.display())]
+    #[error("cannot {action} {}", path.display())]
     Io {
         /// The operation that failed.
-        what: &'static str,
+        action: &'static str,
         /// The file.
         path: PathBuf,
         /// The cause.
@@ -35,7 +35,7 @@ pub enum StoreError {
 /// Creates the directory and its parents with mode 0700.
 pub(crate) fn create_directory(path: &Path) -> Result<(), StoreError> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
-    created.map_err(|source| StoreError::Io { what: "create", path: path.to_owned(), source })
+    created.map_err(|source| StoreError::Io { action: "create", path: path.to_owned(), source })
 }
 
 /// Reads a private file; `None` if there is none.
@@ -43,7 +43,7 @@ pub(crate) fn create_directory(path: &Path) -> Result<(), StoreError> {
 /// # Errors
 /// Fails if the file is unreadable or exceeds the size limit.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
-    let error = |source| StoreError::Io { what: "read", path: path.to_owned(), source };
+    let error = |source| StoreError::Io { action: "read", path: path.to_owned(), source };
     let file = match File::open(path) {
         Ok(file) => file,
         Err(source) if source.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -80,7 +80,7 @@ pub(crate) fn read_cached<T: serde::de::DeserializeOwned>(
 /// Fails on any file system error.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     bramble_durable::write_with_mode(path, bytes, 0o600).map_err(|source| StoreError::Io {
-        what: "write",
+        action: "write",
         path: path.to_owned(),
         source,
     })
@@ -95,7 +95,7 @@ pub(crate) fn save(path: &Path, value: &impl serde::Serialize) -> Result<(), Sto
 /// Removes a private file, if there is one.
 pub(crate) fn remove(path: &Path) -> Result<(), StoreError> {
     bramble_durable::remove_file(path).map_err(|source| StoreError::Io {
-        what: "remove",
+        action: "remove",
         path: path.to_owned(),
         source,
     })

@@ -101,7 +101,7 @@ impl ChannelBinding {
 
 impl Proof {
     /// Proves knowledge of `secret` on the connection that `binding` identifies.
-    pub(crate) fn make(secret: &[u8], side: Side, binding: &ChannelBinding) -> Self {
+    pub(crate) fn new(secret: &[u8], side: Side, binding: &ChannelBinding) -> Self {
         let tag = hmac::sign(&hmac::Key::new(HMAC_SHA256, secret), &side.statement(binding));
         let mut bytes = [0; 32];
         bytes.copy_from_slice(tag.as_ref());
@@ -109,7 +109,7 @@ impl Proof {
     }
 
     /// Verifies the proof against `secret` in constant time.
-    pub(crate) fn holds(&self, secret: &[u8], side: Side, binding: &ChannelBinding) -> bool {
+    pub(crate) fn is_valid(&self, secret: &[u8], side: Side, binding: &ChannelBinding) -> bool {
         let key = hmac::Key::new(HMAC_SHA256, secret);
         hmac::verify(&key, &side.statement(binding), &self.0).is_ok()
     }
@@ -246,12 +246,12 @@ mod tests {
 
     #[test]
     fn invalid_tokens_are_rejected() {
-        let ninth = "z".repeat(50);
+        let too_large = "z".repeat(50);
         for text in [
             "",
             "BRMTKN-1-",
             "SWMTKN-1-a-b",
-            &format!("BRMTKN-1-{ninth}-{}", "0".repeat(25)),
+            &format!("BRMTKN-1-{too_large}-{}", "0".repeat(25)),
             &format!("BRMTKN-1-{}-{}", "0".repeat(50), "z".repeat(25)),
             &format!("BRMTKN-1-{}-{}", "0".repeat(50), "A".repeat(25)),
             &format!("BRMTKN-2-{}-{}", "0".repeat(50), "0".repeat(25)),
@@ -263,11 +263,11 @@ mod tests {
     #[test]
     fn a_proof_is_bound_to_secret_side_and_connection() {
         let (here, elsewhere) = (ChannelBinding([1; 32]), ChannelBinding([2; 32]));
-        let proof = Proof::make(b"secret", Side::Joiner, &here);
-        assert!(proof.holds(b"secret", Side::Joiner, &here));
-        assert!(!proof.holds(b"secreT", Side::Joiner, &here));
-        assert!(!proof.holds(b"secret", Side::Member, &here));
-        assert!(!proof.holds(b"secret", Side::Joiner, &elsewhere));
+        let proof = Proof::new(b"secret", Side::Joiner, &here);
+        assert!(proof.is_valid(b"secret", Side::Joiner, &here));
+        assert!(!proof.is_valid(b"secreT", Side::Joiner, &here));
+        assert!(!proof.is_valid(b"secret", Side::Member, &here));
+        assert!(!proof.is_valid(b"secret", Side::Joiner, &elsewhere));
     }
 
     #[test]

@@ -24,8 +24,8 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::{
-    mirror::{Answer, Ask, Credential, Refusal, frame},
-    test_nodes::{KEY, Manager, TestNode, look, soon},
+    mirror::{Credential, JoinRequest, JoinResponse, Refusal, frame},
+    test_nodes::{KEY, Manager, TestNode, with_state, with_timeout},
 };
 
 /// Accepts any certificate.
@@ -67,7 +67,7 @@ impl ServerCertVerifier for AcceptAnyCertificate {
     }
 }
 
-async fn call(
+async fn connect_tls(
     address: SocketAddr,
     protocol: Protocol,
 ) -> anyhow::Result<client::TlsStream<TcpStream>> {
@@ -90,12 +90,12 @@ struct Impostor {
 
 impl Impostor {
     async fn new() -> anyhow::Result<Self> {
-        let made = rcgen::generate_simple_self_signed(["anybody.internal".to_owned()])?;
-        let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+        let created = rcgen::generate_simple_self_signed(["anybody.internal".to_owned()])?;
+        let key = PrivatePkcs8KeyDer::from(created.signing_key.serialize_der());
         let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&TLS13])?
             .with_no_client_auth()
-            .with_single_cert(vec![made.cert.der().clone()], key.into())?;
+            .with_single_cert(vec![created.cert.der().clone()], key.into())?;
         config.alpn_protocols = vec![Protocol::Join.name().as_bytes().to_vec()];
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         Ok(Self { listener, acceptor: TlsAcceptor::from(Arc::new(config)) })
@@ -117,7 +117,7 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<Vec
     Ok(body)
 }
 
-async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<Answer> {
+async fn read_response(stream: &mut (impl AsyncRead + Unpin)) -> anyhow::Result<JoinResponse> {
     Ok(postcard::from_bytes(&read_frame(stream).await?)?)
 }
 
@@ -130,84 +130,90 @@ fn is_not_proven(joined: &Result<(), JoinError>) -> bool {
 async fn a_relayed_join_fails() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let impostor = Impostor::new().await?;
-    let (posed, address) =
+    let (fake_peer, address) =
         (impostor.poses_as(&manager.peer())?, manager.peering().listen_address());
-    let (heard, mut overheard) = mpsc::channel(8);
-    let between = tokio::spawn(async move {
+    let (capture, mut captured) = mpsc::channel(8);
+    let proxy = tokio::spawn(async move {
         let mut joiner = impostor.accept().await?;
-        let mut member = call(address, Protocol::Join).await?;
-        let question = read_frame(&mut joiner).await?;
-        heard.send(question.clone()).await?;
-        member.write_u32(u32::try_from(question.len())?).await?;
-        member.write_all(&question).await?;
+        let mut member = connect_tls(address, Protocol::Join).await?;
+        let request = read_frame(&mut joiner).await?;
+        capture.send(request.clone()).await?;
+        member.write_u32(u32::try_from(request.len())?).await?;
+        member.write_all(&request).await?;
         member.flush().await?;
-        let answer = read_frame(&mut member).await?;
-        heard.send(answer.clone()).await?;
-        joiner.write_u32(u32::try_from(answer.len())?).await?;
-        joiner.write_all(&answer).await?;
+        let response = read_frame(&mut member).await?;
+        capture.send(response.clone()).await?;
+        joiner.write_u32(u32::try_from(response.len())?).await?;
+        joiner.write_all(&response).await?;
         joiner.shutdown().await?;
         anyhow::Ok(())
     });
     let node = TestNode::new(Some(KEY)).await?;
-    let joined = node.peering.join(&posed).await;
+    let joined = node.peering.join(&fake_peer).await;
     assert!(is_not_proven(&joined), "{joined:?}");
-    soon("the machine", between).await??;
+    with_timeout("the machine", proxy).await??;
     assert!(!node.is_member());
-    assert!(manager.asked().is_empty(), "the request reached the manager");
+    assert!(manager.requests().is_empty(), "the request reached the manager");
 
     // The captured traffic contains neither the key nor a reusable proof.
-    let question = overheard.recv().await.expect("a question");
-    let answer = overheard.recv().await.expect("a response");
-    for bytes in [&question, &answer] {
+    let request = captured.recv().await.expect("a question");
+    let response = captured.recv().await.expect("a response");
+    for bytes in [&request, &response] {
         assert!(!bytes.windows(32).any(|window| window == [1; 32]), "the key was sent");
     }
-    let answer = postcard::from_bytes::<Answer>(&answer)?;
-    assert!(matches!(answer, Answer::Refused(Refusal::NotProven)), "{answer:?}");
+    let response = postcard::from_bytes::<JoinResponse>(&response)?;
+    assert!(matches!(response, JoinResponse::Refused(Refusal::NotProven)), "{response:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let secrets = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
+    let secrets = with_state(&manager.state, |state| JoinTokens::of(&state.cluster));
     // A node with a cluster key sends its proof to an impostor. A node with a token does not,
     // because it verifies the CA first.
     let impostor = Impostor::new().await?;
-    let posed = impostor.poses_as(&manager.peer())?;
+    let fake_peer = impostor.poses_as(&manager.peer())?;
     let victim = TestNode::new(Some(KEY)).await?;
-    let addresses = posed.addresses.clone();
-    let tricked = tokio::spawn(async move { victim.peering.join(&posed).await });
-    let mut caught = impostor.accept().await?;
-    let question = postcard::from_bytes::<Ask>(&read_frame(&mut caught).await?)?;
-    drop(caught);
-    assert!(tricked.await?.is_err());
-    let careful = TestNode::new(None).await?;
+    let addresses = fake_peer.addresses.clone();
+    let join = tokio::spawn(async move { victim.peering.join(&fake_peer).await });
+    let mut intercepted = impostor.accept().await?;
+    let request = postcard::from_bytes::<JoinRequest>(&read_frame(&mut intercepted).await?)?;
+    drop(intercepted);
+    assert!(join.await?.is_err());
+    let token_node = TestNode::new(None).await?;
     let addresses_of_impostor = addresses.clone();
-    let waiting = tokio::spawn(async move { impostor.accept().await });
-    let joined = careful.peering.join_with_token(&secrets.worker, &addresses_of_impostor).await;
+    let pending = tokio::spawn(async move { impostor.accept().await });
+    let joined = token_node.peering.join_with_token(&secrets.worker, &addresses_of_impostor).await;
     assert!(matches!(joined, Err(JoinError::Unreachable(_))), "{joined:?}");
-    assert!(waiting.await?.is_err(), "the TLS handshake succeeded with an impostor");
+    assert!(pending.await?.is_err(), "the TLS handshake succeeded with an impostor");
 
     // The captured proof is invalid on the impostor's own connection to the manager.
-    let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
-    connection.write_all(&frame(&question)).await?;
-    let answer = soon("the answer", read_answer(&mut connection)).await?;
-    assert!(matches!(answer, Answer::Refused(Refusal::NotProven)), "{answer:?}");
+    let mut connection = connect_tls(manager.peering().listen_address(), Protocol::Join).await?;
+    connection.write_all(&frame(&request)).await?;
+    let response = with_timeout("the answer", read_response(&mut connection)).await?;
+    assert!(matches!(response, JoinResponse::Refused(Refusal::NotProven)), "{response:?}");
     // Claiming a token or a certificate fails too.
-    let Ask::V1 { credential: Credential::Key(proof), node, description, public_key, possession } =
-        question
+    let JoinRequest::V1 {
+        credential: Credential::Key(proof),
+        node,
+        description,
+        public_key,
+        possession,
+    } = request
     else {
         panic!("expected a proof of the cluster key");
     };
     for credential in [Credential::Token(proof), Credential::Certificate] {
-        let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
+        let mut connection =
+            connect_tls(manager.peering().listen_address(), Protocol::Join).await?;
         let (description, possession) = (description.clone(), possession.clone());
-        let ask = Ask::V1 { credential, node, description, public_key, possession };
-        connection.write_all(&frame(&ask)).await?;
-        let answer = soon("the answer", read_answer(&mut connection)).await?;
-        assert!(matches!(answer, Answer::Refused(Refusal::NotProven)), "{answer:?}");
+        let request = JoinRequest::V1 { credential, node, description, public_key, possession };
+        connection.write_all(&frame(&request)).await?;
+        let response = with_timeout("the answer", read_response(&mut connection)).await?;
+        assert!(matches!(response, JoinResponse::Refused(Refusal::NotProven)), "{response:?}");
     }
-    assert!(manager.asked().is_empty());
+    assert!(manager.requests().is_empty());
     Ok(())
 }
 
@@ -215,16 +221,16 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
 async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<()> {
     let impostor = Impostor::new().await?;
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let cluster = look(&manager.ledger, |book| book.cluster.clone());
+    let cluster = with_state(&manager.state, |state| state.cluster.clone());
     let member = TestNode::new(Some(KEY)).await?;
     // The impostor offers a certificate from the real CA and reflects the proof.
     let authority = bramble_peering::authority::Authority::load(&cluster.authority)?;
     let peer = impostor.poses_as(&manager.peer())?;
     let at = manager.peering().clock().now();
-    let lying = tokio::spawn(async move {
-        for proof_back in [false, true] {
+    let server = tokio::spawn(async move {
+        for reflects_proof in [false, true] {
             let mut joiner = impostor.accept().await?;
-            let Ask::V1 { credential, node, public_key, .. } =
+            let JoinRequest::V1 { credential, node, public_key, .. } =
                 postcard::from_bytes(&read_frame(&mut joiner).await?)?;
             let Credential::Key(proof) = credential else {
                 panic!("expected a proof of the cluster key")
@@ -234,8 +240,8 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
                 node,
                 public_key: bramble_peering::PublicKey(public_key),
             };
-            let answer = Answer::Admitted {
-                proof: proof_back.then_some(proof),
+            let response = JoinResponse::Admitted {
+                proof: reflects_proof.then_some(proof),
                 cluster: cluster.id,
                 bootstrapped_at: at,
                 certificate: authority.sign(&subject, at, std::time::Duration::from_secs(60))?,
@@ -243,12 +249,14 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
                 managers: Vec::new(),
                 at,
             };
-            joiner.write_all(&frame(&answer)).await?;
+            joiner.write_all(&frame(&response)).await?;
             joiner.shutdown().await?;
         }
         let mut joiner = impostor.accept().await?;
         read_frame(&mut joiner).await?;
-        joiner.write_all(&frame(&Answer::Elsewhere { proof: None, managers: Vec::new() })).await?;
+        joiner
+            .write_all(&frame(&JoinResponse::Elsewhere { proof: None, managers: Vec::new() }))
+            .await?;
         joiner.shutdown().await?;
         anyhow::Ok(())
     });
@@ -259,7 +267,7 @@ async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<(
     }
     let joined = member.peering.join(&peer).await;
     assert!(matches!(joined, Err(JoinError::NotProven { .. })), "{joined:?}");
-    soon("the impostor", lying).await??;
+    with_timeout("the impostor", server).await??;
     Ok(())
 }
 
@@ -270,10 +278,10 @@ async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::R
         Protocol::ALL.iter().filter_map(|protocol| manager.peering().incoming(*protocol)).collect();
     for protocol in [Protocol::Raft, Protocol::Session, Protocol::Blob, Protocol::Api] {
         // In TLS 1.3, the client sees the rejection only after the handshake.
-        let refused = match call(manager.peering().listen_address(), protocol).await {
+        let refused = match connect_tls(manager.peering().listen_address(), protocol).await {
             Ok(mut stream) => {
                 let _ = stream.write_all(&frame(&0u8)).await;
-                soon("the end", stream.read_to_end(&mut Vec::new())).await.is_err()
+                with_timeout("the end", stream.read_to_end(&mut Vec::new())).await.is_err()
             }
             Err(_) => true,
         };
@@ -285,43 +293,47 @@ async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::R
 #[tokio::test]
 async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    for nonsense in [
+    for malformed in [
         vec![0xff; 64],
         vec![0, 0, 0, 4, 9, 9, 9, 9],
         vec![0, 0, 0, 0],
         [vec![0, 1, 0, 1], vec![0; 70_000]].concat(),
         vec![0, 0, 0],
     ] {
-        let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
-        let _ = connection.write_all(&nonsense).await;
+        let mut connection =
+            connect_tls(manager.peering().listen_address(), Protocol::Join).await?;
+        let _ = connection.write_all(&malformed).await;
         let _ = connection.flush().await;
-        let mut answer = Vec::new();
-        let _ = soon("the end", connection.read_to_end(&mut answer)).await;
-        assert_eq!(answer, [], "{nonsense:?}");
+        let mut response = Vec::new();
+        let _ = with_timeout("the end", connection.read_to_end(&mut response)).await;
+        assert_eq!(response, [], "{malformed:?}");
     }
-    manager.joined_by(KEY).await?;
+    manager.join_new_node(KEY).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let member = manager.joined_by(KEY).await?;
-    let shown = member.peering.membership().borrow().member().cloned().expect("a member");
-    let shown = bramble_peering::NodeCertificate::verify(&shown.certificate, &shown.authority)?;
+    let member = manager.join_new_node(KEY).await?;
+    let presented = member.peering.membership().borrow().member().cloned().expect("a member");
+    let presented =
+        bramble_peering::NodeCertificate::verify(&presented.certificate, &presented.authority)?;
     let own_key = Ed25519KeyPair::from_pkcs8(
         Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("randomness").as_ref(),
     )
     .expect("a key");
-    for (public_key, is_own) in [(shown.public_key.0, false), (own_public_key(&own_key), true)] {
-        let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
+    for (public_key, is_own) in [(presented.public_key.0, false), (own_public_key(&own_key), true)]
+    {
+        let mut connection =
+            connect_tls(manager.peering().listen_address(), Protocol::Join).await?;
         let mut binding = [0; 32];
         let label = b"EXPORTER-bramble-join-1";
         connection.get_ref().1.export_keying_material(&mut binding, label, None)?;
         let statement = [b"bramble join 1 joiner".as_slice(), &binding].concat();
         let proof = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &[1; 32]), &statement);
         let possession = [b"bramble join 1 possession".as_slice(), &binding].concat();
-        let ask = Ask::V1 {
+        let request = JoinRequest::V1 {
             credential: Credential::Key(proof.as_ref().try_into()?),
             // Uses a member's ID. Only the manager can detect the key mismatch.
             node: member.id(),
@@ -329,10 +341,13 @@ async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Re
             public_key,
             possession: own_key.sign(&possession).as_ref().to_vec(),
         };
-        connection.write_all(&frame(&ask)).await?;
-        let answer = soon("the answer", read_answer(&mut connection)).await?;
+        connection.write_all(&frame(&request)).await?;
+        let response = with_timeout("the answer", read_response(&mut connection)).await?;
         let expected = if is_own { Refusal::SameIdentity } else { Refusal::NotProven };
-        assert!(matches!(&answer, Answer::Refused(refusal) if *refusal == expected), "{answer:?}");
+        assert!(
+            matches!(&response, JoinResponse::Refused(refusal) if *refusal == expected),
+            "{response:?}"
+        );
     }
     Ok(())
 }

@@ -8,34 +8,34 @@ use bramble_peering::{
 };
 use tokio::io::AsyncReadExt;
 
-use crate::test_nodes::{KEY, Manager, OTHER_KEY, TestNode, look, send, soon};
+use crate::test_nodes::{KEY, Manager, OTHER_KEY, TestNode, send, with_state, with_timeout};
 
 #[tokio::test]
 async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     assert!(node.is_member());
-    assert_eq!(manager.asked(), [(node.id(), JoinMethod::Key)]);
+    assert_eq!(manager.requests(), [(node.id(), JoinMethod::Key)]);
     let description = node.peering.description();
     assert_eq!(description.addresses, [node.peering.listen_address()]);
     assert_eq!(node.peering.directory().managers(), [manager.peer()]);
 
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     assert!(manager.peering().incoming(Protocol::Session).is_none());
-    let mut there = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
-    let mut here = soon("the conversation", incoming.recv()).await.expect("open");
-    assert_eq!((there.peer(), here.peer()), (manager.node.id(), node.id()));
-    send(&mut there, &[1]).await?;
-    assert_eq!(here.read_u8().await?, 1);
+    let mut client = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
+    let mut server = with_timeout("the conversation", incoming.recv()).await.expect("open");
+    assert_eq!((client.peer(), server.peer()), (manager.node.id(), node.id()));
+    send(&mut client, &[1]).await?;
+    assert_eq!(server.read_u8().await?, 1);
     let (long, mut received) = (vec![7; 1_000_000], vec![0; 1_000_000]);
-    tokio::try_join!(send(&mut here, &long), there.read_exact(&mut received))?;
+    tokio::try_join!(send(&mut server, &long), client.read_exact(&mut received))?;
     assert!(received == long);
 
     // The manager learnt the node's address from the connection.
     let mut outgoing = node.peering.incoming(Protocol::Raft).expect("not taken");
     manager.peering().connect_to(node.id(), Protocol::Raft).await?;
     assert_eq!(
-        soon("the way back", outgoing.recv()).await.expect("open").peer(),
+        with_timeout("the way back", outgoing.recv()).await.expect("open").peer(),
         manager.node.id()
     );
     Ok(())
@@ -44,9 +44,9 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
 #[tokio::test]
 async fn membership_survives_a_restart() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let (id, membership) = (node.id(), node.peering.membership().borrow().clone());
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     assert_eq!(node.id(), id);
     assert_eq!(*node.peering.membership().borrow(), membership);
     // The manager list survives too.
@@ -59,35 +59,35 @@ async fn membership_survives_a_restart() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
+    let untrusted = TestNode::new(Some(OTHER_KEY)).await?;
     let keyless = TestNode::new(None).await?;
     for _ in 0..5 {
-        let refused = stranger.peering.join(&manager.peer()).await;
+        let refused = untrusted.peering.join(&manager.peer()).await;
         let Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }) = refused else {
             panic!("expected a rejection, got {refused:?}");
         };
         let refused = keyless.peering.join(&manager.peer()).await;
         assert!(matches!(refused, Err(JoinError::NoKey)), "{refused:?}");
     }
-    assert_eq!(*stranger.peering.membership().borrow(), Membership::Discovering);
-    assert!(manager.asked().is_empty(), "the request must not reach the manager");
+    assert_eq!(*untrusted.peering.membership().borrow(), Membership::Discovering);
+    assert!(manager.requests().is_empty(), "the request must not reach the manager");
     Ok(())
 }
 
 #[tokio::test]
 async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
+    let untrusted = TestNode::new(Some(OTHER_KEY)).await?;
     let mut refusals = 0;
     for _ in 0..60 {
-        let refused = stranger.peering.join(&manager.peer()).await;
+        let refused = untrusted.peering.join(&manager.peer()).await;
         refusals += usize::from(matches!(refused, Err(JoinError::Refused { .. })));
     }
     assert!((20..40).contains(&refusals), "{refusals} of 60 attempts were checked");
     // The throttle expires.
-    soon("the throttle to expire", async {
+    with_timeout("the throttle to expire", async {
         while !matches!(
-            stranger.peering.join(&manager.peer()).await,
+            untrusted.peering.join(&manager.peer()).await,
             Err(JoinError::Refused { .. })
         ) {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -100,7 +100,7 @@ async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(None).await?;
-    let tokens = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
+    let tokens = with_state(&manager.state, |state| JoinTokens::of(&state.cluster));
     let addresses = [manager.peering().listen_address()];
     let (worker, other) = (TestNode::new(None).await?, TestNode::new(Some(KEY)).await?);
     // Round-trip through text, as a user would.
@@ -108,7 +108,7 @@ async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
     worker.peering.join_with_token(&token, &addresses).await?;
     other.peering.join_with_token(&tokens.manager, &addresses).await?;
     assert_eq!(
-        manager.asked(),
+        manager.requests(),
         [
             (worker.id(), JoinMethod::Token(Role::Worker)),
             (other.id(), JoinMethod::Token(Role::Manager))
@@ -122,12 +122,12 @@ async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(None).await?;
-    let old = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
+    let old = with_state(&manager.state, |state| JoinTokens::of(&state.cluster));
     let new = bramble_peering::authority::generate_join_secrets()?;
-    let new = look(&manager.ledger, |book| {
-        book.cluster.join_secrets.worker = new.worker;
-        manager.peering().set_join_secrets(Some(book.cluster.join_secrets.clone()));
-        JoinTokens::of(&book.cluster)
+    let new = with_state(&manager.state, |state| {
+        state.cluster.join_secrets.worker = new.worker;
+        manager.peering().set_join_secrets(Some(state.cluster.join_secrets.clone()));
+        JoinTokens::of(&state.cluster)
     });
     assert_eq!(old.manager, new.manager);
     let addresses = [manager.peering().listen_address()];
@@ -146,32 +146,35 @@ async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
     let (manager, other) = (Manager::bootstrap(None).await?, Manager::bootstrap(None).await?);
-    let token = look(&other.ledger, |book| JoinTokens::of(&book.cluster)).worker;
+    let token = with_state(&other.state, |state| JoinTokens::of(&state.cluster)).worker;
     let node = TestNode::new(None).await?;
     let addresses = [manager.peering().listen_address()];
     let refused = node.peering.join_with_token(&token, &addresses).await;
     assert!(refused.as_ref().is_err_and(JoinError::is_of_another_cluster), "{refused:?}");
     assert!(!node.is_member());
-    let nobody = node.peering.join_with_token(&token, &["127.0.0.1:1".parse()?]).await;
-    assert!(nobody.as_ref().is_err_and(|error| !error.is_of_another_cluster()), "{nobody:?}");
+    let unreachable = node.peering.join_with_token(&token, &["127.0.0.1:1".parse()?]).await;
+    assert!(
+        unreachable.as_ref().is_err_and(|error| !error.is_of_another_cluster()),
+        "{unreachable:?}"
+    );
     Ok(())
 }
 
 #[tokio::test]
 async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let worker = manager.joined_by(KEY).await?;
+    let worker = manager.join_new_node(KEY).await?;
     let node = TestNode::new(Some(KEY)).await?;
     node.peering.join(&worker.peer()).await?;
     assert!(node.is_member());
     // A node with the wrong key gets no redirect.
-    let stranger = TestNode::new(Some(OTHER_KEY)).await?;
-    let refused = stranger.peering.join(&worker.peer()).await;
+    let untrusted = TestNode::new(Some(OTHER_KEY)).await?;
+    let refused = untrusted.peering.join(&worker.peer()).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
     // A worker knows no join secrets.
-    let token = look(&manager.ledger, |book| JoinTokens::of(&book.cluster)).worker;
+    let token = with_state(&manager.state, |state| JoinTokens::of(&state.cluster)).worker;
     let addresses = [worker.peering.listen_address()];
     let refused = TestNode::new(None).await?.peering.join_with_token(&token, &addresses).await;
     let is_refused =
@@ -183,14 +186,14 @@ async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_worker_without_known_managers_fails_the_join() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let worker = manager.joined_by(KEY).await?;
+    let worker = manager.join_new_node(KEY).await?;
     worker.peering.directory().set_managers(&[]);
     let node = TestNode::new(Some(KEY)).await?;
     let refused = node.peering.join(&worker.peer()).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     // A redirect loop terminates.
     worker.peering.directory().set_managers(&[worker.peer(), worker.peer()]);
-    let refused = soon("an end", node.peering.join(&worker.peer())).await;
+    let refused = with_timeout("an end", node.peering.join(&worker.peer())).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     Ok(())
 }
@@ -200,8 +203,8 @@ async fn a_node_without_a_cluster_cannot_be_joined() -> anyhow::Result<()> {
     let (one, other) = (TestNode::new(Some(KEY)).await?, TestNode::new(Some(KEY)).await?);
     let refused = one.peering.join(&other.peer()).await;
     assert!(matches!(refused, Err(JoinError::Unreachable(_))), "{refused:?}");
-    let nowhere = Peer { id: NodeId::from_random(9), addresses: Vec::new() };
-    let refused = one.peering.join(&nowhere).await;
+    let unreachable_peer = Peer { id: NodeId::from_random(9), addresses: Vec::new() };
+    let refused = one.peering.join(&unreachable_peer).await;
     assert!(matches!(refused, Err(JoinError::Unreachable(_))), "{refused:?}");
     Ok(())
 }
@@ -213,13 +216,13 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     let own = younger.peering().membership().borrow().clone();
     let refused = younger.peering().join(&older.peer()).await;
     assert!(matches!(refused, Err(JoinError::AlreadyMember)), "{refused:?}");
-    let place = younger.peering().request_membership(&older.peer()).await?;
+    let membership = younger.peering().request_membership(&older.peer()).await?;
     assert_eq!(*younger.peering().membership().borrow(), own, "nothing is taken yet");
-    assert_eq!(place.cluster(), look(&older.ledger, |book| book.cluster.id));
-    younger.peering().install_membership(place)?;
+    assert_eq!(membership.cluster(), with_state(&older.state, |state| state.cluster.id));
+    younger.peering().install_membership(membership)?;
     let member = younger.peering().membership().borrow().member().cloned().expect("a member");
-    assert_eq!(member.cluster, look(&older.ledger, |book| book.cluster.id));
-    assert_eq!(member.bootstrapped_at, look(&older.ledger, |book| book.cluster.created_at));
+    assert_eq!(member.cluster, with_state(&older.state, |state| state.cluster.id));
+    assert_eq!(member.bootstrapped_at, with_state(&older.state, |state| state.cluster.created_at));
     let _incoming = older.peering().incoming(Protocol::Session);
     younger.peering().connect_to(older.node.id(), Protocol::Session).await?;
     Ok(())
@@ -230,8 +233,8 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
 async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow::Result<()> {
     let (older, younger) =
         (Manager::bootstrap(Some(KEY)).await?, Manager::bootstrap(Some(KEY)).await?);
-    let place = younger.peering().request_membership(&older.peer()).await?;
-    younger.peering().install_membership(place)?;
+    let membership = younger.peering().request_membership(&older.peer()).await?;
+    younger.peering().install_membership(membership)?;
     // The old log reports this until the daemon exits. Wait longer than the save delay.
     younger.peering().directory().set_managers(&[younger.peer()]);
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
@@ -243,12 +246,12 @@ async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow:
 #[tokio::test]
 async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     node.peering.leave()?;
     assert!(!node.is_member());
-    let left = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
-    assert!(left.is_err());
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let remaining = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
+    assert!(remaining.is_err());
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     assert!(!node.is_member(), "the node is still not a member after a restart");
     node.peering.join(&manager.peer()).await?;
     manager.peering().set_status(MemberStatus::default());
@@ -258,16 +261,16 @@ async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let id = node.id();
-    let directory = node.off().await;
+    let directory = node.stop().await;
     std::fs::write(directory.path().join("membership"), b"scribble")?;
     let node = TestNode::on(directory, Some(KEY)).await?;
     assert_eq!((node.id(), node.is_member()), (id, false));
     node.peering.join(&manager.peer()).await?;
 
     // Discarding the identity creates a new node without a membership.
-    let directory = node.off().await;
+    let directory = node.stop().await;
     bramble_peering::forget_identity(directory.path())?;
     let node = TestNode::on(directory, Some(KEY)).await?;
     assert!(node.id() != id && !node.is_member());
@@ -278,7 +281,7 @@ async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> an
 #[tokio::test]
 async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let file = node.directory.path().join("membership");
     let before = std::fs::metadata(&file)?.modified()?;
     let directory = node.peering.directory();
@@ -288,13 +291,13 @@ async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> 
     assert_eq!(std::fs::metadata(&file)?.modified()?, before);
     let other = Peer { id: NodeId::from_random(9), addresses: vec!["10.0.0.7:7420".parse()?] };
     directory.set_managers(&[manager.peer(), other.clone()]);
-    soon("the change to be written", async {
+    with_timeout("the change to be written", async {
         while std::fs::metadata(&file).and_then(|data| data.modified()).ok() == Some(before) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     })
     .await;
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     assert!(node.peering.directory().managers().contains(&other));
     Ok(())
 }
@@ -302,19 +305,19 @@ async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> 
 #[tokio::test]
 async fn a_rotated_cluster_key_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     for member in [manager.peering(), &node.peering] {
         member.set_cluster_key(OTHER_KEY);
     }
-    let (thief, newcomer) =
+    let (attacker, newcomer) =
         (TestNode::new(Some(KEY)).await?, TestNode::new(Some(OTHER_KEY)).await?);
-    let refused = thief.peering.join(&manager.peer()).await;
+    let refused = attacker.peering.join(&manager.peer()).await;
     let is_refused =
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
     newcomer.peering.join(&manager.peer()).await?;
     // A restarted member uses the new key although the old one is configured.
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     node.peering.directory().set_managers(&[manager.peer()]);
     let late = TestNode::new(Some(OTHER_KEY)).await?;
     late.peering.join(&node.peer()).await?;

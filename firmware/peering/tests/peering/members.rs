@@ -15,7 +15,9 @@ use tokio::{
     net::TcpListener,
 };
 
-use crate::test_nodes::{BUILT_AT, KEY, Manager, TestNode, config, eventually, look, send, soon};
+use crate::test_nodes::{
+    BUILT_AT, KEY, Manager, TestNode, config, eventually, send, with_state, with_timeout,
+};
 
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
@@ -31,7 +33,7 @@ async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_peer_with_the_wrong_node_id_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let (one, other) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
+    let (one, other) = (manager.join_new_node(KEY).await?, manager.join_new_node(KEY).await?);
     let _incoming = other.peering.incoming(Protocol::Session);
     // The address belongs to a different member.
     let wrong = Peer { id: one.id(), addresses: other.peer().addresses };
@@ -48,29 +50,31 @@ fn without(node: NodeId) -> MemberList {
 #[tokio::test]
 async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
-    let mut there = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
-    let mut here = incoming.recv().await.expect("open");
-    let waiting = tokio::spawn(async move { here.read_u8().await });
+    let mut client = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
+    let mut server = incoming.recv().await.expect("open");
+    let pending = tokio::spawn(async move { server.read_u8().await });
 
     manager.peering().set_members(without(node.id()));
     // Existing connections close immediately on both sides.
-    let ended = soon("the local end to close", waiting).await?;
+    let result = with_timeout("the local end to close", pending).await?;
     assert!(
-        matches!(&ended, Err(error) if error.kind() == ErrorKind::ConnectionAborted),
-        "{ended:?}"
+        matches!(&result, Err(error) if error.kind() == ErrorKind::ConnectionAborted),
+        "{result:?}"
     );
-    let ended = soon("the remote end to close", there.read_u8()).await;
-    assert!(ended.is_err());
+    let result = with_timeout("the remote end to close", client.read_u8()).await;
+    assert!(result.is_err());
     // New connections fail in both directions, with the reason.
     let refused = node.peering.connect_to(manager.node.id(), Protocol::Session).await;
-    let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
-    assert!(is_told, "{refused:?}");
+    let is_refused =
+        matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
+    assert!(is_refused, "{refused:?}");
     assert!(node.peering.problems().borrow().contains(&Problem::Removed));
     let refused = manager.peering().connect(&node.peer(), Protocol::Session).await;
-    let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
-    assert!(is_told, "{refused:?}");
+    let is_refused =
+        matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
+    assert!(is_refused, "{refused:?}");
     // The node cannot rejoin with the same identity either.
     node.peering.leave()?;
     assert!(node.peering.join(&manager.peer()).await.is_err());
@@ -79,7 +83,7 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
 
 /// Sets a node's member list to all admitted nodes except `removed`.
 fn set_member_list(node: &Peering, manager: &Manager, removed: &[NodeId]) {
-    let mut keys = look(&manager.ledger, |book| book.members.clone());
+    let mut keys = with_state(&manager.state, |state| state.members.clone());
     keys.retain(|node, _| !removed.contains(node));
     node.set_members(MemberList { keys, ..MemberList::default() });
 }
@@ -87,22 +91,22 @@ fn set_member_list(node: &Peering, manager: &Manager, removed: &[NodeId]) {
 #[tokio::test]
 async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let (worker, removed) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
+    let (worker, removed) = (manager.join_new_node(KEY).await?, manager.join_new_node(KEY).await?);
     let mut incoming = worker.peering.incoming(Protocol::Api).expect("not taken");
     set_member_list(&worker.peering, &manager, &[]);
-    let mut there = removed.peering.connect(&worker.peer(), Protocol::Api).await?;
-    let mut here = soon("the call", incoming.recv()).await.expect("open");
-    let waiting = tokio::spawn(async move { here.read_u8().await });
+    let mut client = removed.peering.connect(&worker.peer(), Protocol::Api).await?;
+    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
+    let pending = tokio::spawn(async move { server.read_u8().await });
 
     // A worker has no log and sees only that the node is missing from the list.
     set_member_list(&worker.peering, &manager, &[removed.id()]);
-    assert!(soon("the local end to close", waiting).await?.is_err());
-    assert!(soon("the remote end to close", there.read_u8()).await.is_err());
+    assert!(with_timeout("the local end to close", pending).await?.is_err());
+    assert!(with_timeout("the remote end to close", client.read_u8()).await.is_err());
     for protocol in [Protocol::Api, Protocol::Session, Protocol::Blob, Protocol::Raft] {
         let refused = removed.peering.connect(&worker.peer(), protocol).await;
-        let is_told =
+        let is_refused =
             matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
-        assert!(is_told, "{protocol:?}: {refused:?}");
+        assert!(is_refused, "{protocol:?}: {refused:?}");
     }
     Ok(())
 }
@@ -110,39 +114,40 @@ async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
 #[tokio::test]
 async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let worker = manager.joined_by(KEY).await?;
+    let worker = manager.join_new_node(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
     set_member_list(&worker.peering, &manager, &[]);
     // A former manager can sign arbitrary certificates.
-    let thief = TestNode::new(None).await?;
-    thief.peering.adopt(&look(&manager.ledger, |book| book.cluster.clone()))?;
-    let refused = thief.peering.connect(&worker.peer(), Protocol::Api).await;
-    let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Unknown, .. }));
-    assert!(is_told, "{refused:?}");
+    let attacker = TestNode::new(None).await?;
+    attacker.peering.adopt(&with_state(&manager.state, |state| state.cluster.clone()))?;
+    let refused = attacker.peering.connect(&worker.peer(), Protocol::Api).await;
+    let is_refused =
+        matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Unknown, .. }));
+    assert!(is_refused, "{refused:?}");
     Ok(())
 }
 
 #[tokio::test]
 async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let worker = manager.joined_by(KEY).await?;
+    let worker = manager.join_new_node(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
     set_member_list(&worker.peering, &manager, &[]);
-    let newcomer = manager.joined_by(KEY).await?;
+    let newcomer = manager.join_new_node(KEY).await?;
     let worker_peer = worker.peer();
-    let calling = newcomer.peering.connect(&worker_peer, Protocol::Api);
-    let telling = async {
+    let connect = newcomer.peering.connect(&worker_peer, Protocol::Api);
+    let update = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         set_member_list(&worker.peering, &manager, &[]);
     };
-    tokio::join!(calling, telling).0?;
+    tokio::join!(connect, update).0?;
     Ok(())
 }
 
 #[tokio::test]
 async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let (id, former) = (node.id(), node.peering.listen_address());
     let _sessions = manager.peering().incoming(Protocol::Session);
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
@@ -150,7 +155,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
         .await;
 
     // The node restarts at a new address, and another host may have the old one.
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     let present = node.peering.listen_address();
     assert_ne!(former, present);
     let mut incoming = node.peering.incoming(Protocol::Raft).expect("not taken");
@@ -161,7 +166,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     .await;
     manager.peering().connect_to(id, Protocol::Raft).await?;
     assert_eq!(
-        soon("the call", incoming.recv()).await.map(|stream| stream.peer()),
+        with_timeout("the call", incoming.recv()).await.map(|stream| stream.peer()),
         Some(manager.node.id())
     );
     Ok(())
@@ -170,17 +175,17 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
 #[tokio::test]
 async fn dead_addresses_cost_little() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     // Two addresses accept connections but never respond, and one refuses them.
-    let (mute, other_mute) =
+    let (unresponsive, other_unresponsive) =
         (TcpListener::bind("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
     let closed = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
     let directory = node.peering.directory();
-    for address in [manager.peering().listen_address(), closed, other_mute.local_addr()?] {
+    for address in [manager.peering().listen_address(), closed, other_unresponsive.local_addr()?] {
         directory.confirm(manager.node.id(), address);
     }
-    directory.confirm(manager.node.id(), mute.local_addr()?);
+    directory.confirm(manager.node.id(), unresponsive.local_addr()?);
     let start = Instant::now();
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     assert!(start.elapsed() < Duration::from_millis(2_500), "{:?}", start.elapsed());
@@ -192,24 +197,24 @@ async fn dead_addresses_cost_little() -> anyhow::Result<()> {
 #[tokio::test]
 async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let refused = node.peering.connect_to(manager.node.id(), Protocol::Blob).await;
-    let is_told =
+    let is_refused =
         matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::NotServed, .. }));
-    assert!(is_told, "{refused:?}");
+    assert!(is_refused, "{refused:?}");
     let incoming = manager.peering().incoming(Protocol::Blob).expect("not taken");
     node.peering.connect_to(manager.node.id(), Protocol::Blob).await?;
     // Nothing drains the queue, which must stay bounded.
-    let mut waiting = Vec::new();
+    let mut pending = Vec::new();
     let refused = loop {
         match node.peering.connect_to(manager.node.id(), Protocol::Blob).await {
-            Ok(stream) => waiting.push(stream),
+            Ok(stream) => pending.push(stream),
             Err(error) => break error,
         }
-        assert!(waiting.len() < 1_000, "the queue is unbounded");
+        assert!(pending.len() < 1_000, "the queue is unbounded");
     };
-    let is_told = matches!(&refused, ConnectError::Refused { refusal: Refusal::Busy, .. });
-    assert!(is_told, "{refused:?}");
+    let is_refused = matches!(&refused, ConnectError::Refused { refusal: Refusal::Busy, .. });
+    assert!(is_refused, "{refused:?}");
     drop(incoming);
     Ok(())
 }
@@ -217,7 +222,7 @@ async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let copy = Arc::new(tempfile::tempdir()?);
     for entry in std::fs::read_dir(node.directory.path())? {
@@ -230,7 +235,7 @@ async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
     node.peering.connect_to(leader, Protocol::Session).await?;
     copy.peering.connect_to(leader, Protocol::Session).await?;
     // Both keep reconnecting, as sessions do, until the copy is permanently rejected.
-    soon("the copy to be noticed", async {
+    with_timeout("the copy to be noticed", async {
         while copy.peering.problems().borrow().is_empty() {
             let _ = node.peering.connect_to(leader, Protocol::Session).await;
             let _ = copy.peering.connect_to(leader, Protocol::Session).await;
@@ -253,11 +258,11 @@ async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
 async fn a_node_reaches_itself() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
-    let mut there = manager.peering().connect_to(manager.node.id(), Protocol::Session).await?;
-    send(&mut there, &[7]).await?;
-    let mut here = soon("the call", incoming.recv()).await.expect("open");
-    assert_eq!(here.peer(), manager.node.id());
-    assert_eq!(here.read_u8().await?, 7);
+    let mut client = manager.peering().connect_to(manager.node.id(), Protocol::Session).await?;
+    send(&mut client, &[7]).await?;
+    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
+    assert_eq!(server.peer(), manager.node.id());
+    assert_eq!(server.read_u8().await?, 7);
     Ok(())
 }
 
@@ -265,20 +270,21 @@ async fn a_node_reaches_itself() -> anyhow::Result<()> {
 async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Api).expect("not taken");
-    let mut there = manager.peering().connect_to(manager.node.id(), Protocol::Api).await?;
-    let mut here = incoming.recv().await.expect("open");
+    let mut client = manager.peering().connect_to(manager.node.id(), Protocol::Api).await?;
+    let mut server = incoming.recv().await.expect("open");
     let mut received = Vec::new();
-    let early = tokio::time::timeout(Duration::from_millis(5), here.read_buf(&mut received)).await;
+    let early =
+        tokio::time::timeout(Duration::from_millis(5), server.read_buf(&mut received)).await;
     assert!(early.is_err(), "nothing was sent yet");
 
     // More than the socket buffers hold.
     let long: Vec<u8> = (0..=250).cycle().take(10_000_000).collect();
     let sending = async {
-        there.write_all(&long).await?;
-        there.shutdown().await
+        client.write_all(&long).await?;
+        client.shutdown().await
     };
-    let transfer = async { tokio::try_join!(sending, here.read_to_end(&mut received)) };
-    soon("the end of the stream", transfer).await?;
+    let transfer = async { tokio::try_join!(sending, server.read_to_end(&mut received)) };
+    with_timeout("the end of the stream", transfer).await?;
     assert!(received == long, "received {} bytes", received.len());
     Ok(())
 }
@@ -286,24 +292,24 @@ async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow
 #[tokio::test]
 async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let node = manager.joined_by(KEY).await?;
+    let node = manager.join_new_node(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     let address = manager.peering().listen_address();
-    let mut silent = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..200 {
         let socket = tokio::net::TcpSocket::new_v4()?;
         socket.bind(SocketAddr::from(([127, 0, 0, 2], 0)))?;
-        silent.push(socket.connect(address).await?);
+        idle.push(socket.connect(address).await?);
     }
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // Garbage does not block members either.
-    for stream in &mut silent {
+    for stream in &mut idle {
         let _ = stream.write_all(&[0x16, 0x03, 0x01, 0xff, 0xff, 0x00]).await;
     }
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // The accepted connections time out.
-    soon("idle connections to be dropped", async {
-        for stream in &mut silent {
+    with_timeout("idle connections to be dropped", async {
+        for stream in &mut idle {
             let _ = stream.read_to_end(&mut Vec::new()).await;
         }
     })
@@ -339,7 +345,7 @@ async fn a_node_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Res
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     // The time survives a restart.
     let reported = node.peering.clock().now();
-    let node = TestNode::on(node.off().await, Some(KEY)).await?;
+    let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     assert!(node.peering.clock().now() >= reported);
     Ok(())
 }

@@ -4,7 +4,7 @@ use bramble_cluster::{ClusterId, NodeDescription, NodeId, Peer, Timestamp};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum JoinRequest {
     V1 {
         credential: Credential,
         node: NodeId,
@@ -23,7 +23,7 @@ pub(crate) enum Credential {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum JoinResponse {
     Admitted {
         proof: Option<[u8; 32]>,
         cluster: ClusterId,

@@ -12,11 +12,11 @@ use mdns_sd::{HostnameResolutionEvent, ServiceDaemon};
 use tokio::io::AsyncReadExt;
 
 use crate::{
-    segment::{Segment, Station, address},
-    test_nodes::{KEY, Manager, OTHER_KEY, TestNode, eventually, look, send, soon},
+    segment::{Segment, SegmentNode, address},
+    test_nodes::{KEY, Manager, OTHER_KEY, TestNode, eventually, send, with_state, with_timeout},
 };
 
-fn found(peering: &Peering) -> BTreeSet<NodeId> {
+fn discovered(peering: &Peering) -> BTreeSet<NodeId> {
     peering.neighbours().borrow().keys().copied().collect()
 }
 
@@ -25,7 +25,7 @@ fn at(number: u8) -> SocketAddr {
 }
 
 /// Bootstraps a cluster on the node and starts admitting others.
-async fn found_cluster(station: &Station) -> Manager {
+async fn bootstrap_cluster(station: &SegmentNode) -> Manager {
     let directory = station.directory.clone();
     let bootstrapped =
         station.on(|peering| async move { Manager::bootstrap_on(TestNode { peering, directory }) });
@@ -44,13 +44,13 @@ async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()
         segment.node(4, Some(OTHER_KEY))?,
         segment.node(5, None)?,
     ];
-    let switched_on = start.elapsed();
+    let startup_time = start.elapsed();
     let ids = nodes.iter().take(3).map(|node| node.peering.node_id());
     let ids: BTreeSet<_> = ids.collect();
     for node in &nodes[..3] {
         let mut others = ids.clone();
         others.remove(&node.peering.node_id());
-        eventually("all are found", || found(&node.peering) == others).await;
+        eventually("all are found", || discovered(&node.peering) == others).await;
     }
     let elapsed = start.elapsed();
     assert!(elapsed < Duration::from_secs(5), "{elapsed:?}");
@@ -61,10 +61,10 @@ async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()
         assert_eq!(neighbour.announcement.cluster, None);
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(found(&nodes[3].peering), BTreeSet::new());
-    assert_eq!(found(&nodes[4].peering), BTreeSet::new());
+    assert_eq!(discovered(&nodes[3].peering), BTreeSet::new());
+    assert_eq!(discovered(&nodes[4].peering), BTreeSet::new());
     assert!(nodes.iter().all(|node| node.peering.problems().borrow().is_empty()));
-    println!("five boards switched on within {switched_on:?}: found after {elapsed:?}");
+    println!("five boards switched on within {startup_time:?}: found after {elapsed:?}");
     Ok(())
 }
 
@@ -75,16 +75,19 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     let (one, two, three) =
         (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, Some(KEY))?);
     let bootstrap_node = one.peering.node_id();
-    eventually("the first node is discovered", || found(&two.peering).contains(&bootstrap_node))
-        .await;
-    let manager = found_cluster(&one).await;
+    eventually("the first node is discovered", || {
+        discovered(&two.peering).contains(&bootstrap_node)
+    })
+    .await;
+    let manager = bootstrap_cluster(&one).await;
     let bootstrapped = Instant::now();
-    let cluster = look(&manager.ledger, |book| book.cluster.clone());
+    let cluster = with_state(&manager.state, |state| state.cluster.clone());
     for node in [&two, &three] {
         eventually("the cluster is seen", || {
             let neighbours = node.peering.neighbours().borrow().clone();
-            let facts =
-                neighbours.get(&bootstrap_node).and_then(|found| found.announcement.cluster);
+            let facts = neighbours
+                .get(&bootstrap_node)
+                .and_then(|neighbour| neighbour.announcement.cluster);
             facts.is_some_and(|facts| {
                 facts.id == cluster.id
                     && facts.bootstrapped_at == cluster.created_at
@@ -93,8 +96,8 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
         })
         .await;
     }
-    let seen = bootstrapped.elapsed();
-    assert!(seen < Duration::from_secs(2), "{seen:?}");
+    let discovery_time = bootstrapped.elapsed();
+    assert!(discovery_time < Duration::from_secs(2), "{discovery_time:?}");
     for node in [&two, &three] {
         let peer = node.peering.neighbours().borrow()[&bootstrap_node].peer();
         node.on(|peering| async move { peering.join(&peer).await }).await?;
@@ -105,7 +108,7 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     let id = three.peering.node_id();
     eventually("the member is known", || one.peering.directory().addresses(id) == [at(3)]).await;
     one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await }).await?;
-    soon("the call", incoming.recv()).await.expect("open");
+    with_timeout("the call", incoming.recv()).await.expect("open");
 
     // A new lease.
     three.move_to(33)?;
@@ -114,14 +117,14 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
         one.peering.directory().addresses(id).contains(&at(33))
     })
     .await;
-    let known = moved.elapsed();
+    let update_time = moved.elapsed();
     one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await }).await?;
-    soon("the call", incoming.recv()).await.expect("open");
+    with_timeout("the call", incoming.recv()).await.expect("open");
     assert_eq!(one.peering.directory().addresses(id).first(), Some(&at(33)));
     assert!(three.peering.membership().borrow().member().is_some());
     let description = three.on(|peering| async move { peering.description() }).await;
     assert_eq!(description.addresses, [at(33)]);
-    println!("cluster seen after {seen:?}, new address known after {known:?}");
+    println!("cluster seen after {discovery_time:?}, new address known after {update_time:?}");
     Ok(())
 }
 
@@ -131,17 +134,18 @@ async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
         (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, None)?);
-    let _manager = found_cluster(&one).await;
+    let _manager = bootstrap_cluster(&one).await;
     let peer = bramble_cluster::Peer { id: one.peering.node_id(), addresses: vec![at(1)] };
     two.on(|peering| async move { peering.join(&peer).await }).await?;
-    let lead = |is_leader| MemberStatus { is_manager: true, is_leader, is_used: true };
+    let status = |is_leader| MemberStatus { is_manager: true, is_leader, is_used: true };
     for (leader, follower, number) in [(&one, &two, 1), (&two, &one, 2), (&one, &two, 1)] {
-        follower.peering.set_status(lead(false));
-        leader.peering.set_status(lead(true));
+        follower.peering.set_status(status(false));
+        leader.peering.set_status(status(true));
         let expected = IpAddr::from(address(number));
         three
             .on(move |_| async move {
-                soon("the name", async { while !resolve().await.contains(&expected) {} }).await;
+                with_timeout("the name", async { while !resolve().await.contains(&expected) {} })
+                    .await;
             })
             .await;
     }
@@ -155,8 +159,8 @@ async fn resolve() -> BTreeSet<IpAddr> {
     let mut addresses = BTreeSet::new();
     while let Ok(event) = events.recv_async().await {
         match event {
-            HostnameResolutionEvent::AddressesFound(_, found) => {
-                addresses.extend(found.iter().map(mdns_sd::ScopedIp::to_ip_addr));
+            HostnameResolutionEvent::AddressesFound(_, neighbour) => {
+                addresses.extend(neighbour.iter().map(mdns_sd::ScopedIp::to_ip_addr));
                 break;
             }
             HostnameResolutionEvent::SearchTimeout(_) => break,
@@ -172,7 +176,7 @@ async fn resolve() -> BTreeSet<IpAddr> {
 async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let one = segment.node(1, Some(KEY))?;
-    let witness = segment.node(3, Some(KEY))?;
+    let observer = segment.node(3, Some(KEY))?;
     let copy = std::sync::Arc::new(tempfile::tempdir()?);
     for entry in std::fs::read_dir(one.directory.path())? {
         let entry = entry?;
@@ -185,7 +189,7 @@ async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
         eventually("the copy is noticed", || node.peering.problems().borrow().contains(&problem))
             .await;
     }
-    assert!(witness.peering.problems().borrow().is_empty());
+    assert!(observer.peering.problems().borrow().is_empty());
     Ok(())
 }
 
@@ -193,24 +197,24 @@ async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_restart_is_not_reported_as_a_duplicate_identity() -> anyhow::Result<()> {
     let segment = Segment::new()?;
-    let witness = segment.node(3, Some(KEY))?;
+    let observer = segment.node(3, Some(KEY))?;
     let one = segment.node(1, Some(KEY))?;
     let (id, directory) = (one.peering.node_id(), one.directory.clone());
-    eventually("the node is discovered", || found(&witness.peering).contains(&id)).await;
+    eventually("the node is discovered", || discovered(&observer.peering).contains(&id)).await;
     // Power cycle: a new instance at a new address.
     one.cut()?;
     drop(one);
     let one = segment.node_with(2, Some(KEY), directory)?;
     let expected: Instance = one.peering.instance();
     eventually("its new instance is known", || {
-        let neighbours = witness.peering.neighbours().borrow().clone();
-        neighbours.get(&id).is_some_and(|found| {
-            found.announcement.instance == expected && found.addresses == [at(2)]
+        let neighbours = observer.peering.neighbours().borrow().clone();
+        neighbours.get(&id).is_some_and(|neighbour| {
+            neighbour.announcement.instance == expected && neighbour.addresses == [at(2)]
         })
     })
     .await;
     assert!(one.peering.problems().borrow().is_empty());
-    assert!(witness.peering.problems().borrow().is_empty());
+    assert!(observer.peering.problems().borrow().is_empty());
     Ok(())
 }
 
@@ -221,21 +225,21 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
     let (one, two, three) =
         (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?, segment.node(3, Some(KEY))?);
     let (second, third) = (two.peering.node_id(), three.peering.node_id());
-    eventually("both are found", || found(&one.peering).len() == 2).await;
+    eventually("both are found", || discovered(&one.peering).len() == 2).await;
     let start = Instant::now();
     two.shut_down().await;
-    eventually("the node is forgotten", || !found(&one.peering).contains(&second)).await;
-    let farewell = start.elapsed();
-    assert!(farewell < Duration::from_secs(3), "{farewell:?}");
+    eventually("the node is forgotten", || !discovered(&one.peering).contains(&second)).await;
+    let goodbye_time = start.elapsed();
+    assert!(goodbye_time < Duration::from_secs(3), "{goodbye_time:?}");
     // A live neighbour passes verification.
-    one.peering.doubt(third);
+    one.peering.verify_neighbour(third);
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert!(found(&one.peering).contains(&third));
+    assert!(discovered(&one.peering).contains(&third));
     three.cut()?;
     let start = Instant::now();
-    one.peering.doubt(third);
-    eventually("the node is forgotten", || !found(&one.peering).contains(&third)).await;
-    println!("farewell {farewell:?}, doubted in vain {:?}", start.elapsed());
+    one.peering.verify_neighbour(third);
+    eventually("the node is forgotten", || !discovered(&one.peering).contains(&third)).await;
+    println!("farewell {goodbye_time:?}, doubted in vain {:?}", start.elapsed());
     Ok(())
 }
 
@@ -244,37 +248,39 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
 async fn link_loss_closes_latency_sensitive_connections_within_seconds() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two) = (segment.node(1, Some(KEY))?, segment.node(2, Some(KEY))?);
-    let _manager = found_cluster(&one).await;
+    let _manager = bootstrap_cluster(&one).await;
     let leader = one.peering.node_id();
     let peer = bramble_cluster::Peer { id: leader, addresses: vec![at(1)] };
     two.on(|peering| async move { peering.join(&peer).await }).await?;
     let mut incoming = one.peering.incoming(Protocol::Session).expect("not taken");
     let connect =
         move |peering: Peering| async move { peering.connect_to(leader, Protocol::Session).await };
-    let mut there = two.on(connect).await?;
-    let mut here = soon("the call", incoming.recv()).await.expect("open");
+    let mut client = two.on(connect).await?;
+    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
     // Wait for all ACKs, because unacknowledged data would time out without keepalive.
     tokio::time::sleep(Duration::from_millis(500)).await;
     two.cut()?;
     let start = Instant::now();
     // One side only reads and depends on keepalive. The other side writes.
-    let silent =
-        one.on(|_| async move { (soon("the end", here.read_u8()).await.is_err(), Instant::now()) });
-    let talking = two.on(|_| async move {
-        let _ = send(&mut there, &[1]).await;
-        (soon("the end", there.read_u8()).await.is_err(), Instant::now())
+    let reader = one.on(|_| async move {
+        (with_timeout("the end", server.read_u8()).await.is_err(), Instant::now())
     });
-    let ((is_silent_over, silent), (is_talking_over, talking)) = tokio::join!(silent, talking);
-    assert!(is_silent_over && is_talking_over);
-    let (silent, talking) = (silent - start, talking - start);
-    assert!(silent < Duration::from_secs(5) && talking < Duration::from_secs(5));
-    println!("cable pulled: the listener knew after {silent:?}, the talker after {talking:?}");
+    let writer = two.on(|_| async move {
+        let _ = send(&mut client, &[1]).await;
+        (with_timeout("the end", client.read_u8()).await.is_err(), Instant::now())
+    });
+    let ((is_reader_closed, reader), (is_writer_closed, writer)) = tokio::join!(reader, writer);
+    assert!(is_reader_closed && is_writer_closed);
+    let (reader, writer) = (reader - start, writer - start);
+    assert!(reader < Duration::from_secs(5) && writer < Duration::from_secs(5));
+    println!("cable pulled: the listener knew after {reader:?}, the talker after {writer:?}");
 
     // Connecting to an unreachable node fails fast.
     let start = Instant::now();
     let id = two.peering.node_id();
-    let called = one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await });
-    assert!(called.await.is_err());
+    let connection =
+        one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await });
+    assert!(connection.await.is_err());
     assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
     Ok(())
 }

@@ -24,40 +24,40 @@ const CABLE: &str = "eth0";
 
 /// A thread that runs closures in its own network namespace.
 #[derive(Debug)]
-struct Place {
+struct Namespace {
     thread: Option<JoinHandle<()>>,
     id: Pid,
 }
 
-impl Place {
-    /// Starts the thread, which runs the closures received on `reported`.
-    fn new(reported: mpsc::Receiver<Box<dyn FnOnce() + Send>>) -> anyhow::Result<Self> {
+impl Namespace {
+    /// Starts the thread, which runs the closures received on `tasks`.
+    fn new(tasks: mpsc::Receiver<Box<dyn FnOnce() + Send>>) -> anyhow::Result<Self> {
         anyhow::ensure!(
             Uid::effective().is_root(),
             "this test makes network namespaces: run it as root"
         );
         let (ready, is_ready) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let made = unshare(CloneFlags::CLONE_NEWNET).map(|()| gettid());
-            let is_made = made.is_ok();
-            if ready.send(made).is_ok() && is_made {
-                reported.into_iter().for_each(|task| task());
+            let created = unshare(CloneFlags::CLONE_NEWNET).map(|()| gettid());
+            let is_created = created.is_ok();
+            if ready.send(created).is_ok() && is_created {
+                tasks.into_iter().for_each(|task| task());
             }
         });
         let id = is_ready.recv()?.context("cannot make a network namespace")?;
-        let place = Self { thread: Some(thread), id };
-        place.ip("link set lo up")?;
-        Ok(place)
+        let namespace = Self { thread: Some(thread), id };
+        namespace.ip("link set lo up")?;
+        Ok(namespace)
     }
 
     /// Runs `ip` in the namespace.
     fn ip(&self, arguments: &str) -> anyhow::Result<()> {
         let namespace = format!("--net=/proc/{}/task/{}/ns/net", std::process::id(), self.id);
-        let words = arguments.split(' ');
-        let output = Command::new("nsenter").arg(namespace).arg("ip").args(words).output();
+        let parts = arguments.split(' ');
+        let output = Command::new("nsenter").arg(namespace).arg("ip").args(parts).output();
         let output = output.context("this test needs the commands `nsenter` and `ip`")?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        anyhow::ensure!(output.status.success(), "ip {arguments}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        anyhow::ensure!(output.status.success(), "ip {arguments}: {stderr}");
         Ok(())
     }
 }
@@ -65,33 +65,33 @@ impl Place {
 /// A switch.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    switch: Arc<Place>,
+    switch: Arc<Namespace>,
     _off: mpsc::Sender<Box<dyn FnOnce() + Send>>,
 }
 
 /// A running node on the segment.
 #[derive(Debug)]
-pub(crate) struct Station {
+pub(crate) struct SegmentNode {
     pub(crate) peering: Peering,
     pub(crate) directory: Arc<TempDir>,
     number: u8,
     runtime: Handle,
     off: Option<oneshot::Sender<()>>,
-    place: Place,
-    switch: Arc<Place>,
+    namespace: Namespace,
+    switch: Arc<Namespace>,
 }
 
 impl Segment {
     pub(crate) fn new() -> anyhow::Result<Self> {
-        let (off, reported) = mpsc::channel();
-        let switch = Place::new(reported)?;
+        let (off, tasks) = mpsc::channel();
+        let switch = Namespace::new(tasks)?;
         switch.ip("link add switch type bridge forward_delay 0")?;
         switch.ip("link set switch up")?;
         Ok(Self { switch: Arc::new(switch), _off: off })
     }
 
     /// Starts a node at 10.77.0.`number` with an empty state directory.
-    pub(crate) fn node(&self, number: u8, key: Option<ClusterKey>) -> anyhow::Result<Station> {
+    pub(crate) fn node(&self, number: u8, key: Option<ClusterKey>) -> anyhow::Result<SegmentNode> {
         self.node_with(number, key, Arc::new(tempfile::tempdir()?))
     }
 
@@ -101,19 +101,19 @@ impl Segment {
         number: u8,
         key: Option<ClusterKey>,
         directory: Arc<TempDir>,
-    ) -> anyhow::Result<Station> {
-        let (tell, reported) = mpsc::channel();
-        let place = Place::new(reported)?;
-        let cable = format!("port{number} type veth peer name {CABLE} netns {}", place.id);
+    ) -> anyhow::Result<SegmentNode> {
+        let (sender, tasks) = mpsc::channel();
+        let namespace = Namespace::new(tasks)?;
+        let cable = format!("port{number} type veth peer name {CABLE} netns {}", namespace.id);
         self.switch.ip(&format!("link add {cable}"))?;
         self.switch.ip(&format!("link set port{number} master switch up"))?;
-        place.ip(&format!("address add {}/24 dev {CABLE}", address(number)))?;
-        place.ip(&format!("link set {CABLE} up"))?;
+        namespace.ip(&format!("address add {}/24 dev {CABLE}", address(number)))?;
+        namespace.ip(&format!("link set {CABLE} up"))?;
         let config = PeeringConfig {
             directory: directory.path().to_owned(),
             listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)),
             cluster_key: key,
-            applies: false,
+            requests_approval: false,
             discovery: Discovery::Mdns(Interfaces::Named(vec![CABLE.to_owned()])),
             description: NodeDescription::default(),
             built_at: BUILT_AT,
@@ -125,10 +125,10 @@ impl Segment {
                 let _ = started.send(Err(error));
             }
         });
-        tell.send(task).ok().context("the board's thread ended")?;
+        sender.send(task).ok().context("the board's thread ended")?;
         let (peering, runtime) = is_started.recv()??;
         let switch = self.switch.clone();
-        Ok(Station { peering, directory, number, runtime, off: Some(off), place, switch })
+        Ok(SegmentNode { peering, directory, number, runtime, off: Some(off), namespace, switch })
     }
 }
 
@@ -154,7 +154,7 @@ fn run(
     })
 }
 
-impl Station {
+impl SegmentNode {
     /// Runs a task in the node's namespace, as any code that creates sockets must.
     pub(crate) async fn on<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
@@ -171,8 +171,8 @@ impl Station {
 
     /// Gives the node another address, as a DHCP server might.
     pub(crate) fn move_to(&self, number: u8) -> anyhow::Result<()> {
-        self.place.ip(&format!("address flush dev {CABLE}"))?;
-        self.place.ip(&format!("address add {}/24 dev {CABLE}", address(number)))
+        self.namespace.ip(&format!("address flush dev {CABLE}"))?;
+        self.namespace.ip(&format!("address add {}/24 dev {CABLE}", address(number)))
     }
 
     /// Shuts down cleanly, with an mDNS goodbye.
@@ -181,7 +181,7 @@ impl Station {
     }
 }
 
-impl Drop for Station {
+impl Drop for SegmentNode {
     fn drop(&mut self) {
         // No mDNS goodbye, as in a power cut.
         if let Some(off) = self.off.take() {
@@ -190,7 +190,7 @@ impl Drop for Station {
     }
 }
 
-impl Drop for Place {
+impl Drop for Namespace {
     fn drop(&mut self) {
         if let Some(thread) = self.thread.take() {
             // Detach: a node's thread exits automatically, and the switch's with the segment.

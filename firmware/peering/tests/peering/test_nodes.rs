@@ -33,18 +33,18 @@ pub(crate) struct TestNode {
 /// A node that has bootstrapped a cluster and admits others.
 pub(crate) struct Manager {
     pub(crate) node: TestNode,
-    pub(crate) ledger: Ledger,
+    pub(crate) state: SharedState,
     task: JoinHandle<()>,
 }
 
 /// The manager's state, shared with the test.
-pub(crate) type Ledger = Arc<Mutex<Book>>;
+pub(crate) type SharedState = Arc<Mutex<ManagerState>>;
 
-pub(crate) struct Book {
+pub(crate) struct ManagerState {
     pub(crate) cluster: Cluster,
     pub(crate) members: BTreeMap<NodeId, Digest>,
     /// All requests received.
-    pub(crate) asked: Vec<(NodeId, JoinMethod)>,
+    pub(crate) requests: Vec<(NodeId, JoinMethod)>,
     pub(crate) lifetime: Duration,
     pub(crate) is_renewing: bool,
 }
@@ -54,7 +54,7 @@ pub(crate) fn config(directory: &Path, key: Option<ClusterKey>) -> PeeringConfig
         directory: directory.to_owned(),
         listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         cluster_key: key,
-        applies: false,
+        requests_approval: false,
         discovery: Discovery::Off,
         description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
         built_at: BUILT_AT,
@@ -89,7 +89,7 @@ impl TestNode {
     }
 
     /// Stops the node and returns its state directory.
-    pub(crate) async fn off(self) -> Arc<TempDir> {
+    pub(crate) async fn stop(self) -> Arc<TempDir> {
         self.peering.shut_down().await;
         self.directory
     }
@@ -104,21 +104,21 @@ impl Manager {
     pub(crate) fn bootstrap_on(node: TestNode) -> anyhow::Result<Self> {
         let bootstrap = node.peering.draft_cluster()?;
         let members = BTreeMap::from([(bootstrap.node.id, bootstrap.node.key)]);
-        let book = Book {
+        let state = ManagerState {
             cluster: bootstrap.cluster,
             members,
-            asked: Vec::new(),
+            requests: Vec::new(),
             lifetime: CERTIFICATE_LIFETIME,
             is_renewing: true,
         };
-        node.peering.adopt(&book.cluster)?;
-        node.peering.set_join_secrets(Some(book.cluster.join_secrets.clone()));
+        node.peering.adopt(&state.cluster)?;
+        node.peering.set_join_secrets(Some(state.cluster.join_secrets.clone()));
         node.peering.set_status(MemberStatus { is_manager: true, ..Default::default() });
         node.peering.directory().set_managers(&[node.peer()]);
-        let ledger = Arc::new(Mutex::new(book));
+        let shared = Arc::new(Mutex::new(state));
         let admissions = node.peering.admissions().expect("the queue is not taken yet");
-        let task = tokio::spawn(admit(node.peering.clone(), ledger.clone(), admissions));
-        Ok(Self { node, ledger, task })
+        let task = tokio::spawn(admit(node.peering.clone(), shared.clone(), admissions));
+        Ok(Self { node, state: shared, task })
     }
 
     pub(crate) fn peering(&self) -> &Peering {
@@ -129,12 +129,12 @@ impl Manager {
         self.node.peer()
     }
 
-    pub(crate) fn asked(&self) -> Vec<(NodeId, JoinMethod)> {
-        look(&self.ledger, |book| book.asked.clone())
+    pub(crate) fn requests(&self) -> Vec<(NodeId, JoinMethod)> {
+        with_state(&self.state, |state| state.requests.clone())
     }
 
     /// Starts a node and joins it to this cluster.
-    pub(crate) async fn joined_by(&self, key: ClusterKey) -> anyhow::Result<TestNode> {
+    pub(crate) async fn join_new_node(&self, key: ClusterKey) -> anyhow::Result<TestNode> {
         let node = TestNode::new(Some(key)).await?;
         node.peering.join(&self.peer()).await?;
         Ok(node)
@@ -147,24 +147,31 @@ impl Drop for Manager {
     }
 }
 
-pub(crate) fn look<T>(ledger: &Ledger, look: impl FnOnce(&mut Book) -> T) -> T {
-    look(&mut ledger.lock().unwrap_or_else(PoisonError::into_inner))
+pub(crate) fn with_state<T>(
+    state: &SharedState,
+    with_state: impl FnOnce(&mut ManagerState) -> T,
+) -> T {
+    with_state(&mut state.lock().unwrap_or_else(PoisonError::into_inner))
 }
 
-async fn admit(peering: Peering, ledger: Ledger, mut admissions: mpsc::Receiver<AdmissionRequest>) {
+async fn admit(
+    peering: Peering,
+    state: SharedState,
+    mut admissions: mpsc::Receiver<AdmissionRequest>,
+) {
     while let Some(request) = admissions.recv().await {
         let now = peering.clock().now();
-        let outcome = look(&ledger, |book| {
-            book.asked.push((request.node.id, request.method));
+        let outcome = with_state(&state, |state| {
+            state.requests.push((request.node.id, request.method));
             let is_renewal = request.method == JoinMethod::Certificate;
-            let known = *book.members.entry(request.node.id).or_insert(request.node.key);
+            let known = *state.members.entry(request.node.id).or_insert(request.node.key);
             if known != request.node.key {
                 return Err(JoinRefusal::SameIdentity);
             }
-            if is_renewal && !book.is_renewing {
+            if is_renewal && !state.is_renewing {
                 return Err(JoinRefusal::Busy);
             }
-            let signed = request.sign_for(&book.cluster, now, book.lifetime);
+            let signed = request.sign_for(&state.cluster, now, state.lifetime);
             signed.map_err(|error| JoinRefusal::Failed(error.to_string()))
         });
         match outcome {
@@ -181,18 +188,18 @@ pub(crate) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> std::io::Resu
 }
 
 /// Polls until the condition is true.
-pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) async fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !holds() {
-        assert!(start.elapsed() < TIMEOUT, "timed out waiting until {what}");
+    while !condition() {
+        assert!(start.elapsed() < TIMEOUT, "timed out waiting until {description}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
 /// Awaits `future` and panics on timeout.
-pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
     match timeout(TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("timed out waiting for {what}"),
+        Err(_) => panic!("timed out waiting for {description}"),
     }
 }

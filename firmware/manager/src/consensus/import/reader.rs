@@ -17,7 +17,7 @@ use crate::consensus::{
     directory,
     log::{
         LogError,
-        record::{self, HEAD_BYTES, Summary},
+        record::{self, HEADER_BYTES, Summary},
         segment,
     },
     snapshot::{Head, SnapshotError},
@@ -66,7 +66,7 @@ enum ContentHeader {
 /// Reads the log, or returns `None` if there is none in format 1.
 pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogError> {
     let numbers =
-        if directory::is_there(directory)? { segment::list(directory)? } else { Vec::new() };
+        if directory::exists(directory)? { segment::list(directory)? } else { Vec::new() };
     let Some(&first) = numbers.first() else { return Ok(None) };
     let start = read(&segment::path(directory, first), OPENING_BYTES)?;
     let Some((summary, _)) = opening(&start, first) else { return Ok(None) };
@@ -78,8 +78,8 @@ pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogE
     for &number in &numbers {
         let path = segment::path(directory, number);
         let bytes = read(&path, u64::MAX)?;
-        let damaged = |at: usize| LogError::Damaged { path: path.clone(), offset: at as u64 };
-        let (summary, mut end) = opening(&bytes, number).ok_or_else(|| damaged(0))?;
+        let corrupt = |at: usize| LogError::Damaged { path: path.clone(), offset: at as u64 };
+        let (summary, mut end) = opening(&bytes, number).ok_or_else(|| corrupt(0))?;
         if summary.era > log.summary.era {
             log = OldLog { summary, ..OldLog::default() };
         } else if summary != log.summary || number != expected {
@@ -90,14 +90,14 @@ pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogE
             // The checksum matches, so contents that cannot be decoded are not corruption.
             let newer = || LogError::Newer { path: path.clone(), offset: end as u64 };
             log.replay(body).ok_or_else(newer)?;
-            end += HEAD_BYTES + body.len();
+            end += HEADER_BYTES + body.len();
         }
         // Only the very last frame can be torn by a power cut.
         let is_frame = |offset| record::frame_at(&bytes, number, offset).is_some();
         if bytes[end..].iter().any(|byte| *byte != 0)
             && (numbers.last() != Some(&number) || (end..bytes.len()).any(is_frame))
         {
-            return Err(damaged(end));
+            return Err(corrupt(end));
         }
     }
     Ok(Some(log))
@@ -132,7 +132,9 @@ fn read(path: &Path, limit: u64) -> Result<Vec<u8>, LogError> {
 fn opening(bytes: &[u8], number: u64) -> Option<(Summary, usize)> {
     let body = record::frame_at(bytes, number, 0)?;
     match postcard::take_from_bytes(body).ok()? {
-        ((FRAME_VERSION, Change::Opened(summary)), []) => Some((summary, HEAD_BYTES + body.len())),
+        ((FRAME_VERSION, Change::Opened(summary)), []) => {
+            Some((summary, HEADER_BYTES + body.len()))
+        }
         _ => None,
     }
 }

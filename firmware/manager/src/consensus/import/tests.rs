@@ -43,14 +43,14 @@ impl Manager {
         let mut bytes = fs::read(self.segment(number)).unwrap_or_default();
         let mut end = 0;
         while let Some(body) = record::frame_at(&bytes, number, end) {
-            end += record::HEAD_BYTES + body.len();
+            end += record::HEADER_BYTES + body.len();
         }
         let mut body = vec![1];
         body.extend(changes.iter().flat_map(|change| record::encode(change).unwrap()));
-        let place = [number, end as u64, body.len() as u64].map(u64::to_le_bytes).concat();
+        let location = [number, end as u64, body.len() as u64].map(u64::to_le_bytes).concat();
         bytes.truncate(end);
         bytes.extend(u32::try_from(body.len()).unwrap().to_le_bytes());
-        bytes.extend(crc32fast::hash(&[&place[..], &body].concat()).to_le_bytes());
+        bytes.extend(crc32fast::hash(&[&location[..], &body].concat()).to_le_bytes());
         bytes.extend(body);
         fs::write(self.segment(number), bytes).unwrap();
     }
@@ -60,7 +60,7 @@ impl Manager {
         &self,
         directory: &Path,
         expected: &Converted,
-    ) -> directory::Opened {
+    ) -> directory::OpenedStorage {
         run(directory, self.node, &self.key).unwrap();
         assert!(!directory.with_extension(STAGING).exists());
         let opened = directory::open(directory, self.node, &self.key).unwrap();
@@ -147,7 +147,7 @@ fn the_result_does_not_depend_on_the_snapshot_or_commit_position() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_power_cut_after_any_step_loses_nothing() {
     let manager = Manager::unpack(1);
-    fs::write(manager.directory.join(FILLING_FILE), "").unwrap();
+    fs::write(manager.directory.join(CATCH_UP_FILE), "").unwrap();
     let expected = manager.converted();
     assert!(!expected.uncommitted.is_empty());
     let image = manager.root.path().join("disk");
@@ -173,7 +173,7 @@ async fn a_power_cut_after_any_step_loses_nothing() {
     for cut in cuts {
         let disk = Mounted::new(&cut);
         is_imported.push(!needs_import(&disk.consensus(), manager.node).unwrap());
-        assert!(manager.assert_starts_with(&disk.consensus(), &expected).await.is_filling);
+        assert!(manager.assert_starts_with(&disk.consensus(), &expected).await.is_catching_up);
     }
     is_imported.dedup();
     assert_eq!(is_imported, [false, true]);

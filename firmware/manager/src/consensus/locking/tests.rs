@@ -45,8 +45,8 @@ fn bootstrap_command() -> Command {
 
 async fn is_bootstrapped(consensus: &Consensus) -> bool {
     let mut state = consensus.state();
-    let known = state.wait_for(|state| state.cluster().is_some());
-    tokio::time::timeout(std::time::Duration::from_secs(10), known).await.is_ok()
+    let bootstrapped = state.wait_for(|state| state.cluster().is_some());
+    tokio::time::timeout(std::time::Duration::from_secs(10), bootstrapped).await.is_ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     assert!(consensus.is_locked());
     consensus.unlock(&second).await.expect("the key is correct");
     assert!(is_bootstrapped(&consensus).await);
-    assert!(matches!(consensus.unlock(&second).await, Err(UnlockError::Open)));
+    assert!(matches!(consensus.unlock(&second).await, Err(UnlockError::NotLocked)));
     consensus.set_lock(None).await.expect("it is open");
     consensus.shutdown().await;
     drop(consensus);

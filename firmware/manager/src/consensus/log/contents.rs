@@ -13,7 +13,7 @@ use bramble_peering::DiskKey;
 
 use crate::consensus::{
     log::{
-        record::{self, Change, HEAD_BYTES, Summary},
+        record::{self, Change, HEADER_BYTES, Summary},
         segment::{Scan, Segment},
     },
     types::{Item, Position},
@@ -31,7 +31,7 @@ pub(crate) struct Contents {
     /// The last entry known to be committed.
     pub(crate) committed: Option<Position>,
     /// Bytes that can still be written on a full disk. Set by the writer.
-    pub(crate) room: u64,
+    pub(crate) reserved_bytes: u64,
     /// The index of the first of `slots`.
     first: u64,
     slots: VecDeque<Slot>,
@@ -50,7 +50,7 @@ struct Slot {
     position: Position,
     bytes: usize,
     ticket: u64,
-    place: Option<Place>,
+    location: Option<Location>,
     cached: Option<Arc<Item>>,
 }
 
@@ -69,7 +69,7 @@ pub(crate) struct Ticket {
 
 /// Where an entry is on the disk.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The segment.
     pub(crate) segment: u64,
     /// The frame's offset in the segment.
@@ -80,11 +80,11 @@ pub(crate) struct Place {
 
 /// An entry, or where to find it.
 #[derive(Debug)]
-pub(crate) enum Stored {
+pub(crate) enum StoredEntry {
     /// In memory.
     Cached(Arc<Item>),
     /// On the disk.
-    Written(Arc<File>, Place, Position),
+    Written(Arc<File>, Location, Position),
 }
 
 impl Contents {
@@ -94,7 +94,7 @@ impl Contents {
         let mut contents = Self {
             summary,
             committed: None,
-            room: 0,
+            reserved_bytes: 0,
             first,
             slots: VecDeque::new(),
             first_cached: first,
@@ -120,7 +120,7 @@ impl Contents {
     }
 
     /// Whether all unpurged entries are present.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.missing_to <= self.summary.purged
     }
 
@@ -128,7 +128,7 @@ impl Contents {
     pub(crate) fn has_flushed(&self, position: Position) -> bool {
         let offset = position.index.checked_sub(self.first).and_then(|it| usize::try_from(it).ok());
         let slot = offset.and_then(|offset| self.slots.get(offset));
-        slot.is_some_and(|slot| slot.position == position && slot.place.is_some())
+        slot.is_some_and(|slot| slot.position == position && slot.location.is_some())
             || self.summary.purged == Some(position)
     }
 
@@ -156,7 +156,7 @@ impl Contents {
         self.tickets += 1;
         let ticket = self.tickets;
         let cached = Some(Arc::new(item));
-        self.slots.push_back(Slot { position, bytes, ticket, place: None, cached });
+        self.slots.push_back(Slot { position, bytes, ticket, location: None, cached });
         self.cached_bytes += bytes;
         self.total_bytes += bytes;
         self.summary.last = Some(position);
@@ -165,14 +165,14 @@ impl Contents {
 
     /// Drops the entries after a position.
     pub(crate) fn truncate_after(&mut self, position: Option<Position>) {
-        let kept = position.map_or(0, |position| position.index + 1);
-        while self.slots.back().is_some_and(|slot| slot.position.index >= kept) {
+        let end_index = position.map_or(0, |position| position.index + 1);
+        while self.slots.back().is_some_and(|slot| slot.position.index >= end_index) {
             if let Some(slot) = self.slots.pop_back() {
                 self.release(&slot);
             }
         }
         if self.slots.is_empty() {
-            self.first = self.first.min(kept);
+            self.first = self.first.min(end_index);
         }
         self.first_cached = self.first_cached.min(self.first + self.slots.len() as u64);
         self.missing_to = self.missing_to.min(position.or_else(|| Some(Position::default())));
@@ -196,12 +196,12 @@ impl Contents {
     }
 
     /// Records where entries were written.
-    pub(crate) fn written(&mut self, segment: u64, frame: u64, items: &[(usize, Ticket)]) {
+    pub(crate) fn mark_written(&mut self, segment: u64, frame: u64, items: &[(usize, Ticket)]) {
         for (at, ticket) in items {
             let Some(offset) = ticket.index.checked_sub(self.first) else { continue };
             let slot = usize::try_from(offset).ok().and_then(|at| self.slots.get_mut(at));
             if let Some(slot) = slot.filter(|slot| slot.ticket == ticket.ticket) {
-                slot.place = Some(Place { segment, frame, at: *at });
+                slot.location = Some(Location { segment, frame, at: *at });
             }
         }
         if let (Some(extent), Some(last)) =
@@ -239,20 +239,22 @@ impl Contents {
                 .is_some_and(|oldest| oldest.last_index.is_none_or(|last| last <= purged.index))
     }
 
-    /// The entries in `range`, up to `most_bytes` but at least one.
-    pub(crate) fn stored(&self, range: Range<u64>, most_bytes: usize) -> Vec<Stored> {
+    /// The entries in `range`, up to `max_bytes` but at least one.
+    pub(crate) fn stored(&self, range: Range<u64>, max_bytes: usize) -> Vec<StoredEntry> {
         let skipped = usize::try_from(range.start.saturating_sub(self.first));
         let mut bytes = 0_usize;
         let mut found = Vec::new();
         for slot in self.slots.iter().skip(skipped.unwrap_or(usize::MAX)) {
             bytes = bytes.saturating_add(slot.bytes);
-            if slot.position.index >= range.end || (bytes > most_bytes && !found.is_empty()) {
+            if slot.position.index >= range.end || (bytes > max_bytes && !found.is_empty()) {
                 break;
             }
-            found.push(match (&slot.cached, slot.place) {
-                (Some(item), _) => Stored::Cached(Arc::clone(item)),
-                (None, Some(place)) => match self.segments.get(&place.segment) {
-                    Some(extent) => Stored::Written(Arc::clone(&extent.file), place, slot.position),
+            found.push(match (&slot.cached, slot.location) {
+                (Some(item), _) => StoredEntry::Cached(Arc::clone(item)),
+                (None, Some(location)) => match self.segments.get(&location.segment) {
+                    Some(extent) => {
+                        StoredEntry::Written(Arc::clone(&extent.file), location, slot.position)
+                    }
                     None => break,
                 },
                 (None, None) => break,
@@ -273,7 +275,7 @@ impl Contents {
         while self.cached_bytes > CACHE_BYTES || self.first_cached + CACHE_ENTRIES < end {
             let Some(offset) = self.first_cached.checked_sub(self.first) else { break };
             let slot = usize::try_from(offset).ok().and_then(|at| self.slots.get_mut(at));
-            let Some(slot) = slot.filter(|slot| slot.place.is_some()) else { break };
+            let Some(slot) = slot.filter(|slot| slot.location.is_some()) else { break };
             if slot.cached.take().is_some() {
                 self.cached_bytes -= slot.bytes;
             }
@@ -314,63 +316,64 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
                 Change::Committed(position) => contents.committed = Some(position),
             }
         }
-        contents.written(scan.segment.number, offset, &written);
+        contents.mark_written(scan.segment.number, offset, &written);
     }
     Some(contents)
 }
 
 /// Reads the entries that are not in memory, checking each frame again.
-pub(crate) fn fetch(stored: Vec<Stored>, key: &DiskKey) -> io::Result<Vec<Item>> {
+pub(crate) fn fetch(stored: Vec<StoredEntry>, key: &DiskKey) -> io::Result<Vec<Item>> {
     let mut frame: Option<(u64, u64, Vec<u8>)> = None;
     let mut items = Vec::with_capacity(stored.len());
     for stored in stored {
-        let (file, place, position) = match stored {
-            Stored::Cached(item) => {
+        let (file, location, position) = match stored {
+            StoredEntry::Cached(item) => {
                 items.push(Arc::unwrap_or_clone(item));
                 continue;
             }
-            Stored::Written(file, place, position) => (file, place, position),
+            StoredEntry::Written(file, location, position) => (file, location, position),
         };
         let body = match &frame {
             Some((segment, offset, body))
-                if (*segment, *offset) == (place.segment, place.frame) =>
+                if (*segment, *offset) == (location.segment, location.frame) =>
             {
                 body
             }
             _ => {
-                let body = read_body(&file, place, key)?;
-                &frame.insert((place.segment, place.frame, body)).2
+                let body = read_body(&file, location, key)?;
+                &frame.insert((location.segment, location.frame, body)).2
             }
         };
-        match record::change_at(body, place.at) {
+        match record::change_at(body, location.at) {
             Some(Change::Appended(item)) if item.position == position => items.push(item),
-            _ => return Err(damaged(place)),
+            _ => return Err(corruption_error(location)),
         }
     }
     Ok(items)
 }
 
-fn read_body(file: &File, place: Place, key: &DiskKey) -> io::Result<Vec<u8>> {
-    let mut head = [0; HEAD_BYTES];
-    file.read_exact_at(&mut head, place.frame)?;
+fn read_body(file: &File, location: Location, key: &DiskKey) -> io::Result<Vec<u8>> {
+    let mut head = [0; HEADER_BYTES];
+    file.read_exact_at(&mut head, location.frame)?;
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-    if length > record::BODY_BYTES {
-        return Err(damaged(place));
+    if length > record::MAX_BODY_BYTES {
+        return Err(corruption_error(location));
     }
     let mut body = vec![0; length];
-    file.read_exact_at(&mut body, place.frame + HEAD_BYTES as u64)?;
-    if !record::is_valid(&head, &body, place.segment, place.frame) {
-        return Err(damaged(place));
+    file.read_exact_at(&mut body, location.frame + HEADER_BYTES as u64)?;
+    if !record::is_valid(&head, &body, location.segment, location.frame) {
+        return Err(corruption_error(location));
     }
-    record::open(key, &body, place.segment, place.frame).ok_or_else(|| damaged(place))
+    record::open(key, &body, location.segment, location.frame)
+        .ok_or_else(|| corruption_error(location))
 }
 
-fn damaged(place: Place) -> io::Error {
+fn corruption_error(location: Location) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
             "the Raft log is corrupt at byte {} of segment {:016x}",
-            place.frame, place.segment
+            location.frame, location.segment
         ),
     )
 }

@@ -64,8 +64,8 @@ impl Latency {
 
     pub(super) fn end_vote(&self, now: Instant) {
         let mut history = self.history();
-        let took = history.voting_since.take().map(|since| now - since);
-        history.voting_until = took.map(|took| now + took.min(ELECTION.0));
+        let elapsed = history.voting_since.take().map(|since| now - since);
+        history.voting_until = elapsed.map(|elapsed| now + elapsed.min(ELECTION.0));
     }
 
     /// Whether a vote is being flushed, or was flushed too recently to have had an effect.

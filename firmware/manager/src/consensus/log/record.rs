@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 use crate::consensus::types::{Item, Position, RaftVote};
 
 /// Bytes before a frame's body.
-pub(crate) const HEAD_BYTES: usize = 8;
+pub(crate) const HEADER_BYTES: usize = 8;
 /// Maximum size of a frame's body. Larger writes are rejected before they reach the log.
-pub(crate) const BODY_BYTES: usize = 64 * 1024 * 1024;
+pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024 * 1024;
 /// The frame format version. Entries can gain fields without changing it.
 const VERSION: u8 = 1;
 
@@ -64,7 +64,7 @@ pub(crate) struct Body {
 
 impl Body {
     /// Wraps the decrypted body of a frame.
-    pub(crate) fn of_frame(bytes: Vec<u8>) -> Self {
+    pub(crate) fn from_frame(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
 
@@ -89,9 +89,9 @@ impl Body {
 
     /// Encrypts and frames the body for a given segment and offset.
     pub(crate) fn into_frame(self, key: &DiskKey, segment: u64, offset: u64) -> Vec<u8> {
-        let body = key.seal(&place(segment, offset), &self.bytes);
+        let body = key.seal(&associated_data(segment, offset), &self.bytes);
         let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-        let mut frame = Vec::with_capacity(HEAD_BYTES + body.len());
+        let mut frame = Vec::with_capacity(HEADER_BYTES + body.len());
         frame.extend_from_slice(&length.to_le_bytes());
         frame.extend_from_slice(&checksum(segment, offset, &body).to_le_bytes());
         frame.extend_from_slice(&body);
@@ -104,23 +104,23 @@ pub(crate) fn encode(change: &Change) -> Result<Vec<u8>, postcard::Error> {
 }
 
 /// Decrypts a frame's body. Returns `None` if the key is wrong.
-pub(crate) fn open(key: &DiskKey, sealed: &[u8], segment: u64, offset: u64) -> Option<Vec<u8>> {
-    key.open(&place(segment, offset), sealed)
+pub(crate) fn open(key: &DiskKey, ciphertext: &[u8], segment: u64, offset: u64) -> Option<Vec<u8>> {
+    key.open(&associated_data(segment, offset), ciphertext)
 }
 
 /// The encrypted body of the frame at `offset`, if that frame is valid.
 pub(crate) fn frame_at(bytes: &[u8], segment: u64, offset: usize) -> Option<&[u8]> {
-    let head: &[u8; HEAD_BYTES] = bytes.get(offset..offset + HEAD_BYTES)?.try_into().ok()?;
+    let head: &[u8; HEADER_BYTES] = bytes.get(offset..offset + HEADER_BYTES)?.try_into().ok()?;
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
-    if length == 0 || length > BODY_BYTES {
+    if length == 0 || length > MAX_BODY_BYTES {
         return None;
     }
-    let body = bytes.get(offset + HEAD_BYTES..)?.get(..length)?;
+    let body = bytes.get(offset + HEADER_BYTES..)?.get(..length)?;
     is_valid(head, body, segment, offset as u64).then_some(body)
 }
 
 /// Whether the header's checksum matches the body and location.
-pub(crate) fn is_valid(head: &[u8; HEAD_BYTES], body: &[u8], segment: u64, offset: u64) -> bool {
+pub(crate) fn is_valid(head: &[u8; HEADER_BYTES], body: &[u8], segment: u64, offset: u64) -> bool {
     let expected = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     checksum(segment, offset, body) == expected
 }
@@ -144,7 +144,7 @@ pub(crate) fn change_at(body: &[u8], at: usize) -> Option<Change> {
     postcard::take_from_bytes(body.get(at..)?).ok().map(|(change, _)| change)
 }
 
-fn place(segment: u64, offset: u64) -> [u8; 16] {
+fn associated_data(segment: u64, offset: u64) -> [u8; 16] {
     (u128::from(segment) << 64 | u128::from(offset)).to_le_bytes()
 }
 

@@ -17,7 +17,7 @@ use crate::consensus::{log::LogError, space};
 const NAME: &str = "reserve";
 
 /// Creates the reserve if it is missing and space allows. Returns whether it exists.
-pub(super) fn keep(directory: &Path, bytes: u64) -> bool {
+pub(super) fn ensure_exists(directory: &Path, bytes: u64) -> bool {
     let path = directory.join(NAME);
     if fs::metadata(&path).is_ok_and(|reserve| reserve.len() == bytes) {
         return true;
@@ -30,13 +30,13 @@ pub(super) fn keep(directory: &Path, bytes: u64) -> bool {
         Err(Errno::OPNOTSUPP) => io::copy(&mut io::repeat(0).take(bytes), &mut file).map(|_| ()),
         allocated => Ok(allocated?),
     };
-    let made = File::create(&path).and_then(allocate);
-    if let Err(error) = &made {
+    let created = File::create(&path).and_then(allocate);
+    if let Err(error) = &created {
         tracing::debug!(%error, "failed to reserve disk space for the Raft log");
         // A partial reserve is useless. A later call retries.
         let _ = fs::remove_file(&path);
     }
-    made.is_ok()
+    created.is_ok()
 }
 
 /// Renames the reserve to `path`. Returns whether that succeeded.

@@ -13,7 +13,7 @@ use bramble_peering::DiskKey;
 
 use crate::consensus::log::{
     LogError,
-    record::{self, Body, Change, HEAD_BYTES},
+    record::{self, Body, Change, HEADER_BYTES},
     reserve,
 };
 
@@ -61,8 +61,8 @@ impl Scan {
     pub(crate) fn frames(&self) -> impl Iterator<Item = (u64, Vec<(Range<usize>, Change)>)> {
         let Segment { number, key, .. } = &self.segment;
         self.offsets.iter().map(move |offset| {
-            let sealed = record::frame_at(&self.bytes, *number, *offset);
-            let body = sealed.and_then(|it| record::open(key, it, *number, *offset as u64));
+            let ciphertext = record::frame_at(&self.bytes, *number, *offset);
+            let body = ciphertext.and_then(|it| record::open(key, it, *number, *offset as u64));
             let changes = body.and_then(|body| record::changes(&body));
             (*offset as u64, changes.expect("the same bytes were read when it was opened"))
         })
@@ -128,13 +128,13 @@ impl Segment {
         let bytes = fs::read(&path).map_err(failed("read"))?;
         let mut offsets = Vec::new();
         let mut end = 0;
-        while let Some(sealed) = record::frame_at(&bytes, number, end) {
-            let body = record::open(key, sealed, number, end as u64)
+        while let Some(ciphertext) = record::frame_at(&bytes, number, end) {
+            let body = record::open(key, ciphertext, number, end as u64)
                 .ok_or_else(|| LogError::Sealed { path: path.clone() })?;
             record::changes(&body)
                 .ok_or_else(|| LogError::Newer { path: path.clone(), offset: end as u64 })?;
             offsets.push(end);
-            end += HEAD_BYTES + sealed.len();
+            end += HEADER_BYTES + ciphertext.len();
         }
         let tail = &bytes[end..];
         let torn_bytes = tail.iter().filter(|byte| **byte != 0).count() as u64;
@@ -153,7 +153,7 @@ impl Segment {
     }
 
     /// Allocates space for a frame. Returns `false` if the segment or the disk is full.
-    pub(crate) fn make_room_for(&mut self, bytes: usize) -> Result<bool, LogError> {
+    pub(crate) fn try_allocate(&mut self, bytes: usize) -> Result<bool, LogError> {
         if self.end + bytes as u64 > SEGMENT_BYTES {
             return Ok(false);
         }
@@ -164,7 +164,7 @@ impl Segment {
     }
 
     /// The bytes that are allocated and not written.
-    pub(crate) fn allocated_room(&self) -> u64 {
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
         self.allocated - self.end
     }
 
@@ -185,7 +185,7 @@ impl Segment {
     }
 
     /// Zeroes everything after the last valid frame.
-    pub(crate) fn cut(&self) -> Result<(), LogError> {
+    pub(crate) fn truncate_tail(&self) -> Result<(), LogError> {
         self.zero(self.end, self.allocated)?;
         self.flush()
     }
@@ -235,20 +235,20 @@ pub(crate) fn reencrypt(
         let bytes = fs::read(&path).map_err(failed)?;
         let mut copy = vec![0; bytes.len()];
         let mut at = 0;
-        while let Some(sealed) = record::frame_at(&bytes, number, at) {
-            let body = record::open(old, sealed, number, at as u64)
+        while let Some(ciphertext) = record::frame_at(&bytes, number, at) {
+            let body = record::open(old, ciphertext, number, at as u64)
                 .ok_or_else(|| LogError::Sealed { path: path.clone() })?;
-            let frame = Body::of_frame(body).into_frame(new, number, at as u64);
+            let frame = Body::from_frame(body).into_frame(new, number, at as u64);
             copy[at..at + frame.len()].copy_from_slice(&frame);
             at += frame.len();
         }
-        write_whole(&path_of(to, number, SUFFIX), &copy)?;
+        write_durably(&path_of(to, number, SUFFIX), &copy)?;
     }
     Ok(())
 }
 
 /// Creates or replaces a file durably.
-fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
+fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
     bramble_durable::write(path, bytes).map_err(|source| LogError::File {
         action: "write",
         path: path.to_owned(),

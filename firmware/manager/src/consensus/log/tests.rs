@@ -36,7 +36,7 @@ fn run<T>(work: impl Future<Output = T>) -> T {
 /// Appends and waits until it is durable.
 async fn append(log: &Log, items: Vec<Item>) {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    let done: Done = Box::new(move |result| drop(sender.send(result)));
+    let done: Completion = Box::new(move |result| drop(sender.send(result)));
     log.append(items, done).await.expect("appended");
     receiver.await.expect("answered").expect("durable");
 }
@@ -81,7 +81,7 @@ fn writes_survive_a_reopen() {
         append(&log, (0..20).map(|index| item(1, index)).collect()).await;
         log.save_vote(vote).await.expect("voted");
         log.truncate_after(Some(Position { term: 1, index: 14 })).await.expect("truncated");
-        log.note_committed(Some(Position { term: 1, index: 10 }));
+        log.set_committed(Some(Position { term: 1, index: 10 }));
         append(&log, vec![item(3, 15), item(3, 16)]).await;
         log.purge(Position { term: 1, index: 4 }).await.expect("purged");
         append(&log, vec![item(3, 17)]).await;
@@ -91,7 +91,7 @@ fn writes_survive_a_reopen() {
         assert_eq!(log.vote(), Some(vote));
         assert_eq!(log.committed(), Some(Position { term: 1, index: 10 }));
         let ends = (Some(Position { term: 1, index: 4 }), Some(Position { term: 3, index: 17 }));
-        assert_eq!(log.ends(), ends);
+        assert_eq!(log.bounds(), ends);
         assert_eq!(indexes(&log).await, range(5..18));
         let items = log.read(14..16, usize::MAX).await.expect("readable");
         assert_eq!(items, vec![item(1, 14), item(3, 15)]);
@@ -106,7 +106,7 @@ fn an_idle_log_writes_nothing_even_for_a_new_commit_index() {
         append(&log, vec![item(1, 0)]).await;
         let path = segment::path(directory.path(), 1);
         let before = (fs::read(&path).expect("read"), modified(&path));
-        log.note_committed(Some(Position { term: 1, index: 0 }));
+        log.set_committed(Some(Position { term: 1, index: 0 }));
         std::thread::sleep(std::time::Duration::from_millis(50));
         drop(log);
         assert_eq!((fs::read(&path).expect("read"), modified(&path)), before);
@@ -142,10 +142,10 @@ fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
         // Appends after the truncation survive a reopen.
         append(&found, vec![item(2, before.len() as u64)]).await;
         drop(found);
-        let again = Log::open(directory.path(), NODE, &key()).expect("opened after the repair");
+        let reopened = Log::open(directory.path(), NODE, &key()).expect("opened after the repair");
         let mut expected = before.clone();
         expected.push(before.len() as u64);
-        assert_eq!(indexes(&again).await, expected);
+        assert_eq!(indexes(&reopened).await, expected);
         before
     });
     Ok(found)
@@ -182,9 +182,9 @@ fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
     let mut stops = 0;
     for flipped in 0..ends[4] {
         for bit in [0x01, 0x80] {
-            let mut damaged = bytes.clone();
-            damaged[flipped] ^= bit;
-            match reopen(&damaged) {
+            let mut corrupt = bytes.clone();
+            corrupt[flipped] ^= bit;
+            match reopen(&corrupt) {
                 Ok(found) => {
                     assert!(flipped >= ends[3], "byte {flipped} is before the tail");
                     assert_eq!(found, range(0..4), "byte {flipped}");
@@ -249,16 +249,16 @@ fn purging_removes_segments_and_survives_a_crash_at_each_removal() {
         assert!(numbers.len() < all.len(), "{numbers:?} of {all:?}");
         // Simulate a crash between two removals.
         let after = copy(directory.path());
-        let gone: Vec<u64> = all.iter().copied().filter(|it| !numbers.contains(it)).collect();
-        for kept in 0..=gone.len() {
-            for number in &gone[kept..] {
+        let removed: Vec<u64> = all.iter().copied().filter(|it| !numbers.contains(it)).collect();
+        for retained in 0..=removed.len() {
+            for number in &removed[retained..] {
                 let from = segment::path(before.path(), *number);
                 fs::copy(from, segment::path(after.path(), *number)).expect("copied");
             }
             let found = Log::open(after.path(), NODE, &key()).expect("opened");
             assert_eq!(indexes(&found).await, range(10..13));
             drop(found);
-            for number in &gone {
+            for number in &removed {
                 let _ = fs::remove_file(segment::path(after.path(), *number));
             }
         }
@@ -285,7 +285,7 @@ fn appends_continue_after_a_purge_beyond_the_end() {
         drop(log);
         let log = Log::open(directory.path(), NODE, &key()).expect("opened again");
         let ends = (Some(Position { term: 4, index: 900 }), Some(Position { term: 4, index: 901 }));
-        assert_eq!(log.ends(), ends);
+        assert_eq!(log.bounds(), ends);
         assert_eq!(indexes(&log).await, vec![901]);
     });
 }
@@ -320,8 +320,8 @@ fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
     let before = copy(directory.path());
     Log::clear_entries(directory.path(), NODE, &key()).expect("forgotten");
     // The old segment is still there if the process died before it was removed.
-    for is_old_there in [false, true] {
-        if is_old_there {
+    for has_old_segment in [false, true] {
+        if has_old_segment {
             let from = segment::path(before.path(), 1);
             fs::copy(from, segment::path(directory.path(), 1)).expect("copied");
         }
@@ -377,11 +377,11 @@ fn a_long_log_is_opened_in_little_memory() {
         drop(log);
         let before = peak_kib();
         let log = Log::open(directory.path(), NODE, &key()).expect("opened");
-        let grown = peak_kib() - before;
-        let whole = index * 1_000 * size_of::<Command>() as u64 / 1_024;
-        println!("{grown} KiB more; all commands are {whole} KiB");
-        assert!(grown < whole / 2, "{grown} KiB, of {whole} for all commands");
-        assert_eq!(log.ends().1.map(|last| last.index + 1), Some(index));
+        let growth = peak_kib() - before;
+        let total_kib = index * 1_000 * size_of::<Command>() as u64 / 1_024;
+        println!("{growth} KiB more; all commands are {total_kib} KiB");
+        assert!(growth < total_kib / 2, "{growth} KiB, of {total_kib} for all commands");
+        assert_eq!(log.bounds().1.map(|last| last.index + 1), Some(index));
     });
 }
 
@@ -393,7 +393,7 @@ fn queued_appends_share_flushes_and_complete_in_order() {
         let (sender, receiver) = channel::channel();
         for index in 0..200 {
             let sender = sender.clone();
-            let done: Done = Box::new(move |result| {
+            let done: Completion = Box::new(move |result| {
                 result.expect("durable");
                 sender.send(index).expect("the receiver is open");
             });
@@ -453,7 +453,7 @@ fn the_cache_limits_the_number_of_small_entries() {
         let log = Log::open(directory.path(), NODE, &key()).expect("opened");
         append(&log, (0..2_000).map(|index| item(1, index)).collect()).await;
         let stored = log.contents().stored(0..u64::MAX, usize::MAX);
-        let cached = stored.iter().filter(|it| matches!(it, Stored::Cached(_))).count();
+        let cached = stored.iter().filter(|it| matches!(it, StoredEntry::Cached(_))).count();
         assert!((1..200).contains(&cached), "{cached}");
         assert_eq!(indexes(&log).await, range(0..2_000));
     });

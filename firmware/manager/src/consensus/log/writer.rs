@@ -10,10 +10,10 @@ use std::{
 use tokio::sync::mpsc;
 
 use crate::consensus::log::{
-    Done, Latency, LogError,
+    Completion, Latency, LogError,
     contents::{Contents, Ticket},
-    opening,
-    record::{self, Body, Change, HEAD_BYTES, Summary},
+    opening_frame,
+    record::{self, Body, Change, HEADER_BYTES, Summary},
     reserve,
     segment::{SEGMENT_BYTES, Segment},
 };
@@ -25,16 +25,16 @@ const FRAME_BYTES: usize = 1024 * 1024;
 /// A write request.
 pub(crate) struct Job {
     /// The changes, in order.
-    pub(crate) changes: Vec<Encoded>,
+    pub(crate) changes: Vec<EncodedChange>,
     /// The log's metadata after the changes.
     pub(crate) summary: Summary,
     /// The completion callback. A job without one may be deferred until the next job.
-    pub(crate) done: Option<Done>,
+    pub(crate) done: Option<Completion>,
 }
 
 /// An encoded change.
 #[derive(Debug)]
-pub(crate) struct Encoded {
+pub(crate) struct EncodedChange {
     pub(crate) bytes: Vec<u8>,
     /// The entry that it appends.
     pub(crate) slot: Option<Ticket>,
@@ -59,7 +59,7 @@ struct Frame {
     body: Body,
     items: Vec<(usize, Ticket)>,
     summary: Option<Summary>,
-    done: Vec<Done>,
+    done: Vec<Completion>,
 }
 
 impl Writer {
@@ -129,15 +129,15 @@ impl Writer {
             frame.body.push(&bytes);
         }
         if !frame.body.is_empty() {
-            if !self.segment.make_room_for(HEAD_BYTES + frame.body.len())? {
+            if !self.segment.try_allocate(HEADER_BYTES + frame.body.len())? {
                 let number = self.segment.number + 1;
-                let (opening, key) = (opening(&self.summary), self.segment.key.clone());
+                let (opening, key) = (opening_frame(&self.summary), self.segment.key.clone());
                 self.segment = Segment::create(&self.directory, number, opening, &key)?;
                 self.contents().add_segment(&self.segment);
             }
             let offset = self.segment.append(frame.body)?;
             self.segment.flush()?;
-            self.contents().written(self.segment.number, offset, &frame.items);
+            self.contents().mark_written(self.segment.number, offset, &frame.items);
         }
         self.summary = frame.summary.unwrap_or(self.summary);
         self.committed = committed;
@@ -151,8 +151,9 @@ impl Writer {
 
     /// Recreates the reserve if possible, and records how much can be written on a full disk.
     fn update_free_space(&self) {
-        let reserve = if reserve::keep(&self.directory, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
-        self.contents().room = reserve.max(self.segment.allocated_room());
+        let reserve =
+            if reserve::ensure_exists(&self.directory, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
+        self.contents().reserved_bytes = reserve.max(self.segment.unwritten_bytes());
     }
 
     fn contents(&self) -> MutexGuard<'_, Contents> {

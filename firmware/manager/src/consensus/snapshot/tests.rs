@@ -76,9 +76,9 @@ fn an_io_error_names_the_file_and_is_not_corruption() {
 fn corruption_at_any_byte_is_detected() {
     let bytes = encode(&image(5)).expect("encoded");
     for at in 0..bytes.len() {
-        let mut damaged = bytes.clone();
-        damaged[at] ^= 0x40;
-        assert!(decode(&damaged).is_err(), "byte {at}");
+        let mut corrupt = bytes.clone();
+        corrupt[at] ^= 0x40;
+        assert!(decode(&corrupt).is_err(), "byte {at}");
         assert!(decode(&bytes[..at]).is_err(), "cut at {at}");
     }
 }

@@ -41,8 +41,8 @@ fn append() -> Append {
 fn the_request_encoding_is_frozen() {
     let candidacy = || Candidacy { vote: VOTE, last: Some(POSITION), is_handover: false };
     let handover = Handover { vote: VOTE, successor: NODE, last: None };
-    let offer = Offer { vote: VOTE, bytes: 300, is_voter: false };
-    let asked = [
+    let offer = SnapshotOffer { vote: VOTE, bytes: 300, is_voter: false };
+    let requests = [
         ClientFrame::Ping,
         ClientFrame::Request(1, Request::Append(append())),
         ClientFrame::Request(2, Request::Vote(candidacy())),
@@ -64,7 +64,7 @@ fn the_request_encoding_is_frozen() {
         "0107060304",
         "0203010203",
     ];
-    assert_eq!(asked.each_ref().map(hex), frozen);
+    assert_eq!(requests.each_ref().map(hex), frozen);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn the_response_encoding_is_frozen() {
     let missing = HandoverRefusal::ItemsMissing(Some(POSITION), None);
     let no_quorum = Refusal::NoQuorum { reachable: 1, managers: 3, may_apply: true };
     let outcomes = vec![Ok(Applied::Done), Err(Rejection::AlreadyBootstrapped)];
-    let answered = [
+    let responses = [
         ServerFrame::Pong,
         ServerFrame::Reply(1, Reply::Appended(Appended::All)),
         ServerFrame::Reply(2, Reply::Appended(Appended::UpTo(Some(POSITION)))),
@@ -119,7 +119,7 @@ fn the_response_encoding_is_frozen() {
         "0113080178",
         "011409",
     ];
-    assert_eq!(answered.each_ref().map(hex), frozen);
+    assert_eq!(responses.each_ref().map(hex), frozen);
 }
 
 proptest! {

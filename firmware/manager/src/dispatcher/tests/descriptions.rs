@@ -13,7 +13,7 @@ use super::start_leader;
 use crate::consensus_handle::in_memory::{IMAGE, description, id};
 
 /// The schema capabilities of firmware that predates a node's key, device and CA fields.
-fn older() -> SchemaCapabilities {
+fn older_capabilities() -> SchemaCapabilities {
     let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).expect("a map");
     // Types are identified by a hash of their name.
     let number = "NodeDescription\0"
@@ -27,25 +27,25 @@ fn older() -> SchemaCapabilities {
 #[tokio::test]
 async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
     let fixture = start_leader(2);
-    let unaware = NodeDescription { capabilities: older(), ..description(2) };
-    let mut old = fixture.call(2, 2, unaware).await;
-    let is_there = |state: &Arc<ClusterState>| {
+    let old_description = NodeDescription { capabilities: older_capabilities(), ..description(2) };
+    let mut old = fixture.connect(2, 2, old_description).await;
+    let has_joined = |state: &Arc<ClusterState>| {
         let node = state.node(id(2)).expect("a node");
         node.status.state == NodeState::Ready && !node.description.capabilities.is_empty()
     };
-    fixture.cluster.until("an older node has joined", is_there).await;
-    let whole =
+    fixture.cluster.until("an older node has joined", has_joined).await;
+    let full =
         NodeDescription { hostname: "new".to_owned(), tunnel_key: Some([1; 32]), ..description(1) };
-    let _new = fixture.call(1, 1, whole.clone()).await;
-    let short = NodeDescription { tunnel_key: None, ..whole.clone() };
-    let says = |wanted: NodeDescription| {
+    let _new = fixture.connect(1, 1, full.clone()).await;
+    let short = NodeDescription { tunnel_key: None, ..full.clone() };
+    let has_description = |expected: NodeDescription| {
         move |state: &Arc<ClusterState>| {
-            state.node(id(1)).is_some_and(|node| node.description == wanted)
+            state.node(id(1)).is_some_and(|node| node.description == expected)
         }
     };
-    fixture.cluster.until("described without its key", says(short)).await;
+    fixture.cluster.until("described without its key", has_description(short)).await;
     old.send(NodeMessage::Describe(description(2))).await;
-    fixture.cluster.until("described", says(whole)).await;
+    fixture.cluster.until("described", has_description(full)).await;
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
     let fixture = start_leader(1);
     let (hostname, gateways) = ("new".to_owned(), vec![[10, 0, 0, 1].into()]);
     let _session =
-        fixture.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
+        fixture.connect(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
     let has_gateways = |count: usize| {
         move |state: &Arc<ClusterState>| {
             let description = &state.node(id(1)).expect("a node").description;
@@ -68,8 +68,9 @@ async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
 #[tokio::test]
 async fn an_unchanged_description_and_image_list_are_committed_once() {
     let fixture = start_leader(1);
-    let mut node =
-        fixture.call(1, 1, NodeDescription { hostname: "new".to_owned(), ..description(1) }).await;
+    let mut node = fixture
+        .connect(1, 1, NodeDescription { hostname: "new".to_owned(), ..description(1) })
+        .await;
     let renamed = |state: &Arc<ClusterState>| {
         // The leader also commits the node's ready state.
         state.node(id(1)).is_some_and(|node| {

@@ -9,11 +9,11 @@ use bramble_cluster::{
     MappedIngress, MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Subnet,
 };
 
-use super::{Frontend, Plan, Target};
+use super::{Backend, Frontend, Plan};
 
 impl Plan {
     /// Each upstream address, with the proxy's address and the backends for new connections.
-    pub(in crate::mesh) fn upstreams(&self) -> BTreeMap<IpAddr, (IpAddr, BTreeSet<Target>)> {
+    pub(in crate::mesh) fn upstreams(&self) -> BTreeMap<IpAddr, (IpAddr, BTreeSet<Backend>)> {
         let upstreams = self.frontends.iter().filter_map(|(frontend, slots)| match frontend {
             Frontend::Virtual(ip, proxy) if MappedIngress::upstream_range().contains(*ip) => {
                 Some((*ip, (proxy.first(), slots.targets.iter().copied().collect())))
@@ -43,11 +43,11 @@ pub(super) fn upstream(
     proxy: &MappedTask,
     service: ServiceId,
     tasks: &[&MappedTask],
-) -> Option<(Frontend, Vec<Target>)> {
+) -> Option<(Frontend, Vec<Backend>)> {
     let address = *map.ingress.as_ref()?.upstreams.get(&service)?;
     let source = Subnet::new(mesh_address(map, proxy)?, 32);
     let ips = tasks.iter().filter_map(|task| backend(map, proxy.node, task));
-    let targets: BTreeSet<Target> = ips.map(|ip| Target { ip, port: 0 }).collect();
+    let targets: BTreeSet<Backend> = ips.map(|ip| Backend { ip, port: 0 }).collect();
     Some((Frontend::Virtual(address, source), Vec::from_iter(targets)))
 }
 
@@ -74,13 +74,13 @@ pub(super) fn fallbacks(
     me: NodeId,
     service: ServiceId,
     tasks: &[&MappedTask],
-) -> Vec<(Frontend, Vec<Target>)> {
+) -> Vec<(Frontend, Vec<Backend>)> {
     let is_proxy = map.ingress.as_ref().is_some_and(|it| it.proxy == Some(service));
     let is_needed = is_proxy && tasks.iter().all(|task| task.node != me);
     let Some(floating_ip) = map.floating_ip.filter(|_| is_needed) else { return Vec::new() };
     let forward = |port: &PortConfig| {
         let ips = tasks.iter().filter_map(|task| mesh_address(map, task));
-        let targets: Vec<Target> = ips.map(|ip| Target { ip, port: port.target }).collect();
+        let targets: Vec<Backend> = ips.map(|ip| Backend { ip, port: port.target }).collect();
         (Frontend::Bound(port.protocol, port.published, floating_ip), targets)
     };
     map.endpoints.get(&service).into_iter().flat_map(|it| &it.ports).map(forward).collect()

@@ -60,9 +60,9 @@ fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
     }
 }
 
-fn plan(map: &NetworkMap, silent: &[u8]) -> Plan {
-    let silent: BTreeSet<NodeId> = silent.iter().map(|number| node(*number)).collect();
-    Plan::new(map, node(1), &LinkMap::new(), &silent, &Plan::default())
+fn plan(map: &NetworkMap, unreachable: &[u8]) -> Plan {
+    let unreachable: BTreeSet<NodeId> = unreachable.iter().map(|number| node(*number)).collect();
+    Plan::new(map, node(1), &LinkMap::new(), &unreachable, &Plan::default())
 }
 
 /// The last octet of each backend address.
@@ -77,20 +77,20 @@ fn a_published_port_skips_tasks_on_unreachable_nodes() {
     assert_eq!(targets(&plan(&map, &[])), [1, 2, 3]);
     assert_eq!(targets(&plan(&map, &[2])), [1, 3]);
     assert_eq!(targets(&plan(&map, &[1, 2, 3])), [1], "local tasks always remain backends");
-    let elsewhere = self::map(&[2], PublishMode::Ingress);
-    assert_eq!(targets(&plan(&elsewhere, &[2])), [2], "unreachable backends are the last resort");
+    let remote = self::map(&[2], PublishMode::Ingress);
+    assert_eq!(targets(&plan(&remote, &[2])), [2], "unreachable backends are the last resort");
 }
 
 #[test]
 fn a_host_mode_port_is_open_only_on_nodes_with_a_task() {
     let frontend = Frontend::Port(PortProtocol::Tcp, 8080);
-    let here = plan(&map(&[1, 2], PublishMode::Host), &[]);
-    assert_eq!(targets(&here), [1]);
-    assert!(here.frontends.contains_key(&frontend));
-    let elsewhere = plan(&map(&[2, 3], PublishMode::Host), &[]);
-    assert!(elsewhere.frontends.is_empty());
-    let nowhere = plan(&map(&[], PublishMode::Ingress), &[]);
-    assert!(nowhere.frontends[&frontend].targets.is_empty(), "the port rejects connections");
+    let local = plan(&map(&[1, 2], PublishMode::Host), &[]);
+    assert_eq!(targets(&local), [1]);
+    assert!(local.frontends.contains_key(&frontend));
+    let remote = plan(&map(&[2, 3], PublishMode::Host), &[]);
+    assert!(remote.frontends.is_empty());
+    let empty = plan(&map(&[], PublishMode::Ingress), &[]);
+    assert!(empty.frontends[&frontend].targets.is_empty(), "the port rejects connections");
 }
 
 #[test]
@@ -113,13 +113,13 @@ fn a_node_that_the_map_does_not_know_has_no_mesh() {
 #[test]
 fn remote_standalone_containers_get_routes() {
     let mut map = map(&[1], PublishMode::Ingress);
-    let place = Attachment {
+    let attachment = Attachment {
         network: INGRESS,
         ip: [10, 0, 5, 1].into(),
         subnet: "10.0.0.0/16".parse().expect("a subnet"),
         has_egress: true,
     };
-    let (attachments, names) = (vec![place], Default::default());
+    let (attachments, names) = (vec![attachment], Default::default());
     let attached = MappedAttachedContainer {
         node: node(3),
         attachments,

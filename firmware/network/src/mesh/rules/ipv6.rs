@@ -80,9 +80,9 @@ fn forward(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
         .try_rule("forward", |it| it.match_in_interval_set(to, "cluster6").try_jump("members"))
         .rule("forward", |it| it.match_in_interval_set(to, "cluster6").drop())
         .rule("forward", |it| {
-            let kept_in =
+            let isolated =
                 it.match_iif_prefix(PREFIX).match_in_set(PacketField::Ip6Saddr, "kept-in6");
-            kept_in.drop()
+            isolated.drop()
         })
         .rule("forward", |it| {
             it.match_iif_prefix(PREFIX).match_in_set(to, "boards6").match_tcp_dport(PORT).drop()

@@ -11,7 +11,7 @@ use super::{SCTP, address, destination, ipv6};
 use crate::{linked::NodePort, mesh::plan::Plan};
 
 /// The 32-bit registers that hold a lookup key.
-const WORDS: [Register; 6] = [
+const KEY_REGISTERS: [Register; 6] = [
     Register::Reg32_00,
     Register::Reg32_01,
     Register::Reg32_02,
@@ -22,16 +22,16 @@ const WORDS: [Register; 6] = [
 
 /// A class of ports: their address family, and whether they are bound to one address.
 #[derive(Clone, Copy)]
-struct Kind {
+struct PortClass {
     is_ipv4: bool,
     is_bound: bool,
 }
 
 /// Adds the DNAT maps and rules.
-pub(super) fn lead(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
+pub(super) fn add_rules(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     for is_ipv4 in [true, false] {
         for is_bound in [true, false] {
-            let kind = Kind { is_ipv4, is_bound };
+            let kind = PortClass { is_ipv4, is_bound };
             let ports = plan.ports.iter().filter(|port| {
                 port.ip.is_ipv4() == is_ipv4 && port.ip.is_unspecified() != is_bound
             });
@@ -44,13 +44,13 @@ pub(super) fn lead(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTabl
             let (key, value) = kind.types();
             table = table
                 .set(map, |set| set.key_type(key).map(SetDataType::Value(value)).elements(elements))
-                .rule(chain, |rule| kind.send(rule));
+                .rule(chain, |rule| kind.dnat_rule(rule));
         }
     }
     table
 }
 
-impl Kind {
+impl PortClass {
     const fn map(self) -> &'static str {
         match (self.is_ipv4, self.is_bound) {
             (true, true) => "board-ports-bound",
@@ -81,20 +81,20 @@ impl Kind {
     }
 
     /// Looks up the backend. A connection to another port continues with the next rule.
-    fn send(self, rule: Rule) -> Rule {
+    fn dnat_rule(self, rule: Rule) -> Rule {
         let mut rule = rule;
-        let mut word = 0;
+        let mut register = 0;
         if self.is_bound {
             let (offset, len) = if self.is_ipv4 { (16, 4) } else { (24, 16) };
             let base = PayloadBase::Network;
             rule = rule.expr(Expr::Payload { dreg: Register::R0, base, offset, len });
-            word = if self.is_ipv4 { 1 } else { 4 };
+            register = if self.is_ipv4 { 1 } else { 4 };
         }
         // TCP, UDP and SCTP have the destination port at the same offset.
         let base = PayloadBase::Transport;
         let rule = rule
-            .expr(Expr::Meta { dreg: WORDS[word], key: MetaKey::L4Proto })
-            .expr(Expr::Payload { dreg: WORDS[word + 1], base, offset: 2, len: 2 })
+            .expr(Expr::Meta { dreg: KEY_REGISTERS[register], key: MetaKey::L4Proto })
+            .expr(Expr::Payload { dreg: KEY_REGISTERS[register + 1], base, offset: 2, len: 2 })
             .expr(LookupExpr::new(self.map(), Register::R0).dreg(Register::R0));
         match destination(self.is_ipv4, true) {
             Some(nat) => rule.expr(nat),

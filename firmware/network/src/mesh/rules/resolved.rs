@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use bramble_cluster::PortProtocol;
 use nlink::netlink::nftables::config::DeclaredTableBuilder;
 
-use super::{DNS, matched_port};
+use super::{DNS, match_port};
 use crate::mesh::plan::{Frontend, Plan};
 
 const STUB_LISTENERS: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 0, 53), Ipv4Addr::new(127, 0, 0, 54)];
@@ -22,7 +22,7 @@ pub(super) fn exempt(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTa
                         .any(|it| it.ip == ip && (it.protocol, it.port) == (protocol, DNS));
             if !is_published {
                 table = table.rule("own", |it| {
-                    matched_port(it.match_daddr_v4(ip, 32), protocol, DNS).accept()
+                    match_port(it.match_daddr_v4(ip, 32), protocol, DNS).accept()
                 });
             }
         }

@@ -88,14 +88,16 @@ fn map() -> NetworkMap {
     }
 }
 
-fn ask(name: &str, kind: Rtype, networks: &[NetworkId]) -> Answer {
+fn resolve(name: &str, kind: Rtype, networks: &[NetworkId]) -> Answer {
     answer(&Question { name: name.to_owned(), kind }, networks, &map())
 }
 
 /// The IPv4 addresses of a name that is known, for a container on these networks.
 #[track_caller]
 fn addresses(name: &str, networks: &[NetworkId]) -> Vec<String> {
-    let Answer::Known(records) = ask(name, Rtype::A, networks) else { panic!("{name} is unknown") };
+    let Answer::Known(records) = resolve(name, Rtype::A, networks) else {
+        panic!("{name} is unknown")
+    };
     let address = |record: &Record| match record {
         Record::Address(ip) => ip.to_string(),
         Record::Name(other) => panic!("{name} is {other}"),
@@ -112,10 +114,10 @@ fn a_service_resolves_to_its_virtual_ip_on_the_clients_networks() {
     assert_eq!(addresses("web", &[BACKEND, FRONTEND]), ["10.0.1.2"], "the first network counts");
     assert_eq!(addresses("www", BOTH), ["10.0.1.2"]);
     assert_eq!(addresses("site.example", BOTH), ["10.0.2.2"]);
-    assert_eq!(ask("www", Rtype::A, &[FRONTEND]), FOREIGN, "an alias belongs to one network");
-    assert_eq!(ask("agent", Rtype::A, &[BACKEND]), FOREIGN);
-    assert_eq!(ask("web", Rtype::A, &[INGRESS]), FOREIGN);
-    assert_eq!(ask("web", Rtype::A, &[]), FOREIGN);
+    assert_eq!(resolve("www", Rtype::A, &[FRONTEND]), FOREIGN, "an alias belongs to one network");
+    assert_eq!(resolve("agent", Rtype::A, &[BACKEND]), FOREIGN);
+    assert_eq!(resolve("web", Rtype::A, &[INGRESS]), FOREIGN);
+    assert_eq!(resolve("web", Rtype::A, &[]), FOREIGN);
 }
 
 #[test]
@@ -151,7 +153,7 @@ fn individual_tasks_resolve() {
     let node = NodeId::from_random(5);
     assert_eq!(addresses(&format!("agent.{node}"), BOTH), ["10.0.2.31"]);
     assert_eq!(addresses("web.7", BOTH), [""; 0], "it may be about to start");
-    assert_eq!(ask("web.7", Rtype::A, &[INGRESS]), FOREIGN);
+    assert_eq!(resolve("web.7", Rtype::A, &[INGRESS]), FOREIGN);
 }
 
 #[test]
@@ -161,25 +163,25 @@ fn a_name_can_have_a_network_suffix() {
     assert_eq!(addresses("site.example.frontend", BOTH), ["10.0.2.2"]);
     assert_eq!(addresses("tasks.web.frontend", BOTH), ["10.0.2.12"]);
     assert_eq!(addresses("web.2.frontend", BOTH), ["10.0.2.12"]);
-    assert_eq!(ask("web.frontend", Rtype::A, &[BACKEND]), FOREIGN);
-    assert_eq!(ask("web.ingress", Rtype::A, BOTH), FOREIGN);
+    assert_eq!(resolve("web.frontend", Rtype::A, &[BACKEND]), FOREIGN);
+    assert_eq!(resolve("web.ingress", Rtype::A, BOTH), FOREIGN);
 }
 
 #[test]
 fn a_known_name_is_never_denied() {
-    let nothing = Answer::Known(Vec::new());
+    let empty = Answer::Known(Vec::new());
     for kind in [Rtype::AAAA, Rtype::TXT, Rtype::MX, Rtype::SRV, Rtype::HTTPS] {
-        assert_eq!(ask("web", kind, &[BACKEND]), nothing, "{kind}");
+        assert_eq!(resolve("web", kind, &[BACKEND]), empty, "{kind}");
     }
-    let found = ask("web", Rtype::AAAA, BOTH);
+    let found = resolve("web", Rtype::AAAA, BOTH);
     assert_eq!(found, Answer::Known(vec![Record::Address(at(FRONTEND, "fd02::2").ip)]));
-    let Answer::Known(all) = ask("web", Rtype::ANY, BOTH) else { panic!("it is known") };
+    let Answer::Known(all) = resolve("web", Rtype::ANY, BOTH) else { panic!("it is known") };
     assert_eq!(all.len(), 2);
 
     let mut map = map();
     map.tasks.clear();
     let question = Question { name: "database".to_owned(), kind: Rtype::A };
-    assert_eq!(answer(&question, BOTH, &map), nothing, "it has no task now");
+    assert_eq!(answer(&question, BOTH, &map), empty, "it has no task now");
 }
 
 #[test]
@@ -198,10 +200,10 @@ fn all_other_names_are_foreign() {
     for name in
         ["", ".", "example.com", "web.example.com", "web.", "tasks.", "tasks.nobody", "1", "xweb"]
     {
-        assert_eq!(ask(name, Rtype::A, BOTH), FOREIGN, "{name}");
+        assert_eq!(resolve(name, Rtype::A, BOTH), FOREIGN, "{name}");
     }
     for name in ["xbackend", "backend", ".backend", "web.1.2", "web.1.2.3"] {
-        assert_eq!(ask(name, Rtype::A, BOTH), FOREIGN, "{name}");
+        assert_eq!(resolve(name, Rtype::A, BOTH), FOREIGN, "{name}");
     }
 }
 
@@ -209,12 +211,12 @@ fn all_other_names_are_foreign() {
 fn answers_are_uncertain_while_the_map_lacks_a_client_network() {
     let unknown = NetworkId::from_random(9);
     let uncertain = Answer::Foreign { is_certain: false };
-    assert_eq!(ask("cache", Rtype::A, &[BACKEND, unknown]), uncertain);
-    assert_eq!(name_of("10.0.3.1", &[BACKEND, unknown]), uncertain);
+    assert_eq!(resolve("cache", Rtype::A, &[BACKEND, unknown]), uncertain);
+    assert_eq!(reverse_lookup("10.0.3.1", &[BACKEND, unknown]), uncertain);
     assert_eq!(addresses("web", &[BACKEND, unknown]), ["10.0.1.2"]);
 }
 
-fn name_of(ip: &str, networks: &[NetworkId]) -> Answer {
+fn reverse_lookup(ip: &str, networks: &[NetworkId]) -> Answer {
     let name = match ip.parse().expect("an address") {
         IpAddr::V4(ip) => {
             let [a, b, c, d] = ip.octets();
@@ -225,7 +227,7 @@ fn name_of(ip: &str, networks: &[NetworkId]) -> Answer {
             digits.chars().rev().map(|digit| format!("{digit}.")).collect::<String>() + "ip6.arpa"
         }
     };
-    ask(&name, Rtype::PTR, networks)
+    resolve(&name, Rtype::PTR, networks)
 }
 
 #[test]
@@ -239,25 +241,27 @@ fn reverse_names_resolve_back_to_their_addresses() {
         ("fd01::21", format!("database.1.{database}.BackEnd")),
         ("10.0.2.31", format!("agent.{node}.{agent}.frontend")),
     ] {
-        assert_eq!(name_of(ip, BOTH), Answer::Known(vec![Record::Name(expected.clone())]));
+        assert_eq!(reverse_lookup(ip, BOTH), Answer::Known(vec![Record::Name(expected.clone())]));
         let ip = Record::Address(ip.parse().expect("an address"));
-        let Answer::Known(back) = ask(&expected, Rtype::ANY, BOTH) else { panic!("{expected}") };
+        let Answer::Known(back) = resolve(&expected, Rtype::ANY, BOTH) else {
+            panic!("{expected}")
+        };
         assert!(back.contains(&ip), "{expected}: {back:?}");
     }
-    assert_eq!(ask("2.1.0.10.in-addr.arpa", Rtype::TXT, BOTH), Answer::Known(Vec::new()));
+    assert_eq!(resolve("2.1.0.10.in-addr.arpa", Rtype::TXT, BOTH), Answer::Known(Vec::new()));
 }
 
 #[test]
 fn unused_and_hidden_cluster_addresses_have_no_reverse_name() {
     for ip in ["10.0.1.99", "10.0.1.1", "10.0.0.9", "fd01::99"] {
-        assert_eq!(name_of(ip, BOTH), Answer::Nobody, "{ip}");
+        assert_eq!(reverse_lookup(ip, BOTH), Answer::NxDomain, "{ip}");
     }
-    assert_eq!(name_of("10.0.1.2", &[FRONTEND]), Answer::Nobody);
+    assert_eq!(reverse_lookup("10.0.1.2", &[FRONTEND]), Answer::NxDomain);
     for ip in ["192.0.2.1", "10.0.3.1", "2001:db8::1"] {
-        assert_eq!(name_of(ip, BOTH), FOREIGN, "{ip}");
+        assert_eq!(reverse_lookup(ip, BOTH), FOREIGN, "{ip}");
     }
     for name in ["1.0.10.in-addr.arpa", "x.1.0.10.in-addr.arpa", "in-addr.arpa", "1.ip6.arpa"] {
-        assert_eq!(ask(name, Rtype::PTR, BOTH), FOREIGN, "{name}");
+        assert_eq!(resolve(name, Rtype::PTR, BOTH), FOREIGN, "{name}");
     }
 }
 
@@ -270,15 +274,15 @@ fn reverse_lookups_of_other_lan_devices_are_forwarded() {
     map.networks.insert(lan, MappedNetwork { driver: NetworkDriver::Macvlan, ..network });
     let (id, slot) = (TaskId::from_random(200), Slot::Replica(9));
     map.tasks.insert(id, task(DATABASE, slot, true, &[at(lan, "192.168.1.200")]));
-    let ask = |name: &str, networks: &[NetworkId]| {
+    let resolve = |name: &str, networks: &[NetworkId]| {
         answer(&Question { name: name.to_owned(), kind: Rtype::ANY }, networks, &map)
     };
     let address = Record::Address(IpAddr::from([192, 168, 1, 200]));
-    assert_eq!(ask("database", &[lan]), Answer::Known(vec![address]));
+    assert_eq!(resolve("database", &[lan]), Answer::Known(vec![address]));
     let name = Record::Name(format!("database.9.{id}.home"));
-    assert_eq!(ask("200.1.168.192.in-addr.arpa", &[lan]), Answer::Known(vec![name]));
+    assert_eq!(resolve("200.1.168.192.in-addr.arpa", &[lan]), Answer::Known(vec![name]));
     for networks in [&[lan][..], BOTH] {
-        assert_eq!(ask("50.1.168.192.in-addr.arpa", networks), FOREIGN);
+        assert_eq!(resolve("50.1.168.192.in-addr.arpa", networks), FOREIGN);
     }
 }
 
@@ -299,16 +303,19 @@ fn standalone_containers_resolve_while_their_node_is_up() {
     let attached_containers = [attached(51, true), attached(52, true), attached(53, false)];
     let ids = (1..).map(bramble_cluster::ContainerId::from_random);
     let map = NetworkMap { attached_containers: ids.zip(attached_containers).collect(), ..map() };
-    let ask = |name: &str, kind, networks: &[NetworkId]| {
+    let resolve = |name: &str, kind, networks: &[NetworkId]| {
         answer(&Question { name: name.to_owned(), kind }, networks, &map)
     };
     let at = |last: u8| Record::Address([10, 0, 1, last].into());
-    assert_eq!(ask("shop", Rtype::A, &[BACKEND]), Answer::Known(vec![at(51), at(52)]));
-    assert_eq!(ask("shop-51.backend", Rtype::A, BOTH), Answer::Known(vec![at(51)]));
-    assert_eq!(ask("shop-53", Rtype::A, &[BACKEND]), FOREIGN, "its node is lost");
-    assert_eq!(ask("shop", Rtype::A, &[FRONTEND]), FOREIGN);
+    assert_eq!(resolve("shop", Rtype::A, &[BACKEND]), Answer::Known(vec![at(51), at(52)]));
+    assert_eq!(resolve("shop-51.backend", Rtype::A, BOTH), Answer::Known(vec![at(51)]));
+    assert_eq!(resolve("shop-53", Rtype::A, &[BACKEND]), FOREIGN, "its node is lost");
+    assert_eq!(resolve("shop", Rtype::A, &[FRONTEND]), FOREIGN);
     let name = Record::Name("shop-51.BackEnd".to_owned());
-    assert_eq!(ask("51.1.0.10.in-addr.arpa", Rtype::PTR, &[BACKEND]), Answer::Known(vec![name]));
+    assert_eq!(
+        resolve("51.1.0.10.in-addr.arpa", Rtype::PTR, &[BACKEND]),
+        Answer::Known(vec![name])
+    );
 }
 
 #[track_caller]

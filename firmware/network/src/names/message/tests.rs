@@ -41,82 +41,83 @@ fn resolved(query: &Message<Vec<u8>>, code: Rcode) -> Vec<u8> {
 #[test]
 fn a_response_preserves_the_id_and_case_of_the_query() {
     let query = query("WeB.BackEnd", None);
-    let answer = message(read(&query).answer(Rcode::NOERROR, &addresses(2), Transport::Udp));
-    assert!(answer.is_answer(&message(query.clone())));
-    assert_eq!(&answer.as_slice()[QUESTION..], &{
+    let response = message(read(&query).answer(Rcode::NOERROR, &addresses(2), Transport::Udp));
+    assert!(response.is_answer(&message(query.clone())));
+    assert_eq!(&response.as_slice()[QUESTION_OFFSET..], &{
         let record = |last| [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, 1, last];
-        [&query[QUESTION..], &record(0), &record(1)].concat()
+        [&query[QUESTION_OFFSET..], &record(0), &record(1)].concat()
     });
-    let header = answer.header();
+    let header = response.header();
     assert!(header.rd() && header.ra() && !header.tc() && !header.aa());
-    assert!(answer.opt().is_none(), "an OPT record answers an OPT record");
+    assert!(response.opt().is_none(), "an OPT record answers an OPT record");
 }
 
 #[test]
 fn an_edns_query_is_answered_with_an_opt_record() {
     for code in [Rcode::NOERROR, Rcode::NXDOMAIN, Rcode::SERVFAIL, Rcode::REFUSED] {
         let query = read(&query("web", Some(1_232)));
-        let answer = message(query.answer(code, &[], Transport::Udp));
-        assert!(answer.opt().is_some() && answer.header().rcode() == code);
+        let response = message(query.answer(code, &[], Transport::Udp));
+        assert!(response.opt().is_some() && response.header().rcode() == code);
     }
 }
 
 #[test]
 fn long_responses_are_truncated_only_over_udp() {
-    for (size, room) in [(None, 512), (Some(0), 512), (Some(1_232), 1_232), (Some(65_535), 4_096)] {
+    for (size, limit) in [(None, 512), (Some(0), 512), (Some(1_232), 1_232), (Some(65_535), 4_096)]
+    {
         let query = read(&query("web", size));
-        let whole = message(query.answer(Rcode::NOERROR, &addresses(255), Transport::Tcp));
-        assert_eq!((whole.header().tc(), whole.header_counts().ancount()), (false, 255));
-        let cut = message(query.answer(Rcode::NOERROR, &addresses(255), Transport::Udp));
-        let count = usize::from(cut.header_counts().ancount());
-        assert_eq!(cut.header().tc(), count < 255);
-        assert_eq!(cut.opt().is_some(), size.is_some());
+        let full = message(query.answer(Rcode::NOERROR, &addresses(255), Transport::Tcp));
+        assert_eq!((full.header().tc(), full.header_counts().ancount()), (false, 255));
+        let truncated = message(query.answer(Rcode::NOERROR, &addresses(255), Transport::Udp));
+        let count = usize::from(truncated.header_counts().ancount());
+        assert_eq!(truncated.header().tc(), count < 255);
+        assert_eq!(truncated.opt().is_some(), size.is_some());
         // Truncation keeps as many records as fit.
-        assert!(cut.as_slice().len() <= room && (count == 255 || count > (room - 50) / 16));
+        assert!(truncated.as_slice().len() <= limit && (count == 255 || count > (limit - 50) / 16));
     }
 }
 
 #[test]
 fn invalid_queries_get_no_response() {
-    let sound = query("web", None);
+    let valid = query("web", None);
     let changed = |at: usize, byte: u8| {
-        let mut bytes = sound.clone();
+        let mut bytes = valid.clone();
         bytes[at] = byte;
         bytes
     };
-    assert!(Query::read(&sound).is_some());
-    let answer = changed(2, 0x81);
+    assert!(Query::read(&valid).is_some());
+    let response = changed(2, 0x81);
     let (no_question, two_questions) = (changed(5, 0), changed(5, 2));
-    let backwards = changed(QUESTION, 0xc0);
-    for bytes in [&answer, &no_question, &two_questions, &backwards, &sound[..20], &[]] {
+    let backwards = changed(QUESTION_OFFSET, 0xc0);
+    for bytes in [&response, &no_question, &two_questions, &backwards, &valid[..20], &[]] {
         assert!(Query::read(bytes).is_none(), "{bytes:?}");
     }
-    assert!(Query::read(&[sound, vec![0; QUERY_BYTES_MAX]].concat()).is_none());
+    assert!(Query::read(&[valid, vec![0; QUERY_BYTES_MAX]].concat()).is_none());
 }
 
 #[test]
 fn an_upstream_response_must_match_the_query() {
     let query = read(&query("Example.COM", None));
-    let sent = query.numbered(99);
-    let answer = resolved(&sent, Rcode::NOERROR);
-    let adopted = query.adopt(99, answer.clone()).expect("the response matches");
+    let sent = query.with_id(99);
+    let response = resolved(&sent, Rcode::NOERROR);
+    let adopted = query.accept_response(99, response.clone()).expect("the response matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
-    let lowercase = answer.to_ascii_lowercase();
-    assert_ne!(lowercase, answer);
-    let adopted = query.adopt(99, lowercase).expect("the name matches");
+    let lowercase = response.to_ascii_lowercase();
+    assert_ne!(lowercase, response);
+    let adopted = query.accept_response(99, lowercase).expect("the name matches");
     assert_eq!(adopted.bytes, resolved(&query.message, Rcode::NOERROR));
 
-    let other = read(&self::query("example.org", None)).numbered(99);
-    assert!(query.adopt(98, answer).is_none(), "wrong message ID");
-    assert!(query.adopt(99, resolved(&other, Rcode::NOERROR)).is_none(), "wrong name");
-    assert!(query.adopt(99, sent.clone().into_octets()).is_none(), "not a response");
+    let other = read(&self::query("example.org", None)).with_id(99);
+    assert!(query.accept_response(98, response).is_none(), "wrong message ID");
+    assert!(query.accept_response(99, resolved(&other, Rcode::NOERROR)).is_none(), "wrong name");
+    assert!(query.accept_response(99, sent.clone().into_octets()).is_none(), "not a response");
 
     // An error response may omit the question.
     let bare = |code| {
-        let mut bytes = resolved(&sent, code)[..QUESTION].to_vec();
+        let mut bytes = resolved(&sent, code)[..QUESTION_OFFSET].to_vec();
         bytes[5] = 0;
-        query.adopt(99, bytes)
+        query.accept_response(99, bytes)
     };
     assert!(bare(Rcode::NOERROR).is_none());
     assert_eq!(bare(Rcode::FORMERR).expect("the response matches").code, Rcode::FORMERR);
@@ -130,29 +131,29 @@ proptest! {
         name in "[a-zA-Z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}",
         size in any::<Option<u16>>(),
     ) {
-        let sound = query(&name, size);
-        let mut changed = sound.clone();
+        let valid = query(&name, size);
+        let mut changed = valid.clone();
         for (at, byte) in changes {
             let at = at.index(changed.len());
             changed[at] = byte;
         }
-        let asked = read(&sound);
+        let request = read(&valid);
         for bytes in [&bytes, &changed] {
             if let Some(query) = Query::read(bytes) {
                 let _ = query.question();
                 for transport in [Transport::Udp, Transport::Tcp] {
-                    let answer = query.answer(Rcode::NOERROR, &addresses(200), transport);
-                    prop_assert!(transport == Transport::Tcp || answer.len() <= ANSWER_BYTES_MAX);
-                    prop_assert!(message(answer).is_answer(&query.message));
+                    let response = query.answer(Rcode::NOERROR, &addresses(200), transport);
+                    prop_assert!(transport == Transport::Tcp || response.len() <= RESPONSE_BYTES_MAX);
+                    prop_assert!(message(response).is_answer(&query.message));
                 }
-                let _ = query.adopt(7, changed.clone());
+                let _ = query.accept_response(7, changed.clone());
             }
-            let mut answer = bytes.clone();
-            if let Some(flags) = answer.get_mut(2) {
+            let mut response = bytes.clone();
+            if let Some(flags) = response.get_mut(2) {
                 *flags |= 0x80;
             }
-            if let Some(relayed) = asked.adopt(7, answer.clone()) {
-                prop_assert_eq!(relayed.bytes.len(), answer.len());
+            if let Some(relayed) = request.accept_response(7, response.clone()) {
+                prop_assert_eq!(relayed.bytes.len(), response.len());
             }
         }
     }
@@ -160,8 +161,8 @@ proptest! {
     #[test]
     fn questions_round_trip(name in "[a-z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}") {
         let message = message(query(&name, None));
-        let asked: Asked<_> = message.sole_question().expect("there is one");
+        let request: Asked<_> = message.sole_question().expect("there is one");
         let read = read(message.as_slice()).question().expect("a standard query");
-        prop_assert_eq!((&read.name, read.kind), (&name, asked.qtype()));
+        prop_assert_eq!((&read.name, read.kind), (&name, request.qtype()));
     }
 }

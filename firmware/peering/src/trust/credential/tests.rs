@@ -53,7 +53,7 @@ impl Fixture {
     }
 
     /// Issues client credentials, and puts them in the map if `is_known`.
-    fn give(
+    fn issue_credentials(
         &self,
         number: u128,
         is_known: bool,
@@ -84,7 +84,7 @@ impl Fixture {
     }
 
     fn certified(&self, addresses: &[IpAddr]) -> anyhow::Result<CertifiedKey> {
-        let key = ServerKey::draw()?;
+        let key = ServerKey::generate()?;
         let authority = Authority::load(&self.authority)?;
         let signed = authority.sign_server(&key.public_key(), "pi-1", addresses, [NOW; 2])?;
         Ok(key.certified(&(signed + &pem(&self.links)))?)
@@ -94,10 +94,10 @@ impl Fixture {
     fn handshake(
         &self,
         name: &str,
-        shown: Option<(&str, &str)>,
+        presented: Option<(&str, &str)>,
         version: &'static rustls::SupportedProtocolVersion,
     ) -> anyhow::Result<()> {
-        let certificate = Always(Arc::new(self.certified(&["10.0.0.1".parse()?])?));
+        let certificate = FixedCertificate(Arc::new(self.certified(&["10.0.0.1".parse()?])?));
         let maps = self.maps.subscribe();
         let config = server_config(self.clock()?, maps, Arc::new(certificate))?;
         let mut server = ServerConnection::new(Arc::new(config))?;
@@ -107,7 +107,7 @@ impl Fixture {
         let config = ClientConfig::builder_with_details(provider, Arc::new(self.clock()?))
             .with_protocol_versions(&[version])?
             .with_root_certificates(roots);
-        let config = match shown {
+        let config = match presented {
             None => config.with_no_client_auth(),
             Some((certificate, key)) => config.with_client_auth_cert(
                 vec![CertificateDer::from_pem_slice(certificate.as_bytes())?],
@@ -131,9 +131,9 @@ impl Fixture {
 }
 
 #[derive(Debug)]
-struct Always(Arc<CertifiedKey>);
+struct FixedCertificate(Arc<CertifiedKey>);
 
-impl ResolvesServerCert for Always {
+impl ResolvesServerCert for FixedCertificate {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.0))
     }
@@ -141,103 +141,104 @@ impl ResolvesServerCert for Always {
 
 #[test]
 fn a_known_client_connects_under_every_server_name() -> anyhow::Result<()> {
-    let scene = Fixture::new()?;
-    let laptop = scene.give(1, true, NOW + HOUR)?;
-    let shown = Some((&*laptop.certificate, &*laptop.private_key));
+    let fixture = Fixture::new()?;
+    let laptop = fixture.issue_credentials(1, true, NOW + HOUR)?;
+    let presented = Some((&*laptop.certificate, &*laptop.private_key));
     let names = ["pi-1", "pi-1.local", "bramble.local", "localhost", "127.0.0.1", "10.0.0.1"];
     for name in names {
-        scene.handshake(name, shown, &TLS13)?;
-        scene.handshake(name, shown, &TLS12)?;
+        fixture.handshake(name, presented, &TLS13)?;
+        fixture.handshake(name, presented, &TLS12)?;
     }
-    assert!(scene.handshake("10.0.0.2", shown, &TLS13).is_err(), "another node's address");
+    assert!(fixture.handshake("10.0.0.2", presented, &TLS13).is_err(), "another node's address");
     Ok(())
 }
 
 #[test]
 fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
-    let mut scene = Fixture::new()?;
-    let laptop = scene.give(1, true, NOW + HOUR)?;
+    let mut fixture = Fixture::new()?;
+    let laptop = fixture.issue_credentials(1, true, NOW + HOUR)?;
     let mut cluster = Cluster {
-        id: scene.cluster,
+        id: fixture.cluster,
         bootstrap_node: NodeId::default(),
         version: Version(1),
         created_at: NOW,
         updated_at: NOW,
         spec: ClusterSpec::default(),
-        authority: scene.authority.clone(),
+        authority: fixture.authority.clone(),
         join_secrets: authority::generate_join_secrets()?,
         former_authorities: Vec::new(),
         unlock_key: None,
     };
     for _ in 0..2 {
-        let next = authority::succeed(&cluster)?;
+        let next = authority::create_successor(&cluster)?;
         let certificate = std::mem::replace(&mut cluster.authority, next.authority).certificate;
         let (replaced_by, successor) = (next.digest, next.link);
         let former = FormerAuthority { certificate, replaced_by, successor, is_trusted: false };
         cluster.former_authorities.insert(0, former);
     }
-    scene.authority = cluster.authority.clone();
-    let shown = Some((&*laptop.certificate, &*laptop.private_key));
+    fixture.authority = cluster.authority.clone();
+    let presented = Some((&*laptop.certificate, &*laptop.private_key));
     assert!(
-        scene.handshake("pi-1", shown, &TLS13).is_err(),
+        fixture.handshake("pi-1", presented, &TLS13).is_err(),
         "the client does not trust the new CA"
     );
-    scene.links = authority::links(&cluster);
-    scene.handshake("pi-1", shown, &TLS13)?;
-    scene.handshake("pi-1", shown, &TLS12)
+    fixture.links = authority::links(&cluster);
+    fixture.handshake("pi-1", presented, &TLS13)?;
+    fixture.handshake("pi-1", presented, &TLS12)
 }
 
 #[test]
 fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
-    let (scene, other) = (Fixture::new()?, Fixture::new()?);
-    let refused = |shown: Option<&Credentials>| {
-        let shown = shown.map(|shown| (&*shown.certificate, &*shown.private_key));
-        let errors = [&TLS13, &TLS12].map(|version| scene.handshake("pi-1", shown, version));
+    let (fixture, other) = (Fixture::new()?, Fixture::new()?);
+    let refused = |presented: Option<&Credentials>| {
+        let presented =
+            presented.map(|presented| (&*presented.certificate, &*presented.private_key));
+        let errors = [&TLS13, &TLS12].map(|version| fixture.handshake("pi-1", presented, version));
         errors.map(|it| it.expect_err("it is refused").to_string()).join("; ")
     };
-    let laptop = scene.give(1, true, NOW + HOUR)?;
+    let laptop = fixture.issue_credentials(1, true, NOW + HOUR)?;
     assert!(refused(None).contains("no certificates"), "{}", refused(None));
-    let foreign = other.give(1, true, NOW + HOUR)?;
+    let foreign = other.issue_credentials(1, true, NOW + HOUR)?;
     assert!(refused(Some(&foreign)).contains("Revoked"), "{}", refused(Some(&foreign)));
-    let stranger = scene.give(2, false, NOW + HOUR)?;
-    assert!(refused(Some(&stranger)).contains("Revoked"), "{}", refused(Some(&stranger)));
-    let same_id = scene.give(1, false, NOW + HOUR)?;
+    let untrusted = fixture.issue_credentials(2, false, NOW + HOUR)?;
+    assert!(refused(Some(&untrusted)).contains("Revoked"), "{}", refused(Some(&untrusted)));
+    let same_id = fixture.issue_credentials(1, false, NOW + HOUR)?;
     assert!(refused(Some(&same_id)).contains("Revoked"), "another key");
-    scene.maps.send_replace(Arc::default());
+    fixture.maps.send_replace(Arc::default());
     assert!(refused(Some(&laptop)).contains("Revoked"), "revoked credentials");
-    let late = scene.give(3, true, NOW - Duration::from_secs(2))?;
+    let late = fixture.issue_credentials(3, true, NOW - Duration::from_secs(2))?;
     assert!(refused(Some(&late)).contains("Revoked"), "{}", refused(Some(&late)));
     Ok(())
 }
 
 #[test]
 fn node_and_client_certificates_are_not_interchangeable() -> anyhow::Result<()> {
-    let scene = Fixture::new()?;
-    let laptop = scene.give(1, true, NOW + HOUR)?;
+    let fixture = Fixture::new()?;
+    let laptop = fixture.issue_credentials(1, true, NOW + HOUR)?;
     let subject = Subject {
-        cluster: scene.cluster,
+        cluster: fixture.cluster,
         node: NodeId::from_random(2),
         public_key: PublicKey([3; 32]),
     };
-    let node = Authority::load(&scene.authority)?.sign(&subject, NOW, CERTIFICATE_LIFETIME)?;
+    let node = Authority::load(&fixture.authority)?.sign(&subject, NOW, CERTIFICATE_LIFETIME)?;
     assert_eq!(CredentialCertificate::read(&node), None);
-    let served = scene.certified(&[])?.cert.remove(0);
+    let served = fixture.certified(&[])?.cert.remove(0);
     let laptop = CertificateDer::from_pem_slice(laptop.certificate.as_bytes())?;
     for certificate in [&laptop, &served] {
-        let authority = &scene.authority.certificate;
-        let judged = NodeCertificate::verify(certificate, authority);
-        assert!(judged.is_err(), "{judged:?}");
+        let authority = &fixture.authority.certificate;
+        let result = NodeCertificate::verify(certificate, authority);
+        assert!(result.is_err(), "{result:?}");
     }
     assert_eq!(CredentialCertificate::read(&served), None);
     // A client certificate is not valid for a server either.
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from(scene.authority.certificate.clone()))?;
+    roots.add(CertificateDer::from(fixture.authority.certificate.clone()))?;
     let provider = Arc::new(ring::default_provider());
     let verifier =
         rustls::client::WebPkiServerVerifier::builder_with_provider(roots.into(), provider);
     let name = ServerName::try_from("computer-1")?;
-    let judged = verifier.build()?.verify_server_cert(&laptop, &[], &name, &[], unix_time(NOW));
-    assert!(judged.is_err());
+    let result = verifier.build()?.verify_server_cert(&laptop, &[], &name, &[], unix_time(NOW));
+    assert!(result.is_err());
     Ok(())
 }
 
@@ -245,7 +246,7 @@ fn node_and_client_certificates_are_not_interchangeable() -> anyhow::Result<()> 
 fn invalid_host_names_are_omitted() -> anyhow::Result<()> {
     for name in ["", "pi_1", "a..b", "pi 1", "é"] {
         assert!(!is_domain(name), "{name}");
-        let key = ServerKey::draw()?;
+        let key = ServerKey::generate()?;
         let authority = Authority::load(&Fixture::new()?.authority)?;
         authority.sign_server(&key.public_key(), name, &[], [NOW; 2])?;
     }

@@ -69,14 +69,14 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
 
 /// A container of this node on some networks.
 fn container(number: u8, networks: &[NetworkId]) -> LinkMap {
-    let place = |network: &NetworkId| Attachment {
+    let attachment = |network: &NetworkId| Attachment {
         network: *network,
         ip: address(*network, number).ip,
         subnet: subnet(*network),
         has_egress: *network == PLAIN,
     };
-    let places = networks.iter().map(place).collect();
-    let container = LinkedContainer { places, ..LinkedContainer::default() };
+    let attachments = networks.iter().map(attachment).collect();
+    let container = LinkedContainer { places: attachments, ..LinkedContainer::default() };
     LinkMap::from([(ContainerId::from_random(number.into()), container)])
 }
 
@@ -93,23 +93,23 @@ fn encrypted_networks_have_no_route_through_the_plain_tunnel() {
         (14, 2, &[SECRET, PLAIN]),
         (15, 3, &[SECRET, PLAIN]),
     ]);
-    let here = plan(&map, &container(11, &[SECRET, PLAIN]));
-    let open: Vec<String> = here.routes.keys().map(ToString::to_string).collect();
+    let local = plan(&map, &container(11, &[SECRET, PLAIN]));
+    let open: Vec<String> = local.routes.keys().map(ToString::to_string).collect();
     assert_eq!(open, ["10.1.0.12", "10.1.0.13", "10.1.0.14", "10.1.0.15"]);
-    let secure = here.secure.as_ref().expect("a container needs it");
+    let secure = local.secure.as_ref().expect("a container needs it");
     assert_eq!((secure.key, &secure.subnets), (Some([1; 32]), &[subnet(SECRET)].into()));
     // Excludes networks without a local container, and nodes without a key.
     let ips = [12, 14].map(|number| address(SECRET, number).ip).into();
     let endpoint = SocketAddr::from(([192, 0, 2, 2], 7421));
     assert_eq!(secure.peers, [([2; 32], Peer { endpoint, ips })].into());
-    assert_eq!(here.unrouted(), [subnet(PLAIN), subnet(OTHER)].into());
-    assert_eq!(here.encrypted, [subnet(SECRET), subnet(OTHER)].into());
+    assert_eq!(local.unrouted(), [subnet(PLAIN), subnet(OTHER)].into());
+    assert_eq!(local.encrypted, [subnet(SECRET), subnet(OTHER)].into());
 }
 
 #[test]
 fn a_node_without_a_container_on_an_encrypted_network_has_no_encrypted_tunnel() {
     let map = map(&[(11, 1, &[PLAIN]), (12, 2, &[SECRET, PLAIN])]);
-    let here = plan(&map, &container(11, &[PLAIN]));
-    assert_eq!(here.secure, None);
-    assert_eq!(here.unrouted(), here.subnets, "the subnet has an unreachable route");
+    let local = plan(&map, &container(11, &[PLAIN]));
+    assert_eq!(local.secure, None);
+    assert_eq!(local.unrouted(), local.subnets, "the subnet has an unreachable route");
 }

@@ -14,11 +14,11 @@ use nlink::{
     netlink::{Connection, Error, neigh::Neighbor, types::route::RouteScope},
 };
 
-use super::{HOST_MAC, INTERFACE, LinkError, explain, interface};
+use super::{HOST_MAC, INTERFACE, LinkError, failed_to, interface};
 use crate::linked::{RESOLVER, RESOLVER_INSIDE};
 
 /// The `local` routing table, which precedes any table that a VPN in the container adds.
-const LOCAL: u32 = 255;
+const LOCAL_TABLE: u32 = 255;
 /// The loopback's interface index in every namespace.
 const LOOPBACK: u32 = 1;
 /// A container's IPv6 gateway. It stands for the node, which does not have this address.
@@ -28,98 +28,104 @@ const GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 const ON_LINK_METRIC: u32 = 2_048;
 
 /// Both ends of a container's link.
-pub(super) struct Ends {
+pub(super) struct VethPair {
     id: ContainerId,
     host: Connection<Route>,
     inside: Connection<Route>,
     /// Interface indexes on the node and in the container. Names would cost a lookup per request.
-    outer: u32,
-    inner: u32,
+    host_index: u32,
+    container_index: u32,
 }
 
-impl Ends {
+impl VethPair {
     pub(super) async fn new(
         id: ContainerId,
         host: Connection<Route>,
         inside: Connection<Route>,
     ) -> Result<Self, LinkError> {
-        let explain = explain("find the link", id);
-        let outer = host.resolve_interface(&interface(id).into()).await.map_err(&explain)?;
-        let inner = inside.resolve_interface(&INTERFACE.into()).await.map_err(&explain)?;
-        Ok(Self { id, host, inside, outer, inner })
+        let explain = failed_to("find the link", id);
+        let host_index = host.resolve_interface(&interface(id).into()).await.map_err(&explain)?;
+        let container_index =
+            inside.resolve_interface(&INTERFACE.into()).await.map_err(&explain)?;
+        Ok(Self { id, host, inside, host_index, container_index })
     }
 
     /// Opens an existing link.
     pub(super) async fn open(id: ContainerId, namespace: &Path) -> Result<Self, LinkError> {
-        let host = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
+        let host = Connection::<Route>::new().map_err(failed_to("open a netlink socket", id))?;
         let inside = Connection::<Route>::new_in(namespace);
-        Self::new(id, host, inside.map_err(explain("open the namespace", id))?).await
+        Self::new(id, host, inside.map_err(failed_to("open the namespace", id))?).await
     }
 
     /// Brings up a new link.
-    pub(super) async fn raise(&self) -> Result<(), Error> {
-        self.host.set_link_up_by_index(self.outer).await?;
+    pub(super) async fn bring_up(&self) -> Result<(), Error> {
+        self.host.set_link_up_by_index(self.host_index).await?;
         self.inside.set_link_up_by_index(LOOPBACK).await?;
-        self.inside.set_link_up_by_index(self.inner).await?;
-        let host = Neighbor::with_index_v4(self.inner, RESOLVER.0).lladdr(HOST_MAC).permanent();
+        self.inside.set_link_up_by_index(self.container_index).await?;
+        let host =
+            Neighbor::with_index_v4(self.container_index, RESOLVER.0).lladdr(HOST_MAC).permanent();
         self.inside.add_neighbor(host).await
     }
 
     /// Applies the difference between two sets of attachments.
-    pub(super) async fn settle(
+    pub(super) async fn apply_attachments(
         &self,
         before: &[Attachment],
         after: &[Attachment],
     ) -> Result<(), LinkError> {
-        let explain = |action| explain(action, self.id);
-        let has = |places: &[Attachment], ip: IpAddr| places.iter().any(|place| place.ip == ip);
-        if !before.iter().any(|place| place.ip.is_ipv4()) {
+        let failed_to = |action| failed_to(action, self.id);
+        let has = |attachments: &[Attachment], ip: IpAddr| {
+            attachments.iter().any(|attachment| attachment.ip == ip)
+        };
+        if !before.iter().any(|attachment| attachment.ip.is_ipv4()) {
             // An interface loses its routes with its last address.
-            let to_node =
-                Ipv4Route::new(RESOLVER.0, 32).dev_index(self.inner).scope(RouteScope::Link);
-            let led = self.inside.replace_route(to_node).await;
-            led.map_err(explain("add a route to the node"))?;
-            let to_resolver =
-                Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev_index(self.inner);
-            let led = self.inside.replace_route(to_resolver.onlink().table(LOCAL)).await;
-            led.map_err(explain("add a route to the resolver"))?;
+            let to_node = Ipv4Route::new(RESOLVER.0, 32)
+                .dev_index(self.container_index)
+                .scope(RouteScope::Link);
+            let result = self.inside.replace_route(to_node).await;
+            result.map_err(failed_to("add a route to the node"))?;
+            let to_resolver = Ipv4Route::new(RESOLVER_INSIDE, 32)
+                .gateway(RESOLVER.0)
+                .dev_index(self.container_index);
+            let result = self.inside.replace_route(to_resolver.onlink().table(LOCAL_TABLE)).await;
+            result.map_err(failed_to("add a route to the resolver"))?;
         }
-        for place in after.iter().filter(|place| !has(before, place.ip)) {
-            self.add(place).await.map_err(explain("assign an address"))?;
+        for attachment in after.iter().filter(|attachment| !has(before, attachment.ip)) {
+            self.add(attachment).await.map_err(failed_to("assign an address"))?;
         }
-        let (old, new) = (ways(before), ways(after));
+        let (old, new) = (routes(before), routes(after));
         // A container from an older release lacks the subnet route of its last network.
-        for way in new.iter().filter(|way| way.0.prefix() != 0 || !old.contains(way)) {
-            self.lead(way).await.map_err(explain("add a route"))?;
+        for route in new.iter().filter(|route| route.0.prefix() != 0 || !old.contains(route)) {
+            self.replace_route(route).await.map_err(failed_to("add a route"))?;
         }
-        for (to, _) in old.iter().filter(|(to, _)| !new.iter().any(|(kept, _)| kept == to)) {
+        for (to, _) in old.iter().filter(|(to, _)| !new.iter().any(|(other, _)| other == to)) {
             let removed = match to.first() {
                 IpAddr::V4(first) => {
-                    let route = Ipv4Route::new(first, to.prefix()).dev_index(self.inner);
+                    let route = Ipv4Route::new(first, to.prefix()).dev_index(self.container_index);
                     self.inside.del_route_if_exists(route.scope(RouteScope::Nowhere)).await
                 }
                 IpAddr::V6(first) => {
-                    let route = Ipv6Route::new(first, to.prefix()).dev_index(self.inner);
+                    let route = Ipv6Route::new(first, to.prefix()).dev_index(self.container_index);
                     self.inside.del_route_if_exists(route).await
                 }
             };
-            removed.map_err(explain("add a route"))?;
+            removed.map_err(failed_to("add a route"))?;
         }
-        for place in before.iter().filter(|place| !has(after, place.ip)) {
-            self.remove(place).await.map_err(explain("remove an address"))?;
+        for attachment in before.iter().filter(|attachment| !has(after, attachment.ip)) {
+            self.remove(attachment).await.map_err(failed_to("remove an address"))?;
         }
         Ok(())
     }
 
     /// Makes `primary` the source address of the ingress network's routes. A UDP server on all
     /// addresses then replies from the one at which its requests arrive.
-    pub(super) async fn send_from(
+    pub(super) async fn set_source_address(
         &self,
         primary: IpAddr,
         ingress: &Attachment,
     ) -> Result<(), Error> {
-        self.lead(&(ingress.subnet, primary)).await?;
-        self.lead(&(Subnet::new(primary, 0), primary)).await
+        self.replace_route(&(ingress.subnet, primary)).await?;
+        self.replace_route(&(Subnet::new(primary, 0), primary)).await
     }
 
     /// Assigns link-local addresses. They must come last: the kernel sends DNS queries from the
@@ -130,15 +136,15 @@ impl Ends {
             let added = match *ip {
                 IpAddr::V4(ip) => {
                     self.inside
-                        .replace_address(Ipv4Address::with_index(self.inner, ip, prefix))
+                        .replace_address(Ipv4Address::with_index(self.container_index, ip, prefix))
                         .await
                 }
                 IpAddr::V6(ip) => {
-                    let address = Ipv6Address::with_index(self.inner, ip, prefix).nodad();
+                    let address = Ipv6Address::with_index(self.container_index, ip, prefix).nodad();
                     self.inside.replace_address(address).await
                 }
             };
-            added.map_err(explain("assign a link-local address", self.id))?;
+            added.map_err(failed_to("assign a link-local address", self.id))?;
         }
         Ok(())
     }
@@ -146,65 +152,72 @@ impl Ends {
     pub(super) async fn remove_link_local(&self, ips: &[IpAddr]) -> Result<(), LinkError> {
         for ip in ips {
             let removed = self.inside.del_address_if_exists(INTERFACE, *ip, link_local_prefix(*ip));
-            removed.await.map_err(explain("remove a link-local address", self.id))?;
+            removed.await.map_err(failed_to("remove a link-local address", self.id))?;
         }
         Ok(())
     }
 
-    async fn add(&self, place: &Attachment) -> Result<(), Error> {
-        let prefix = place.subnet.prefix();
-        match place.ip {
+    async fn add(&self, attachment: &Attachment) -> Result<(), Error> {
+        let prefix = attachment.subnet.prefix();
+        match attachment.ip {
             IpAddr::V4(ip) => {
-                let address = Ipv4Address::with_index(self.inner, ip, prefix);
+                let address = Ipv4Address::with_index(self.container_index, ip, prefix);
                 self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
-                let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Link);
+                let route =
+                    Ipv4Route::new(ip, 32).dev_index(self.host_index).scope(RouteScope::Link);
                 self.host.replace_route(route).await
             }
             IpAddr::V6(ip) => {
-                let link = self.inside.get_link_by_index(self.inner).await?;
+                let link = self.inside.get_link_by_index(self.container_index).await?;
                 let hardware = link.as_ref().and_then(|link| link.address()?.try_into().ok());
                 let hardware: [u8; 6] = hardware.unwrap_or_default();
-                let gateway =
-                    Neighbor::with_index_v6(self.inner, GATEWAY).lladdr(HOST_MAC).permanent();
+                let gateway = Neighbor::with_index_v6(self.container_index, GATEWAY)
+                    .lladdr(HOST_MAC)
+                    .permanent();
                 self.inside.replace_neighbor(gateway).await?;
-                let address = Ipv6Address::with_index(self.inner, ip, prefix).nodad();
+                let address = Ipv6Address::with_index(self.container_index, ip, prefix).nodad();
                 self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
                 let container =
-                    Neighbor::with_index_v6(self.outer, ip).lladdr(hardware).permanent();
+                    Neighbor::with_index_v6(self.host_index, ip).lladdr(hardware).permanent();
                 self.host.replace_neighbor(container).await?;
-                self.host.replace_route(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
+                self.host.replace_route(Ipv6Route::new(ip, 128).dev_index(self.host_index)).await
             }
         }
     }
 
-    async fn remove(&self, place: &Attachment) -> Result<(), Error> {
-        let ip = place.ip;
+    async fn remove(&self, attachment: &Attachment) -> Result<(), Error> {
+        let ip = attachment.ip;
         // Older releases assigned addresses with a host prefix.
-        for prefix in [place.subnet.prefix(), if ip.is_ipv4() { 32 } else { 128 }] {
+        for prefix in [attachment.subnet.prefix(), if ip.is_ipv4() { 32 } else { 128 }] {
             self.inside.del_address_if_exists(INTERFACE, ip, prefix).await?;
         }
         let removed = match ip {
             IpAddr::V4(ip) => {
-                let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Nowhere);
+                let route =
+                    Ipv4Route::new(ip, 32).dev_index(self.host_index).scope(RouteScope::Nowhere);
                 self.host.del_route_if_exists(route).await
             }
             IpAddr::V6(ip) => {
-                self.host.del_route_if_exists(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
+                self.host
+                    .del_route_if_exists(Ipv6Route::new(ip, 128).dev_index(self.host_index))
+                    .await
             }
         };
         removed.map(drop)
     }
 
-    async fn lead(&self, (to, from): &(Subnet, IpAddr)) -> Result<(), Error> {
+    async fn replace_route(&self, (to, from): &(Subnet, IpAddr)) -> Result<(), Error> {
         match (to.first(), from) {
             (IpAddr::V4(first), IpAddr::V4(from)) => {
-                let route =
-                    Ipv4Route::new(first, to.prefix()).gateway(RESOLVER.0).dev_index(self.inner);
+                let route = Ipv4Route::new(first, to.prefix())
+                    .gateway(RESOLVER.0)
+                    .dev_index(self.container_index);
                 self.inside.replace_route(route.prefsrc(*from)).await
             }
             (IpAddr::V6(first), IpAddr::V6(from)) => {
-                let route =
-                    Ipv6Route::new(first, to.prefix()).gateway(GATEWAY).dev_index(self.inner);
+                let route = Ipv6Route::new(first, to.prefix())
+                    .gateway(GATEWAY)
+                    .dev_index(self.container_index);
                 self.inside.replace_route(route.prefsrc(*from)).await
             }
             _ => Ok(()),
@@ -227,15 +240,17 @@ const fn link_local_prefix(ip: IpAddr) -> u8 {
 
 /// A container's routes as (destination, source address). The last attachment of each address
 /// family provides the default route.
-fn ways(places: &[Attachment]) -> Vec<(Subnet, IpAddr)> {
-    let mut ways = Vec::new();
+fn routes(attachments: &[Attachment]) -> Vec<(Subnet, IpAddr)> {
+    let mut routes = Vec::new();
     for is_ipv4 in [true, false] {
-        let its: Vec<&Attachment> =
-            places.iter().filter(|place| place.ip.is_ipv4() == is_ipv4).collect();
-        ways.extend(its.iter().map(|place| (place.subnet, place.ip)));
-        ways.extend(its.last().map(|place| (Subnet::new(place.ip, 0), place.ip)));
+        let in_family: Vec<&Attachment> =
+            attachments.iter().filter(|attachment| attachment.ip.is_ipv4() == is_ipv4).collect();
+        routes.extend(in_family.iter().map(|attachment| (attachment.subnet, attachment.ip)));
+        routes.extend(
+            in_family.last().map(|attachment| (Subnet::new(attachment.ip, 0), attachment.ip)),
+        );
     }
-    ways
+    routes
 }
 
 #[cfg(test)]
@@ -246,20 +261,20 @@ mod tests {
 
     #[test]
     fn the_last_attachment_of_each_family_has_the_default_route() {
-        let place = |ip: &str, subnet: &str| Attachment {
+        let attachment = |ip: &str, subnet: &str| Attachment {
             network: NetworkId::default(),
             ip: ip.parse().unwrap(),
             subnet: subnet.parse().unwrap(),
             has_egress: true,
         };
-        let ways = ways(&[
-            place("10.0.1.2", "10.0.1.0/24"),
-            place("fd00::2", "fd00::/64"),
-            place("10.0.0.2", "10.0.0.0/24"),
+        let routes = routes(&[
+            attachment("10.0.1.2", "10.0.1.0/24"),
+            attachment("fd00::2", "fd00::/64"),
+            attachment("10.0.0.2", "10.0.0.0/24"),
         ]);
-        let ways: Vec<_> = ways.iter().map(|(to, from)| format!("{to} {from}")).collect();
+        let routes: Vec<_> = routes.iter().map(|(to, from)| format!("{to} {from}")).collect();
         assert_eq!(
-            ways,
+            routes,
             [
                 "10.0.1.0/24 10.0.1.2",
                 "10.0.0.0/24 10.0.0.2",

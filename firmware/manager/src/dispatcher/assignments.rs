@@ -22,7 +22,7 @@ pub(super) struct AssignmentTracker {
 
 impl AssignmentTracker {
     /// Returns the change to the node's assignment, if any.
-    pub(super) fn news(
+    pub(super) fn next_change(
         &mut self,
         state: &Arc<ClusterState>,
         node: NodeId,
@@ -32,12 +32,12 @@ impl AssignmentTracker {
         if before.is_some_and(|before| !may_alter_assignment(&before, state, node)) {
             return None;
         }
-        let (mut new, told) = (assignment(state, node, term), self.sent.as_ref());
-        self.is_behind = secrets_and_configs::hold_back(&mut new, told);
-        if told.is_some_and(|told| is_same_order(&new, told)) {
+        let (mut new, sent) = (assignment(state, node, term), self.sent.as_ref());
+        self.is_behind = secrets_and_configs::hold_back(&mut new, sent);
+        if sent.is_some_and(|sent| is_same_assignment(&new, sent)) {
             return None;
         }
-        let change = new.change_from(told);
+        let change = new.change_from(sent);
         self.sent = Some(new);
         Some(change)
     }
@@ -45,7 +45,7 @@ impl AssignmentTracker {
 
 /// Whether two assignments require the same of the node. Task status is ignored because the node
 /// reported it, and image holders matter only until the image is fetched.
-pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
+pub(super) fn is_same_assignment(new: &Assignment, old: &Assignment) -> bool {
     // Unused secrets and configs are dropped with the next change.
     let has_secrets_or_configs =
         new.secrets_and_configs.keys().all(|key| old.secrets_and_configs.contains_key(key));

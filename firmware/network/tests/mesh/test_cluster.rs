@@ -19,7 +19,7 @@ use bramble_cluster::{
 use bramble_network::{
     ContainerLinks, LinkedContainer, Segment, clean,
     mesh::{self, MeshInputs, TunnelKeys},
-    share_address,
+    run_floating_ip,
 };
 use nlink::netlink::namespace;
 use tokio::sync::{oneshot, watch};
@@ -37,19 +37,19 @@ pub(crate) const LAN_NETWORK: NetworkId = NetworkId::from_random(4);
 
 /// A task and its placement.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Placed {
+pub(crate) struct TestTask {
     pub(crate) number: u8,
     pub(crate) node: u8,
     pub(crate) service: u128,
     pub(crate) network: NetworkId,
 }
 
-pub(crate) struct World {
+pub(crate) struct TestCluster {
     directory: tempfile::TempDir,
     segment: Segment,
     nodes: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
     map: watch::Sender<Arc<NetworkMap>>,
-    silent: watch::Sender<BTreeSet<NodeId>>,
+    unreachable: watch::Sender<BTreeSet<NodeId>>,
     /// The floating IP's health warning.
     pub(crate) problem: watch::Sender<Option<String>>,
 }
@@ -70,8 +70,8 @@ fn subnet(network: NetworkId) -> Subnet {
 
 /// The address of a task on a network.
 pub(crate) fn address(network: NetworkId, number: u8) -> Address {
-    let place = if network == INGRESS { 1_024 } else { 10 } + u64::from(number);
-    Address { network, ip: subnet(network).address(place).expect("the address is in the subnet") }
+    let offset = if network == INGRESS { 1_024 } else { 10 } + u64::from(number);
+    Address { network, ip: subnet(network).address(offset).expect("the address is in the subnet") }
 }
 
 /// The IPv6 addresses of the network `BACK`.
@@ -102,9 +102,9 @@ pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
     subnet(network).address(5).expect("the address is in the subnet")
 }
 
-impl World {
+impl TestCluster {
     /// Nodes 1 to `nodes`, and their tasks. Service 1 is published on TCP and UDP port 8080.
-    pub(crate) async fn new(nodes: u8, tasks: &[Placed]) -> Self {
+    pub(crate) async fn new(nodes: u8, tasks: &[TestTask]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let segment = Segment::new(&directory.path().join("net"), LAN);
         segment.create().await.expect("creating network namespaces requires root");
@@ -117,18 +117,18 @@ impl World {
             let added = namespace::spawn_path(&namespace, command).expect("ip starts").wait();
             assert!(added.expect("the command exits").success(), "the kernel has IPv6");
         }
-        let (map, silent) = (watch::Sender::new(Arc::default()), watch::Sender::default());
+        let (map, unreachable) = (watch::Sender::new(Arc::default()), watch::Sender::default());
         let problem = watch::Sender::default();
-        let mut world = Self { directory, segment, nodes: Vec::new(), map, silent, problem };
-        world.set_tasks(nodes, tasks);
+        let mut cluster = Self { directory, segment, nodes: Vec::new(), map, unreachable, problem };
+        cluster.set_tasks(nodes, tasks);
         for node in 1..=nodes {
             let own = tasks.iter().filter(|task| task.node == node).copied().collect();
-            world.start(node, own);
+            cluster.start(node, own);
         }
-        world
+        cluster
     }
 
-    pub(crate) fn set_tasks(&self, nodes: u8, tasks: &[Placed]) {
+    pub(crate) fn set_tasks(&self, nodes: u8, tasks: &[TestTask]) {
         self.map.send_replace(Arc::new(map(&self.segment, nodes, tasks)));
     }
 
@@ -137,17 +137,17 @@ impl World {
     }
 
     /// Sets the floating IP.
-    pub(crate) fn share(&self, address: IpAddr) {
+    pub(crate) fn set_floating_ip(&self, address: IpAddr) {
         self.map.send_modify(|map| Arc::make_mut(map).floating_ip = Some(address));
     }
 
     /// The nodes that hold the floating IP.
     pub(crate) fn holders(&self) -> Vec<usize> {
-        let has_it = |number: &usize| {
+        let is_holder = |number: &usize| {
             let number = u8::try_from(*number).expect("the number fits");
             self.ip(number, &["-o", "addr"]).contains("bramble-shared")
         };
-        (1..=self.nodes.len()).filter(has_it).collect()
+        (1..=self.nodes.len()).filter(is_holder).collect()
     }
 
     /// Pulls a node's cable, or plugs it in again.
@@ -155,16 +155,16 @@ impl World {
         self.segment.set_cable(number, is_plugged_in).await.expect("the link state changes");
     }
 
-    pub(crate) fn set_silent(&self, nodes: &[u8]) {
-        self.silent.send_replace(nodes.iter().map(|member| node(*member)).collect());
+    pub(crate) fn set_unreachable(&self, nodes: &[u8]) {
+        self.unreachable.send_replace(nodes.iter().map(|member| node(*member)).collect());
     }
 
-    fn start(&mut self, member: u8, tasks: Vec<Placed>) {
+    fn start(&mut self, member: u8, tasks: Vec<TestTask>) {
         let namespace = self.node(member);
         let directory = self.directory.path().join(format!("containers-{member}"));
         let links = ContainerLinks::new(directory.clone());
         let problem = self.problem.clone();
-        let (map, silent) = (self.map.subscribe(), self.silent.subscribe());
+        let (map, unreachable) = (self.map.subscribe(), self.unreachable.subscribe());
         let (stop, stopped) = oneshot::channel();
         let (ready, is_ready) = mpsc::channel();
         let thread = spawn(move || {
@@ -172,28 +172,28 @@ impl World {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(async {
                 for task in &tasks {
-                    let places = LinkedContainer {
-                        places: places(task),
+                    let attachments = LinkedContainer {
+                        places: attachments(task),
                         lan_interfaces: lan_interface(task).into_iter().collect(),
                         ..LinkedContainer::default()
                     };
-                    let path = links.link(container(task.number), places).await;
+                    let path = links.link(container(task.number), attachments).await;
                     serve(task.number, path.expect("a container is linked"));
                 }
                 ready.send(()).expect("the receiver is open");
-                let shared = share_address(node(member), map.clone(), problem);
+                let floating_ip = run_floating_ip(node(member), map.clone(), problem);
                 let (containers, keys) = (links.subscribe(), TunnelKeys::default());
                 let inputs = MeshInputs {
                     map,
                     containers,
-                    silent,
+                    unreachable,
                     keys,
                     are_rules_pending: links.expect_rules(),
                     proxy_dir: None,
                 };
                 tokio::select! {
                     never = mesh::run(node(member), inputs) => match never {},
-                    never = shared => match never {},
+                    never = floating_ip => match never {},
                     _ = stopped => {}
                 }
                 clean(&directory).await.expect("cleanup succeeds");
@@ -223,7 +223,7 @@ impl World {
     }
 
     /// The network namespace of a task's container.
-    pub(crate) fn task(&self, task: &Placed) -> PathBuf {
+    pub(crate) fn task(&self, task: &TestTask) -> PathBuf {
         let directory = self.directory.path().join(format!("containers-{}", task.node));
         directory.join(container(task.number).to_string())
     }
@@ -234,8 +234,8 @@ impl World {
     }
 
     /// Stops the nodes and returns any network state that they leaked.
-    pub(crate) fn end(self) -> Vec<String> {
-        let mut left = Vec::new();
+    pub(crate) fn shutdown(self) -> Vec<String> {
+        let mut leaked = Vec::new();
         for (index, (stop, thread)) in self.nodes.into_iter().enumerate() {
             drop(stop);
             thread.join().expect("the node stops");
@@ -260,11 +260,11 @@ impl World {
                     let marks = ["bramble", "brv-", "742", "proto 74"];
                     marks.iter().any(|it| line.contains(it)) && !line.contains("fe80::")
                 };
-                left.extend(text.lines().filter(is_ours).map(str::to_owned));
+                leaked.extend(text.lines().filter(is_ours).map(str::to_owned));
             }
         }
         self.segment.remove().expect("the segment is removed");
-        left
+        leaked
     }
 }
 
@@ -272,24 +272,24 @@ fn container(number: u8) -> ContainerId {
     ContainerId::from_random(1_000_000_007 * u128::from(number))
 }
 
-pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
-    let place = |network| {
+pub(crate) fn attachments(task: &TestTask) -> Vec<Attachment> {
+    let attachment = |network| {
         let (ip, subnet) = (address(network, task.number).ip, subnet(network));
         let has_egress = network == INGRESS && task.network != LAN_NETWORK;
         Attachment { network, ip, subnet, has_egress }
     };
     let named = ![INGRESS, LAN_NETWORK].contains(&task.network);
-    let named = named.then(|| place(task.network));
+    let named = named.then(|| attachment(task.network));
     let ipv6 = (task.network == BACK).then(|| Attachment {
         ip: address6(task.number).ip,
         subnet: subnet6(),
-        ..place(BACK)
+        ..attachment(BACK)
     });
-    named.into_iter().chain(ipv6).chain([place(INGRESS)]).collect()
+    named.into_iter().chain(ipv6).chain([attachment(INGRESS)]).collect()
 }
 
 /// A task's macvlan attachment, if any. The client acts as the LAN router.
-fn lan_interface(task: &Placed) -> Option<LanInterface> {
+fn lan_interface(task: &TestTask) -> Option<LanInterface> {
     (task.network == LAN_NETWORK).then(|| LanInterface {
         network: LAN_NETWORK,
         driver: NetworkDriver::Macvlan,
@@ -300,7 +300,7 @@ fn lan_interface(task: &Placed) -> Option<LanInterface> {
     })
 }
 
-fn map(segment: &Segment, nodes: u8, tasks: &[Placed]) -> NetworkMap {
+fn map(segment: &Segment, nodes: u8, tasks: &[TestTask]) -> NetworkMap {
     let network = |id: NetworkId| MappedNetwork {
         name: format!("network-{}", id.bits()),
         subnets: [subnet(id)].into_iter().chain((id == BACK).then(subnet6)).collect(),
@@ -335,11 +335,11 @@ fn map(segment: &Segment, nodes: u8, tasks: &[Placed]) -> NetworkMap {
         ports: vec![port(PortProtocol::Tcp), port(PortProtocol::Udp)],
         ..MappedEndpoint::default()
     };
-    let task = |task: &Placed| MappedTask {
+    let task = |task: &TestTask| MappedTask {
         service: service(task.service),
         slot: Slot::Replica(task.number.into()),
         node: node(task.node),
-        addresses: places(task)
+        addresses: attachments(task)
             .iter()
             .map(|it| Address { network: it.network, ip: it.ip })
             .chain(lan_interface(task).map(|it| Address { network: it.network, ip: it.ip }))
@@ -366,8 +366,8 @@ pub(crate) fn serve(number: u8, namespace: PathBuf) {
         let socket = UdpSocket::bind("[::]:80").expect("the port is free");
         ready.send(()).expect("the receiver is open");
         spawn(move || {
-            let mut question = [0; 16];
-            while let Ok((_, from)) = socket.recv_from(&mut question) {
+            let mut request = [0; 16];
+            while let Ok((_, from)) = socket.recv_from(&mut request) {
                 drop(
                     socket
                         .send_to(format!("{number} {}", from.ip().to_canonical()).as_bytes(), from),
@@ -387,44 +387,44 @@ pub(crate) fn serve(number: u8, namespace: PathBuf) {
 }
 
 /// Returns the responding task and the client address that it saw, or `None` on failure.
-pub(crate) fn ask(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<(u8, String)> {
-    let answer = spawn(move || {
+pub(crate) fn request(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<(u8, String)> {
+    let response = spawn(move || {
         let _inside = namespace::enter_path(&from).expect("the client's network");
-        let moment = Duration::from_millis(1_500);
+        let timeout = Duration::from_millis(1_500);
         let mut text = String::new();
         if is_udp {
             let socket = UdpSocket::bind(if ip.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-            socket.set_read_timeout(Some(moment)).ok()?;
+            socket.set_read_timeout(Some(timeout)).ok()?;
             socket.connect((ip, port)).ok()?;
             socket.send(b"?").ok()?;
-            let mut answer = [0; 64];
-            let length = socket.recv(&mut answer).ok()?;
-            text.push_str(&String::from_utf8_lossy(&answer[..length]));
+            let mut response = [0; 64];
+            let length = socket.recv(&mut response).ok()?;
+            text.push_str(&String::from_utf8_lossy(&response[..length]));
         } else {
-            let mut stream = TcpStream::connect_timeout(&(ip, port).into(), moment).ok()?;
-            stream.set_read_timeout(Some(moment)).ok()?;
+            let mut stream = TcpStream::connect_timeout(&(ip, port).into(), timeout).ok()?;
+            stream.set_read_timeout(Some(timeout)).ok()?;
             stream.read_to_string(&mut text).ok()?;
         }
-        let (number, seen) = text.split_once(' ')?;
-        Some((number.parse().ok()?, seen.to_owned()))
+        let (number, observed) = text.split_once(' ')?;
+        Some((number.parse().ok()?, observed.to_owned()))
     });
-    answer.join().expect("the client exits")
+    response.join().expect("the client exits")
 }
 
 /// Whether a TCP connection is refused.
 pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
-    let answer = spawn(move || {
+    let response = spawn(move || {
         let _inside = namespace::enter_path(&from).expect("the client's network");
         TcpStream::connect_timeout(&(ip, port).into(), TIMEOUT).err().map(|error| error.kind())
     });
-    answer.join().expect("the client exits") == Some(std::io::ErrorKind::ConnectionRefused)
+    response.join().expect("the client exits") == Some(std::io::ErrorKind::ConnectionRefused)
 }
 
 /// Polls until the condition is true.
-pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
+pub(crate) fn eventually(description: &str, mut condition: impl FnMut() -> bool) {
     let until = Instant::now() + TIMEOUT;
-    while !holds() {
-        assert!(Instant::now() < until, "{what}");
+    while !condition() {
+        assert!(Instant::now() < until, "{description}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
