@@ -44,12 +44,12 @@ fn media_type(path: &str) -> Option<&'static str> {
 /// Writes the compressed asset below `out`, and returns the source of its `File`.
 fn compress(path: &str, kind: &str, out: &Path) -> io::Result<String> {
     let content = fs::read(format!("{ASSETS}{path}"))?;
-    let (mut gzip, mut sum) = (GzEncoder::new(Vec::new(), Compression::best()), Crc::new());
+    let (mut gzip, mut checksum) = (GzEncoder::new(Vec::new(), Compression::best()), Crc::new());
     gzip.write_all(&content)?;
-    sum.update(&content);
+    checksum.update(&content);
     let name = format!("{ASSETS}{path}.gz");
     fs::write(out.join(&name), gzip.finish()?)?;
-    let tag = format!("W/\"{:x}-{:x}\"", sum.amount(), sum.sum());
+    let tag = format!("W/\"{:x}-{:x}\"", checksum.amount(), checksum.sum());
     Ok(format!(
         "File {{ path: {path:?}, kind: {kind:?}, tag: {tag:?}, gzip: include_bytes!({name:?}) }}"
     ))

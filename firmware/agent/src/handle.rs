@@ -441,7 +441,7 @@ async fn tidy(
             images.set_services(needed.into_values().flatten().collect());
         }
         tokio::select! {
-            _ = ticks.tick() => drop(images.make_room(false).await),
+            _ = ticks.tick() => drop(images.evict_unused(false).await),
             changed = map.changed() => changed.map_err(|_| AgentError::Ended)?,
         }
     }

@@ -76,7 +76,7 @@ impl Images {
             };
             if let PullError::Fetch(full) = &error
                 && full.is_disk_full()
-                && self.store.make_room(true).await > 0
+                && self.store.evict_unused(true).await > 0
             {
                 continue;
             }

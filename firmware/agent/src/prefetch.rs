@@ -195,7 +195,7 @@ impl Prefetcher {
         };
         let is_transient = match &error {
             PullError::Fetch(full) if full.is_disk_full() => {
-                self.images.store.make_room(true).await > 0
+                self.images.store.evict_unused(true).await > 0
             }
             PullError::Refused(_)
             | PullError::Fetch(FetchError::Refused { .. } | FetchError::NoSource { .. }) => true,

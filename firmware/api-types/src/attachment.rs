@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     builtin,
+    enum_names::docker_name,
     json::{Driver, Version, is_default, nullable, rfc3339},
     network::IpamConfig,
-    words::word,
 };
 
 /// A network that a service's tasks are attached to.
@@ -165,14 +165,17 @@ impl AttachedNetwork {
             spec: AttachedNetworkSpec {
                 name: spec.name.clone(),
                 labels: spec.labels.clone(),
-                driver_configuration: driver(word(spec.driver)),
+                driver_configuration: driver(docker_name(spec.driver)),
                 ipv6_enabled: spec.has_ipv6,
                 internal: spec.is_internal,
                 attachable: spec.is_attachable,
                 ingress: spec.is_ingress,
                 scope: "swarm".to_owned(),
             },
-            driver_state: Driver { options: spec.options.clone(), ..driver(word(spec.driver)) },
+            driver_state: Driver {
+                options: spec.options.clone(),
+                ..driver(docker_name(spec.driver))
+            },
             ipam_options: IpamOptions {
                 driver: driver("default"),
                 configs: IpamConfig::of(network),

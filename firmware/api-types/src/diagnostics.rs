@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bramble_cluster::{ClusterState, Node, Service, Task};
 use serde::{Deserialize, Serialize};
 
-use crate::{json::rfc3339, os::OsStatus, task::name_in_service, words::word};
+use crate::{enum_names::docker_name, json::rfc3339, os::OsStatus, task::name_in_service};
 
 /// One line of a node's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -304,8 +304,8 @@ impl NodeSummary {
             version: description.engine_version.clone(),
             addresses: description.addresses.iter().map(ToString::to_string).collect(),
             role: crate::node::role_name(node).to_owned(),
-            availability: word(spec.availability).to_owned(),
-            state: word(status.state).to_owned(),
+            availability: docker_name(spec.availability).to_owned(),
+            state: docker_name(status.state).to_owned(),
             message: status.message.clone(),
             label_keys: spec
                 .labels
@@ -328,7 +328,7 @@ impl ServiceSummary {
             is_job: spec.mode.is_job(),
             running: replicas.running,
             desired: replicas.desired,
-            update_state: update.map(|it| word(it.state).to_owned()),
+            update_state: update.map(|it| docker_name(it.state).to_owned()),
             update_message: update.map(|it| it.message.clone()).unwrap_or_default(),
             environment_names: names.map(|(name, _)| name.to_owned()).collect(),
             label_keys: spec.labels.keys().chain(container.labels.keys()).cloned().collect(),
@@ -343,8 +343,8 @@ impl TaskSummary {
             id: task.id.to_string(),
             name: name_in_service(&task.service_name, task.slot),
             node: task.node.map(|node| node.to_string()),
-            desired_state: word(task.desired).to_owned(),
-            state: word(status.state).to_owned(),
+            desired_state: docker_name(task.desired).to_owned(),
+            state: docker_name(status.state).to_owned(),
             since: rfc3339(status.since),
             message: status.message.to_string(),
             error: status.error.to_string(),

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     attachment::VirtualAddress,
+    enum_names::{docker_name, parse_enum},
     json::{InvalidField, is_default, nullable},
-    words::{parse_word, word},
 };
 
 /// The specification of a service's endpoint.
@@ -81,7 +81,7 @@ impl Endpoint {
 impl EndpointSpec {
     pub fn from_cluster(endpoint: &ClusterEndpointSpec) -> Self {
         Self {
-            mode: word(endpoint.mode).to_owned(),
+            mode: docker_name(endpoint.mode).to_owned(),
             ports: endpoint.ports.iter().map(Port::from_cluster).collect(),
         }
     }
@@ -89,7 +89,7 @@ impl EndpointSpec {
     pub fn into_cluster(self) -> Result<ClusterEndpointSpec, InvalidField> {
         let ports = self.ports.into_iter().enumerate();
         Ok(ClusterEndpointSpec {
-            mode: parse_word("EndpointSpec.Mode", &self.mode)?,
+            mode: parse_enum("EndpointSpec.Mode", &self.mode)?,
             ports: ports
                 .map(|(index, port)| port.into_cluster(&format!("EndpointSpec.Ports[{index}]")))
                 .collect::<Result<_, _>>()?,
@@ -102,16 +102,16 @@ impl Port {
     pub fn from_cluster(port: &PortConfig) -> Self {
         Self {
             name: port.name.clone(),
-            protocol: word(port.protocol).to_owned(),
+            protocol: docker_name(port.protocol).to_owned(),
             target_port: u64::from(port.target),
             published_port: u64::from(port.published),
-            publish_mode: word(port.mode).to_owned(),
+            publish_mode: docker_name(port.mode).to_owned(),
         }
     }
 
     fn into_cluster(self, field: &str) -> Result<PortConfig, InvalidField> {
-        let number = |name: &str, value: u64, is_needed: bool| {
-            let port = u16::try_from(value).ok().filter(|port| !is_needed || *port != 0);
+        let number = |name: &str, value: u64, is_required: bool| {
+            let port = u16::try_from(value).ok().filter(|port| !is_required || *port != 0);
             port.ok_or_else(|| {
                 let reason = format!("{value} is out of range: expected a port from 1 to 65535");
                 InvalidField::new(format!("{field}.{name}"), reason)
@@ -120,8 +120,8 @@ impl Port {
         Ok(PortConfig {
             target: number("TargetPort", self.target_port, true)?,
             published: number("PublishedPort", self.published_port, false)?,
-            protocol: parse_word(&format!("{field}.Protocol"), &self.protocol)?,
-            mode: parse_word(&format!("{field}.PublishMode"), &self.publish_mode)?,
+            protocol: parse_enum(&format!("{field}.Protocol"), &self.protocol)?,
+            mode: parse_enum(&format!("{field}.PublishMode"), &self.publish_mode)?,
             name: self.name,
             host_ips: Vec::new(),
         })

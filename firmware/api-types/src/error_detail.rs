@@ -74,7 +74,7 @@ impl ErrorDetail {
     fn find(keys: &[(&str, &str)], text: &str) -> Self {
         let text = text.to_lowercase();
         keys.iter()
-            .find(|(word, _)| text.contains(word))
+            .find(|(pattern, _)| text.contains(pattern))
             .map_or(Self::Whole, |(_, key)| Self::key(key))
     }
 }

@@ -16,6 +16,7 @@ pub mod credential;
 pub mod diagnostics;
 pub mod disk;
 pub mod endpoint;
+pub mod enum_names;
 mod error_detail;
 pub mod exec;
 pub mod files;
@@ -57,7 +58,6 @@ pub mod task_spec;
 pub mod trace;
 pub mod volume;
 pub mod why;
-pub mod words;
 
 mod escaping;
 mod label_warnings;

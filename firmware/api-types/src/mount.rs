@@ -8,8 +8,8 @@ use bramble_cluster::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    enum_names::{docker_name, parse_enum},
     json::{Driver, InvalidField, amount, integer, is_default, nullable},
-    words::{parse_word, word},
 };
 
 /// A mount in a container.
@@ -87,7 +87,7 @@ impl Mount {
             Self { target: mount.target.clone(), read_only: mount.is_read_only, ..Self::default() };
         match &mount.kind {
             MountKind::Bind { source, propagation } => {
-                let options = BindOptions { propagation: word(*propagation).to_owned() };
+                let options = BindOptions { propagation: docker_name(*propagation).to_owned() };
                 let is_set = *propagation != Propagation::default();
                 Self {
                     kind: "bind".to_owned(),
@@ -148,7 +148,7 @@ impl Mount {
                     _ => requested,
                 };
                 let field = format!("{field}.BindOptions.Propagation");
-                let propagation = parse_word(&field, &requested)?;
+                let propagation = parse_enum(&field, &requested)?;
                 MountKind::Bind { source: self.source, propagation }
             }
             "bind" => {

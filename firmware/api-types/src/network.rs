@@ -9,8 +9,8 @@ use bramble_cluster::Network as ClusterNetwork;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    enum_names::docker_name,
     json::{null_if_empty, nullable, rfc3339},
-    words::word,
 };
 
 /// The driver of cluster-wide networks.
@@ -235,7 +235,7 @@ impl Network {
             id: network.id.to_string(),
             created: rfc3339(network.created_at),
             scope: "swarm".to_owned(),
-            driver: word(spec.driver).to_owned(),
+            driver: docker_name(spec.driver).to_owned(),
             enable_ipv4: true,
             enable_ipv6: spec.has_ipv6,
             ipam: Ipam {

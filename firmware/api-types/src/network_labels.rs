@@ -18,25 +18,25 @@ pub(crate) fn apply(
     task: &mut TaskSpec,
     ports: &mut [PortConfig],
 ) -> Result<(), InvalidField> {
-    let words = |label: &str| labels.get(label).into_iter().flat_map(|it| it.split_whitespace());
-    let invalid = |label: &str, word: &str, example: &str| {
+    let entries = |label: &str| labels.get(label).into_iter().flat_map(|it| it.split_whitespace());
+    let invalid = |label: &str, entry: &str, example: &str| {
         InvalidField::new(
             format!("Labels.{label}"),
-            format!("`{word}` is not a value such as {example}"),
+            format!("`{entry}` is not a value such as {example}"),
         )
     };
     task.network_of = labels.get(NETWORK_OF_LABEL).cloned().unwrap_or_default();
-    for word in words(ADDRESSES_LABEL) {
+    for entry in entries(ADDRESSES_LABEL) {
         task.fixed_addresses
-            .push(word.parse().map_err(|_| invalid(ADDRESSES_LABEL, word, "192.168.1.53"))?);
+            .push(entry.parse().map_err(|_| invalid(ADDRESSES_LABEL, entry, "192.168.1.53"))?);
     }
-    for word in words(HOST_IPS_LABEL) {
-        let (socket, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
+    for entry in entries(HOST_IPS_LABEL) {
+        let (socket, protocol) = entry.split_once('/').unwrap_or((entry, "tcp"));
         let socket = socket
             .parse::<SocketAddr>()
             .ok()
             .filter(|_| matches!(protocol, "tcp" | "udp" | "sctp"));
-        let socket = socket.ok_or_else(|| invalid(HOST_IPS_LABEL, word, "127.0.0.1:8080/tcp"))?;
+        let socket = socket.ok_or_else(|| invalid(HOST_IPS_LABEL, entry, "127.0.0.1:8080/tcp"))?;
         for port in &mut *ports {
             if port.published == socket.port() && port.protocol.to_string() == protocol {
                 port.host_ips.push(socket.ip());

@@ -9,9 +9,9 @@ use bramble_cluster::{Node as ClusterNode, NodeId, NodeSpec as ClusterNodeSpec, 
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    enum_names::{docker_name, parse_enum},
     json::{InvalidField, Version, integer, is_default, nullable, rfc3339},
     swarm::TlsInfo,
-    words::{parse_word, word},
 };
 
 /// A node as `docker node inspect` shows it.
@@ -163,9 +163,9 @@ impl Node {
     ) -> Self {
         let ClusterNode { description, spec, status, .. } = node;
         let is_leader = leader == Some(node.id) && !node.has_left;
-        let votes = node.role == Role::Manager;
+        let is_voter = node.role == Role::Manager;
         // A pinned manager is shown as a manager even if it is not a voter.
-        let is_reachable = if votes {
+        let is_reachable = if is_voter {
             reachable.contains(&node.id)
         } else {
             node.status.state == NodeState::Ready
@@ -179,8 +179,8 @@ impl Node {
             spec: NodeSpec {
                 name: node.spec.name.clone(),
                 labels: spec.labels.clone(),
-                role: word(shown_role(node)).to_owned(),
-                availability: word(spec.availability).to_owned(),
+                role: docker_name(effective_role(node)).to_owned(),
+                availability: docker_name(spec.availability).to_owned(),
             },
             description: NodeDescription {
                 hostname: description.hostname.clone(),
@@ -200,7 +200,7 @@ impl Node {
                 tls_info: TlsInfo::default(),
             },
             status: NodeStatus {
-                state: word(status.state).to_owned(),
+                state: docker_name(status.state).to_owned(),
                 message: status.message.clone(),
                 addr: address.map(|address| address.ip().to_string()).unwrap_or_default(),
             },
@@ -232,12 +232,12 @@ impl NodeSpec {
     /// Docker's clients send a role with every update. Only a role that differs from the shown one
     /// is pinned.
     pub fn into_cluster(self, node: &ClusterNode) -> Result<ClusterNodeSpec, InvalidField> {
-        let shown = shown_role(node);
-        let role = if self.role.is_empty() { shown } else { parse_word("Role", &self.role)? };
+        let current = effective_role(node);
+        let role = if self.role.is_empty() { current } else { parse_enum("Role", &self.role)? };
         Ok(ClusterNodeSpec {
             labels: self.labels,
-            availability: parse_word("Availability", &self.availability)?,
-            role: if role == shown { node.spec.role } else { Some(role) },
+            availability: parse_enum("Availability", &self.availability)?,
+            role: if role == current { node.spec.role } else { Some(role) },
             name: self.name,
         })
     }
@@ -254,15 +254,15 @@ fn machine(architecture: &str) -> &str {
 
 /// The role in Bramble's own views: `manager`, `worker` or `witness`.
 pub fn role_name(node: &ClusterNode) -> &'static str {
-    if node.description.is_witness { "witness" } else { word(node.role) }
+    if node.description.is_witness { "witness" } else { docker_name(node.role) }
 }
 
 /// Whether clients see a node as a manager.
 pub fn is_manager(node: &ClusterNode) -> bool {
-    shown_role(node) == Role::Manager && !node.has_left
+    effective_role(node) == Role::Manager && !node.has_left
 }
 
 /// The role that clients see: the pinned one, else the one the planner chose.
-pub fn shown_role(node: &ClusterNode) -> Role {
+pub fn effective_role(node: &ClusterNode) -> Role {
     node.spec.role.unwrap_or(node.role)
 }

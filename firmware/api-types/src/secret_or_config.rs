@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::json::{Driver, InvalidField, Version, nullable, rfc3339};
 
 /// The only template driver. It expands placeholders such as `{{.Node.Hostname}}`.
-const TEMPLATES: &str = "golang";
+const TEMPLATE_DRIVER: &str = "golang";
 
 /// A secret or a config as `docker secret inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,7 +76,7 @@ impl SecretOrConfig {
             SecretOrConfigKind::Secret => String::new(),
             SecretOrConfigKind::Config => BASE64_STANDARD.encode(&**content),
         };
-        let templating = Driver { name: TEMPLATES.to_owned(), ..Driver::default() };
+        let templating = Driver { name: TEMPLATE_DRIVER.to_owned(), ..Driver::default() };
         Self {
             id: object.id.to_string(),
             version: object.version.into(),
@@ -117,19 +117,20 @@ impl SecretOrConfigSpec {
             return Err(InvalidField::new("Driver", reason));
         }
         let templating = self.templating.filter(|driver| !driver.name.is_empty());
-        if let Some(driver) = templating.as_ref().filter(|driver| driver.name != TEMPLATES) {
-            let reason = format!("`{}` is not supported: use `{TEMPLATES}`", driver.name);
+        if let Some(driver) = templating.as_ref().filter(|driver| driver.name != TEMPLATE_DRIVER) {
+            let reason = format!("`{}` is not supported: use `{TEMPLATE_DRIVER}`", driver.name);
             return Err(InvalidField::new("Templating", reason));
         }
         let content = match previous {
             Some(previous) if self.data.is_empty() => previous.content.clone(),
             _ => {
                 let (length, bytes) = (self.data.len(), BASE64_STANDARD.decode(self.data));
-                let place = |error: &DecodeError| match error {
-                    DecodeError::InvalidByte(place, _) => *place,
+                let offset = |error: &DecodeError| match error {
+                    DecodeError::InvalidByte(offset, _) => *offset,
                     _ => length,
                 };
-                let reason = |error| format!("illegal base64 data at input byte {}", place(&error));
+                let reason =
+                    |error| format!("illegal base64 data at input byte {}", offset(&error));
                 bytes.map_err(|error| InvalidField::new("Data", reason(error)))?.into()
             }
         };

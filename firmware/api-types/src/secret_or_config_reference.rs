@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::json::{InvalidField, nullable};
 
 /// The default mode: readable by the owner only.
-const MODE: u32 = 0o400;
+const DEFAULT_MODE: u32 = 0o400;
 
 /// A secret that a container mounts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -117,7 +117,7 @@ impl FileTarget {
             revision: Version::default(),
             user: number("UID", &self.uid)?,
             group: number("GID", &self.gid)?,
-            mode: self.mode.unwrap_or(MODE),
+            mode: self.mode.unwrap_or(DEFAULT_MODE),
             target: if self.name.is_empty() { name.clone() } else { self.name },
             name,
         })

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     attachment::NetworkAttachment,
     endpoint::{Endpoint, EndpointSpec},
+    enum_names::{docker_name, parse_enum},
     json::{InvalidField, Version, duration, is_default, nanoseconds, nullable, rfc3339},
     task_spec::TaskSpec,
-    words::{parse_word, word},
 };
 
 /// The label that sets what a node without a quorum does with a task: `keep` or `stop`. It is a
@@ -81,8 +81,8 @@ impl JobStatus {
             return None;
         }
         let tasks = state.tasks_of(service.id);
-        let of_run = tasks.filter(|task| task.spec_version == service.spec_version);
-        let started = of_run.map(|task| task.created_at).min();
+        let current_tasks = tasks.filter(|task| task.spec_version == service.spec_version);
+        let started = current_tasks.map(|task| task.created_at).min();
         Some(Self {
             job_iteration: service.spec_version.into(),
             last_execution: rfc3339(started.unwrap_or(service.updated_at)),
@@ -248,7 +248,7 @@ impl Service {
             previous_spec: previous.map(ServiceSpec::from_cluster),
             endpoint: Endpoint::from_cluster(state, service),
             update_status: service.update_status.as_ref().map(|status| UpdateStatus {
-                state: word(status.state).to_owned(),
+                state: docker_name(status.state).to_owned(),
                 started_at: Some(rfc3339(status.started_at)),
                 completed_at: status.completed_at.map(rfc3339),
                 message: status.message.clone(),
@@ -307,7 +307,7 @@ impl ServiceSpec {
             // Docker's default for jobs: a completed task is not restarted.
             let policy = template.restart_policy.get_or_insert_default();
             if policy.condition.is_empty() {
-                word(RestartCondition::OnFailure).clone_into(&mut policy.condition);
+                docker_name(RestartCondition::OnFailure).clone_into(&mut policy.condition);
             }
         }
         let mut task = template.into_cluster("TaskTemplate")?;
@@ -324,11 +324,11 @@ impl ServiceSpec {
         )?;
         let mut endpoint = self.endpoint_spec.unwrap_or_default().into_cluster()?;
         crate::network_labels::apply(&self.labels, &mut task, &mut endpoint.ports)?;
-        let is_of_stack = self.labels.contains_key(STACK_LABEL);
+        let is_in_stack = self.labels.contains_key(STACK_LABEL);
         let update =
-            with_defaults(self.update_config, previous.map(|spec| &spec.update), is_of_stack);
+            with_defaults(self.update_config, previous.map(|spec| &spec.update), is_in_stack);
         let rollback =
-            with_defaults(self.rollback_config, previous.map(|spec| &spec.rollback), is_of_stack);
+            with_defaults(self.rollback_config, previous.map(|spec| &spec.rollback), is_in_stack);
         Ok(ClusterServiceSpec {
             name: self.name,
             labels: self.labels,
@@ -351,12 +351,12 @@ impl ServiceSpec {
 fn with_defaults(
     config: Option<UpdateConfig>,
     previous: Option<&ClusterUpdateConfig>,
-    is_of_stack: bool,
+    is_in_stack: bool,
 ) -> UpdateConfig {
     let defaults = ClusterUpdateConfig::default();
     let Some(mut config) = config else { return UpdateConfig::from_cluster(&defaults) };
     let lacks_only_monitor =
-        !is_of_stack && !config.failure_action.is_empty() && !config.order.is_empty();
+        !is_in_stack && !config.failure_action.is_empty() && !config.order.is_empty();
     let was_zero = previous.is_some_and(|previous| previous.monitor == Duration::ZERO);
     let is_zero = lacks_only_monitor || was_zero;
     let monitor = if is_zero { Duration::ZERO } else { defaults.monitor };
@@ -447,10 +447,10 @@ impl UpdateConfig {
         Self {
             parallelism: u64::from(config.parallelism),
             delay: nanoseconds(config.delay),
-            failure_action: word(config.failure_action).to_owned(),
+            failure_action: docker_name(config.failure_action).to_owned(),
             monitor: Some(nanoseconds(config.monitor)),
             max_failure_ratio: f64::from(config.max_failure_millionths) / 1e6,
-            order: word(config.order).to_owned(),
+            order: docker_name(config.order).to_owned(),
         }
     }
 
@@ -461,12 +461,12 @@ impl UpdateConfig {
             parallelism: u32::try_from(self.parallelism)
                 .map_err(|_| InvalidField::new(at("Parallelism"), "the value is too large"))?,
             delay: duration(&at("Delay"), self.delay)?,
-            failure_action: parse_word(&at("FailureAction"), &self.failure_action)?,
+            failure_action: parse_enum(&at("FailureAction"), &self.failure_action)?,
             monitor: duration(&at("Monitor"), monitor)?,
             max_failure_millionths: millionths(self.max_failure_ratio).ok_or_else(|| {
                 InvalidField::new(at("MaxFailureRatio"), "must be between 0 and 1")
             })?,
-            order: parse_word(&at("Order"), &self.order)?,
+            order: parse_enum(&at("Order"), &self.order)?,
         })
     }
 }

@@ -18,9 +18,9 @@ pub struct Submitted<T> {
 }
 
 impl<T> Submitted<T> {
-    /// The paths of the fields that the client set and `kept` lacks.
-    pub fn leftovers(&self, kept: &impl Serialize) -> Vec<String> {
-        leftovers(&self.json, &json!(kept))
+    /// The paths of the fields that the client set and `converted` lacks.
+    pub fn dropped_fields(&self, converted: &impl Serialize) -> Vec<String> {
+        dropped_fields(&self.json, &json!(converted))
     }
 }
 
@@ -43,32 +43,32 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Submitted<T> {
     }
 }
 
-/// The paths of everything set in `requested` that is missing from `kept`.
+/// The paths of everything set in `requested` that is missing from `converted`.
 ///
 /// A conversion may change a value, such as by adding an image tag, but must not drop one.
-pub fn leftovers(requested: &Value, kept: &Value) -> Vec<String> {
+pub fn dropped_fields(requested: &Value, converted: &Value) -> Vec<String> {
     let mut paths = Vec::new();
-    compare(String::new(), requested, Some(kept), &mut paths);
+    compare(String::new(), requested, Some(converted), &mut paths);
     paths
 }
 
-fn compare(path: String, requested: &Value, kept: Option<&Value>, paths: &mut Vec<String>) {
+fn compare(path: String, requested: &Value, converted: Option<&Value>, paths: &mut Vec<String>) {
     if is_zero_value(requested) {
         return;
     }
-    match (requested, kept) {
-        (Value::Object(requested), Some(Value::Object(kept))) => {
+    match (requested, converted) {
+        (Value::Object(requested), Some(Value::Object(converted))) => {
             for (key, value) in requested {
                 let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
                 // Docker matches field names case-insensitively.
                 let is_same = |(name, _): &(&String, &Value)| name.eq_ignore_ascii_case(key);
-                let other = || kept.iter().find(is_same).map(|(_, value)| value);
-                compare(path, value, kept.get(key).or_else(other), paths);
+                let other = || converted.iter().find(is_same).map(|(_, value)| value);
+                compare(path, value, converted.get(key).or_else(other), paths);
             }
         }
-        (Value::Array(requested), Some(Value::Array(kept))) => {
+        (Value::Array(requested), Some(Value::Array(converted))) => {
             for (index, value) in requested.iter().enumerate() {
-                compare(format!("{path}[{index}]"), value, kept.get(index), paths);
+                compare(format!("{path}[{index}]"), value, converted.get(index), paths);
             }
         }
         (Value::Object(requested), None) => {
@@ -108,12 +108,12 @@ mod tests {
                 "Mounts": [{"Target": "/a", "BindOptions": {"Propagation": "shared"}}],
             }},
         });
-        let kept = json!({
+        let converted = json!({
             "Name": "web",
             "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Target": "/a"}]}},
         });
         assert_eq!(
-            leftovers(&requested, &kept),
+            dropped_fields(&requested, &converted),
             [
                 "TaskTemplate.ContainerSpec.Mounts[0].BindOptions.Propagation",
                 "TaskTemplate.ContainerSpec.Secrets",
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn field_names_match_in_any_case() {
         let requested = json!({"Mode": {"replicated": {"Replicas": 2}}});
-        let kept = json!({"Mode": {"Replicated": {"Replicas": 2}}});
-        assert_eq!(leftovers(&requested, &kept), Vec::<String>::new());
+        let converted = json!({"Mode": {"Replicated": {"Replicas": 2}}});
+        assert_eq!(dropped_fields(&requested, &converted), Vec::<String>::new());
     }
 
     #[test]
     fn zero_values_are_not_reported() {
         let requested = json!({"A": null, "B": 0, "C": "", "D": [], "E": {"F": false}, "G": 1});
-        assert_eq!(leftovers(&requested, &json!({"G": 2})), Vec::<String>::new());
+        assert_eq!(dropped_fields(&requested, &json!({"G": 2})), Vec::<String>::new());
     }
 }

@@ -130,8 +130,8 @@ impl Swarm {
     /// Converts from the cluster's type, without the join tokens.
     pub fn from_cluster(cluster: &Cluster) -> Self {
         let mut spec = SwarmSpec::from_cluster(&cluster.spec);
-        let locks = json!({"AutoLockManagers": cluster.unlock_key.is_some()});
-        spec.settings.insert("EncryptionConfig".to_owned(), locks);
+        let encryption = json!({"AutoLockManagers": cluster.unlock_key.is_some()});
+        spec.settings.insert("EncryptionConfig".to_owned(), encryption);
         Self {
             id: cluster.id.to_string(),
             version: cluster.version.into(),
@@ -166,7 +166,7 @@ impl SwarmSpec {
             subnet_size: None,
             floating_ip: spec.floating_ip.map(|address| address.to_string()),
             hold_updates: spec.holds_updates.then_some(true),
-            settings: settings::shown(spec),
+            settings: settings::to_json(spec),
         }
     }
 

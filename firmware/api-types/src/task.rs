@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     attachment::TaskAttachment,
     endpoint::Port,
+    enum_names::docker_name,
     json::{Version, is_default, nullable, rfc3339},
     task_spec::TaskSpec,
-    words::word,
 };
 
 /// A task as `docker inspect` shows it.
@@ -136,7 +136,7 @@ impl Task {
             node_id: task.node.map(|node| node.to_string()).unwrap_or_default(),
             status: TaskStatus {
                 timestamp: rfc3339(status.since),
-                state: word(status.state).to_owned(),
+                state: docker_name(status.state).to_owned(),
                 message: status.message.to_string(),
                 err: status.error.to_string(),
                 wait: None,
@@ -148,7 +148,7 @@ impl Task {
                 }),
                 port_status: PortStatus::of(state, task),
             },
-            desired_state: word(task.desired).to_owned(),
+            desired_state: docker_name(task.desired).to_owned(),
             job_iteration: state
                 .service(task.service)
                 .filter(|service| service.spec.mode.is_job())

@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     attachment::NetworkAttachment,
     container::ContainerSpec,
+    enum_names::{docker_name, parse_enum},
     json::{
         Driver, InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration,
     },
     node::Platform,
-    words::{parse_word, word},
 };
 
 /// The specification of each task.
@@ -214,7 +214,7 @@ impl Resources {
 impl RestartPolicy {
     fn from_cluster(policy: &ClusterRestartPolicy) -> Self {
         Self {
-            condition: word(policy.condition).to_owned(),
+            condition: docker_name(policy.condition).to_owned(),
             delay: policy.delay.map(nanoseconds),
             max_attempts: Some(policy.max_attempts),
             window: policy.window.map(nanoseconds),
@@ -223,7 +223,7 @@ impl RestartPolicy {
 
     fn into_cluster(self, field: &str) -> Result<ClusterRestartPolicy, InvalidField> {
         Ok(ClusterRestartPolicy {
-            condition: parse_word(&format!("{field}.Condition"), &self.condition)?,
+            condition: parse_enum(&format!("{field}.Condition"), &self.condition)?,
             delay: optional_duration(&format!("{field}.Delay"), self.delay)?,
             max_attempts: self.max_attempts.unwrap_or(0),
             window: optional_duration(&format!("{field}.Window"), self.window)?,
@@ -287,8 +287,8 @@ fn parse_constraint(text: &str) -> Option<Constraint> {
     let unequal = text.find("!=").map(|at| (at, ConstraintOperator::NotEqual));
     let (at, operator) = [equal, unequal].into_iter().flatten().min_by_key(|(at, _)| *at)?;
     let (attribute, value) = (text[..at].trim(), text[at + 2..].trim());
-    let is_whole = !attribute.is_empty() && !value.is_empty();
-    is_whole.then(|| Constraint {
+    let is_complete = !attribute.is_empty() && !value.is_empty();
+    is_complete.then(|| Constraint {
         attribute: attribute.to_owned(),
         operator,
         value: value.to_owned(),

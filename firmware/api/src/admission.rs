@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The routes of all resources, each behind [`admit`].
-pub(crate) fn admitted(
+pub(crate) fn guarded_router(
     control: &Arc<Control>,
     resources: &[fn() -> Routes],
 ) -> Router<Arc<Control>> {
@@ -56,13 +56,13 @@ async fn admit(
     Ok(match target {
         Target::Local => next.run(request).await,
         Target::NamedNode | Target::Container | Target::Exec => {
-            forward::answer(&control, target, request, next).await?
+            forward::handle(&control, target, request, next).await?
         }
         Target::LeaderIfAny if control.membership.state() == MembershipState::Standalone => {
             next.run(request).await
         }
         Target::Leader | Target::LeaderIfAny => {
-            leader::answer(&control, permission, request, next).await?
+            leader::handle(&control, permission, request, next).await?
         }
     })
 }

@@ -35,7 +35,7 @@ use crate::{
 /// How much recent output a quiet client receives if the build fails.
 const OUTPUT_TAIL_BYTES: usize = 256 << 10;
 /// How much of a rejected request's context is drained.
-const UNREAD_BYTES: usize = 256 << 10;
+const DRAIN_BYTES: usize = 256 << 10;
 /// The keepalive interval.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -68,7 +68,7 @@ async fn build(
         Ok(requested) => requested,
         Err(error) => {
             // A client that is still sending does not read the response.
-            let _ = axum::body::to_bytes(body, UNREAD_BYTES).await;
+            let _ = axum::body::to_bytes(body, DRAIN_BYTES).await;
             return Err(error.into());
         }
     };
@@ -77,37 +77,35 @@ async fn build(
     let archive = async_reader(body);
     let prepared = control.builder.prepare(request, archive).await;
     let build = prepared.map_err(|error| ControlError::invalid(&error))?;
-    let (output, told) = Output::new();
+    let (output, receiver) = Output::new();
     bramble_threads::spawn(run(control, build, find, names, output));
-    let listener = Listener { told, is_quiet, suppressed: String::new() };
-    let lines =
-        stream::unfold(
-            listener,
-            |mut listener| async move { Some((listener.next().await?, listener)) },
-        );
+    let output_stream = OutputStream { receiver, is_quiet, suppressed: String::new() };
+    let lines = stream::unfold(output_stream, |mut output_stream| async move {
+        Some((output_stream.next().await?, output_stream))
+    });
     Ok(streams::respond(JSON, lines))
 }
 
 /// Streams build output to a client.
-struct Listener {
-    told: mpsc::Receiver<BuildMessage>,
+struct OutputStream {
+    receiver: mpsc::Receiver<BuildMessage>,
     /// Whether to send only the image ID.
     is_quiet: bool,
     /// Suppressed output, kept in case the build fails.
     suppressed: String,
 }
 
-impl Listener {
+impl OutputStream {
     /// Returns the next line, or a keepalive space while idle. Only a write detects a disconnect,
     /// and some clients reject empty lines.
     async fn next(&mut self) -> Option<String> {
         loop {
-            let Ok(told) = timeout(KEEPALIVE_INTERVAL, self.told.recv()).await else {
+            let Ok(message) = timeout(KEEPALIVE_INTERVAL, self.receiver.recv()).await else {
                 return Some(" ".to_owned());
             };
-            let line = match told? {
+            let line = match message? {
                 BuildMessage::Text(text) if self.is_quiet => {
-                    keep(&mut self.suppressed, &text);
+                    append_tail(&mut self.suppressed, &text);
                     continue;
                 }
                 BuildMessage::Text(text) => json!({"stream": text}),
@@ -116,9 +114,9 @@ impl Listener {
                 BuildMessage::Failure { message, code } => {
                     let detail = json!({"code": code, "message": message});
                     let error = json!({"errorDetail": detail, "error": message});
-                    let said = std::mem::take(&mut self.suppressed);
-                    let before = json!({"stream": said}).to_string() + "\n";
-                    let before = if said.is_empty() { String::new() } else { before };
+                    let output = std::mem::take(&mut self.suppressed);
+                    let before = json!({"stream": output}).to_string() + "\n";
+                    let before = if output.is_empty() { String::new() } else { before };
                     return Some(format!("{before}{error}\n"));
                 }
             };
@@ -128,14 +126,14 @@ impl Listener {
 }
 
 /// Appends output, keeping only the tail.
-fn keep(said: &mut String, text: &str) {
-    said.push_str(text);
-    if said.len() > OUTPUT_TAIL_BYTES {
-        let mut start = said.len() - OUTPUT_TAIL_BYTES / 2;
-        while !said.is_char_boundary(start) {
+fn append_tail(output: &mut String, text: &str) {
+    output.push_str(text);
+    if output.len() > OUTPUT_TAIL_BYTES {
+        let mut start = output.len() - OUTPUT_TAIL_BYTES / 2;
+        while !output.is_char_boundary(start) {
             start += 1;
         }
-        said.drain(..start);
+        output.drain(..start);
     }
 }
 
@@ -147,7 +145,7 @@ async fn run(
     names: Vec<ImageName>,
     output: Output,
 ) {
-    let told = match build.run(find, output.clone()).await {
+    let message = match build.run(find, output.clone()).await {
         Ok(image) => {
             // Make the image usable on every node before reporting success.
             control.node.images_listed().await;
@@ -171,7 +169,7 @@ async fn run(
         Err(error) => BuildMessage::Failure { message: chain(&error), code: error.exit_code() },
     };
     // The client may have disconnected.
-    let _ = output.tell(told).await;
+    let _ = output.tell(message).await;
 }
 
 /// `POST /build/prune`
@@ -184,13 +182,13 @@ async fn prune(
         // Cache entries are never listed, so no ID can match.
         return Ok(Json(json!({"CachesDeleted": null, "SpaceReclaimed": 0})));
     }
-    let (now, soon) = (now(), Duration::from_secs(1));
-    let before = filters.until(now)?.map_or(now + soon, |until| until.min(now + soon));
+    let (now, margin) = (now(), Duration::from_secs(1));
+    let before = filters.until(now)?.map_or(now + margin, |until| until.min(now + margin));
     let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before.as_millis());
-    let forgotten = control.images.forget_steps(before).await;
-    let steps: Vec<String> = forgotten.steps.iter().map(|step| step.hex()).collect();
+    let pruned = control.images.prune_build_cache(before).await;
+    let steps: Vec<String> = pruned.steps.iter().map(|step| step.hex()).collect();
     let steps = (!steps.is_empty()).then_some(steps);
-    Ok(Json(json!({"CachesDeleted": steps, "SpaceReclaimed": forgotten.bytes})))
+    Ok(Json(json!({"CachesDeleted": steps, "SpaceReclaimed": pruned.bytes})))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 
 mod hold;
 mod quotes;
-mod register;
+mod table;
 mod tracked;
 mod upload;
 
@@ -42,26 +42,26 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use self::{
-    quotes::Quoted,
-    register::{Activity, ConnectionTable, Full, Number},
-    tracked::Tracked,
+    quotes::QuoteEscaper,
+    table::{Activity, ConnectionId, ConnectionTable, LimitReached},
+    tracked::TrackedBody,
 };
 use crate::{error::ApiError, parameters::Parameters, prefix};
 
-pub(crate) use self::hold::Held;
-pub use self::{hold::Hold, upload::Upload};
+pub(crate) use self::hold::GuardedStream;
+pub use self::{hold::ConnectionGuard, upload::Upload};
 
 /// Timeout for a connection's first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Keep-alive timeout. Idle connections may be evicted earlier.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// How long a node that forwards an upload has to read its refusal.
-const REFUSED_UPLOAD: Duration = Duration::from_secs(2);
+const UPLOAD_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum concurrent over-limit responses. Further connections are closed silently.
-const REFUSALS: usize = 16;
+const MAX_REJECTIONS: usize = 16;
 
 /// Type-erased, because each instantiation of the HTTP server adds 40 kB.
-type Opening = BoxFuture<'static, io::Result<Opened>>;
+type Handshake = BoxFuture<'static, io::Result<OpenConnection>>;
 
 /// Limits on concurrent connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Client {
 }
 
 /// An established connection.
-pub struct Opened {
+pub struct OpenConnection {
     /// The transport.
     pub stream: BoxedStream,
     /// The client, as identified by the handshake.
@@ -118,10 +118,10 @@ pub struct Opened {
     /// The request handler.
     pub router: Router,
     /// Completes when the client's authorization ends.
-    pub end: BoxFuture<'static, ()>,
+    pub revoked: BoxFuture<'static, ()>,
 }
 
-impl fmt::Debug for Opened {
+impl fmt::Debug for OpenConnection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Opened").field("client", &self.client).finish_non_exhaustive()
     }
@@ -130,8 +130,8 @@ impl fmt::Debug for Opened {
 /// Serves connections within limits. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Connections {
-    register: Arc<Mutex<ConnectionTable>>,
-    refusals: Arc<Semaphore>,
+    table: Arc<Mutex<ConnectionTable>>,
+    rejections: Arc<Semaphore>,
     /// Triggers a graceful shutdown of every connection.
     stop_token: CancellationToken,
 }
@@ -146,8 +146,8 @@ impl Connections {
     /// Creates an empty set with these limits.
     pub fn new(limits: Limits) -> Self {
         Self {
-            register: Arc::new(Mutex::new(ConnectionTable::new(limits))),
-            refusals: Arc::new(Semaphore::new(REFUSALS)),
+            table: Arc::new(Mutex::new(ConnectionTable::new(limits))),
+            rejections: Arc::new(Semaphore::new(MAX_REJECTIONS)),
             stop_token: CancellationToken::new(),
         }
     }
@@ -169,47 +169,50 @@ impl Connections {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let end = pending().boxed();
-        let opened = Opened { stream: Box::new(stream), client: client.clone(), router, end };
+        let revoked = pending().boxed();
+        let opened =
+            OpenConnection { stream: Box::new(stream), client: client.clone(), router, revoked };
         self.open(client, ready(Ok(opened)).boxed())
     }
 
     /// Serves a connection that needs a handshake, which counts against the first-request timeout.
-    pub fn open(&self, client: Client, opening: Opening) -> impl Future<Output = ()> + use<> {
+    pub fn open(&self, client: Client, handshake: Handshake) -> impl Future<Output = ()> + use<> {
         let connections = self.clone();
-        let entered = self.lock().enter(client, Instant::now()).map(|(number, end)| {
-            let place = ConnectionHandle { connections: self.clone(), number };
-            (UnregisterGuard(place), end)
+        let registration = self.lock().register(client, Instant::now()).map(|(id, eviction)| {
+            let handle = ConnectionHandle { connections: self.clone(), id };
+            (UnregisterGuard(handle), eviction)
         });
         async move {
-            match entered {
-                Ok((leaving, end)) => connections.handle_client(opening, &leaving.0, end).await,
-                Err(Full) => connections.refuse(opening).await,
+            match registration {
+                Ok((guard, eviction)) => {
+                    connections.handle_client(handshake, &guard.0, eviction).await
+                }
+                Err(LimitReached) => connections.refuse(handshake).await,
             }
         }
     }
 
     async fn handle_client(
         &self,
-        opening: Opening,
-        place: &ConnectionHandle,
-        end: CancellationToken,
+        handshake: Handshake,
+        handle: &ConnectionHandle,
+        eviction: CancellationToken,
     ) {
         let (first_request, first) = oneshot::channel();
-        let conversing = async {
-            let opened = opening.await?;
-            if self.lock().identify(place.number, opened.client.clone()).is_err() {
+        let session = async {
+            let opened = handshake.await?;
+            if self.lock().identify(handle.id, opened.client.clone()).is_err() {
                 return Err(io::Error::other("the client has too many connections"));
             }
-            run_session(opened, place.clone(), first_request).await
+            run_session(opened, handle.clone(), first_request).await
         };
         tokio::select! {
-            ended = conversing => {
-                if let Err(error) = ended {
+            result = session => {
+                if let Err(error) = result {
                     tracing::debug!("API connection interrupted: {error}");
                 }
             }
-            () = end.cancelled() => tracing::debug!("closed an idle API connection at the connection limit"),
+            () = eviction.cancelled() => tracing::debug!("closed an idle API connection at the connection limit"),
             () = first_request_timeout(first) => {
                 tracing::debug!("an API connection sent no request");
             }
@@ -217,17 +220,17 @@ impl Connections {
     }
 
     /// Responds that the connection limit is reached.
-    async fn refuse(&self, opening: Opening) {
-        let Ok(_permit) = self.refusals.try_acquire() else { return };
+    async fn refuse(&self, handshake: Handshake) {
+        let Ok(_permit) = self.rejections.try_acquire() else { return };
         let service = service_fn(|_: hyper::Request<Incoming>| async {
-            let mut response = full("connections").into_response();
+            let mut response = limit_error("connections").into_response();
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             Ok::<_, Infallible>(response)
         });
         let served = async {
             hyper::server::conn::http1::Builder::new()
                 .keep_alive(false)
-                .serve_connection(TokioIo::new(opening.await?.stream), service)
+                .serve_connection(TokioIo::new(handshake.await?.stream), service)
                 .await
                 .map_err(io::Error::other)
         };
@@ -236,7 +239,7 @@ impl Connections {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, ConnectionTable> {
-        self.register.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -244,22 +247,22 @@ impl Connections {
 #[derive(Clone)]
 struct ConnectionHandle {
     connections: Connections,
-    number: Number,
+    id: ConnectionId,
 }
 
 impl ConnectionHandle {
-    fn begin(&self, activity: Activity) -> Result<(), Full> {
-        self.connections.lock().begin(self.number, activity, Instant::now())
+    fn begin_request(&self, activity: Activity) -> Result<(), LimitReached> {
+        self.connections.lock().begin_request(self.id, activity, Instant::now())
     }
 
-    fn note(&self, activity: Activity) {
-        self.connections.lock().note(self.number, activity, Instant::now());
+    fn record_activity(&self, activity: Activity) {
+        self.connections.lock().record_activity(self.id, activity, Instant::now());
     }
 }
 
 impl fmt::Debug for ConnectionHandle {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "ConnectionHandle({:?})", self.number)
+        write!(formatter, "ConnectionHandle({:?})", self.id)
     }
 }
 
@@ -268,49 +271,49 @@ struct UnregisterGuard(ConnectionHandle);
 
 impl Drop for UnregisterGuard {
     fn drop(&mut self) {
-        self.0.connections.lock().leave(self.0.number);
+        self.0.connections.lock().unregister(self.0.id);
     }
 }
 
 /// Serves requests until the connection closes or its authorization ends.
 async fn run_session(
-    opened: Opened,
-    place: ConnectionHandle,
+    opened: OpenConnection,
+    handle: ConnectionHandle,
     first_request: oneshot::Sender<Infallible>,
 ) -> io::Result<()> {
-    let Opened { stream, client, router, end } = opened;
-    let (hold, released) = Hold::new(place.clone());
-    let rests = place.connections.stop_token.clone();
+    let OpenConnection { stream, client, router, revoked } = opened;
+    let (hold, released) = ConnectionGuard::new(handle.clone());
+    let stop_token = handle.connections.stop_token.clone();
     let first_request = Mutex::new(Some(first_request));
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         // Cancel the first-request timeout.
         drop(first_request.lock().unwrap_or_else(PoisonError::into_inner).take());
         let mut request = request.map(Body::new);
         if matches!(client, Client::Node(_)) {
-            request = request.map(|body| Upload::wrap(body, REFUSED_UPLOAD));
+            request = request.map(|body| Upload::wrap(body, UPLOAD_DRAIN_TIMEOUT));
         }
         request.extensions_mut().insert(client.clone());
         request.extensions_mut().insert(hold.clone());
-        tracked(place.clone(), router.clone(), request)
+        handle_request(handle.clone(), router.clone(), request)
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(KEEP_ALIVE_TIMEOUT)
         .half_close(true)
-        .serve_connection(TokioIo::new(Quoted::new(stream)), service)
+        .serve_connection(TokioIo::new(QuoteEscaper::new(stream)), service)
         .with_upgrades();
     let served = async {
         {
-            // The service owns a `Hold`, so it must be dropped before waiting for the others.
+            // The service owns a `ConnectionGuard`, so it must be dropped before waiting for the others.
             let mut served = pin!(served);
-            let ended = tokio::select! {
-                ended = &mut served => ended,
-                () = rests.cancelled() => {
+            let result = tokio::select! {
+                result = &mut served => result,
+                () = stop_token.cancelled() => {
                     served.as_mut().graceful_shutdown();
                     served.await
                 }
             };
-            ended.map_err(io::Error::other)?;
+            result.map_err(io::Error::other)?;
         }
         // A hijacked connection stays registered until it closes.
         released.await;
@@ -318,7 +321,7 @@ async fn run_session(
     };
     tokio::select! {
         served = served => served,
-        () = end => Ok(()),
+        () = revoked => Ok(()),
     }
 }
 
@@ -331,22 +334,22 @@ async fn first_request_timeout(first: oneshot::Receiver<Infallible>) {
 }
 
 /// Handles a request and tracks its activity until the response is complete.
-async fn tracked(
-    place: ConnectionHandle,
+async fn handle_request(
+    handle: ConnectionHandle,
     router: Router,
     request: Request,
 ) -> Result<Response, Infallible> {
     let activity = if is_stream(&request) { Activity::Streaming } else { Activity::Responding };
-    if place.begin(activity).is_err() {
-        return Ok(full("event, log and terminal streams").into_response());
+    if handle.begin_request(activity).is_err() {
+        return Ok(limit_error("event, log and terminal streams").into_response());
     }
-    let response = answer(router, request).await?;
-    Ok(response.map(|body| Body::new(Tracked::new(body, place, activity))))
+    let response = dispatch(router, request).await?;
+    Ok(response.map(|body| Body::new(TrackedBody::new(body, handle, activity))))
 }
 
-fn full(what: &str) -> ApiError {
+fn limit_error(resource: &str) -> ApiError {
     ApiError(ControlError::Unavailable(format!(
-        "too many {what} are open on this node: close some, or try again later"
+        "too many {resource} are open on this node: close some, or try again later"
     )))
 }
 
@@ -355,7 +358,7 @@ fn is_stream(request: &Request) -> bool {
     let path = request.uri().path();
     let parameters = Parameters::of(request.uri());
     let is_followed = || parameters.flag("follow");
-    let is_watched = || parameters.get("stream").is_none() || parameters.flag("stream");
+    let is_streamed = || parameters.get("stream").is_none() || parameters.flag("stream");
     path.ends_with("/events")
         || path.ends_with("/live")
         || path.ends_with("/attach")
@@ -363,11 +366,11 @@ fn is_stream(request: &Request) -> bool {
         || path.ends_with("/wait")
         || (path.contains("/exec/") && path.ends_with("/start"))
         || ((path.ends_with("/logs") || path.ends_with("/log")) && is_followed())
-        || (path.ends_with("/stats") && is_watched())
+        || (path.ends_with("/stats") && is_streamed())
 }
 
 /// Strips the API version prefix and routes the request.
-pub(crate) async fn answer(router: Router, request: Request) -> Result<Response, Infallible> {
+pub(crate) async fn dispatch(router: Router, request: Request) -> Result<Response, Infallible> {
     match prefix::strip(request) {
         Ok(request) => router.oneshot(request).await,
         Err(refusal) => Ok(ApiError(refusal).into_response()),

@@ -30,7 +30,7 @@ use bramble_control::{
 };
 use serde_json::Value;
 
-use self::listed::{FILTERS, Listed};
+use self::listed::{FILTERS, ListedContainer};
 use crate::{
     error::ApiError,
     parameters::Parameters,
@@ -53,7 +53,7 @@ pub(crate) fn routes() -> Routes {
         .change("/containers/{id}/export", get(files::export))
         .change(
             "/containers/{id}/archive",
-            get(files::copy_out).head(files::look).put(files::copy_in),
+            get(files::copy_out).head(files::stat_path).put(files::copy_in),
         )
         .change("/commit", post(commit::commit))
         .change("/containers/{id}", delete(change::remove))
@@ -77,20 +77,22 @@ async fn list(
 ) -> Result<Json<Vec<Value>>, ApiError> {
     let filters = parameters.filters(&FILTERS)?;
     listed::check(&filters)?;
-    let is_narrow = ["status", "exited"].iter().any(|key| filters.values(key).next().is_some());
+    let filters_by_state =
+        ["status", "exited"].iter().any(|key| filters.values(key).next().is_some());
     let limit = parameters.get("limit").and_then(|limit| limit.parse().ok());
     let limit = limit.filter(|limit| *limit > 0);
-    let is_all = parameters.flag("all") || is_narrow || limit.is_some();
+    let includes_stopped = parameters.flag("all") || filters_by_state || limit.is_some();
     let mut containers = all(&control);
     if parameters.flag("size") {
         measure(&control, &mut containers).await;
     }
     containers.sort_by_key(|container| std::cmp::Reverse(container.created));
     let position = |name: &str| {
-        let is_it =
-            |it: &Listed| it.name == name.trim_start_matches('/') || it.id.starts_with(name);
+        let is_match = |it: &ListedContainer| {
+            it.name == name.trim_start_matches('/') || it.id.starts_with(name)
+        };
         let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
-        containers.iter().position(is_it).ok_or_else(missing)
+        containers.iter().position(is_match).ok_or_else(missing)
     };
     // The list is sorted newest first.
     let before = filters.values("before").map(position).max_by_key(|it| it.clone().unwrap_or(0));
@@ -103,9 +105,9 @@ async fn list(
         .filter(|(index, _)| since.is_none_or(|since| *index < since))
         .map(|(_, container)| container)
         .filter(|container| {
-            is_all || ["running", "paused", "restarting"].contains(&container.state)
+            includes_stopped || ["running", "paused", "restarting"].contains(&container.state)
         })
-        .filter(|container| container.is_admitted(&filters))
+        .filter(|container| container.matches_filters(&filters))
         .take(limit.unwrap_or(usize::MAX));
     let now = now();
     Ok(Json(containers.map(|container| container.to_json(now)).collect()))
@@ -120,25 +122,25 @@ pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
 }
 
 /// Adds each container's disk usage.
-async fn measure(control: &Control, containers: &mut [Listed]) {
+async fn measure(control: &Control, containers: &mut [ListedContainer]) {
     let usage = control.images.usage().await;
     for container in containers {
         let name = if container.is_task { bramble_workload::TASK_ROOTFS } else { "" };
-        let written = control.images.written(&format!("{name}{}", container.id)).await;
+        let written = control.images.writable_layer_size(&format!("{name}{}", container.id)).await;
         let image = container.image_id.parse().map_or(0, |image| usage.of(image));
         container.sizes = Some((written, written + image));
     }
 }
 
 /// All containers on this node.
-fn all(control: &Control) -> Vec<Listed> {
-    Subject::all(control).iter().map(|subject| Listed::new(control, subject)).collect()
+fn all(control: &Control) -> Vec<ListedContainer> {
+    Subject::all(control).iter().map(|subject| ListedContainer::new(control, subject)).collect()
 }
 
 /// The event attributes of a task's container: labels, image and name.
 pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
     let Ok(subject) = Subject::find(control, &task.to_string()) else { return Labels::new() };
-    let Listed { mut labels, image, name, .. } = Listed::new(control, &subject);
+    let ListedContainer { mut labels, image, name, .. } = ListedContainer::new(control, &subject);
     labels.extend([("image".to_owned(), image), ("name".to_owned(), name)]);
     labels
 }

@@ -13,7 +13,7 @@ const DEFAULT_KEYS: [u8; 2] = [0x10, 0x11];
 pub(crate) struct DetachDetector {
     keys: Vec<u8>,
     /// The length of the matched prefix, which is withheld until the match fails.
-    typed: usize,
+    matched: usize,
 }
 
 impl DetachDetector {
@@ -22,7 +22,7 @@ impl DetachDetector {
     /// # Errors
     /// If a key is invalid.
     pub(crate) fn parse(text: &str) -> Result<Self, ControlError> {
-        let key = |word: &str| match *word.as_bytes() {
+        let key = |name: &str| match *name.as_bytes() {
             [key] => Some(key),
             [b'c', b't', b'r', b'l', b'-', key @ (b'a'..=b'z' | b'@' | b'['..=b'_')] => {
                 Some(key & 0x1f)
@@ -34,27 +34,27 @@ impl DetachDetector {
             text => text.split(',').map(key).collect(),
         };
         let invalid = || ControlError::BadRequest(format!("Invalid detach keys ({text}) provided"));
-        Ok(Self { keys: keys.ok_or_else(invalid)?, typed: 0 })
+        Ok(Self { keys: keys.ok_or_else(invalid)?, matched: 0 })
     }
 
     /// Returns the bytes to forward; `None` if the client detaches.
-    pub(crate) fn pass(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let mut passed = Vec::with_capacity(bytes.len() + self.typed);
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
+        let mut forwarded = Vec::with_capacity(bytes.len() + self.matched);
         for byte in bytes {
-            if self.keys[self.typed] != *byte {
-                passed.extend_from_slice(&self.keys[..self.typed]);
-                self.typed = 0;
+            if self.keys[self.matched] != *byte {
+                forwarded.extend_from_slice(&self.keys[..self.matched]);
+                self.matched = 0;
             }
-            if self.keys[self.typed] == *byte {
-                self.typed += 1;
+            if self.keys[self.matched] == *byte {
+                self.matched += 1;
             } else {
-                passed.push(*byte);
+                forwarded.push(*byte);
             }
-            if self.typed == self.keys.len() {
+            if self.matched == self.keys.len() {
                 return None;
             }
         }
-        Some(passed)
+        Some(forwarded)
     }
 }
 
@@ -67,10 +67,10 @@ pub(crate) async fn copy_input(
 ) -> bool {
     let mut buffer = vec![0; READ_BYTES];
     while let Ok(length @ 1..) = client.read(&mut buffer).await {
-        let typed = &buffer[..length];
-        let typed = keys.as_mut().map_or_else(|| Some(typed.to_vec()), |keys| keys.pass(typed));
-        let Some(typed) = typed else { return true };
-        if input.write_all(&typed).await.is_err() || input.flush().await.is_err() {
+        let bytes = &buffer[..length];
+        let bytes = keys.as_mut().map_or_else(|| Some(bytes.to_vec()), |keys| keys.feed(bytes));
+        let Some(bytes) = bytes else { return true };
+        if input.write_all(&bytes).await.is_err() || input.flush().await.is_err() {
             break;
         }
     }
@@ -83,14 +83,14 @@ mod tests {
 
     #[test]
     fn detach_keys_detach_and_other_input_is_forwarded() {
-        let mut usual = DetachDetector::parse("").expect("the defaults");
-        assert_eq!(usual, DetachDetector::parse("ctrl-p,ctrl-q").expect("the same"));
-        assert_eq!(usual.pass(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");
-        assert_eq!(usual.pass(b"\x10").as_deref(), Some(&b"\x10"[..]));
-        assert_eq!(usual.pass(b"a").as_deref(), Some(&b"\x10a"[..]));
-        assert_eq!(usual.pass(b"x\x10\x11y"), None);
-        assert_eq!(DetachDetector::parse("q").expect("a key").pass(b"quit"), None);
-        assert_eq!(DetachDetector::parse("ctrl-[").expect("a key").pass(b"\x1b"), None);
+        let mut detector = DetachDetector::parse("").expect("the defaults");
+        assert_eq!(detector, DetachDetector::parse("ctrl-p,ctrl-q").expect("the same"));
+        assert_eq!(detector.feed(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");
+        assert_eq!(detector.feed(b"\x10").as_deref(), Some(&b"\x10"[..]));
+        assert_eq!(detector.feed(b"a").as_deref(), Some(&b"\x10a"[..]));
+        assert_eq!(detector.feed(b"x\x10\x11y"), None);
+        assert_eq!(DetachDetector::parse("q").expect("a key").feed(b"quit"), None);
+        assert_eq!(DetachDetector::parse("ctrl-[").expect("a key").feed(b"\x1b"), None);
         for wrong in ["ctrl-1", "alt-p", "a,,b"] {
             assert!(DetachDetector::parse(wrong).is_err(), "{wrong}");
         }

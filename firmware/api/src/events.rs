@@ -70,18 +70,18 @@ async fn events(
     let local = stream::select(received(standalone).map(Event::of_engine), task_events(&control));
     let local = stream::select(local, health_events(&control));
     let cluster = cluster_events(&control).await;
-    let left = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
-    let over = async move {
-        match left {
-            Some(left) => tokio::time::sleep(left).await,
+    let remaining = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
+    let deadline = async move {
+        match remaining {
+            Some(remaining) => tokio::time::sleep(remaining).await,
             None => std::future::pending().await,
         }
     };
     // Past events are sent even if `until` has passed.
-    let live = stream::select(local.map(Arc::new), cluster).take_until(over);
+    let live = stream::select(local.map(Arc::new), cluster).take_until(deadline);
     let events = stream::iter(past).map(Event::of_engine).map(Arc::new).chain(live);
     let selected = events.filter(move |event| {
-        ready(event.passes(&filters) && until.is_none_or(|until| event.at < until))
+        ready(event.matches(&filters) && until.is_none_or(|until| event.at < until))
     });
     Ok(streams::respond(JSON, selected.map(encode)))
 }

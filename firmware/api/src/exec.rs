@@ -2,7 +2,7 @@
 //!
 //! An exec ID starts with its node's ID, so any node can forward requests for it.
 
-mod conversation;
+mod session;
 
 use std::sync::Arc;
 
@@ -27,12 +27,12 @@ use bramble_control::{
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt, duplex};
 
-use self::conversation::{Streams, run_session};
+use self::session::{Streams, run_session};
 use crate::{
     body::{self, JsonBody},
     detach::DetachDetector,
     error::ApiError,
-    hijack::{Line, OutputFormat, hijack, join},
+    hijack::{ClientStream, OutputFormat, hijack, join},
     parameters::Parameters,
     routes::{Routes, Target},
     websocket,
@@ -89,7 +89,7 @@ async fn start(
             .await
     });
     let request = Request::from_parts(parts, Body::empty());
-    Ok(hijack(request, OutputFormat::of(requested.tty), |line| join(line, far)))
+    Ok(hijack(request, OutputFormat::of(requested.tty), |client| join(client, far)))
 }
 
 /// `GET /bramble/exec/{id}/ws`: starts an exec for a browser. A disconnect hangs up the terminal,
@@ -100,12 +100,12 @@ async fn start_by_websocket(
     request: Request,
 ) -> Result<Response, ApiError> {
     let (exec, run) = exec::claim(&control, &id)?;
-    websocket::answer(request, move |line| async move {
+    websocket::accept(request, move |client| async move {
         // Spawned so that a disconnect cannot cancel the start halfway.
         let launching =
             bramble_threads::spawn(async move { (launch(&control, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
-            handle_client(launched, exec, line, false).await;
+            handle_client(launched, exec, client, false).await;
         }
     })
     .map_err(ApiError)
@@ -115,7 +115,7 @@ async fn start_by_websocket(
 async fn handle_client(
     launched: Result<Streams, String>,
     exec: Arc<Exec>,
-    mut client: Line,
+    mut client: ClientStream,
     is_framed: bool,
 ) {
     match launched {
@@ -131,7 +131,7 @@ async fn handle_client(
 
 /// Starts the process. The error is a message for the user.
 async fn launch(control: &Control, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams, String> {
-    let preparation = exec::launch(control, exec, run, conversation::prepare).await?;
+    let preparation = exec::launch(control, exec, run, session::prepare).await?;
     preparation.finish().map_err(|error| chain(&error))
 }
 

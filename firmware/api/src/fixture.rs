@@ -47,7 +47,7 @@ use crate::{
 };
 
 pub use self::{
-    client::{Client, Following, TestResponse},
+    client::{Client, StreamingResponse, TestResponse},
     fake_node::{FakeNode, admission, node_id},
 };
 
@@ -71,18 +71,18 @@ pub fn unique(text: &str) -> &'static str {
 /// The shared cluster state and leadership.
 pub struct World {
     /// Milliseconds since bootstrap at the start of 2026.
-    passed: AtomicU64,
+    elapsed_ms: AtomicU64,
     pub states: watch::Sender<Arc<ClusterState>>,
     leader: Mutex<Option<u8>>,
     nodes: Mutex<BTreeMap<u8, Router>>,
     apis: Mutex<BTreeMap<u8, Arc<Control>>>,
     leaderships: Mutex<BTreeMap<u8, watch::Sender<Leadership>>>,
     /// The number of leader lookups.
-    looks: AtomicUsize,
+    leader_lookups: AtomicUsize,
     /// Notified when an unreachable node is dialled.
     failed_dial: Notify,
     /// The tasks that serve peer connections, with their nodes.
-    served: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
+    server_tasks: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
     /// The shared image store.
     images: ImageStore,
     directory: TempDir,
@@ -101,15 +101,15 @@ impl World {
         let directory = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
         let world = Arc::new(Self {
-            passed: AtomicU64::new(0),
+            elapsed_ms: AtomicU64::new(0),
             states: watch::Sender::new(Arc::default()),
             leader: Mutex::new(None),
             nodes: Mutex::default(),
             apis: Mutex::default(),
             leaderships: Mutex::default(),
-            looks: AtomicUsize::new(0),
+            leader_lookups: AtomicUsize::new(0),
             failed_dial: Notify::new(),
-            served: Mutex::default(),
+            server_tasks: Mutex::default(),
             images,
             directory,
             routes,
@@ -133,19 +133,19 @@ impl World {
         for number in 1..=count {
             world.add_node(number, FakeNode::new(number));
         }
-        world.lead(Some(1));
+        world.set_leader(Some(1));
         world
     }
 
     /// Creates nodes that each have an empty image store.
     pub fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
         let world = Self::new(count);
-        let directories = world.give_disks(count);
+        let directories = world.add_image_stores(count);
         (world, directories)
     }
 
     /// Gives the first `count` nodes an empty image store each.
-    pub fn give_disks(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
+    pub fn add_image_stores(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
         let directories: Vec<_> =
             (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
         for (number, directory) in (1..).zip(&directories) {
@@ -158,12 +158,12 @@ impl World {
 
     /// The cluster's time.
     fn now(&self) -> Timestamp {
-        Timestamp::from_millis(1_767_225_600_000 + self.passed.load(Ordering::Relaxed))
+        Timestamp::from_millis(1_767_225_600_000 + self.elapsed_ms.load(Ordering::Relaxed))
     }
 
     /// Advances the clock by an hour.
-    pub fn pass_an_hour(&self) {
-        self.passed.fetch_add(3_600_000, Ordering::Relaxed);
+    pub fn advance_one_hour(&self) {
+        self.elapsed_ms.fetch_add(3_600_000, Ordering::Relaxed);
     }
 
     /// Applies commands, and panics if one is rejected.
@@ -179,7 +179,7 @@ impl World {
             let at = self.now() + Duration::from_secs(state.version().0);
             let state = Arc::make_mut(state);
             outcomes = state.apply(&Entry { at, commands });
-            addresses::give(state, at);
+            addresses::allocate(state, at);
         });
         outcomes
     }
@@ -201,12 +201,12 @@ impl World {
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
         std::fs::create_dir_all(layout.data_dir()).expect("a directory");
         let states = self.states.subscribe();
-        let look_around: EnvironmentSource = Arc::new(move || NetworkEnvironment {
+        let environment: EnvironmentSource = Arc::new(move || NetworkEnvironment {
             node: node_id(number),
             map: Arc::new(network_map(&states.borrow(), 3)),
             ..NetworkEnvironment::default()
         });
-        let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, look_around);
+        let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, environment);
         let networks = networks.expect("a directory");
         let options = Options { supervisor: supervisor.clone(), images: images.clone(), networks };
         let engine = Engine::open(options).expect("a directory");
@@ -241,23 +241,23 @@ impl World {
         self.apis.lock().expect("a lock").insert(number, control);
         self.leaderships.lock().expect("a lock").insert(number, leadership);
         let leader = *self.leader.lock().expect("a lock");
-        self.lead(leader);
+        self.set_leader(leader);
     }
 
     /// Sets the leader; `None` simulates quorum loss.
-    pub fn lead(&self, leader: Option<u8>) {
+    pub fn set_leader(&self, leader: Option<u8>) {
         *self.leader.lock().expect("a lock") = leader;
         let leaderships = self.leaderships.lock().expect("a lock");
         let voters: BTreeSet<NodeId> = leaderships.keys().map(|number| node_id(*number)).collect();
         for (number, sender) in leaderships.iter() {
-            let alone = BTreeSet::from([node_id(*number)]);
+            let only_self = BTreeSet::from([node_id(*number)]);
             sender.send_replace(Leadership {
                 leader: leader.map(node_id),
                 is_leader_here: leader == Some(*number),
                 term: 3,
                 voters: voters.clone(),
                 learners: BTreeSet::new(),
-                reachable: if leader.is_some() { voters.clone() } else { alone },
+                reachable: if leader.is_some() { voters.clone() } else { only_self },
                 former_leader: None,
                 since: Timestamp::default(),
                 // Backdate the loss, so that it is not mistaken for an election.
@@ -267,20 +267,21 @@ impl World {
     }
 
     fn cluster(self: &Arc<Self>, number: u8, leadership: watch::Receiver<Leadership>) -> Cluster {
-        let (proposing, dialling, looking) = (Arc::clone(self), Arc::clone(self), Arc::clone(self));
-        let (dating, asking) = (Arc::clone(self), Arc::clone(self));
-        let leading = leadership.clone();
+        let (for_propose, for_dial, for_leader) =
+            (Arc::clone(self), Arc::clone(self), Arc::clone(self));
+        let (for_clock, for_blobs) = (Arc::clone(self), Arc::clone(self));
+        let receiver = leadership.clone();
         Cluster {
             node: node_id(number),
             states: self.states.subscribe(),
             leadership,
             leader: Arc::new(move || {
-                looking.looks.fetch_add(1, Ordering::Relaxed);
-                leading.borrow().leader
+                for_leader.leader_lookups.fetch_add(1, Ordering::Relaxed);
+                receiver.borrow().leader
             }),
-            now: Arc::new(move || dating.now()),
+            now: Arc::new(move || for_clock.now()),
             propose: Arc::new(move |commands| {
-                let world = Arc::clone(&proposing);
+                let world = Arc::clone(&for_propose);
                 Box::pin(async move {
                     let leader = *world.leader.lock().expect("a lock");
                     let lost =
@@ -289,11 +290,11 @@ impl World {
                 })
             }),
             dial: Arc::new(move |peer| {
-                let world = Arc::clone(&dialling);
+                let world = Arc::clone(&for_dial);
                 Box::pin(async move { world.dial(peer.id) })
             }),
             blobs: Arc::new(move |peer| {
-                let world = Arc::clone(&asking);
+                let world = Arc::clone(&for_blobs);
                 Box::pin(async move { world.dial_blobs(peer.id) })
             }),
             sensor_readings: Arc::new(|| {
@@ -328,7 +329,7 @@ impl World {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let client = connections::Client::Node(node);
         let serving = tokio::spawn(Connections::default().serve(far, client, router.clone()));
-        self.served.lock().expect("a lock").push((node, serving));
+        self.server_tasks.lock().expect("a lock").push((node, serving));
         Ok(Box::new(near))
     }
 
@@ -349,14 +350,14 @@ impl World {
     }
 
     /// The number of leader lookups.
-    pub fn looks(&self) -> usize {
-        self.looks.load(Ordering::Relaxed)
+    pub fn leader_lookups(&self) -> usize {
+        self.leader_lookups.load(Ordering::Relaxed)
     }
 
     /// Disconnects a node.
-    pub fn cut(&self, number: u8) {
+    pub fn disconnect(&self, number: u8) {
         self.nodes.lock().expect("a lock").remove(&number);
-        let served = self.served.lock().expect("a lock");
+        let served = self.server_tasks.lock().expect("a lock");
         served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
@@ -446,9 +447,9 @@ pub fn web() -> Value {
 
 /// Creates a service.
 pub async fn create(node: &Client, spec: &Value) -> ServiceId {
-    let answer = node.post("/services/create", spec).await;
-    assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
-    answer.json()["ID"].as_str().expect("an id").parse().expect("an id")
+    let response = node.post("/services/create", spec).await;
+    assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
+    response.json()["ID"].as_str().expect("an id").parse().expect("an id")
 }
 
 /// The service `web` with one field overridden.

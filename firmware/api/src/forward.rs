@@ -18,7 +18,7 @@ use http_body_util::BodyExt;
 use crate::{hijack, parameters::Parameters, routes::Target};
 
 /// Routes a request to the node that it names, or that has its container or exec.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     control: &Control,
     target: Target,
     request: Request,

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
 use tokio_util::io::ReaderStream;
 
 use crate::{
-    connections::{Held, Hold},
+    connections::{ConnectionGuard, GuardedStream},
     error::ApiError,
 };
 
@@ -32,7 +32,7 @@ const UPGRADE_HEADERS: [HeaderName; 3] =
     [header::UPGRADE, header::SEC_WEBSOCKET_ACCEPT, header::SEC_WEBSOCKET_PROTOCOL];
 
 /// A hijacked stream. Dropping it closes the connection.
-pub(crate) type Line = Box<dyn Duplex>;
+pub(crate) type ClientStream = Box<dyn Duplex>;
 
 /// A bidirectional stream.
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -68,15 +68,16 @@ impl OutputFormat {
 }
 
 /// Proxies another node's hijacked connection to the client.
-pub(crate) async fn proxy_upgraded(request: Request, mut answer: Response<Incoming>) -> Response {
-    let content_type = answer.headers().get(header::CONTENT_TYPE);
-    let shape =
+pub(crate) async fn proxy_upgraded(request: Request, mut upstream: Response<Incoming>) -> Response {
+    let content_type = upstream.headers().get(header::CONTENT_TYPE);
+    let format =
         OutputFormat::of(content_type.is_some_and(|it| it == OutputFormat::Raw.content_type()));
-    match hyper::upgrade::on(&mut answer).await {
+    match hyper::upgrade::on(&mut upstream).await {
         Ok(node) => {
-            let mut response = hijack(request, shape, |line| join(line, TokioIo::new(node)));
+            let mut response =
+                hijack(request, format, |connection| join(connection, TokioIo::new(node)));
             for name in UPGRADE_HEADERS {
-                if let Some(value) = answer.headers().get(&name) {
+                if let Some(value) = upstream.headers().get(&name) {
                     response.headers_mut().insert(name, value.clone());
                 }
             }
@@ -94,36 +95,36 @@ where
 {
     let (mut from_client, mut to_client) = split(client);
     let (mut from_server, mut to_server) = split(server);
-    let asking = async {
+    let upstream = async {
         // Treat an error as end of input.
         let _ = copy(&mut from_client, &mut to_server).await;
         let _ = to_server.shutdown().await;
         pending().await
     };
-    let answering = async {
+    let downstream = async {
         let _ = copy(&mut from_server, &mut to_client).await;
         let _ = to_client.shutdown().await;
     };
     tokio::select! {
-        () = asking => {}
-        () = answering => {}
+        () = upstream => {}
+        () = downstream => {}
     }
 }
 
-/// Hijacks the connection and runs `converse` after the response headers are sent.
+/// Hijacks the connection and runs `handler` after the response headers are sent.
 pub(crate) fn hijack<F>(
     mut request: Request,
-    shape: OutputFormat,
-    converse: impl FnOnce(Line) -> F + Send + 'static,
+    format: OutputFormat,
+    handler: impl FnOnce(ClientStream) -> F + Send + 'static,
 ) -> Response
 where
     F: Future<Output = ()> + Send,
 {
-    let hold = request.extensions_mut().remove::<Hold>();
-    let ended = hold.clone();
-    let ended = async move {
-        match ended {
-            Some(hold) => hold.ended().await,
+    let hold = request.extensions_mut().remove::<ConnectionGuard>();
+    let cancelled = hold.clone();
+    let cancelled = async move {
+        match cancelled {
+            Some(hold) => hold.cancelled().await,
             None => pending().await,
         }
     };
@@ -131,39 +132,39 @@ where
         let (near, far) = tokio::io::duplex(BUFFER_BYTES);
         bramble_threads::spawn(async move {
             tokio::select! {
-                () = converse(Box::new(Held { stream: near, hold })) => {}
-                () = ended => {}
+                () = handler(Box::new(GuardedStream { stream: near, hold })) => {}
+                () = cancelled => {}
             }
         });
-        let (said, mut typed) = split(far);
+        let (reader, mut writer) = split(far);
         let mut body = async_reader(request.into_body());
         bramble_threads::spawn(async move {
             // A client that has finished sending may still be reading.
-            let copied = copy(&mut body, &mut typed).await;
-            drop(copied.and(typed.shutdown().await));
+            let copied = copy(&mut body, &mut writer).await;
+            drop(copied.and(writer.shutdown().await));
         });
-        let body = Body::from_stream(ReaderStream::new(said));
-        return ([(header::CONTENT_TYPE, shape.content_type())], body).into_response();
+        let body = Body::from_stream(ReaderStream::new(reader));
+        return ([(header::CONTENT_TYPE, format.content_type())], body).into_response();
     }
     let upgraded = hyper::upgrade::on(&mut request);
     bramble_threads::spawn(async move {
-        let conversation = async {
+        let session = async {
             match upgraded.await {
                 Ok(stream) => {
                     // Completing the response marked the connection idle.
-                    hold.iter().for_each(Hold::note);
-                    converse(Box::new(Held { stream: TokioIo::new(stream), hold })).await;
+                    hold.iter().for_each(ConnectionGuard::record_activity);
+                    handler(Box::new(GuardedStream { stream: TokioIo::new(stream), hold })).await;
                 }
                 Err(error) => tracing::debug!("failed to upgrade a connection: {error}"),
             }
         };
         tokio::select! {
-            () = conversation => {}
-            () = ended => {}
+            () = session => {}
+            () = cancelled => {}
         }
     });
     let headers = [
-        (header::CONTENT_TYPE, shape.content_type()),
+        (header::CONTENT_TYPE, format.content_type()),
         (header::CONNECTION, "Upgrade"),
         (header::UPGRADE, "tcp"),
     ];

@@ -123,7 +123,7 @@ async fn read(
     if let Some(name) = without_suffix(&path, "/get") {
         return Ok(tar(save::save(&control, scope(&parameters), &[name.to_owned()]).await?));
     }
-    let (name, show): (_, fn(&CatalogImage, &Value) -> Value) =
+    let (name, render): (_, fn(&CatalogImage, &Value) -> Value) =
         match (without_suffix(&path, "/json"), without_suffix(&path, "/history")) {
             (Some(name), _) => (name, inspect::inspect),
             (_, Some(name)) => (name, history::history),
@@ -134,7 +134,7 @@ async fn read(
     let image = catalog::get(&control, scope(&parameters), name).await?;
     let config = serde_json::from_slice(&image.config(&control).await?);
     let config = config.map_err(|error| ControlError::internal(&error))?;
-    Ok(Json(show(&image, &config)).into_response())
+    Ok(Json(render(&image, &config)).into_response())
 }
 
 /// `POST /images/{name}/tag` and `…/push`
@@ -241,7 +241,8 @@ async fn disk_usage(
         let message = format!("unknown object type: {kind}: expected one of {}", known.join(", "));
         return Err(ControlError::BadRequest(message).into());
     }
-    let is_wanted = |kind: &str| kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind);
+    let is_wanted =
+        |kind: &str| kinds.is_empty() || kinds.iter().any(|requested| requested == kind);
     let layers_size = if is_wanted("image") { control.images.usage().await.total() } else { 0 };
     let mut usage = json!(DiskUsage { layers_size });
     for key in ["Images", "Containers", "Volumes", "BuildCache"] {

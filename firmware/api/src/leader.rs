@@ -12,7 +12,7 @@ use crate::{body, routes::Permission};
 const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
 
 /// Forwards a request to the leader. Without a leader, this node serves it if it can.
-pub(crate) async fn answer(
+pub(crate) async fn handle(
     control: &Control,
     permission: Permission,
     request: Request,
@@ -52,7 +52,7 @@ mod tests {
     #[tokio::test]
     async fn a_deposed_leader_has_a_grace_period_to_respond() {
         let (world, requested) = (World::new(3), Instant::now());
-        world.lead(Some(3));
+        world.set_leader(Some(3));
         leader::until_deposed(&world.control(2), node_id(1)).await;
         assert!(requested.elapsed() >= leader::DEPOSED_GRACE);
     }

@@ -82,7 +82,7 @@ mod server;
 mod tls;
 
 pub use axum::Router;
-pub use connections::{Client, Connections, Hold, Limits, Opened, Upload};
+pub use connections::{Client, ConnectionGuard, Connections, Limits, OpenConnection, Upload};
 pub use credential::token::bearer_token;
 pub use error::ApiError;
 pub use metrics::Prefix;

@@ -33,7 +33,7 @@ use crate::{
 pub(crate) use self::line::Style;
 
 /// The most services in one request.
-const SERVICES: usize = 64;
+const MAX_SERVICES: usize = 64;
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
@@ -56,7 +56,7 @@ async fn of_service(
         None => lookup::service(&state, &id)?,
     };
     let style = Style::parse(&parameters, service.spec.task.container.has_terminal)?;
-    Ok(answer(&control, Subject::Service(service.id), style, query(&parameters)?))
+    Ok(respond(&control, Subject::Service(service.id), style, query(&parameters)?))
 }
 
 /// `GET /bramble/service-logs?service=A&service=B`: several logs on one connection, because browsers
@@ -66,8 +66,9 @@ async fn of_services(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let (state, names) = (control.cluster.state(), parameters.all("service"));
-    if !(1..=SERVICES).contains(&names.len()) {
-        let message = format!("invalid `service` parameters: expected 1 to {SERVICES} services");
+    if !(1..=MAX_SERVICES).contains(&names.len()) {
+        let message =
+            format!("invalid `service` parameters: expected 1 to {MAX_SERVICES} services");
         return Err(ControlError::BadRequest(message).into());
     }
     let (style, query) = (Style::parse(&parameters, false)?, query(&parameters)?);
@@ -76,7 +77,7 @@ async fn of_services(
         ids.insert(lookup::service(&state, name)?.id);
     }
     let all = ids.into_iter().map(|id| encoded(&control, Subject::Service(id), style, query));
-    Ok(streams::respond(style.shape.content_type(), stream::select_all(all)))
+    Ok(streams::respond(style.format.content_type(), stream::select_all(all)))
 }
 
 /// `GET /tasks/{id}/logs`
@@ -88,11 +89,11 @@ async fn of_task(
     let state = control.cluster.state();
     let task = lookup::task(&state, &id)?;
     let style = Style::parse(&parameters, task.spec.container.has_terminal)?;
-    Ok(answer(&control, Subject::Task(task.id), style, query(&parameters)?))
+    Ok(respond(&control, Subject::Task(task.id), style, query(&parameters)?))
 }
 
-fn answer(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuery) -> Response {
-    streams::respond(style.shape.content_type(), encoded(control, subject, style, query))
+fn respond(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuery) -> Response {
+    streams::respond(style.format.content_type(), encoded(control, subject, style, query))
 }
 
 fn encoded(

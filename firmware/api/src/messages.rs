@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use crate::streams::{self, JSON};
 
 /// The number of messages buffered for a slow client.
-const MESSAGES: usize = 256;
+const BUFFERED_MESSAGES: usize = 256;
 
 /// Sends progress messages to a client.
 #[derive(Debug, Clone)]
@@ -18,12 +18,12 @@ pub(crate) struct Messages(mpsc::Sender<Result<Vec<Value>, ControlError>>);
 
 impl Messages {
     /// Sends a progress message. A slow client may miss these, but never the result.
-    pub(crate) fn tell(&self, message: Value) {
+    pub(crate) fn send(&self, message: Value) {
         let _ = self.0.try_send(Ok(vec![message]));
     }
 
     /// Waits until the client disconnects.
-    pub(crate) async fn gone(&self) {
+    pub(crate) async fn disconnected(&self) {
         self.0.closed().await;
     }
 }
@@ -37,16 +37,16 @@ pub(crate) fn failure(reason: &str) -> Value {
 
 /// Runs a long operation and streams its progress and result. The headers wait for the first
 /// message, so an immediate failure gets an error status.
-pub(crate) async fn answer<F>(act: impl FnOnce(Messages) -> F) -> Result<Response, ControlError>
+pub(crate) async fn respond<F>(action: impl FnOnce(Messages) -> F) -> Result<Response, ControlError>
 where
     F: Future<Output = Result<Vec<Value>, ControlError>> + Send + 'static,
 {
-    let (sender, mut received) = mpsc::channel(MESSAGES);
-    let acting = act(Messages(sender.clone()));
+    let (sender, mut received) = mpsc::channel(BUFFERED_MESSAGES);
+    let future = action(Messages(sender.clone()));
     bramble_threads::spawn(async move {
-        let last = acting.await;
+        let result = future.await;
         // The client may have disconnected.
-        let _ = sender.send(last).await;
+        let _ = sender.send(result).await;
     });
     let first = match received.recv().await {
         Some(Err(error)) => return Err(error),

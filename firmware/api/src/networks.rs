@@ -72,11 +72,11 @@ async fn inspect(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Network>, ApiError> {
-    let wanted = parameters.text("scope");
+    let scope_filter = parameters.text("scope");
     let is_verbose = parameters.flag("verbose");
     Ok(Json(match scope {
-        Scope::All => networks::inspect(&control, &name, wanted, is_verbose).await?,
-        Scope::Cluster => cluster::inspect(&control, &name, wanted, is_verbose)?,
+        Scope::All => networks::inspect(&control, &name, scope_filter, is_verbose).await?,
+        Scope::Cluster => cluster::inspect(&control, &name, scope_filter, is_verbose)?,
     }))
 }
 

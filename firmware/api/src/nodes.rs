@@ -51,8 +51,8 @@ async fn list(
     parameters: Parameters,
 ) -> Result<Json<Vec<Node>>, ApiError> {
     let filters = parameters.filters(&FILTERS)?;
-    filters.check_words("role", &["worker", "manager"])?;
-    filters.check_words("membership", &["accepted", "pending"])?;
+    filters.check_values("role", &["worker", "manager"])?;
+    filters.check_values("membership", &["accepted", "pending"])?;
     bramble_control::leader::require_quorum(&control)?;
     Ok(Json(nodes::list(&control, &filters)))
 }

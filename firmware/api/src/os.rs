@@ -28,7 +28,7 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::NamedNode)
         .read("/bramble/os", get(status))
         .change("/bramble/os", post(install))
-        .change("/bramble/os/try", post(try_once))
+        .change("/bramble/os/try", post(start_trial_boot))
         .change("/bramble/os/commit", post(commit))
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
@@ -53,8 +53,8 @@ async fn install(State(control): State<Arc<Control>>, body: Body) -> Result<Resp
 }
 
 /// `POST /bramble/os/try`: reboots into the slot that an update was written to.
-async fn try_once(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
-    control.system.try_once().await?;
+async fn start_trial_boot(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    control.system.start_trial_boot().await?;
     Ok(StatusCode::ACCEPTED)
 }
 
@@ -123,13 +123,13 @@ async fn cancel_rollout(
 
 /// `POST /bramble/power/reboot`
 async fn reboot(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
-    control.system.end(Power::Reboot)?;
+    control.system.shut_down(Power::Reboot)?;
     Ok(StatusCode::ACCEPTED)
 }
 
 /// `POST /bramble/power/off`
 async fn power_off(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
-    control.system.end(Power::Off)?;
+    control.system.shut_down(Power::Off)?;
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -13,6 +13,7 @@ use axum::{
     routing::get,
 };
 use bramble_api_types::{
+    enum_names::docker_name,
     image::ImageSummary,
     json::rfc3339,
     live::Readings,
@@ -20,7 +21,6 @@ use bramble_api_types::{
     service::{Service, ServiceStatus},
     swarm::Swarm,
     task::Task,
-    words::word,
 };
 use bramble_cluster::NodeId;
 use bramble_control::{Control, membership::MembershipState, nodes::readings};
@@ -59,7 +59,7 @@ async fn node(State(control): State<Arc<Control>>) -> Json<NodeReport> {
         address: facts.address(),
         firmware_version: facts.description.engine_version.clone(),
         is_member: control.membership.state() == MembershipState::Member,
-        standing: control.membership.state().word().to_owned(),
+        standing: control.membership.state().as_str().to_owned(),
         leader: (control.cluster.leader)().map(|leader| leader.to_string()),
         consensus: consensus(&control),
         containers,
@@ -106,9 +106,9 @@ fn overview(control: &Control) -> ClusterOverview {
             bramble_api_types::node::role_name(node)
         }
         .to_owned(),
-        pinned_role: node.spec.role.map(word).map(str::to_owned),
-        availability: word(node.spec.availability).to_owned(),
-        state: word(node.status.state).to_owned(),
+        pinned_role: node.spec.role.map(docker_name).map(str::to_owned),
+        availability: docker_name(node.spec.availability).to_owned(),
+        state: docker_name(node.status.state).to_owned(),
         message: node.status.message.clone(),
         tasks_running: state.running_on(node.id),
         sensor_readings: sensor_readings.get(&node.id).map(readings),
@@ -135,14 +135,16 @@ fn overview(control: &Control) -> ClusterOverview {
 
 /// `GET /bramble/state`: all objects in Docker's format.
 async fn state(State(control): State<Arc<Control>>) -> Response {
-    bramble_threads::blocking(move || everything(&control).into_response()).await
+    bramble_threads::blocking(move || all_objects(&control).into_response()).await
 }
 
-fn everything(control: &Control) -> Json<Value> {
+fn all_objects(control: &Control) -> Json<Value> {
     let state = control.cluster.state();
     let leadership = control.cluster.leadership.borrow().clone();
-    let nodes =
-        state.nodes().values().map(|node| bramble_control::nodes::shown(&state, node, &leadership));
+    let nodes = state
+        .nodes()
+        .values()
+        .map(|node| bramble_control::nodes::describe(&state, node, &leadership));
     let services = state.services().values().map(|service| Service {
         service_status: Some(ServiceStatus::of(&state, service)),
         ..Service::from_cluster(&state, service)
@@ -175,9 +177,9 @@ async fn events(State(control): State<Arc<Control>>) -> Response {
     let states = control.cluster.states.clone();
     let lines = stream::unfold((control, states, None), |(control, mut states, last)| async move {
         if let Some(last) = last {
-            let quiet = MAX_INTERVAL.saturating_sub(Instant::elapsed(&last));
+            let remaining = MAX_INTERVAL.saturating_sub(Instant::elapsed(&last));
             // Both a state change and a timeout trigger the next message.
-            let _ = tokio::time::timeout(quiet, states.changed()).await;
+            let _ = tokio::time::timeout(remaining, states.changed()).await;
             tokio::time::sleep(MIN_INTERVAL.saturating_sub(Instant::elapsed(&last))).await;
         }
         states.borrow_and_update();

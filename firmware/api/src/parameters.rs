@@ -113,7 +113,7 @@ pub(crate) fn is_true(value: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use bramble_cluster::Timestamp;
-    use bramble_control::filters::moment;
+    use bramble_control::filters::parse_time;
 
     use super::*;
 
@@ -129,11 +129,11 @@ mod tests {
     #[test]
     fn timestamps_may_be_relative() {
         let now = Timestamp::from_millis(7_200_000);
-        let moment = |text| moment("until", text, now).ok().map(Timestamp::as_millis);
-        assert_eq!(moment("1h30m"), Some(1_800_000));
-        assert_eq!(moment("24h"), Some(0), "times start at the Unix epoch");
-        assert_eq!(moment("1970-01-01T00:00:01Z"), Some(1_000));
-        assert_eq!(moment("12"), Some(12_000));
-        assert_eq!(moment("yesterday"), None);
+        let parse_time = |text| parse_time("until", text, now).ok().map(Timestamp::as_millis);
+        assert_eq!(parse_time("1h30m"), Some(1_800_000));
+        assert_eq!(parse_time("24h"), Some(0), "times start at the Unix epoch");
+        assert_eq!(parse_time("1970-01-01T00:00:01Z"), Some(1_000));
+        assert_eq!(parse_time("12"), Some(12_000));
+        assert_eq!(parse_time("yesterday"), None);
     }
 }

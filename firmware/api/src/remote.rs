@@ -21,7 +21,7 @@ use tokio::{
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{
-    connections::{Client, Connections, Opened},
+    connections::{Client, Connections, OpenConnection},
     error::ApiError,
     tls,
 };
@@ -67,27 +67,29 @@ impl Remote {
         loop {
             let (stream, address) = tls::accept(&listener).await;
             let client = Client::at(address.ip());
-            bramble_threads::spawn(connections.open(client, Box::pin(self.clone().admit(stream))));
+            bramble_threads::spawn(
+                connections.open(client, Box::pin(self.clone().authenticate(stream))),
+            );
         }
     }
 
     /// Authenticates a client for as long as its credentials are valid.
-    async fn admit(self, stream: TcpStream) -> io::Result<Opened> {
+    async fn authenticate(self, stream: TcpStream) -> io::Result<OpenConnection> {
         let stream = self.acceptor.accept(stream).await?;
         // The credentials may have been revoked since the handshake.
         let unknown = || io::Error::other("unknown client credential");
-        let (credential, end) =
+        let (credential, revoked) =
             any_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
         let router = match credential.metrics_only {
             Some(_) => self.metrics_only,
             None if credential.is_read_only => self.read_only,
             None => self.router,
         };
-        Ok(Opened {
+        Ok(OpenConnection {
             stream: Box::new(stream),
             client: Client::Credential(credential.id),
             router,
-            end,
+            revoked,
         })
     }
 }
@@ -107,15 +109,15 @@ fn any_credentials(
     maps: &watch::Receiver<Arc<NetworkMap>>,
     clock: &Clock,
 ) -> Option<(ClientCredential, BoxFuture<'static, ()>)> {
-    let shown = stream.get_ref().1.peer_certificates()?.first()?;
-    let certificate = CredentialCertificate::read(shown)?;
+    let presented = stream.get_ref().1.peer_certificates()?.first()?;
+    let certificate = CredentialCertificate::read(presented)?;
     let credential = certificate.find(&maps.borrow().credentials, clock.credential_time())?.clone();
     let name = credential.name.clone();
-    let ended = ended(certificate, maps.clone(), clock.clone());
-    let end = ended.inspect(move |()| {
+    let expiry = wait_until_invalid(certificate, maps.clone(), clock.clone());
+    let revoked = expiry.inspect(move |()| {
         tracing::info!(name, "closed a connection whose client credential expired or was revoked")
     });
-    Some((credential, end.boxed()))
+    Some((credential, revoked.boxed()))
 }
 
 /// Marks a request as read-only.
@@ -137,7 +139,7 @@ pub async fn restrict_to_metrics(request: Request) -> Result<Request, ApiError> 
 }
 
 /// Waits until the credentials are revoked or expire.
-async fn ended(
+async fn wait_until_invalid(
     certificate: CredentialCertificate,
     mut maps: watch::Receiver<Arc<NetworkMap>>,
     clock: Clock,

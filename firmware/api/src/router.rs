@@ -63,7 +63,7 @@ const RESOURCES: &[fn() -> Routes] = &[
 
 /// The whole API of a node. `extra` adds the routes of other crates.
 pub fn router(control: Arc<Control>, extra: &[fn() -> Routes]) -> Router {
-    admission::admitted(&control, &[RESOURCES, extra].concat())
+    admission::guarded_router(&control, &[RESOURCES, extra].concat())
         .fallback(absent::unknown)
         .method_not_allowed_fallback(absent::unknown)
         .layer(middleware::from_fn(add_headers))

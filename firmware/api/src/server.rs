@@ -88,7 +88,7 @@ impl Socket {
         })
     }
 
-    /// Serves connections until the future is dropped or `rest` is called.
+    /// Serves connections until the future is dropped or `stop_accepting` is called.
     pub async fn serve(&self, router: Router) -> Infallible {
         let connections = Connections::default().until(self.stop_token.clone());
         loop {
@@ -114,7 +114,7 @@ impl Socket {
     }
 
     /// Stops accepting. New connections queue for the process that inherits the [`Self::listener`].
-    pub fn rest(&self) {
+    pub fn stop_accepting(&self) {
         self.stop_token.cancel();
     }
 
@@ -123,7 +123,7 @@ impl Socket {
     /// # Errors
     /// If this process has too many files open.
     pub fn listener(&self) -> io::Result<OwnedFd> {
-        self.rest();
+        self.stop_accepting();
         self.listener.as_fd().try_clone_to_owned()
     }
 }

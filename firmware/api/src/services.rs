@@ -49,7 +49,7 @@ async fn list(
     parameters: Parameters,
 ) -> Result<impl IntoResponse, ApiError> {
     let filters = parameters.filters(&FILTERS)?;
-    filters.check_words("mode", &["replicated", "global", "replicated-job", "global-job"])?;
+    filters.check_values("mode", &["replicated", "global", "replicated-job", "global-job"])?;
     bramble_control::leader::require_quorum(&control)?;
     let has_status = parameters.flag("status");
     let state = control.cluster.state();
@@ -165,6 +165,6 @@ async fn remove(
 }
 
 #[cfg(test)]
-mod tests;
+mod round_trip;
 #[cfg(test)]
-mod translation;
+mod tests;

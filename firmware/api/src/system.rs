@@ -34,7 +34,7 @@ pub(crate) fn routes() -> Routes {
 async fn ping(State(control): State<Arc<Control>>) -> Response {
     let swarm = match control.membership.state() {
         MembershipState::Member => "active/manager",
-        other => other.word(),
+        other => other.as_str(),
     };
     let headers = [
         ("Swarm", HeaderValue::from_static(swarm)),

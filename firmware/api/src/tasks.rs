@@ -9,8 +9,8 @@ use axum::{
     routing::get,
 };
 use bramble_api_types::{
+    enum_names::docker_name,
     task::{Task, name_in_service},
-    words::word,
 };
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
 use bramble_control::{Control, filters::Filters, health, lookup};
@@ -33,12 +33,12 @@ async fn list(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let filters = parameters.filters(&FILTERS)?;
-    filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
+    filters.check_values("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = control.cluster.state();
     let (now, has_waits) = ((control.cluster.now)(), parameters.flag("waits"));
     // Listing 10,000 tasks takes about a second, so this runs on a blocking thread.
     Ok(bramble_threads::blocking(move || {
-        let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
+        let tasks = state.tasks().values().filter(|task| matches_filters(&state, &filters, task));
         let tasks: Vec<&bramble_cluster::Task> = tasks.map(AsRef::as_ref).collect();
         let waits = health::waits(&state, now, tasks.iter().copied().filter(|_| has_waits));
         let tasks = tasks.into_iter().map(|task| {
@@ -59,45 +59,46 @@ async fn inspect(
     Ok(Json(Task::from_cluster(&state, lookup::task(&state, &id)?)))
 }
 
-fn is_admitted(state: &ClusterState, filters: &Filters, task: &bramble_cluster::Task) -> bool {
+fn matches_filters(state: &ClusterState, filters: &Filters, task: &bramble_cluster::Task) -> bool {
     let hostname = || Some(&state.node(task.node?)?.description.hostname);
     let none = Labels::new();
     let labels = state.service(task.service).map_or(&none, |service| &service.spec.labels);
     let is_current = || state.service(task.service).is_some_and(|it| is_up_to_date(it, task));
-    filters.admits("id", |value| lookup::begins(task.id, value))
-        && filters.admits("name", |value| {
+    filters.accepts("id", |value| lookup::has_prefix(task.id, value))
+        && filters.accepts("name", |value| {
             name_in_service(&task.service_name, task.slot).starts_with(value)
         })
-        && filters.admits("service", |value| {
-            task.service_name == value || lookup::begins(task.service, value)
+        && filters.accepts("service", |value| {
+            task.service_name == value || lookup::has_prefix(task.service, value)
         })
-        && filters.admits("node", |value| {
+        && filters.accepts("node", |value| {
             hostname().is_some_and(|name| name == value)
-                || task.node.is_some_and(|node| lookup::begins(node, value))
+                || task.node.is_some_and(|node| lookup::has_prefix(node, value))
         })
-        && filters.admits("desired-state", |value| is_desired(task.desired, value))
-        && filters.admits("_up-to-date", |value| (value == "true") == is_current())
-        && filters.admits("runtime", |value| value == "container")
+        && filters.accepts("desired-state", |value| is_desired(task.desired, value))
+        && filters.accepts("_up-to-date", |value| (value == "true") == is_current())
+        && filters.accepts("runtime", |value| value == "container")
         // Tasks have no labels of their own: `docker stack ps` filters by the service's labels.
-        && filters.admits_labels("label", labels)
+        && filters.matches_labels("label", labels)
 }
 
 /// Whether a task matches its service's current specification. After a partial update is rolled
 /// back, this includes the tasks that the update never reached.
 fn is_up_to_date(service: &Service, task: &bramble_cluster::Task) -> bool {
-    let wanted = &service.spec.task;
-    let runs_the_same = || {
+    let desired = &service.spec.task;
+    let has_same_spec = || {
         // A placement change alone does not require a restart.
-        let placement = wanted.placement.clone();
-        TaskSpec { placement, ..TaskSpec::clone(&task.spec) } == **wanted
+        let placement = desired.placement.clone();
+        TaskSpec { placement, ..TaskSpec::clone(&task.spec) } == **desired
     };
     // A job is rerun even if its specification is unchanged.
-    service.spec_version == task.spec_version || (!service.spec.mode.is_job() && runs_the_same())
+    service.spec_version == task.spec_version || (!service.spec.mode.is_job() && has_same_spec())
 }
 
 fn is_desired(desired: DesiredState, requested: &str) -> bool {
     // Docker's `accepted` is an intermediate state that Bramble skips, so it matches `running`.
-    word(desired) == requested || (requested == "accepted" && desired == DesiredState::Running)
+    docker_name(desired) == requested
+        || (requested == "accepted" && desired == DesiredState::Running)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use crate::connections::{Client, Connections, Opened};
+use crate::connections::{Client, Connections, OpenConnection};
 
 /// The delay before retrying a failed `accept`, such as after running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -61,21 +61,21 @@ pub async fn serve_tls(
         }
         let (client, router) = (Client::at(address.ip()), router.clone());
         let (acceptor, redirect, known) = (acceptor.clone(), redirect.clone(), client.clone());
-        let opening = async move {
-            let (mut first, end) = ([0], pending().boxed());
+        let handshake = async move {
+            let (mut first, revoked) = ([0], pending().boxed());
             stream.peek(&mut first).await?;
             if first != [HANDSHAKE] {
-                return Ok(Opened {
+                return Ok(OpenConnection {
                     stream: Box::new(stream),
                     client: known,
                     router: redirect,
-                    end,
+                    revoked,
                 });
             }
             let stream = acceptor.accept(stream).await?;
-            Ok(Opened { stream: Box::new(stream), client: known, router, end })
+            Ok(OpenConnection { stream: Box::new(stream), client: known, router, revoked })
         };
-        bramble_threads::spawn(connections.open(client, Box::pin(opening)));
+        bramble_threads::spawn(connections.open(client, Box::pin(handshake)));
     }
 }
 

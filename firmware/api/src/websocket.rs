@@ -22,7 +22,7 @@ use tokio_tungstenite::{
 };
 use tokio_util::io::ReaderStream;
 
-use crate::hijack::{Line, OutputFormat, hijack};
+use crate::hijack::{ClientStream, OutputFormat, hijack};
 
 /// Bytes buffered in each direction.
 const BUFFER_BYTES: usize = 64 * 1_024;
@@ -35,13 +35,13 @@ pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
     upgrade.is_some_and(|upgrade| upgrade.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
-/// Accepts a WebSocket, and runs `converse` once the response has been sent.
+/// Accepts a WebSocket, and runs `handler` once the response has been sent.
 ///
 /// # Errors
 /// If the request is not a WebSocket handshake.
-pub(crate) fn answer<F>(
+pub(crate) fn accept<F>(
     request: Request,
-    converse: impl FnOnce(Line) -> F + Send + 'static,
+    handler: impl FnOnce(ClientStream) -> F + Send + 'static,
 ) -> Result<Response, ControlError>
 where
     F: Future<Output = ()> + Send,
@@ -59,13 +59,13 @@ where
     let protocol = protocols.split(',').next().unwrap_or_default().trim().to_owned();
     let mut response = hijack(request, OutputFormat::Raw, |client| async move {
         let (near, far) = duplex(BUFFER_BYTES);
-        let mut carrying = pin!(carry(client, near));
+        let mut relay_task = pin!(relay(client, near));
         tokio::select! {
-            () = &mut carrying => return,
-            () = converse(Box::new(far)) => {}
+            () = &mut relay_task => return,
+            () = handler(Box::new(far)) => {}
         }
         // Send the remaining output.
-        carrying.await;
+        relay_task.await;
     });
     let headers = response.headers_mut();
     headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
@@ -77,7 +77,7 @@ where
 }
 
 /// Copies between the WebSocket and the stream until either ends.
-async fn carry(client: Line, stream: DuplexStream) {
+async fn relay(client: ClientStream, stream: DuplexStream) {
     let config = WebSocketConfig::default()
         .read_buffer_size(BUFFER_BYTES)
         .max_message_size(Some(MESSAGE_BYTES));
@@ -126,10 +126,10 @@ mod tests {
 
     /// Echoes input until end of file.
     async fn echo(request: Request) -> Result<Response, crate::ApiError> {
-        Ok(answer(request, |line| async move {
-            let (mut heard, mut said) = split(line);
-            drop(copy(&mut heard, &mut said).await);
-            drop(said.shutdown().await);
+        Ok(accept(request, |connection| async move {
+            let (mut reader, mut writer) = split(connection);
+            drop(copy(&mut reader, &mut writer).await);
+            drop(writer.shutdown().await);
         })?)
     }
 
@@ -158,9 +158,9 @@ mod tests {
     }
 
     async fn assert_receives(client: &mut DuplexStream, kind: u8, content: &[u8]) {
-        let mut heard = vec![0; content.len() + 2];
-        client.read_exact(&mut heard).await.unwrap();
-        assert_eq!((heard[0], &heard[2..]), (FIN | kind, content));
+        let mut received = vec![0; content.len() + 2];
+        client.read_exact(&mut received).await.unwrap();
+        assert_eq!((received[0], &received[2..]), (FIN | kind, content));
     }
 
     #[tokio::test]

@@ -12,7 +12,9 @@ use std::{
 use bramble_cluster::{ImageName, Platform, chain};
 use bramble_containers::Owner;
 use bramble_engine::Engine;
-use bramble_images::{DocumentError, Draft, ImageStore, StoredImage, Workbench, native_platform};
+use bramble_images::{
+    BuildWorkspace, DocumentError, Draft, ImageStore, StoredImage, native_platform,
+};
 use bramble_threads::blocking;
 use bramble_units::Ignore;
 use bramble_workload::BUILD_ROOTFS;
@@ -54,7 +56,7 @@ pub struct Builder {
 pub struct Build {
     builder: Builder,
     request: BuildRequest,
-    bench: Arc<Workbench>,
+    bench: Arc<BuildWorkspace>,
     context: PathBuf,
     file: Dockerfile,
 }
@@ -86,7 +88,7 @@ impl Builder {
         request: BuildRequest,
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Build, BuildError> {
-        let bench = self.images.workbench();
+        let bench = self.images.workspace();
         let mut request = request;
         let prepared = async {
             let context = if request.remote.is_empty() {
@@ -168,7 +170,7 @@ impl Build {
 /// Registers the result, reusing an existing image with the same ID.
 async fn list(
     images: &ImageStore,
-    bench: &Arc<Workbench>,
+    bench: &Arc<BuildWorkspace>,
     draft: &Draft,
     names: BTreeSet<ImageName>,
 ) -> Result<StoredImage, BuildError> {
@@ -323,7 +325,7 @@ impl Building {
 
 /// Fetches a context: a repository, an archive, or a Dockerfile alone.
 async fn remote_context(
-    bench: &Arc<Workbench>,
+    bench: &Arc<BuildWorkspace>,
     request: &mut BuildRequest,
 ) -> Result<PathBuf, BuildError> {
     let remote = &request.remote;

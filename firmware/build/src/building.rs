@@ -9,7 +9,7 @@ use std::{
 
 use bramble_cluster::{ContainerId, Digest, Platform};
 use bramble_engine::Engine;
-use bramble_images::{DocumentError, Draft, ImageConfig, Workbench, native_platform};
+use bramble_images::{BuildWorkspace, DocumentError, Draft, ImageConfig, native_platform};
 use bramble_workload::BUILD_ROOTFS;
 use futures_util::future::BoxFuture;
 
@@ -24,7 +24,7 @@ pub type FindImage =
 
 /// A running build.
 pub(crate) struct Building {
-    pub(crate) bench: Arc<Workbench>,
+    pub(crate) bench: Arc<BuildWorkspace>,
     pub(crate) request: BuildRequest,
     pub(crate) engine: Engine,
     pub(crate) output: Output,

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use bramble_images::Workbench;
+use bramble_images::BuildWorkspace;
 use bramble_threads::blocking;
 use ring::digest::{Context, SHA256};
 
@@ -28,7 +28,7 @@ pub(crate) fn is_address(source: &str) -> bool {
 /// Downloads a file into a new directory, and verifies `checksum` unless it is empty. Returns the
 /// directory and the file name.
 pub(crate) async fn fetch(
-    bench: &Arc<Workbench>,
+    bench: &Arc<BuildWorkspace>,
     address: &str,
     checksum: &str,
 ) -> Result<(PathBuf, String), BuildError> {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use bramble_images::{CommitError, DocumentError, DownloadError, MaterialError, RootfsError};
+use bramble_images::{BuildInputError, CommitError, DocumentError, DownloadError, RootfsError};
 
 use crate::{
     command::RunCommandError, dockerfile::DockerfileError, output::Gone,
@@ -14,7 +14,7 @@ use crate::{
 pub enum BuildError {
     /// The context cannot be unpacked.
     #[error("invalid build context")]
-    Context(#[source] MaterialError),
+    Context(#[source] BuildInputError),
     /// The Dockerfile is missing.
     #[error("Cannot locate specified Dockerfile: {0}")]
     NoDockerfile(String),
@@ -79,7 +79,7 @@ pub enum BuildError {
     Files(#[from] SelectError),
     /// An archive cannot be unpacked.
     #[error("failed to extract an archive")]
-    Archive(#[from] MaterialError),
+    Archive(#[from] BuildInputError),
     /// A file cannot be fetched.
     #[error(transparent)]
     Download(#[from] DownloadError),

@@ -8,7 +8,7 @@
 //! - **context**: the files that a client sends with a build.
 //! - **stage**: a `FROM` and its steps. The last is the image; stages it does not need are skipped.
 //! - **step**: an instruction. Its result is cached by parent draft, instruction text and the
-//!   content of copied files ([`steps`](bramble_images::Workbench)).
+//!   content of copied files ([`steps`](bramble_images::BuildWorkspace)).
 //!
 //! # Invariants
 //! - An unsupported Dockerfile feature fails with an error that names it.

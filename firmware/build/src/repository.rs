@@ -3,7 +3,7 @@
 
 use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
 
-use bramble_images::Workbench;
+use bramble_images::BuildWorkspace;
 use bramble_threads::blocking;
 
 use crate::error::BuildError;
@@ -45,7 +45,7 @@ impl Repository {
 
 /// Downloads a repository. Returns the selected directory's parent and name.
 pub(crate) async fn fetch(
-    bench: &Arc<Workbench>,
+    bench: &Arc<BuildWorkspace>,
     source: &str,
 ) -> Result<(PathBuf, String), BuildError> {
     let only_git = || BuildError::Repository(source.to_owned());

@@ -8,7 +8,7 @@ use std::{
 
 use bramble_cluster::{ContainerSpec, Digest, Mount};
 use bramble_containers::{file_owner, identity};
-use bramble_images::{Change, ConfigJson, Draft, Limits, NewLayer, Workbench, digest_of};
+use bramble_images::{BuildWorkspace, Change, ConfigJson, Draft, Limits, NewLayer, digest_of};
 use bramble_threads::blocking;
 use bramble_units::Ignore;
 use futures_util::FutureExt;
@@ -382,7 +382,7 @@ fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
 }
 
 /// Writes a here-document into a new directory.
-fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, BuildError> {
+fn written(bench: &BuildWorkspace, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, BuildError> {
     let directory = bench.directory()?;
     let path = directory.join(&heredoc.name);
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
@@ -395,7 +395,7 @@ fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, B
 /// Selects all files to copy: the sources in `root`, and `files`, which have a directory each.
 /// Blocks.
 fn batches(
-    bench: &Workbench,
+    bench: &BuildWorkspace,
     root: &Path,
     copy: &Copy,
     is_add: bool,

@@ -63,7 +63,7 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Warning> {
     let mut problems = Vec::new();
     for name in certificates::names(acme, &state.certificate_hosts()) {
         let message = describe(acme, &name, now).message;
-        let (rank, what) = match certificates::condition(acme, &name, now) {
+        let (rank, description) = match certificates::condition(acme, &name, now) {
             Condition::Expired => (0, "has expired"),
             Condition::Expiring => (1, "expires soon"),
             Condition::Failed => (2, "was not issued"),
@@ -71,7 +71,8 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Warning> {
             Condition::Valid | Condition::Pending | Condition::Off => continue,
         };
         // Health warnings are truncated, so the command comes first.
-        let text = format!("certificate {name} {what} (see `bramble ingress cert ls`): {message}");
+        let text =
+            format!("certificate {name} {description} (see `bramble ingress cert ls`): {message}");
         let about = if rank == 0 { About::ExpiredCertificate } else { About::Certificate };
         problems.push((rank, about(name).warning(text)));
     }

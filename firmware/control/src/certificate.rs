@@ -79,21 +79,23 @@ impl ServerCertificate {
         let mut last: Option<(CertificateRequest, Option<Digest>)> = None;
         loop {
             let description = control.node.facts().description;
-            let own = description.addresses.iter().map(|address| address.ip());
+            let node_ips = description.addresses.iter().map(|address| address.ip());
             // The floating IP may move to this node at any moment.
             let floating_ip = map.borrow().floating_ip;
             let signer = map.borrow().authority.map(|authority| authority.digest);
             let request = CertificateRequest {
                 public_key: key.public_key(),
                 hostname: description.hostname,
-                addresses: own.chain(floating_ip).collect(),
+                addresses: node_ips.chain(floating_ip).collect(),
             };
             // The signer's clock may have differed from this node's, so the certificate's dates count.
             let is_fresh = self.0.borrow().as_ref().is_some_and(|certified| {
                 clocks(control).into_iter().all(|now| credential::is_fresh(certified, now))
             });
             if !is_fresh
-                || last.as_ref().is_none_or(|(issued, by)| *issued != request || *by != signer)
+                || last
+                    .as_ref()
+                    .is_none_or(|(issued, issuer)| *issued != request || *issuer != signer)
             {
                 match obtain(control, &key, &request).await {
                     Ok(certified) => {

@@ -84,22 +84,22 @@ impl Cluster {
         sensor_readings: ReadSensors,
         tokens: WriteTokens,
     ) -> Self {
-        let (leading, clock, proposing) = (manager.clone(), manager.clone(), manager.clone());
-        let deciding = manager.clone();
+        let (for_leader, clock, for_propose) = (manager.clone(), manager.clone(), manager.clone());
+        let for_decisions = manager.clone();
         Self {
             node: manager.node_id(),
             states: manager.state(),
             leadership: manager.leadership(),
-            leader: Arc::new(move || leading.leader()),
+            leader: Arc::new(move || for_leader.leader()),
             now: Arc::new(move || clock.now()),
             propose: Arc::new(move |commands| {
-                let manager = proposing.clone();
+                let manager = for_propose.clone();
                 Box::pin(async move { manager.propose(commands).await })
             }),
             dial,
             blobs,
             sensor_readings,
-            decisions: Arc::new(move || deciding.decisions()),
+            decisions: Arc::new(move || for_decisions.decisions()),
             tokens,
             pool: Pool::default(),
             feed: Feed::default(),

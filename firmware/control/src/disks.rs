@@ -167,7 +167,7 @@ pub async fn move_data(control: &Control, request: MoveDataRequest) -> Result<()
     let hostname = control.node.facts().description.hostname;
     let binds = own.map(|it| bramble_cluster::path_on_node(&it.copy.name, it.node, &hostname));
     control.disks.request_move(request, binds.collect()).await?;
-    Ok(control.system.end(Power::Reboot)?)
+    Ok(control.system.shut_down(Power::Reboot)?)
 }
 
 async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, ControlError> {
@@ -177,22 +177,23 @@ async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, Co
     }
     let node = peer::find_node(control, &request.node)?;
     let NodeDisks { node: host, devices, .. } = of_node(control, node).await?;
-    let word = request.device.trim_start_matches("/dev/");
-    let uuid = word.trim_start_matches("UUID=").replace('-', "").to_lowercase();
-    let is_meant =
-        |name: &str, parent: &str, own: &str| name == word || parent == word || own == uuid;
+    let reference = request.device.trim_start_matches("/dev/");
+    let uuid = reference.trim_start_matches("UUID=").replace('-', "").to_lowercase();
+    let is_selected = |name: &str, parent: &str, own: &str| {
+        name == reference || parent == reference || own == uuid
+    };
     let mut found =
-        Vec::from_iter(devices.iter().filter(|it| is_meant(&it.name, &it.parent, &it.uuid)));
+        Vec::from_iter(devices.iter().filter(|it| is_selected(&it.name, &it.parent, &it.uuid)));
     if found.is_empty() || uuid.is_empty() {
-        return refuse(format!("{host} has no disk {word}: see `bramble disk ls`"));
+        return refuse(format!("{host} has no disk {reference}: see `bramble disk ls`"));
     }
     if found.iter().any(|device| device.usage == BOOT_DISK) {
-        return refuse(format!("{word} is the boot disk of {host}"));
+        return refuse(format!("{reference} is the boot disk of {host}"));
     }
     found.retain(|device| !device.uuid.is_empty());
     match found[..] {
         [] => refuse(format!(
-            "{word} has no file system that Bramble knows: `bramble disk erase` creates one, and \
+            "{reference} has no file system that Bramble knows: `bramble disk erase` creates one, and \
              deletes whatever is there"
         )),
         [device] => Ok(DiskSpec {
@@ -204,7 +205,10 @@ async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, Co
         }),
         _ => {
             let names = Vec::from_iter(found.iter().map(|device| device.name.as_str()));
-            refuse(format!("{word} has several file systems: name one of {}", names.join(", ")))
+            refuse(format!(
+                "{reference} has several file systems: name one of {}",
+                names.join(", ")
+            ))
         }
     }
 }

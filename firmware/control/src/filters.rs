@@ -25,20 +25,21 @@ impl Filters {
     /// Parses the `filters` parameter. Keys other than the `known` ones are an error.
     pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, ControlError> {
         let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Self::default()) };
-        let read: BTreeMap<String, Values> = serde_json::from_str(text).map_err(|error| {
+        let parsed: BTreeMap<String, Values> = serde_json::from_str(text).map_err(|error| {
             ControlError::BadRequest(format!("invalid filters `{text}`: {error}"))
         })?;
         let mut filters = BTreeMap::new();
-        for (key, values) in read {
+        for (key, values) in parsed {
             if !known.contains(&key.as_str()) {
                 let known = known.join(", ");
                 let message = format!("invalid filter `{key}`: expected one of {known}");
                 return Err(ControlError::BadRequest(message));
             }
             let values: BTreeSet<String> = match values {
-                Values::Set(set) => {
-                    set.into_iter().filter_map(|(value, is_on)| is_on.then_some(value)).collect()
-                }
+                Values::Set(set) => set
+                    .into_iter()
+                    .filter_map(|(value, is_enabled)| is_enabled.then_some(value))
+                    .collect(),
                 Values::List(list) => list.into_iter().collect(),
             };
             if !values.is_empty() {
@@ -60,7 +61,7 @@ impl Filters {
 
     /// The earliest time that an `until` filter names.
     pub fn until(&self, now: Timestamp) -> Result<Option<Timestamp>, ControlError> {
-        let times = self.values("until").map(|value| moment("until", value, now));
+        let times = self.values("until").map(|value| parse_time("until", value, now));
         Ok(times.collect::<Result<Vec<_>, _>>()?.into_iter().min())
     }
 
@@ -70,28 +71,28 @@ impl Filters {
     }
 
     /// Whether the key is absent, or one of its values matches.
-    pub fn admits(&self, key: &str, mut passes: impl FnMut(&str) -> bool) -> bool {
-        self.0.get(key).is_none_or(|values| values.iter().any(|value| passes(value)))
+    pub fn accepts(&self, key: &str, mut predicate: impl FnMut(&str) -> bool) -> bool {
+        self.0.get(key).is_none_or(|values| values.iter().any(|value| predicate(value)))
     }
 
     /// Whether every `name` or `name=value` of a key is among the labels.
-    pub fn admits_labels(&self, key: &str, labels: &Labels) -> bool {
-        self.values(key).all(|wanted| has_label(labels, wanted))
+    pub fn matches_labels(&self, key: &str, labels: &Labels) -> bool {
+        self.values(key).all(|selector| has_label(labels, selector))
     }
 
     /// Whether the labels match every `label` filter and no `label!` filter.
     pub fn selects_labels(&self, labels: &Labels) -> bool {
-        self.admits_labels("label", labels)
+        self.matches_labels("label", labels)
             && !self.values("label!").any(|it| has_label(labels, it))
     }
 
-    /// Refuses values other than `words`.
-    pub fn check_words(&self, key: &str, words: &[&str]) -> Result<(), ControlError> {
-        match self.values(key).find(|value| !words.contains(value)) {
+    /// Refuses values other than `allowed`.
+    pub fn check_values(&self, key: &str, allowed: &[&str]) -> Result<(), ControlError> {
+        match self.values(key).find(|value| !allowed.contains(value)) {
             None => Ok(()),
             Some(value) => {
-                let words = words.join(", ");
-                let message = format!("invalid filter `{key}={value}`: expected one of {words}");
+                let allowed = allowed.join(", ");
+                let message = format!("invalid filter `{key}={value}`: expected one of {allowed}");
                 Err(ControlError::BadRequest(message))
             }
         }
@@ -99,15 +100,15 @@ impl Filters {
 }
 
 /// Whether a label matches `name` or `name=value`.
-fn has_label(labels: &Labels, wanted: &str) -> bool {
-    match wanted.split_once('=') {
+fn has_label(labels: &Labels, selector: &str) -> bool {
+    match selector.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|found| found == value),
-        None => labels.contains_key(wanted),
+        None => labels.contains_key(selector),
     }
 }
 
 /// Parses a time filter: a timestamp, or an age (`24h`, `1h30m`).
-pub fn moment(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, ControlError> {
+pub fn parse_time(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, ControlError> {
     if let Some(instant) = nanoseconds(text) {
         return Ok(Timestamp::from_millis(instant / 1_000_000));
     }
@@ -142,9 +143,9 @@ mod tests {
         let list = Filters::parse(Some(r#"{"name":["web"]}"#), &["name"]);
         assert_eq!(set, list);
         let filters = set.expect("valid");
-        assert!(filters.admits("name", |value| value == "web"));
-        assert!(!filters.admits("name", |value| value == "old"));
-        assert!(filters.admits("id", |_| false), "an absent key matches everything");
+        assert!(filters.accepts("name", |value| value == "web"));
+        assert!(!filters.accepts("name", |value| value == "old"));
+        assert!(filters.accepts("id", |_| false), "an absent key matches everything");
     }
 
     #[test]
@@ -162,12 +163,12 @@ mod tests {
     #[test]
     fn all_label_filters_must_match() {
         let labels = Labels::from([("a".to_owned(), "1".to_owned())]);
-        let admits = |text: &str| {
-            Filters::parse(Some(text), &["label"]).expect("valid").admits_labels("label", &labels)
+        let matches = |text: &str| {
+            Filters::parse(Some(text), &["label"]).expect("valid").matches_labels("label", &labels)
         };
-        assert!(admits(r#"{"label":["a"]}"#));
-        assert!(admits(r#"{"label":["a=1"]}"#));
-        assert!(!admits(r#"{"label":["a=2"]}"#));
-        assert!(!admits(r#"{"label":["a","b"]}"#));
+        assert!(matches(r#"{"label":["a"]}"#));
+        assert!(matches(r#"{"label":["a=1"]}"#));
+        assert!(!matches(r#"{"label":["a=2"]}"#));
+        assert!(!matches(r#"{"label":["a","b"]}"#));
     }
 }

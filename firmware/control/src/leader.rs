@@ -84,8 +84,8 @@ pub async fn forward(
             Some(_) | None => {}
         }
         let quorum = require_quorum(control);
-        let can_answer = call.is_read && cluster.states.borrow().cluster().is_some();
-        if can_answer && (quorum.is_err() || started.elapsed() >= READ_WAIT) {
+        let can_serve = call.is_read && cluster.states.borrow().cluster().is_some();
+        if can_serve && (quorum.is_err() || started.elapsed() >= READ_WAIT) {
             return Ok(None);
         }
         quorum?;
@@ -146,11 +146,11 @@ pub fn require_unlocked(control: &Control) -> Result<(), ControlError> {
 /// Completes when a node is no longer the leader, or its response is overdue.
 pub async fn until_deposed(control: &Control, leader: NodeId) {
     let sent = Instant::now();
-    let mut led = sent;
+    let mut last_seen = sent;
     while sent.elapsed() < RESPONSE_TIMEOUT {
         if presumed_leader(control) == Some(leader) {
-            led = Instant::now();
-        } else if led.elapsed() >= DEPOSED_GRACE {
+            last_seen = Instant::now();
+        } else if last_seen.elapsed() >= DEPOSED_GRACE {
             return;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -159,7 +159,7 @@ pub async fn until_deposed(control: &Control, leader: NodeId) {
 
 /// Docker's message, with this node's view of the quorum.
 fn quorum_lost(leadership: &Leadership) -> ControlError {
-    let known = match leadership.voters.len() {
+    let detail = match leadership.voters.len() {
         0 => "this node is a worker and cannot reach a manager".to_owned(),
         voters => format!(
             "no quorum: {} of {voters} managers reachable; if the others are permanently lost, \
@@ -169,6 +169,6 @@ fn quorum_lost(leadership: &Leadership) -> ControlError {
     };
     ControlError::Unavailable(format!(
         "The swarm does not have a leader. It's possible that too few managers are online. Make sure \
-         more than half of the managers are online. ({known})"
+         more than half of the managers are online. ({detail})"
     ))
 }

@@ -24,22 +24,22 @@ const HEARTBEAT: Duration = Duration::from_millis(2_500);
 
 /// Follows the view, as lines of JSON.
 pub fn follow(control: &Arc<Control>) -> impl Stream<Item = String> + use<> {
-    let viewing = control.live.join(|| {
+    let subscription = control.live.join(|| {
         let (sender, views) = watch::channel(Arc::new(render(&View::default(), control)));
         (views, bramble_threads::spawn(refresh(Arc::clone(control), sender)))
     });
-    let views = viewing.views.clone();
-    let start = (viewing, views, Arc::<View>::default());
-    stream::unfold(start, |(viewing, mut views, sent)| async move {
+    let views = subscription.views.clone();
+    let start = (subscription, views, Arc::<View>::default());
+    stream::unfold(start, |(subscription, mut views, sent)| async move {
         let deadline = Instant::now() + HEARTBEAT;
         loop {
             let now = Arc::clone(&views.borrow_and_update());
             if let Some(line) = now.since(&sent) {
-                return Some((line, (viewing, views, now)));
+                return Some((line, (subscription, views, now)));
             }
             match timeout_at(deadline, views.changed()).await {
                 Ok(changed) => changed.ok()?,
-                Err(_) => return Some((now.heartbeat(), (viewing, views, now))),
+                Err(_) => return Some((now.heartbeat(), (subscription, views, now))),
             }
         }
     })

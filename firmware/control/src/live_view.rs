@@ -25,12 +25,12 @@ impl View {
         let changed =
             self.objects.iter().filter(|(key, text)| before.objects.get(*key) != Some(text));
         let put: Vec<_> = changed.map(|(key, text)| format!("{}:{text}", json!(key))).collect();
-        let gone = before.objects.keys().filter(|key| !self.objects.contains_key(*key));
-        let gone: Vec<_> = gone.collect();
-        let is_same = put.is_empty() && gone.is_empty();
+        let removed = before.objects.keys().filter(|key| !self.objects.contains_key(*key));
+        let removed: Vec<_> = removed.collect();
+        let is_same = put.is_empty() && removed.is_empty();
         (!is_same).then(|| {
-            let (at, put, gone) = (self.at, put.join(","), json!(gone));
-            format!("{{\"at\":{at},\"put\":{{{put}}},\"gone\":{gone}}}\n")
+            let (at, put, removed) = (self.at, put.join(","), json!(removed));
+            format!("{{\"at\":{at},\"put\":{{{put}}},\"gone\":{removed}}}\n")
         })
     }
 }

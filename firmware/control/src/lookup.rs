@@ -30,7 +30,7 @@ pub fn service<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Servic
         Some(service) => Ok(service),
         None => {
             let services = state.services().values();
-            only("service", name, services.filter(|service| begins(service.id, name)).collect())
+            only("service", name, services.filter(|service| has_prefix(service.id, name)).collect())
         }
     }
 }
@@ -45,7 +45,7 @@ pub fn node<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Node>, Co
     if !named.is_empty() {
         return only("node", name, named);
     }
-    only("node", name, nodes().filter(|node| begins(node.id, name)).collect())
+    only("node", name, nodes().filter(|node| has_prefix(node.id, name)).collect())
 }
 
 /// The task with this ID, name or unique ID prefix. A slot (`web.2`) names its current task.
@@ -57,7 +57,7 @@ pub fn task<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Task>, Co
     if let Some(task) = named.max_by_key(|it| (it.desired == DesiredState::Running, it.created)) {
         return Ok(task);
     }
-    only("task", name, state.tasks().values().filter(|task| begins(task.id, name)).collect())
+    only("task", name, state.tasks().values().filter(|task| has_prefix(task.id, name)).collect())
 }
 
 fn task_name<'a>(state: &'a ClusterState, task: &'a Task) -> TaskName<'a> {
@@ -82,9 +82,9 @@ pub fn network<'a>(state: &'a ClusterState, name: &str) -> Result<NamedNetwork<'
     if let Some(network) = state.network(name) {
         return Ok(NamedNetwork::Created(network));
     }
-    let created = state.networks().values().filter(|network| begins(network.id, name));
+    let created = state.networks().values().filter(|network| has_prefix(network.id, name));
     let created = created.map(|network| NamedNetwork::Created(network));
-    let builtin = BUILTIN.iter().filter(|network| begins(network.id, name));
+    let builtin = BUILTIN.iter().filter(|network| has_prefix(network.id, name));
     only("network", name, builtin.map(NamedNetwork::Builtin).chain(created).collect())
 }
 
@@ -100,11 +100,11 @@ pub fn secret_or_config<'a>(
     if let Some(object) = by_id.or_else(|| state.secret_or_config_by_name(kind, name)) {
         return Ok(object);
     }
-    let noun = match kind {
+    let kind_name = match kind {
         SecretOrConfigKind::Secret => "secret",
         SecretOrConfigKind::Config => "config",
     };
-    only(noun, name, of_kind().filter(|object| begins(object.id, name)).collect())
+    only(kind_name, name, of_kind().filter(|object| has_prefix(object.id, name)).collect())
 }
 
 /// The image with this name, digest or unique digest prefix.
@@ -124,8 +124,8 @@ pub fn image<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Image, Contr
 }
 
 /// Whether an ID starts with a non-empty prefix.
-pub fn begins(id: impl std::fmt::Display, beginning: &str) -> bool {
-    !beginning.is_empty() && id.to_string().starts_with(beginning)
+pub fn has_prefix(id: impl std::fmt::Display, prefix: &str) -> bool {
+    !prefix.is_empty() && id.to_string().starts_with(prefix)
 }
 
 pub fn only<T>(kind: &'static str, name: &str, mut found: Vec<T>) -> Result<T, ControlError> {

@@ -22,7 +22,7 @@ pub enum MembershipState {
 
 impl MembershipState {
     /// Docker's `LocalNodeState`.
-    pub const fn word(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Standalone => "inactive",
             Self::Discovering => "pending",

@@ -4,9 +4,9 @@ pub mod pending;
 pub mod reset;
 
 use bramble_api_types::{
+    enum_names::docker_name,
     live::Readings,
-    node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
-    words::word,
+    node::{ManagerStatus, Node, NodeSpec, effective_role, is_manager},
 };
 use bramble_cluster::{
     Availability, ClusterState, Command, Feature, NodeId, NodeState, Role, SensorReadings, Version,
@@ -22,7 +22,7 @@ use crate::{
 pub fn list(control: &Control, filters: &Filters) -> Vec<Node> {
     let (state, leadership) = (control.cluster.state(), control.cluster.leadership.borrow());
     let nodes = state.nodes().values().filter(|node| matches(filters, node));
-    nodes.map(|node| shown(&state, node, &leadership)).collect()
+    nodes.map(|node| describe(&state, node, &leadership)).collect()
 }
 
 /// Lists all nodes, from any node.
@@ -36,11 +36,11 @@ pub fn inspect(control: &Control, name: &str, origin: NodeId) -> Result<Node, Co
     let state = control.cluster.state();
     let node = lookup::node(&state, name)?;
     let leadership = control.cluster.leadership.borrow();
-    let mut shown = shown(&state, node, &leadership);
+    let mut described = describe(&state, node, &leadership);
     if node.id == origin {
-        shown.manager_status.get_or_insert_with(|| proxy_status(&state, &leadership));
+        described.manager_status.get_or_insert_with(|| proxy_status(&state, &leadership));
     }
-    Ok(shown)
+    Ok(described)
 }
 
 /// Changes the role, availability and labels of a node.
@@ -53,9 +53,9 @@ pub async fn update(
     let state = control.cluster.state();
     let node = lookup::node(&state, name)?;
     let spec = spec.into_cluster(node)?;
-    let manages = |other: &bramble_cluster::Node| other.id != node.id && is_manager(other);
+    let is_other_manager = |other: &bramble_cluster::Node| other.id != node.id && is_manager(other);
     let is_demoted = spec.role == Some(Role::Worker) && is_manager(node);
-    if is_demoted && !state.task_nodes().any(|other| manages(other)) {
+    if is_demoted && !state.task_nodes().any(|other| is_other_manager(other)) {
         let message = "attempting to demote the last manager of the swarm";
         return Err(ControlError::BadRequest(message.to_owned()));
     }
@@ -122,23 +122,27 @@ pub fn readings(readings: &SensorReadings) -> Readings {
 }
 
 /// A node in Docker's format, with its Raft status.
-pub fn shown(state: &ClusterState, node: &bramble_cluster::Node, leadership: &Leadership) -> Node {
-    let mut shown = Node::from_cluster(node, leadership.leader, &leadership.reachable);
+pub fn describe(
+    state: &ClusterState,
+    node: &bramble_cluster::Node,
+    leadership: &Leadership,
+) -> Node {
+    let mut described = Node::from_cluster(node, leadership.leader, &leadership.reachable);
     if let Some(cluster) = state.cluster() {
-        shown.description.tls_info = authority::of_node(cluster, node);
+        described.description.tls_info = authority::of_node(cluster, node);
     }
-    shown
+    described
 }
 
 fn matches(filters: &Filters, node: &bramble_cluster::Node) -> bool {
-    filters.admits("id", |value| lookup::begins(node.id, value))
-        && filters.admits("name", |value| node.description.hostname.starts_with(value))
-        && filters.admits("role", |value| word(shown_role(node)) == value)
+    filters.accepts("id", |value| lookup::has_prefix(node.id, value))
+        && filters.accepts("name", |value| node.description.hostname.starts_with(value))
+        && filters.accepts("role", |value| docker_name(effective_role(node)) == value)
         // Pending nodes have no node object.
-        && filters.admits("membership", |value| value == "accepted")
-        && filters.admits_labels("node.label", &node.spec.labels)
-        && filters.admits_labels("label", &node.description.engine_labels)
-        && filters.admits_labels("engine.label", &node.description.engine_labels)
+        && filters.accepts("membership", |value| value == "accepted")
+        && filters.matches_labels("node.label", &node.spec.labels)
+        && filters.matches_labels("label", &node.description.engine_labels)
+        && filters.matches_labels("engine.label", &node.description.engine_labels)
 }
 
 /// The manager status that a worker reports about itself to its own clients.

@@ -23,13 +23,13 @@ pub trait OperatingSystem: Send + Sync + 'static {
     ) -> Result<String, NodeError>;
 
     /// Reboots into the slot that an update was written to, once.
-    async fn try_once(&self) -> Result<(), NodeError>;
+    async fn start_trial_boot(&self) -> Result<(), NodeError>;
 
     /// Commits the trial boot.
     async fn commit(&self) -> Result<(), NodeError>;
 
     /// Starts an orderly shutdown: tasks are replaced on other nodes, then containers stop.
-    fn end(&self, power: Power) -> Result<(), NodeError>;
+    fn shut_down(&self, power: Power) -> Result<(), NodeError>;
 }
 
 /// The action after a shutdown.

@@ -126,7 +126,7 @@ fn batches(state: &ClusterState) -> Vec<OperationId> {
 
 fn find(state: &ClusterState, id: &str) -> Result<OperationId, ControlError> {
     let mut matching = batches(state);
-    matching.retain(|batch| lookup::begins(batch, id));
+    matching.retain(|batch| lookup::has_prefix(batch, id));
     lookup::only("operation", id, matching)
 }
 

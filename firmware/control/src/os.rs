@@ -74,7 +74,7 @@ pub async fn stage(control: &Control, node: NodeId, file: Archive) -> Result<Str
 /// Reboots a node into its staged OS.
 pub async fn try_boot(control: &Control, node: NodeId) -> Result<(), ControlError> {
     match node == control.cluster.node {
-        true => Ok(control.system.try_once().await?),
+        true => Ok(control.system.start_trial_boot().await?),
         false => peer::call(control, node, &Call::new(Method::POST, "/bramble/os/try")).await,
     }
 }

@@ -106,7 +106,7 @@ impl OsRollouts<'_> {
         loop {
             let started = self.wait_for(|rollout| Some(rollout?.started)).await?;
             warn(Vec::new());
-            let (mut driver, began) = (Driver::default(), Instant::now());
+            let (mut driver, start) = (Driver::default(), Instant::now());
             while let Some(rollout) = self.latest().filter(|it| it.started == started) {
                 if rollout.state == OsRolloutState::Stopped {
                     warn(vec![format!("OS update stopped: {}", rollout.message())]);
@@ -114,7 +114,7 @@ impl OsRollouts<'_> {
                 if !rollout.state.is_active() {
                     break;
                 }
-                if let Err(error) = self.step(&mut driver, began, &rollout, control).await {
+                if let Err(error) = self.step(&mut driver, start, &rollout, control).await {
                     warn!(error = chain(&error), "failed to record a step of the OS rollout");
                 }
                 sleep(Driver::INTERVAL).await;
@@ -125,7 +125,7 @@ impl OsRollouts<'_> {
     async fn step(
         &self,
         driver: &mut Driver,
-        began: Instant,
+        started: Instant,
         rollout: &OsRollout,
         control: &Control,
     ) -> Result<(), ControlError> {
@@ -133,7 +133,7 @@ impl OsRollouts<'_> {
         let state = self.0.state();
         let is_held = state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
         // The cluster clock may step.
-        let now = Timestamp::default() + began.elapsed();
+        let now = Timestamp::default() + started.elapsed();
         let Some((command, reboot)) = driver.poll(rollout, observed, is_held, now) else {
             return Ok(());
         };

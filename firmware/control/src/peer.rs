@@ -63,7 +63,7 @@ pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> 
         return Err(witness(name));
     }
     let mut nodes: BTreeSet<_> = map.nodes.keys().copied().chain([control.cluster.node]).collect();
-    nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::begins(node, name));
+    nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::has_prefix(node, name));
     lookup::only("node", name, nodes.into_iter().collect())
 }
 
@@ -96,7 +96,7 @@ pub async fn try_send(
         () = lost => return Err(Lost::NoResponse),
     };
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        cluster.pool.give_back(node, sender);
+        cluster.pool.release(node, sender);
     }
     Ok(response)
 }

@@ -19,21 +19,21 @@ use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 /// The maximum number of idle connections. The peer closes them after some minutes.
-const IDLE: usize = 4;
+const MAX_IDLE: usize = 4;
 /// An idle connection that does not respond within this time is replaced.
-const PING: Duration = Duration::from_millis(200);
+const PING_TIMEOUT: Duration = Duration::from_millis(200);
 
-type Idle = VecDeque<(NodeId, SendRequest<Body>)>;
+type IdleConnections = VecDeque<(NodeId, SendRequest<Body>)>;
 
 /// Clones share the connections.
 #[derive(Debug, Clone, Default)]
-pub struct Pool(Arc<Mutex<Idle>>);
+pub struct Pool(Arc<Mutex<IdleConnections>>);
 
 impl Pool {
     /// A connection that is known to work. A change sent on a dead one could not be retried, because
     /// its outcome would be unknown.
     pub(crate) async fn take(&self, node: NodeId, dial: &Dial) -> io::Result<SendRequest<Body>> {
-        if let Ok(Some(sender)) = timeout(PING, self.reuse(node)).await {
+        if let Ok(Some(sender)) = timeout(PING_TIMEOUT, self.reuse(node)).await {
             return Ok(sender);
         }
         let stream = dial(Peer { id: node, addresses: Vec::new() }).await?;
@@ -44,13 +44,13 @@ impl Pool {
     }
 
     /// Returns a connection to the pool once its response has been read.
-    pub(crate) fn give_back(&self, node: NodeId, mut sender: SendRequest<Body>) {
+    pub(crate) fn release(&self, node: NodeId, mut sender: SendRequest<Body>) {
         let pool = self.clone();
         bramble_threads::spawn(async move {
             if sender.ready().await.is_ok() {
                 let mut idle = pool.idle();
                 idle.push_front((node, sender));
-                idle.truncate(IDLE);
+                idle.truncate(MAX_IDLE);
             }
         });
     }
@@ -66,7 +66,7 @@ impl Pool {
         sender.ready().await.ok().map(|()| sender)
     }
 
-    fn idle(&self) -> MutexGuard<'_, Idle> {
+    fn idle(&self) -> MutexGuard<'_, IdleConnections> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -89,7 +89,7 @@ mod tests {
             Box::pin(async { Ok(Box::new(near) as _) })
         });
         let use_one = async || {
-            pool.give_back(node, pool.take(node, &dial).await.unwrap());
+            pool.release(node, pool.take(node, &dial).await.unwrap());
             while pool.idle().is_empty() {
                 yield_now().await;
             }

@@ -169,13 +169,13 @@ fn policy(
         backup: merged(request.backup, inherited),
         ..old.cloned().unwrap_or_default()
     };
-    let names = |words: &[String]| -> Result<BTreeSet<String>, ControlError> {
+    let names = |references: &[String]| -> Result<BTreeSet<String>, ControlError> {
         let mut all = BTreeSet::new();
-        for word in words {
-            let found = plan::resolve(state, stack, word);
+        for name in references {
+            let found = plan::resolve(state, stack, name);
             if found.is_empty() {
                 return Err(ControlError::BadRequest(format!(
-                    "stack {stack} has no mount `{word}`: expected a volume name, a bind source or a \
+                    "stack {stack} has no mount `{name}`: expected a volume name, a bind source or a \
                      path in a container"
                 )));
             }

@@ -187,7 +187,7 @@ fn describe(
         spare_managers: rehearsed.spare_managers,
         moves: moves.collect(),
         waits: waits.collect(),
-        ends: rehearsed.ends.into_iter().map(|place| place.task).collect(),
+        ends: rehearsed.ends.into_iter().map(|placement| placement.task).collect(),
         volumes: volumes.into_values().collect(),
         images: rehearsed.images,
         replicated,
@@ -260,10 +260,10 @@ fn summary(rehearsal: &Rehearsal) -> String {
         "would continue with one copy",
     );
     add(rehearsal.images.len(), "image", "would be missing");
-    let what = if parts.is_empty() {
+    let effects = if parts.is_empty() {
         "no workload would be affected".to_owned()
     } else {
         parts.join(", ")
     };
-    format!("Without {lost} {what}. {managers}, which is enough for a quorum.")
+    format!("Without {lost} {effects}. {managers}, which is enough for a quorum.")
 }

@@ -15,10 +15,10 @@ pub fn list(control: &Control, kind: SecretOrConfigKind, filters: &Filters) -> V
     let objects = state.secrets_and_configs().values().filter(|object| {
         let name = &object.spec.name;
         object.spec.kind == kind
-            && filters.admits("id", |value| lookup::begins(object.id, value))
-            && filters.admits("name", |value| name.contains(value))
-            && filters.admits("names", |value| name.starts_with(value))
-            && filters.admits_labels("label", &object.spec.labels)
+            && filters.accepts("id", |value| lookup::has_prefix(object.id, value))
+            && filters.accepts("name", |value| name.contains(value))
+            && filters.accepts("names", |value| name.starts_with(value))
+            && filters.matches_labels("label", &object.spec.labels)
     });
     objects.map(|object| SecretOrConfig::from_cluster(object)).collect()
 }
@@ -68,8 +68,8 @@ pub fn compare(
 ) -> Result<Comparison, ControlError> {
     let state = control.cluster.state();
     let secret = lookup::secret_or_config(&state, SecretOrConfigKind::Secret, name)?;
-    let given = spec.into_cluster(SecretOrConfigKind::Secret, None)?;
-    Ok(Comparison { is_same: given.content == secret.spec.content })
+    let provided = spec.into_cluster(SecretOrConfigKind::Secret, None)?;
+    Ok(Comparison { is_same: provided.content == secret.spec.content })
 }
 
 /// Removes a secret or config.

@@ -19,23 +19,23 @@ impl ServiceCache {
         service: &Arc<Service>,
         write: impl FnOnce() -> Result<Vec<u8>, E>,
     ) -> Result<Bytes, E> {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Every change replaces the `Arc`, and the networks of a service outlive it.
-        if let Some((known, bytes)) = written.get(&service.id)
+        if let Some((known, bytes)) = cache.get(&service.id)
             && Arc::ptr_eq(known, service)
         {
             return Ok(bytes.clone());
         }
         let bytes = Bytes::from(write()?);
-        written.insert(service.id, (Arc::clone(service), bytes.clone()));
+        cache.insert(service.id, (Arc::clone(service), bytes.clone()));
         Ok(bytes)
     }
 
     /// Evicts removed services.
     pub fn evict_removed(&self, state: &ClusterState) {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if written.len() > state.services().len() {
-            written.retain(|id, _| state.services().contains_key(id));
+        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() > state.services().len() {
+            cache.retain(|id, _| state.services().contains_key(id));
         }
     }
 }

@@ -36,11 +36,11 @@ pub enum RegistryAuth {
 
 /// Whether a service passes the filters of a list.
 pub fn matches(filters: &Filters, service: &bramble_cluster::Service) -> bool {
-    filters.admits("id", |value| lookup::begins(service.id, value))
-        && filters.admits("name", |value| service.spec.name.starts_with(value))
-        && filters.admits("mode", |value| value == service.spec.mode.name())
-        && filters.admits("runtime", |value| value == "container")
-        && filters.admits_labels("label", &service.spec.labels)
+    filters.accepts("id", |value| lookup::has_prefix(service.id, value))
+        && filters.accepts("name", |value| service.spec.name.starts_with(value))
+        && filters.accepts("mode", |value| value == service.spec.mode.name())
+        && filters.accepts("runtime", |value| value == "container")
+        && filters.matches_labels("label", &service.spec.labels)
 }
 
 /// Lists services with their task counts, from any node.

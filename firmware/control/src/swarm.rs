@@ -34,7 +34,7 @@ pub fn inspect(control: &Control, with_tokens: bool) -> Result<Swarm, ControlErr
     let state = control.cluster.state();
     let cluster = state.cluster().ok_or(ControlError::Discovering)?;
     let join_tokens = with_tokens.then(|| (control.cluster.tokens)(cluster));
-    Ok(Swarm { join_tokens, tls_info: authority::present(cluster), ..Swarm::from_cluster(cluster) })
+    Ok(Swarm { join_tokens, tls_info: authority::current(cluster), ..Swarm::from_cluster(cluster) })
 }
 
 /// Updates the cluster's settings and rotates secrets.
@@ -47,8 +47,8 @@ pub async fn update(
     let locks_managers = request.locks_managers();
     let state = control.cluster.state();
     let cluster = state.cluster().ok_or(ControlError::Discovering)?;
-    let shown = SwarmSpec::from_cluster(&cluster.spec).rotation().unwrap_or_default();
-    let rotates_ca = request.rotation().is_some_and(|request| request != shown);
+    let current = SwarmSpec::from_cluster(&cluster.spec).rotation().unwrap_or_default();
+    let rotates_ca = request.rotation().is_some_and(|request| request != current);
     let spec = request.into_cluster(&cluster.spec)?;
     if version != Version(0) && version != cluster.version {
         let message = format!(
@@ -145,7 +145,7 @@ pub(crate) fn check_floating_ip(state: &ClusterState, address: IpAddr) -> Result
 }
 
 /// Docker's error for a node that is already a member.
-fn already() -> ControlError {
+fn already_member() -> ControlError {
     ControlError::Unavailable(
         "This node is already part of a swarm. Use \"docker swarm leave\" to leave this swarm and join \
          another one."

@@ -2,7 +2,7 @@
 //!
 //! The leader provides the expected [`Route`]. This node compares it with its network map and probes it.
 
-mod findings;
+mod builder;
 mod route;
 
 use std::{
@@ -15,7 +15,7 @@ use bramble_api_types::{escape_component, trace::Trace};
 use bramble_cluster::{PortConfig, PublishMode};
 use futures_util::{StreamExt, stream};
 
-use self::findings::{Findings, Probe};
+use self::builder::{Probe, TraceBuilder};
 pub use self::route::Route;
 use crate::{Control, ControlError, leader, peer::Call};
 
@@ -42,7 +42,7 @@ pub async fn trace(control: &Control, target: &str) -> Result<Trace, ControlErro
         false => control.node.firewall(&route.ports).await,
     };
     let hostname = control.node.facts().description.hostname;
-    Ok(Findings::new(&hostname, &route, &control.node.network_map()).finish(&probed, firewall))
+    Ok(TraceBuilder::new(&hostname, &route, &control.node.network_map()).finish(&probed, firewall))
 }
 
 async fn connect(control: &Control, address: SocketAddr) -> io::Result<Duration> {
@@ -69,8 +69,8 @@ fn probes(route: &Route, node: &str) -> Vec<(Probe, SocketAddr)> {
     }
     probes.truncate(PROBES_MAX);
     // A host-mode port is closed on nodes without a task.
-    let has_own = serving().any(|task| task.node == node);
-    let open = ports.iter().filter(|port| port.mode == PublishMode::Ingress || has_own);
+    let has_local_task = serving().any(|task| task.node == node);
+    let open = ports.iter().filter(|port| port.mode == PublishMode::Ingress || has_local_task);
     if serving().next().is_some() && !route.has_host_network {
         probes.extend(open.map(|port| {
             let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port.published);

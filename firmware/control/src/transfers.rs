@@ -38,7 +38,7 @@ pub type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
 /// Runs file I/O on its own thread, so that slow disks and clients do not exhaust the shared pool.
 pub async fn on_thread<T: Send + 'static>(
-    act: impl FnOnce() -> T + Send + 'static,
+    action: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ControlError> {
     let permit = TRANSFERS.try_acquire().map_err(|_| {
         let message = "too many file transfers on this node: try again later";
@@ -47,7 +47,7 @@ pub async fn on_thread<T: Send + 'static>(
     let (sender, result) = oneshot::channel();
     let thread = std::thread::Builder::new().name("files".to_owned()).spawn(move || {
         let _permit = permit;
-        let _ = sender.send(act());
+        let _ = sender.send(action());
     });
     thread.map_err(|error| ControlError::internal(&error))?;
     result.await.map_err(|error| ControlError::internal(&error))

@@ -46,10 +46,10 @@ pub async fn list(control: &Control, filters: &Filters) -> Vec<Volume> {
     let mut volumes = control.engine.volumes().list().await;
     volumes.retain(|volume| {
         let is_unused = !users.contains_key(&volume.name);
-        filters.admits("dangling", |value| matches!(value, "true" | "1") == is_unused)
-            && filters.admits("driver", |value| value == DRIVER)
-            && filters.admits("name", |value| volume.name.contains(value))
-            && filters.admits_labels("label", &volume.labels)
+        filters.accepts("dangling", |value| matches!(value, "true" | "1") == is_unused)
+            && filters.accepts("driver", |value| value == DRIVER)
+            && filters.accepts("name", |value| volume.name.contains(value))
+            && filters.matches_labels("label", &volume.labels)
     });
     volumes.into_iter().map(|volume| with_replication(control, describe(volume))).collect()
 }
@@ -69,7 +69,7 @@ pub async fn create(
         let message = format!("unknown volume driver `{driver}`: use `{DRIVER}`");
         return Err(ControlError::Missing(message));
     }
-    let unknown = request.leftovers(&request.value);
+    let unknown = request.dropped_fields(&request.value);
     if let Some(field) = unknown.iter().find(|field| !OUTPUT_FIELDS.contains(&field.as_str())) {
         let message = format!("Bramble does not support {field} of volumes");
         return Err(ControlError::Unsupported(message));

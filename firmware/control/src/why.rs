@@ -28,45 +28,45 @@ use crate::{
 };
 
 /// How many of the latest decisions are shown.
-const DECISIONS: usize = 12;
+const MAX_DECISIONS: usize = 12;
 
 /// Explains the stack, service, task, node, volume or route with this name.
 pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
-    let named = Named::find(control, &state, name)?;
-    let volumes = status::select(control, &state, |it| named.involves(&state, it)).await;
-    let (subjects, mut why) = match named {
-        Named::Volume(it) => {
+    let target = Target::find(control, &state, name)?;
+    let volumes = status::select(control, &state, |it| target.involves(&state, it)).await;
+    let (subjects, mut why) = match target {
+        Target::Volume(it) => {
             (Vec::new(), of_volume(replication::inspect(control, &it.copy.id.to_string()).await?))
         }
-        Named::PlainVolumes(all) => {
+        Target::PlainVolumes(all) => {
             let explanation = resources::plain_volumes(&control.node.network_map(), name, &all);
             (Vec::new(), of_object("volume", all[0].copy.id.to_string(), explanation))
         }
-        Named::Route(route, service) => {
+        Target::Route(route, service) => {
             let explanation = resources::route(*route, why::why_service(&state, now, service));
             (vec![Subject::Service(service.id)], of_object("route", name.to_owned(), explanation))
         }
-        Named::Stack(services) => (
+        Target::Stack(services) => (
             services.iter().map(|it| Subject::Service(it.id)).collect::<Vec<_>>(),
             of_stack(name, services.iter().map(|it| why::why_service(&state, now, it)).collect()),
         ),
-        Named::Service(it) => (
+        Target::Service(it) => (
             vec![Subject::Service(it.id)],
             of_object("service", it.id.to_string(), why::why_service(&state, now, it)),
         ),
-        Named::Task(it) => (
+        Target::Task(it) => (
             vec![Subject::Task(it.id)],
             of_object("task", it.id.to_string(), why::why_task(&state, now, it)),
         ),
-        Named::Node(it) => (
+        Target::Node(it) => (
             vec![Subject::Node(it.id)],
             of_object("board", it.id.to_string(), why::why_node(&state, now, it)),
         ),
     };
     why.facts.extend(permissions::facts(control, &state, &subjects).boxed().await);
-    let apart = separations(&state, now, |it| subjects.contains(&Subject::Service(it.id)));
-    why.facts.extend(apart.into_iter().map(|(about, text)| Fact { about, text }));
+    let separated = separations(&state, now, |it| subjects.contains(&Subject::Service(it.id)));
+    why.facts.extend(separated.into_iter().map(|(about, text)| Fact { about, text }));
     why.facts.extend(volumes.into_iter().map(|it| Fact { about: it.name, text: it.message }));
     let decisions = (control.cluster.decisions)();
     let mut decisions: Vec<Decision> = decisions
@@ -74,7 +74,7 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
         .filter(|decision| subjects.iter().any(|subject| decision.concerns(*subject, &state)))
         .map(|it| Decision { at: rfc3339(it.at), text: it.reason.text })
         .collect();
-    decisions.drain(..decisions.len().saturating_sub(DECISIONS));
+    decisions.drain(..decisions.len().saturating_sub(MAX_DECISIONS));
     why.decisions = decisions;
     why.problems = conditions(control, &state);
     why.problems.retain(|problem| {
@@ -87,10 +87,10 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
 /// so it is not suitable for polling.
 pub async fn backup_facts(control: &Arc<Control>, name: &str) -> Result<Vec<Fact>, ControlError> {
     let (state, map) = (control.cluster.state(), control.node.network_map());
-    let named = Named::find(control, &state, name)?;
-    let records = state.volumes().all().values().filter(|volume| match named {
-        Named::Volume(subject) => subject.copy.id == volume.copy.id,
-        _ => !volume.is_superseded && named.involves(&state, volume),
+    let target = Target::find(control, &state, name)?;
+    let records = state.volumes().all().values().filter(|volume| match target {
+        Target::Volume(subject) => subject.copy.id == volume.copy.id,
+        _ => !volume.is_superseded && target.involves(&state, volume),
     });
     let mut volumes: Vec<_> = records.map(|record| listing::recorded(&map, record)).collect();
     volumes.sort_by(|one, other| one.name.cmp(&other.name));
@@ -145,7 +145,7 @@ fn with_quorum(control: &Control, mut why: Why) -> Why {
 }
 
 /// The object to explain.
-enum Named<'a> {
+enum Target<'a> {
     Stack(Vec<&'a Service>),
     Service(&'a Service),
     Task(&'a Task),
@@ -156,7 +156,7 @@ enum Named<'a> {
     Route(Box<Route>, &'a Service),
 }
 
-impl<'a> Named<'a> {
+impl<'a> Target<'a> {
     /// Whether a volume belongs among the facts.
     fn involves(&self, state: &ClusterState, volume: &Volume) -> bool {
         let is_user =
@@ -268,7 +268,7 @@ fn of_volume(volume: Replication) -> Why {
 /// Summarizes the services of a stack. Those that need attention come first, with their facts.
 fn of_stack(name: &str, mut services: Vec<Explanation>) -> Why {
     services.sort_by_key(|service| service.is_fine);
-    let (fine, all) = (services.iter().filter(|it| it.is_fine).count(), services.len());
+    let (healthy, all) = (services.iter().filter(|it| it.is_fine).count(), services.len());
     let mut facts = Vec::new();
     for Explanation { name, answer, is_fine, facts: details } in services {
         let text = answer.strip_prefix(&format!("{name} ")).unwrap_or(&answer).to_owned();
@@ -281,8 +281,8 @@ fn of_stack(name: &str, mut services: Vec<Explanation>) -> Why {
         kind: "stack".to_owned(),
         id: name.to_owned(),
         name: name.to_owned(),
-        answer: format!("Stack {name} has {fine} of {all} services in the desired state."),
-        is_fine: fine == all,
+        answer: format!("Stack {name} has {healthy} of {all} services in the desired state."),
+        is_fine: healthy == all,
         facts,
         ..Why::default()
     }

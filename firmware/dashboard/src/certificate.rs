@@ -48,7 +48,7 @@ pub enum DashboardCertificateError {
 
 /// A certificate with its key, as stored on disk.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Stored {
+struct StoredCertificate {
     /// The year in which it was issued.
     year: i16,
     certificate: String,
@@ -60,7 +60,7 @@ struct Stored {
     issued: Option<[String; 2]>,
 }
 
-impl Stored {
+impl StoredCertificate {
     /// Generates a key and signs a certificate for `bramble.local` and the hostname.
     fn generate(hostname: &str, year: i16) -> Result<Self, rcgen::Error> {
         // Browsers do not support Ed25519 certificates.
@@ -98,14 +98,14 @@ impl Stored {
 }
 
 /// A certificate that is ready for handshakes.
-struct Loaded {
-    stored: Stored,
+struct LoadedCertificate {
+    stored: StoredCertificate,
     key: Arc<CertifiedKey>,
     fingerprint: String,
 }
 
-impl Loaded {
-    fn new(stored: Stored) -> Result<Self, DashboardCertificateError> {
+impl LoadedCertificate {
+    fn new(stored: StoredCertificate) -> Result<Self, DashboardCertificateError> {
         let [chain, key] = stored.served();
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
@@ -115,14 +115,14 @@ impl Loaded {
     }
 }
 
-impl fmt::Debug for Loaded {
+impl fmt::Debug for LoadedCertificate {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.fingerprint)
     }
 }
 
 #[derive(Debug)]
-struct Resolver(watch::Receiver<Loaded>);
+struct Resolver(watch::Receiver<LoadedCertificate>);
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
@@ -134,7 +134,7 @@ impl ResolvesServerCert for Resolver {
 #[derive(Debug, Clone)]
 pub struct DashboardCertificate {
     path: PathBuf,
-    current: watch::Sender<Loaded>,
+    current: watch::Sender<LoadedCertificate>,
     /// Changes only after the ingress proxy's files have.
     fingerprint: watch::Sender<String>,
     config: Arc<ServerConfig>,
@@ -146,7 +146,7 @@ impl DashboardCertificate {
     ///
     /// # Errors
     /// If there is no randomness, or the name is invalid.
-    pub fn kept_in(path: &Path, hostname: &str) -> Result<Self, DashboardCertificateError> {
+    pub fn load_or_create(path: &Path, hostname: &str) -> Result<Self, DashboardCertificateError> {
         let year = Timestamp::now().to_zoned(TimeZone::UTC).year();
         Self::open_in_year(path, hostname, year)
     }
@@ -158,8 +158,8 @@ impl DashboardCertificate {
     ) -> Result<Self, DashboardCertificateError> {
         let read = private_file::read(path);
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
-        let stored = serde_json::from_slice::<Stored>(bytes).ok();
-        match stored.and_then(|stored| Loaded::new(stored).ok()) {
+        let stored = serde_json::from_slice::<StoredCertificate>(bytes).ok();
+        match stored.and_then(|stored| LoadedCertificate::new(stored).ok()) {
             Some(loaded) if loaded.stored.issued.is_some() || !loaded.stored.is_due(year) => {
                 return Self::new(path, loaded);
             }
@@ -169,16 +169,16 @@ impl DashboardCertificate {
             }
             _ => {}
         }
-        let stored = Stored::generate(hostname, year)?;
+        let stored = StoredCertificate::generate(hostname, year)?;
         match read {
             Ok(_) => stored.save(path),
             // An unreadable file may be intact, so it is not overwritten.
             Err(error) => tracing::warn!(%error, "failed to read the dashboard certificate"),
         }
-        Self::new(path, Loaded::new(stored)?)
+        Self::new(path, LoadedCertificate::new(stored)?)
     }
 
-    fn new(path: &Path, loaded: Loaded) -> Result<Self, DashboardCertificateError> {
+    fn new(path: &Path, loaded: LoadedCertificate) -> Result<Self, DashboardCertificateError> {
         let fingerprint = watch::Sender::new(loaded.fingerprint.clone());
         let current = watch::Sender::new(loaded);
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
@@ -188,13 +188,17 @@ impl DashboardCertificate {
         Ok(Self { path: path.to_owned(), current, fingerprint, config: Arc::new(config) })
     }
 
-    fn stored(&self) -> Stored {
+    fn stored(&self) -> StoredCertificate {
         self.current.borrow().stored.clone()
     }
 
     /// Serves and saves another certificate. Open connections continue.
-    fn replace(&self, stored: Stored, proxy_dir: &Path) -> Result<(), DashboardCertificateError> {
-        let loaded = Loaded::new(stored.clone())?;
+    fn replace(
+        &self,
+        stored: StoredCertificate,
+        proxy_dir: &Path,
+    ) -> Result<(), DashboardCertificateError> {
+        let loaded = LoadedCertificate::new(stored.clone())?;
         let fingerprint = loaded.fingerprint.clone();
         let previous = self.current.send_replace(loaded);
         stored.save(&self.path);
@@ -250,15 +254,15 @@ mod tests {
     fn the_certificate_is_reused_until_renewal_is_due() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("page");
-        let shown =
+        let served_in =
             |year| DashboardCertificate::open_in_year(&path, "pi-1", year).unwrap().certificate();
-        let first = shown(2026);
+        let first = served_in(2026);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!((shown(2026), shown(2027)), (first.clone(), first.clone()));
-        let second = shown(2028);
-        assert!(second != first && second == shown(2028));
+        assert_eq!((served_in(2026), served_in(2027)), (first.clone(), first.clone()));
+        let second = served_in(2028);
+        assert!(second != first && second == served_in(2028));
         fs::write(&path, "half").unwrap();
-        let third = shown(2028);
-        assert!(third != second && third == shown(2028), "a damaged one is replaced");
+        let third = served_in(2028);
+        assert!(third != second && third == served_in(2028), "a damaged one is replaced");
     }
 }

@@ -29,11 +29,15 @@ pub(super) fn respond(path: &str, headers: &HeaderMap) -> Response {
         return StatusCode::NOT_FOUND.into_response();
     };
     let value = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let known = [(header::CACHE_CONTROL, "no-cache"), (header::ETAG, file.tag)];
+    let cache_headers = [(header::CACHE_CONTROL, "no-cache"), (header::ETAG, file.tag)];
     if value(header::IF_NONE_MATCH) == file.tag {
-        return (StatusCode::NOT_MODIFIED, known).into_response();
+        return (StatusCode::NOT_MODIFIED, cache_headers).into_response();
     }
-    (known, [(header::CONTENT_TYPE, file.kind), (header::CONTENT_ENCODING, "gzip")], file.gzip)
+    (
+        cache_headers,
+        [(header::CONTENT_TYPE, file.kind), (header::CONTENT_ENCODING, "gzip")],
+        file.gzip,
+    )
         .into_response()
 }
 

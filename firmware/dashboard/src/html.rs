@@ -45,8 +45,8 @@ pub(super) fn page(view: &View<'_>) -> String {
                 format!("<details>\n{DOWNLOAD}{}</details>\n", commands(view)),
             )
         }
-        Ok(PasswordStatus { is_first_visit: true, .. }) => (CHOOSE.to_owned(), String::new()),
-        Ok(_) => (format!("{LATE}{CONFIGURE}"), String::new()),
+        Ok(PasswordStatus { is_first_visit: true, .. }) => (FIRST_VISIT.to_owned(), String::new()),
+        Ok(_) => (format!("{SETUP_EXPIRED}{CONFIGURE}"), String::new()),
         Err(error) => (format!("{WAITING}{}", notice("Reason", error)), String::new()),
     };
     let reset = if credentials.is_empty() {
@@ -176,7 +176,7 @@ They grant full access to this cluster, so keep them private.</p>
 </form>
 "#;
 
-const CHOOSE: &str = r#"<form id="first-visit" method="post" action="/password">
+const FIRST_VISIT: &str = r#"<form id="first-visit" method="post" action="/password">
 <h1>Welcome to Bramble</h1>
 <p class="muted">Your cluster is running. Choose its admin password to get started.</p>
 <input name="username" value="admin" autocomplete="username" hidden>
@@ -195,7 +195,7 @@ const CHOOSE: &str = r#"<form id="first-visit" method="post" action="/password">
 </form>
 "#;
 
-const LATE: &str = r#"<h1>Set an admin password</h1>
+const SETUP_EXPIRED: &str = r#"<h1>Set an admin password</h1>
 <p class="muted">This cluster has no admin password. This page can set one only during
 its first hour. If the cluster is still empty, switch all nodes off and on for another hour.</p>
 "#;
@@ -251,14 +251,14 @@ fn notice(title: &str, text: &str) -> String {
 /// Escapes text for HTML.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
+    for character in text.chars() {
+        match character {
             '&' => escaped.push_str("&amp;"),
             '<' => escaped.push_str("&lt;"),
             '>' => escaped.push_str("&gt;"),
             '"' => escaped.push_str("&quot;"),
             '\'' => escaped.push_str("&#39;"),
-            letter => escaped.push(letter),
+            character => escaped.push(character),
         }
     }
     escaped

@@ -77,15 +77,15 @@ pub fn router(
     let mut router = Router::new()
         .route("/", get(home))
         .route("/bramble-ca.crt", get(ca_certificate))
-        .route("/password", post(choose))
+        .route("/password", post(set_first_password))
         .route("/access", post(download))
-        .route("/look", post(look))
+        .route("/look", post(status_page))
         .route("/sign-in", post(session::sign_in))
         .route("/api/dashboard/session", get(session::inspect))
         .route("/api/dashboard/password", post(session::change_password))
         .route("/downloads/{ticket}", get(downloads::collect))
         // Not a route, whose path parameters would be mistaken for the API's.
-        .fallback(proxy::pass);
+        .fallback(proxy::forward);
     for path in files::paths() {
         let file = move |headers: HeaderMap| async move { files::respond(path, &headers) };
         router = router.route(path, get(file));
@@ -134,7 +134,7 @@ async fn protect(State(control): State<Arc<Control>>, request: Request, next: Ne
 
 /// `GET /`
 async fn home(State(dashboard): State<Dashboard>, headers: HeaderMap) -> Response {
-    dashboard.show(&headers, None).await
+    dashboard.start_page(&headers, None).await
 }
 
 /// `GET /bramble-ca.crt`: the local CA's public certificate, for devices that never sign in.
@@ -153,16 +153,16 @@ async fn ca_certificate(State(dashboard): State<Dashboard>) -> Response {
 }
 
 /// `POST /password`: the first visitor chooses the admin password.
-async fn choose(
+async fn set_first_password(
     State(dashboard): State<Dashboard>,
     Extension(client): Extension<Client>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    let chosen = async { dashboard.choose(&client, &Form::read(body).await?).await };
+    let chosen = async { dashboard.set_first_password(&client, &Form::read(body).await?).await };
     match chosen.await {
         Ok(()) => (StatusCode::SEE_OTHER, [(header::LOCATION, "/")]).into_response(),
-        Err(error) => dashboard.show(&headers, Some(error)).await,
+        Err(error) => dashboard.start_page(&headers, Some(error)).await,
     }
 }
 
@@ -181,26 +181,26 @@ async fn download(
             ];
             (headers, archive).into_response()
         }
-        Err(error) => dashboard.show(&headers, Some(error)).await,
+        Err(error) => dashboard.start_page(&headers, Some(error)).await,
     }
 }
 
 /// `POST /look`: nodes and services, for a browser without JavaScript.
-async fn look(
+async fn status_page(
     State(dashboard): State<Dashboard>,
     Extension(client): Extension<Client>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    match dashboard.look(&client, body).await {
+    match dashboard.status_page(&client, body).await {
         Ok(html) => Html(html).into_response(),
-        Err(error) => dashboard.show(&headers, Some(error)).await,
+        Err(error) => dashboard.start_page(&headers, Some(error)).await,
     }
 }
 
 impl Dashboard {
     /// The start page, with an optional error.
-    async fn show(&self, headers: &HeaderMap, error: Option<ControlError>) -> Response {
+    async fn start_page(&self, headers: &HeaderMap, error: Option<ControlError>) -> Response {
         let password = admin::status(&self.control).await;
         let status = match (&error, &password) {
             (Some(error), _) | (None, Err(error)) => error.status(),
@@ -216,7 +216,7 @@ impl Dashboard {
         (status, Html(html)).into_response()
     }
 
-    async fn choose(&self, client: &Client, form: &Form) -> Result<(), ControlError> {
+    async fn set_first_password(&self, client: &Client, form: &Form) -> Result<(), ControlError> {
         if !matches!(client, Client::Address(address) if (self.may_claim)(*address)) {
             let message = "the first password can be chosen only from the cluster's local network: \
                            connect to it, or set [owner] password in bramble.toml";
@@ -236,18 +236,18 @@ impl Dashboard {
 
     /// Issues client credentials if the password is correct.
     async fn issue(&self, attempt: &Attempt) -> Result<Bundle, ControlError> {
-        self.limited(attempt, admin::issue_credentials(&self.control, attempt)).await
+        self.rate_limited(attempt, admin::issue_credentials(&self.control, attempt)).await
     }
 
-    async fn look(&self, client: &Client, body: Body) -> Result<String, ControlError> {
+    async fn status_page(&self, client: &Client, body: Body) -> Result<String, ControlError> {
         let attempt = Form::read(body).await?.attempt(client);
-        self.limited(&attempt, admin::check_password(&self.control, &attempt)).await?;
+        self.rate_limited(&attempt, admin::check_password(&self.control, &attempt)).await?;
         let nodes = nodes::list_all(&self.control).await?;
         Ok(html::tables(&nodes, &services::list(&self.control, &Filters::default()).await?))
     }
 
     /// Runs an operation that checks the password, unless the visitor has failed too often.
-    async fn limited<T>(
+    async fn rate_limited<T>(
         &self,
         attempt: &Attempt,
         operation: impl Future<Output = Result<T, ControlError>>,

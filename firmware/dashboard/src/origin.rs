@@ -18,7 +18,7 @@ const PRIVATE_DOMAINS: [&str; 6] =
 pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).unwrap_or_default();
-    if !is_ours(without_port(host)) {
+    if !is_local_host(without_port(host)) {
         return Err(
             "unrecognized host name: open https://bramble.local, the node's IP address, or a name \
              in .lan, .internal or .home.arpa\n",
@@ -27,7 +27,7 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
     if matches!(*method, Method::GET | Method::HEAD) && !headers.contains_key(header::UPGRADE) {
         return Ok(());
     }
-    let is_own = match (text(header::ORIGIN), text(header::HeaderName::from_static(SITE))) {
+    let is_same_origin = match (text(header::ORIGIN), text(header::HeaderName::from_static(SITE))) {
         (Some(origin), _) => {
             origin.strip_prefix("https://").is_some_and(|origin| origin.eq_ignore_ascii_case(host))
         }
@@ -35,7 +35,7 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
         // No browser sends this.
         (None, None) => true,
     };
-    if is_own { Ok(()) } else { Err("cross-origin request rejected\n") }
+    if is_same_origin { Ok(()) } else { Err("cross-origin request rejected\n") }
 }
 
 /// The header in which browsers report a request's origin.
@@ -44,7 +44,7 @@ const SITE: &str = "sec-fetch-site";
 /// The name or address that the visitor used.
 pub(super) fn host(headers: &HeaderMap) -> &str {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    host.map(without_port).filter(|host| is_ours(host)).unwrap_or(NAME)
+    host.map(without_port).filter(|host| is_local_host(host)).unwrap_or(NAME)
 }
 
 /// Whether the visitor used the name of an ingress route. A worker knows only those in `.local`.
@@ -65,7 +65,7 @@ fn without_port(host: &str) -> &str {
 }
 
 /// An IP address, a local name, or a name without a domain.
-fn is_ours(host: &str) -> bool {
+fn is_local_host(host: &str) -> bool {
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
@@ -79,7 +79,7 @@ fn is_ours(host: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn checked(method: Method, headers: &[(&'static str, &'static str)]) -> bool {
+    fn is_allowed(method: Method, headers: &[(&'static str, &'static str)]) -> bool {
         let headers = headers.iter().map(|(name, value)| {
             (header::HeaderName::from_static(name), header::HeaderValue::from_static(value))
         });
@@ -89,38 +89,38 @@ mod tests {
     #[test]
     fn publicly_registrable_host_names_are_rejected() {
         for host in ["bramble.local", "pi-1.local:7443", "192.168.1.5", "[fd00::1]:7443", "pi-1"] {
-            assert!(checked(Method::GET, &[("host", host)]), "{host}");
+            assert!(is_allowed(Method::GET, &[("host", host)]), "{host}");
         }
         for host in ["example.org", "local.example.org:443", "", "a b", "bramble.local.evil.com"] {
-            assert!(!checked(Method::GET, &[("host", host)]), "{host}");
+            assert!(!is_allowed(Method::GET, &[("host", host)]), "{host}");
         }
-        assert!(!checked(Method::GET, &[]));
-        assert!(is_ours("Bramble.LAN.") && is_ours("pi.home.arpa"));
-        assert!(!is_ours("bramble.lan.example.org") && !is_ours("example.plan"));
+        assert!(!is_allowed(Method::GET, &[]));
+        assert!(is_local_host("Bramble.LAN.") && is_local_host("pi.home.arpa"));
+        assert!(!is_local_host("bramble.lan.example.org") && !is_local_host("example.plan"));
     }
 
     #[test]
     fn changes_require_the_same_origin() {
         let host = ("host", "bramble.local");
-        let post = |header| checked(Method::POST, &[host, header]);
+        let post = |header| is_allowed(Method::POST, &[host, header]);
         assert!(post(("origin", "https://bramble.local")));
         assert!(post(("sec-fetch-site", "same-origin")));
-        assert!(checked(Method::POST, &[host]), "not a browser");
+        assert!(is_allowed(Method::POST, &[host]), "not a browser");
         for origin in ["https://example.org", "http://bramble.local", "https://a.local", "null"] {
             assert!(!post(("origin", origin)), "{origin}");
         }
         assert!(!post(("sec-fetch-site", "cross-site")));
-        assert!(checked(Method::GET, &[host, ("sec-fetch-site", "cross-site")]), "a link");
+        assert!(is_allowed(Method::GET, &[host, ("sec-fetch-site", "cross-site")]), "a link");
     }
 
     #[test]
     fn commands_use_the_requests_host() {
-        let of = |value| {
+        let host_of = |value| {
             let value = header::HeaderValue::from_static(value);
             host(&HeaderMap::from_iter([(header::HOST, value)])).to_owned()
         };
-        assert_eq!(of("192.168.1.5:7443"), "192.168.1.5");
-        assert_eq!(of("[fd00::1]"), "[fd00::1]");
-        assert_eq!(of("<script>"), "bramble.local");
+        assert_eq!(host_of("192.168.1.5:7443"), "192.168.1.5");
+        assert_eq!(host_of("[fd00::1]"), "[fd00::1]");
+        assert_eq!(host_of("<script>"), "bramble.local");
     }
 }

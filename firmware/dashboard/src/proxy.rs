@@ -11,7 +11,9 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_api::{ApiError, Hold, Prefix, Upload, bearer_token, restrict, restrict_to_metrics};
+use bramble_api::{
+    ApiError, ConnectionGuard, Prefix, Upload, bearer_token, restrict, restrict_to_metrics,
+};
 use bramble_api_types::credential::Bundle;
 use bramble_cluster::CredentialId;
 use bramble_control::{
@@ -33,7 +35,7 @@ const PROTOCOL: &str = "bramble";
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `/api/…`: the API. Bodies stream in both directions.
-pub(super) async fn pass(
+pub(super) async fn forward(
     State(dashboard): State<Dashboard>,
     mut request: Request,
 ) -> Result<Response, ApiError> {
@@ -82,7 +84,8 @@ pub(super) async fn pass(
 
 /// Calls the API. A stream or a terminal ends when `token` becomes invalid.
 async fn call_until_revoked(dashboard: Dashboard, request: Request, token: String) -> Response {
-    let end = request.extensions().get::<Hold>().map(Hold::end);
+    let cancel_token =
+        request.extensions().get::<ConnectionGuard>().map(ConnectionGuard::cancel_token);
     let result = dashboard.api.clone().oneshot(request).await;
     let response = result.unwrap_or_else(|never: Infallible| match never {});
     let revoked = async move {
@@ -91,10 +94,11 @@ async fn call_until_revoked(dashboard: Dashboard, request: Request, token: Strin
             tokio::time::sleep(REVOCATION_INTERVAL).await;
         }
     };
-    if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (response.status(), end) {
+    if let (StatusCode::SWITCHING_PROTOCOLS, Some(cancel_token)) = (response.status(), cancel_token)
+    {
         bramble_threads::spawn(async move {
-            end.run_until_cancelled(revoked).await;
-            end.cancel();
+            cancel_token.run_until_cancelled(revoked).await;
+            cancel_token.cancel();
         });
         return response;
     }

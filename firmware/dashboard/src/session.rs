@@ -33,7 +33,7 @@ pub(super) async fn sign_in(
 ) -> Result<Response, ApiError> {
     let form = Form::read(body).await?;
     if !form.field("again").is_empty() {
-        dashboard.choose(&client, &form).await?;
+        dashboard.set_first_password(&client, &form).await?;
     }
     let attempt = form.attempt(&client);
     let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
@@ -84,6 +84,8 @@ pub(super) async fn change_password(
     };
     // An invalid new password is not a failed login attempt.
     change.validate()?;
-    dashboard.limited(&change.current, admin::change_password(&dashboard.control, &change)).await?;
+    dashboard
+        .rate_limited(&change.current, admin::change_password(&dashboard.control, &change))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -57,13 +57,14 @@ impl TestResponse {
 const BLOCKED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 impl TestClient {
-    async fn begin(world: &World, node: u8) -> Self {
+    async fn start(world: &World, node: u8) -> Self {
         Self::with_api(world, node, world.router(node)).await
     }
 
     async fn with_api(world: &World, node: u8, api: axum::Router) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let certificate = DashboardCertificate::kept_in(&directory.path().join("page"), "pi-1");
+        let certificate =
+            DashboardCertificate::load_or_create(&directory.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
         roots.add(certificate.certificate()).expect("a CA");
@@ -111,13 +112,13 @@ impl TestClient {
 
     async fn send(&self, request: String) -> TestResponse {
         let mut stream = self.open(&request).await;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // The server may close without a TLS `close_notify`.
-        let _ = stream.read_to_end(&mut answer).await;
-        let end = answer.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers");
-        let head = String::from_utf8_lossy(&answer[..end]).into_owned();
+        let _ = stream.read_to_end(&mut response).await;
+        let end = response.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers");
+        let head = String::from_utf8_lossy(&response[..end]).into_owned();
         let status = head[9..12].parse().expect("a status");
-        TestResponse { status, head, body: answer.split_off(end + 4) }
+        TestResponse { status, head, body: response.split_off(end + 4) }
     }
 
     async fn get(&self, path: &str) -> TestResponse {
@@ -148,31 +149,31 @@ impl Drop for TestClient {
 async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
     let world = World::new(2);
     // Use a follower to exercise forwarding.
-    let visit = TestClient::begin(&world, 2).await;
-    let first = visit.get("/").await;
+    let client = TestClient::start(&world, 2).await;
+    let first = client.get("/").await;
     assert_eq!(first.status, 200, "{}", first.text());
     assert!(first.text().contains("Set password"), "{}", first.text());
     assert!(first.head.contains("default-src 'none'"), "{}", first.head);
-    let differ = visit.post("/password", "password=open+sesame&again=open+sesam").await;
-    assert_eq!(differ.status, 400);
-    let short = visit.post("/password", "password=sesame&again=sesame").await;
+    let mismatch = client.post("/password", "password=open+sesame&again=open+sesam").await;
+    assert_eq!(mismatch.status, 400);
+    let short = client.post("/password", "password=sesame&again=sesame").await;
     assert!(short.status == 400 && short.text().contains("at least 8"), "{}", short.text());
-    let chosen = visit.post("/password", "password=open+sesame&again=open+sesame").await;
+    let chosen = client.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(chosen.status, 303, "{}", chosen.text());
-    let second = visit.post("/password", "password=open+barley&again=open+barley").await;
+    let second = client.post("/password", "password=open+barley&again=open+barley").await;
     assert_eq!(second.status, 409, "a password is set");
 
-    let page = visit.get("/").await.text();
+    let page = client.get("/").await.text();
     assert!(page.contains("Download credentials") && page.contains("tcp://bramble.local:2376"));
-    let wrong = visit.post("/access", "name=laptop&password=open+barley").await;
+    let wrong = client.post("/access", "name=laptop&password=open+barley").await;
     assert_eq!(wrong.status, 403);
     assert!(wrong.text().contains("incorrect admin password"), "{}", wrong.text());
-    let given = visit.post("/access", "name=laptop&password=open+sesame").await;
-    assert_eq!(given.status, 200, "{}", given.text());
-    assert!(given.head.contains("bramble-access.tar"), "{}", given.head);
-    let again = visit.post("/access", "name=laptop&password=open+sesame").await;
+    let issued = client.post("/access", "name=laptop&password=open+sesame").await;
+    assert_eq!(issued.status, 200, "{}", issued.text());
+    assert!(issued.head.contains("bramble-access.tar"), "{}", issued.head);
+    let again = client.post("/access", "name=laptop&password=open+sesame").await;
     assert!(again.status == 409 && again.text().contains("choose another"), "{}", again.text());
-    let mut archive = tar::Archive::new(&given.body[..]);
+    let mut archive = tar::Archive::new(&issued.body[..]);
     let files = archive.entries().expect("an archive").map(|file| {
         let file = file.expect("a file");
         (file.path().expect("a path").display().to_string(), file.header().mode().expect("a mode"))
@@ -192,14 +193,14 @@ async fn the_first_visitor_sets_the_password_and_downloads_credentials() {
 #[tokio::test]
 async fn a_session_can_use_the_api_until_revoked() {
     let world = World::new(2);
-    let visit = TestClient::begin(&world, 2).await;
-    visit.post("/password", "password=open+sesame&again=open+sesame").await;
-    assert_eq!(visit.post("/sign-in", "password=open+barley").await.status, 403);
-    let signed = visit.post("/sign-in", "password=open+sesame").await;
+    let client = TestClient::start(&world, 2).await;
+    client.post("/password", "password=open+sesame&again=open+sesame").await;
+    assert_eq!(client.post("/sign-in", "password=open+barley").await.status, 403);
+    let signed = client.post("/sign-in", "password=open+sesame").await;
     let credential: Value = serde_json::from_slice(&signed.body).expect("credentials");
-    let ask = async |method: &str, path: &str, token: &Value| {
+    let send = async |method: &str, path: &str, token: &Value| {
         let token = token.as_str().expect("a token");
-        visit
+        client
             .send(format!(
                 "{method} {path} HTTP/1.1\r\nHost: {HOST}\r\nOrigin: https://{HOST}\r\n\
                  Authorization: Bearer {token}\r\nConnection: close\r\n\r\n"
@@ -207,75 +208,75 @@ async fn a_session_can_use_the_api_until_revoked() {
             .await
             .status
     };
-    assert_eq!(ask("GET", "/api/services", &credential["token"]).await, 200);
-    assert_eq!(ask("GET", "/api/services", &credential["name"]).await, 401, "invalid token");
-    assert_eq!(visit.get("/api/services").await.status, 401);
+    assert_eq!(send("GET", "/api/services", &credential["token"]).await, 200);
+    assert_eq!(send("GET", "/api/services", &credential["name"]).await, 401, "invalid token");
+    assert_eq!(client.get("/api/services").await.status, 401);
     let own = format!("/api/bramble/accesses/{}", credential["name"].as_str().expect("a name"));
-    assert_eq!(ask("DELETE", &own, &credential["token"]).await, 204);
-    assert_eq!(ask("GET", "/api/services", &credential["token"]).await, 401);
+    assert_eq!(send("DELETE", &own, &credential["token"]).await, 204);
+    assert_eq!(send("GET", "/api/services", &credential["token"]).await, 401);
 }
 
 #[tokio::test]
 async fn failed_logins_are_throttled_per_client() {
     let world = World::new(1);
-    let visit = TestClient::begin(&world, 1).await;
-    visit.post("/password", "password=open+sesame&again=open+sesame").await;
-    for guess in 0..5 {
-        let wrong = visit.post("/access", &format!("name=laptop&password=guess{guess}")).await;
+    let client = TestClient::start(&world, 1).await;
+    client.post("/password", "password=open+sesame&again=open+sesame").await;
+    for attempt in 0..5 {
+        let wrong = client.post("/access", &format!("name=laptop&password=guess{attempt}")).await;
         assert_eq!(wrong.status, 403);
     }
-    let late = visit.post("/access", "name=laptop&password=open+sesame").await;
+    let late = client.post("/access", "name=laptop&password=open+sesame").await;
     assert_eq!(late.status, 429, "even with the correct password");
     assert!(late.text().contains("try again in 10 minutes"), "{}", late.text());
-    assert_eq!(visit.get("/").await.status, 200);
+    assert_eq!(client.get("/").await.status, 200);
     assert_eq!(world.node(1).get("/services").await.status, 200);
 }
 
 #[tokio::test]
 async fn a_leader_change_does_not_reset_login_throttling() {
     let world = World::new(3);
-    let visit = TestClient::begin(&world, 1).await;
-    visit.post("/password", "password=open+sesame&again=open+sesame").await;
+    let client = TestClient::start(&world, 1).await;
+    client.post("/password", "password=open+sesame&again=open+sesame").await;
     let mut wrong = 0;
     for leader in [1, 2, 3, 1, 2, 3] {
-        world.lead(Some(leader));
-        let guess = visit.post("/access", "name=laptop&password=open+barley").await;
-        wrong += u8::from(guess.status == 403);
+        world.set_leader(Some(leader));
+        let attempt = client.post("/access", "name=laptop&password=open+barley").await;
+        wrong += u8::from(attempt.status == 403);
     }
     assert_eq!(wrong, 5);
-    assert_eq!(visit.post("/access", "name=laptop&password=open+sesame").await.status, 429);
+    assert_eq!(client.post("/access", "name=laptop&password=open+sesame").await.status, 429);
 }
 
 #[tokio::test]
 async fn cross_site_requests_are_rejected() {
     let world = World::new(1);
-    let visit = TestClient::begin(&world, 1).await;
+    let client = TestClient::start(&world, 1).await;
     let form = "password=open+sesame&again=open+sesame";
-    let foreign = visit.post_from("https://example.org", "/password", form).await;
+    let foreign = client.post_from("https://example.org", "/password", form).await;
     assert_eq!(foreign.status, 403);
     let rebound = "GET / HTTP/1.1\r\nHost: example.org\r\nConnection: close\r\n\r\n".to_owned();
-    assert_eq!(visit.send(rebound).await.status, 403);
+    assert_eq!(client.send(rebound).await.status, 403);
     assert!(world.state().admin_password().is_none());
 }
 
 #[tokio::test]
 async fn password_setup_closes_after_an_hour() {
     let world = World::new(1);
-    let visit = TestClient::begin(&world, 1).await;
+    let client = TestClient::start(&world, 1).await;
     world.control(1).passwords.window.send_replace(ClaimWindow::Closed);
-    assert!(visit.get("/").await.text().contains("can set one only during"));
-    let late = visit.post("/password", "password=open+sesame&again=open+sesame").await;
+    assert!(client.get("/").await.text().contains("can set one only during"));
+    let late = client.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(late.status, 409, "{}", late.text());
-    assert_eq!(visit.post("/access", "name=laptop&password=open+sesame").await.status, 409);
+    assert_eq!(client.post("/access", "name=laptop&password=open+sesame").await.status, 409);
 }
 
 /// An appliance also serves the dashboard on port 443, which the firewall leaves open for services.
 #[tokio::test]
 async fn local_containers_are_rejected_before_the_handshake() {
-    let visit = TestClient::begin(&World::new(1), 1).await;
+    let client = TestClient::start(&World::new(1), 1).await;
     let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
     socket.bind((BLOCKED_ADDRESS, 0).into()).expect("the address is this machine's");
-    let stream = socket.connect(visit.address).await.expect("it listens");
+    let stream = socket.connect(client.address).await.expect("it listens");
     let name = ServerName::try_from(HOST).expect("a name");
-    assert!(visit.browser.connect(name, stream).await.is_err());
+    assert!(client.browser.connect(name, stream).await.is_err());
 }

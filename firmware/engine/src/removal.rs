@@ -89,7 +89,8 @@ impl Engine {
         let (mut gone, mut bytes) = (Vec::new(), 0);
         let ended = |it: &Container| matches!(it.state.phase, Phase::Created | Phase::Exited);
         for container in self.list().into_iter().filter(|it| ended(it) && is_meant(it)) {
-            let written = self.inner.runtime.images.written(&container.id.to_string()).await;
+            let written =
+                self.inner.runtime.images.writable_layer_size(&container.id.to_string()).await;
             match self.remove(container.id, false, false).await {
                 Ok(()) => {
                     gone.push(container.id);

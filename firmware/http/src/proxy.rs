@@ -86,8 +86,8 @@ impl Proxy {
             "https" => true,
             _ => return Err(ParseProxyError),
         };
-        let (user, place) = match rest.rsplit_once('@') {
-            Some((user, place)) => (Some(user), place),
+        let (user, authority) = match rest.rsplit_once('@') {
+            Some((user, authority)) => (Some(user), authority),
             None => (None, rest),
         };
         let authorization = match user {
@@ -102,7 +102,7 @@ impl Proxy {
                 Some(value)
             }
         };
-        let origin = Origin::parse(place, is_secure).ok_or(ParseProxyError)?;
+        let origin = Origin::parse(authority, is_secure).ok_or(ParseProxyError)?;
         Ok(Some(Self { origin, authorization }))
     }
 }
@@ -123,9 +123,9 @@ impl Exception {
         };
         let name = name.trim_matches(['[', ']']).to_ascii_lowercase();
         let name = name.strip_prefix('*').unwrap_or(&name);
-        let below = name.strip_prefix('.');
-        let name = below.unwrap_or(name).to_owned();
-        (!name.is_empty()).then_some(Self::Name { name, includes_apex: below.is_none(), port })
+        let suffix = name.strip_prefix('.');
+        let name = suffix.unwrap_or(name).to_owned();
+        (!name.is_empty()).then_some(Self::Name { name, includes_apex: suffix.is_none(), port })
     }
 
     fn matches(&self, server: &Origin, address: Option<IpAddr>) -> bool {
@@ -152,7 +152,7 @@ fn percent_decode(text: &str) -> Option<Vec<u8>> {
 mod tests {
     use super::{Origin, Proxies};
 
-    fn way(proxies: &Proxies, server: &str, is_secure: bool) -> Option<String> {
+    fn proxy_for(proxies: &Proxies, server: &str, is_secure: bool) -> Option<String> {
         let server = Origin::parse(server, is_secure).unwrap();
         proxies.select(&server).map(|proxy| proxy.origin.to_string())
     }
@@ -163,18 +163,18 @@ mod tests {
         let proxies = Proxies::new("http://a:3128/", "b:80", exceptions).unwrap();
         let by_a = Some("http://a:3128".to_owned());
         for server in ["ghcr.io", "nas.home.org", "lan", "10.0.0.1", "only.org", "anas.home"] {
-            assert_eq!(way(&proxies, server, true), by_a, "{server}");
+            assert_eq!(proxy_for(&proxies, server, true), by_a, "{server}");
         }
         let own = ["localhost:5000", "127.0.0.1", "[::1]:5000"];
         let others =
             ["NAS.home", "a.nas.home", "pi.lan", "192.168.3.4", "[fd00::1]", "only.org:444"];
         for server in own.into_iter().chain(others) {
-            assert_eq!(way(&proxies, server, true), None, "{server}");
+            assert_eq!(proxy_for(&proxies, server, true), None, "{server}");
         }
-        assert_eq!(way(&proxies, "ghcr.io", false).as_deref(), Some("http://b"));
+        assert_eq!(proxy_for(&proxies, "ghcr.io", false).as_deref(), Some("http://b"));
         let none = Proxies::new("http://a", "", "*").unwrap();
-        assert_eq!(way(&none, "ghcr.io", true), None);
-        assert_eq!(way(&Proxies::default(), "ghcr.io", true), None);
+        assert_eq!(proxy_for(&none, "ghcr.io", true), None);
+        assert_eq!(proxy_for(&Proxies::default(), "ghcr.io", true), None);
     }
 
     #[test]
@@ -182,8 +182,8 @@ mod tests {
         let proxies = Proxies::new("http://me:p%40ss@a:1", "", "").unwrap();
         let proxy = proxies.https.clone().unwrap();
         assert_eq!(proxy.authorization.clone().unwrap(), "Basic bWU6cEBzcw==");
-        let shown = format!("{proxies:?}{:?}", proxy.authorization);
-        assert!(!shown.contains("bWU6") && !shown.contains("p%40ss"), "{shown}");
+        let displayed = format!("{proxies:?}{:?}", proxy.authorization);
+        assert!(!displayed.contains("bWU6") && !displayed.contains("p%40ss"), "{displayed}");
         for bad in ["ftp://a", "http://a b", "http://a:b:c", "http://%4@a"] {
             let error = Proxies::new(bad, "", "").unwrap_err().to_string();
             assert!(!error.contains(bad), "{error}");

@@ -20,7 +20,7 @@ use super::{
     BlobError, DocumentError, ImageStore, LoadError, OverLimit, Progress, StoredImage, TarError,
     blobs::SpooledBlob,
     clock,
-    compression::{CHUNK_BYTES, Decoded},
+    compression::{CHUNK_BYTES, Decoder},
     import::Import,
     manifest::{self, Descriptor, Document, Manifest, media},
     store::{Inner, Pins},
@@ -71,10 +71,10 @@ impl ImageStore {
     /// Runs an operation that adds blobs, and garbage-collects them if it fails.
     pub(super) fn collect_after<T, E>(
         &self,
-        act: impl FnOnce(&mut Pins) -> Result<T, E>,
+        action: impl FnOnce(&mut Pins) -> Result<T, E>,
     ) -> Result<T, E> {
         let mut pins = Pins::new(Arc::clone(&self.inner));
-        let result = act(&mut pins);
+        let result = action(&mut pins);
         drop(pins);
         if result.is_err() {
             self.inner.collect_garbage();
@@ -140,13 +140,14 @@ impl<'a> Files<'a> {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<(), LoadError> {
         let limits = Arc::clone(&self.store.limits);
-        let progress_reader = ProgressReader { inner: archive, bytes: 0, told: 0, total, progress };
-        let decoded = Decoded::new(progress_reader, &limits).map_err(TarError::Read)?;
+        let progress_reader =
+            ProgressReader { inner: archive, bytes: 0, reported: 0, total, progress };
+        let decoded = Decoder::new(progress_reader, &limits).map_err(TarError::Read)?;
         let mut archive = TarReader::new(decoded, limits.archive_entries, &limits);
         while let Some(entry) = archive.next_entry().map_err(to_load_error)? {
-            let shown = String::from_utf8_lossy(&entry.path).into_owned();
-            let path =
-                plain(&entry.path).ok_or_else(|| LoadError::NotAFile { path: shown.clone() })?;
+            let display_path = String::from_utf8_lossy(&entry.path).into_owned();
+            let path = normalize(&entry.path)
+                .ok_or_else(|| LoadError::NotAFile { path: display_path.clone() })?;
             match entry.kind {
                 EntryKind::Directory => {}
                 EntryKind::File => self.spool(path, entry.size, &mut archive)?,
@@ -158,10 +159,11 @@ impl<'a> Files<'a> {
                         _ => "",
                     };
                     let target = [directory.as_bytes(), b"/", &entry.link].concat();
-                    let target = plain(&target).ok_or(LoadError::NotAFile { path: shown })?;
+                    let target =
+                        normalize(&target).ok_or(LoadError::NotAFile { path: display_path })?;
                     self.parts.insert(path, Part::Link(target));
                 }
-                _ => return Err(LoadError::NotAFile { path: shown }),
+                _ => return Err(LoadError::NotAFile { path: display_path }),
             }
         }
         // Drain trailing data, so that the sender does not get a broken pipe.
@@ -203,11 +205,11 @@ impl<'a> Files<'a> {
     /// Follows links to a file.
     fn find(&self, path: &str) -> Result<(String, &SpooledBlob), LoadError> {
         let missing = || LoadError::Missing { path: path.to_owned() };
-        let mut at = plain(path.as_bytes()).ok_or_else(missing)?;
+        let mut current = normalize(path.as_bytes()).ok_or_else(missing)?;
         for _ in 0..LINK_HOPS {
-            match self.parts.get(&at).ok_or_else(missing)? {
-                Part::Spooled(blob) => return Ok((at, blob)),
-                Part::Link(target) => at.clone_from(target),
+            match self.parts.get(&current).ok_or_else(missing)? {
+                Part::Spooled(blob) => return Ok((current, blob)),
+                Part::Link(target) => current.clone_from(target),
             }
         }
         Err(missing())
@@ -253,8 +255,8 @@ impl<'a> Files<'a> {
             return Ok(());
         }
         let path = self.by_digest.get(&digest).cloned();
-        let is_it = |part: &Part| matches!(part, Part::Spooled(blob) if blob.digest() == digest);
-        let path = path.filter(|path| self.parts.get(path).is_some_and(is_it));
+        let is_match = |part: &Part| matches!(part, Part::Spooled(blob) if blob.digest() == digest);
+        let path = path.filter(|path| self.parts.get(path).is_some_and(is_match));
         let spooled = match path.and_then(|path| self.parts.remove(&path)) {
             Some(Part::Spooled(blob)) => blob,
             _ => {
@@ -269,7 +271,7 @@ impl<'a> Files<'a> {
                 };
             }
         };
-        spooled.keep()?;
+        spooled.commit()?;
         Ok(())
     }
 
@@ -402,7 +404,7 @@ fn name_of(descriptor: &Descriptor) -> Result<Option<ImageName>, LoadError> {
 }
 
 /// Normalizes an archive path. Returns `None` if it escapes the archive or is not UTF-8.
-fn plain(path: &[u8]) -> Option<String> {
+fn normalize(path: &[u8]) -> Option<String> {
     let mut names = Vec::new();
     for name in std::str::from_utf8(path).ok()?.split('/') {
         match name {
@@ -423,7 +425,7 @@ fn to_load_error(error: TarError) -> LoadError {
 struct ProgressReader<'a, R> {
     inner: R,
     bytes: u64,
-    told: u64,
+    reported: u64,
     total: Option<u64>,
     progress: &'a mut dyn FnMut(Progress),
 }
@@ -432,10 +434,10 @@ impl<R: Read> Read for ProgressReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.bytes += count as u64;
-        if self.bytes - self.told >= PROGRESS_INTERVAL_BYTES
-            || (count == 0 && self.bytes != self.told)
+        if self.bytes - self.reported >= PROGRESS_INTERVAL_BYTES
+            || (count == 0 && self.bytes != self.reported)
         {
-            self.told = self.bytes;
+            self.reported = self.bytes;
             (self.progress)(Progress::Reading { bytes: self.bytes, total: self.total });
         }
         Ok(count)

@@ -16,13 +16,13 @@ pub(super) type Attribute = (Vec<u8>, Vec<u8>);
 /// The prefix of access control lists.
 pub(super) const ACL: &[u8] = b"system.posix_acl_";
 /// The attributes that an image may set. Others, notably `trusted.overlay.*`, control the kernel.
-const OWN: [&[u8]; 3] = [b"user.", b"security.capability", ACL];
+const ALLOWED_PREFIXES: [&[u8]; 3] = [b"user.", b"security.capability", ACL];
 /// The kernel's limit for a list of names, and for one value.
-const BYTES: usize = 64 << 10;
+const MAX_BYTES: usize = 64 << 10;
 
 /// Whether a file of an image or a container keeps an attribute.
-pub(super) fn is_own(name: &[u8]) -> bool {
-    OWN.iter().any(|own| name.starts_with(own))
+pub(super) fn is_allowed(name: &[u8]) -> bool {
+    ALLOWED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Whether a file of a volume keeps an attribute. A node's records describe only its own copy.
@@ -32,14 +32,14 @@ pub(super) fn is_volume_data(name: &[u8]) -> bool {
 
 /// The attributes that an image keeps, sorted by name.
 pub(super) fn of(file: impl AsFd) -> io::Result<Vec<Attribute>> {
-    read(file, is_own)
+    read(file, is_allowed)
 }
 
 /// The wanted attributes, sorted by name.
 pub(super) fn read(file: impl AsFd, is_wanted: fn(&[u8]) -> bool) -> io::Result<Vec<Attribute>> {
     let mut attributes = Vec::new();
     for name in names(file.as_fd())?.into_iter().filter(|name| is_wanted(name)) {
-        let mut value = vec![0; BYTES];
+        let mut value = vec![0; MAX_BYTES];
         match getxattr(link(file.as_fd()), &name[..], &mut value[..]) {
             // It was removed meanwhile.
             Err(Errno::NODATA) => {}
@@ -101,7 +101,7 @@ fn names(file: BorrowedFd<'_>) -> io::Result<Vec<Vec<u8>>> {
     if flistxattr_query(file) == Ok(0) {
         return Ok(Vec::new());
     }
-    let mut list = vec![0; BYTES];
+    let mut list = vec![0; MAX_BYTES];
     let length = match listxattr(link(file), &mut list[..]) {
         Err(Errno::OPNOTSUPP) => 0,
         result => result?,

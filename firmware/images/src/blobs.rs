@@ -19,9 +19,9 @@ use bramble_cluster::Digest;
 use super::{
     ContentDigest, Limits,
     compression::CHUNK_BYTES,
-    content_digest::LongHasher,
+    content_digest::Sha512Hasher,
     limits::OverLimit,
-    space::{DiskFull, SpaceWatch, disk_full},
+    space::{DiskFull, SpaceMonitor, disk_full},
     writeback::Writeback,
 };
 
@@ -125,8 +125,8 @@ impl BlobStore {
     pub(super) fn open(root: &Path, limits: Arc<Limits>) -> Result<Self, BlobError> {
         let incoming = root.join("incoming");
         // Keep the directory, because a full disk could not recreate it.
-        for left in fs::read_dir(&incoming).into_iter().flatten().flatten() {
-            fs::remove_file(left.path()).map_err(failed("empty", &incoming))?;
+        for leftover in fs::read_dir(&incoming).into_iter().flatten().flatten() {
+            fs::remove_file(leftover.path()).map_err(failed("empty", &incoming))?;
         }
         for directory in ["blobs/sha256", "partial", "incoming"] {
             let path = root.join(directory);
@@ -203,7 +203,7 @@ impl BlobStore {
             .mode(0o600)
             .open(&path)
             .map_err(failed("create", &path))?;
-        let space = SpaceWatch::new(&path, self.limits.reserve_bytes);
+        let space = SpaceMonitor::new(&path, self.limits.reserve_bytes);
         let spool = Spool { path, directory: self.directory() };
         Ok(BlobWriter {
             spool,
@@ -223,7 +223,7 @@ impl BlobStore {
         }
         let mut writer = self.writer()?;
         writer.append(bytes)?;
-        writer.finish()?.keep()?;
+        writer.finish()?.commit()?;
         Ok(digest)
     }
 
@@ -269,7 +269,7 @@ pub(super) struct BlobWriter {
     file: File,
     hasher: BackgroundHasher,
     size: u64,
-    space: SpaceWatch,
+    space: SpaceMonitor,
     writeback: Option<Writeback>,
 }
 
@@ -320,7 +320,7 @@ impl Write for BlobWriter {
 pub(super) fn write_sparse(
     file: &mut File,
     bytes: &[u8],
-    space: &mut SpaceWatch,
+    space: &mut SpaceMonitor,
 ) -> io::Result<()> {
     const HOLE_BYTES: usize = 4_096;
     if bytes.len() >= HOLE_BYTES && bytes.iter().all(|byte| *byte == 0) {
@@ -367,8 +367,8 @@ impl SpooledBlob {
     }
 
     /// Reads the file again to compute its SHA-512.
-    pub(super) fn long_digest(&self) -> Result<ContentDigest, BlobError> {
-        let mut hasher = LongHasher::new();
+    pub(super) fn sha512_digest(&self) -> Result<ContentDigest, BlobError> {
+        let mut hasher = Sha512Hasher::new();
         let mut file = File::open(&self.spool.path).map_err(failed("open", &self.spool.path))?;
         let mut chunk = vec![0; CHUNK_BYTES];
         loop {
@@ -380,15 +380,15 @@ impl SpooledBlob {
     }
 
     /// Commits the file durably as a blob.
-    pub(super) fn keep(self) -> Result<Digest, BlobError> {
+    pub(super) fn commit(self) -> Result<Digest, BlobError> {
         let Self { spool, digest, .. } = self;
         let file = File::open(&spool.path).map_err(failed("open", &spool.path))?;
-        keep(&file, &spool.path, &spool.directory.join(digest.hex()))?;
+        commit(&file, &spool.path, &spool.directory.join(digest.hex()))?;
         Ok(digest)
     }
 
     /// Commits files that are already synced.
-    pub(super) fn keep_written(files: Vec<Self>) -> Result<(), BlobError> {
+    pub(super) fn commit_synced(files: Vec<Self>) -> Result<(), BlobError> {
         let Some(directory) = files.first().map(|file| file.spool.directory.clone()) else {
             return Ok(());
         };
@@ -401,7 +401,7 @@ impl SpooledBlob {
 }
 
 /// Syncs `file` and renames it durably.
-fn keep(file: &File, from: &Path, to: &Path) -> Result<(), BlobError> {
+fn commit(file: &File, from: &Path, to: &Path) -> Result<(), BlobError> {
     file.sync_all().map_err(failed("write", from))?;
     bramble_durable::rename(from, to).map_err(failed("rename", from))
 }

@@ -131,14 +131,14 @@ impl ImageBuilder {
     }
 
     /// Sets the entrypoint.
-    pub fn entrypoint<S: Into<String>>(mut self, words: impl IntoIterator<Item = S>) -> Self {
-        self.run.entrypoint = words.into_iter().map(Into::into).collect();
+    pub fn entrypoint<S: Into<String>>(mut self, arguments: impl IntoIterator<Item = S>) -> Self {
+        self.run.entrypoint = arguments.into_iter().map(Into::into).collect();
         self
     }
 
     /// Sets the default arguments.
-    pub fn command<S: Into<String>>(mut self, words: impl IntoIterator<Item = S>) -> Self {
-        self.run.cmd = words.into_iter().map(Into::into).collect();
+    pub fn command<S: Into<String>>(mut self, arguments: impl IntoIterator<Item = S>) -> Self {
+        self.run.cmd = arguments.into_iter().map(Into::into).collect();
         self
     }
 

@@ -200,7 +200,7 @@ impl<W: Write> Changes<'_, W> {
         if content.limit() == 0 {
             Ok(())
         } else {
-            Err(ChangesError::Changed { path: self.shown() })
+            Err(ChangesError::Changed { path: self.display_path() })
         }
     }
 
@@ -249,8 +249,13 @@ impl<W: Write> Changes<'_, W> {
         written.map_err(|error| self.failed(error))
     }
 
-    fn open(&self, parent: &OwnedFd, name: &[u8], more: OFlags) -> Result<OwnedFd, ChangesError> {
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | more;
+    fn open(
+        &self,
+        parent: &OwnedFd,
+        name: &[u8],
+        extra_flags: OFlags,
+    ) -> Result<OwnedFd, ChangesError> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | extra_flags;
         openat(parent, name, flags, Mode::empty()).map_err(|errno| self.failed(errno.into()))
     }
 
@@ -270,12 +275,12 @@ impl<W: Write> Changes<'_, W> {
 
     fn failed(&self, source: io::Error) -> ChangesError {
         match source.get_ref().and_then(|inner| inner.downcast_ref::<OverLimit>()) {
-            Some(over) => over.clone().into(),
-            None => ChangesError::Io { path: self.shown(), source },
+            Some(exceeded) => exceeded.clone().into(),
+            None => ChangesError::Io { path: self.display_path(), source },
         }
     }
 
-    fn shown(&self) -> PathBuf {
+    fn display_path(&self) -> PathBuf {
         Path::new("/").join(OsStr::from_bytes(&self.path))
     }
 }

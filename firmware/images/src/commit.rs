@@ -82,15 +82,15 @@ impl Inner {
     ) -> Result<StoredImage, CommitError> {
         let unknown = || CommitError::UnknownContainer { container: container.to_owned() };
         let image = self.image_of(container).ok_or_else(unknown)?;
-        let gone = || CommitError::ImageGone { container: container.to_owned() };
-        let base = self.draft(self.image(image).ok_or_else(gone)?.digest)?;
-        base.needs().for_each(|digest| pins.add(digest));
+        let image_removed = || CommitError::ImageGone { container: container.to_owned() };
+        let base = self.draft(self.image(image).ok_or_else(image_removed)?.digest)?;
+        base.dependencies().for_each(|digest| pins.add(digest));
         let upper = self.directory.join("containers").join(container).join("upper");
         let layer = match self.archive_layer(&upper)? {
             Some(blob) => {
                 pins.add(blob.digest());
                 let layer = NewLayer { digest: blob.digest(), size: blob.size() };
-                blob.keep()?;
+                blob.commit()?;
                 Some(layer)
             }
             None => None,

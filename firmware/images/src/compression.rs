@@ -21,7 +21,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// A decompressed stream.
-pub(super) struct Decoded<'a> {
+pub(super) struct Decoder<'a> {
     inner: Box<dyn Read + 'a>,
     consumed: Rc<Cell<u64>>,
     produced: u64,
@@ -30,27 +30,28 @@ pub(super) struct Decoded<'a> {
     is_compressed: bool,
 }
 
-impl fmt::Debug for Decoded<'_> {
+impl fmt::Debug for Decoder<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Decoded").field("produced", &self.produced).finish_non_exhaustive()
     }
 }
 
-impl<'a> Decoded<'a> {
+impl<'a> Decoder<'a> {
     /// Selects a decoder from the first bytes of `reader`.
     pub(super) fn new(mut reader: impl Read + 'a, limits: &Limits) -> io::Result<Self> {
         let mut magic = Vec::with_capacity(ZSTD_MAGIC.len());
         reader.by_ref().take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic)?;
-        let is_cut =
-            |whole: &[u8]| (1..whole.len()).contains(&magic.len()) && whole.starts_with(&magic);
-        if is_cut(&GZIP_MAGIC) || is_cut(&ZSTD_MAGIC) {
+        let is_truncated = |expected: &[u8]| {
+            (1..expected.len()).contains(&magic.len()) && expected.starts_with(&magic)
+        };
+        if is_truncated(&GZIP_MAGIC) || is_truncated(&ZSTD_MAGIC) {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let is_gzip = magic.starts_with(&GZIP_MAGIC);
         let is_zstd = magic == ZSTD_MAGIC || is_skippable(&magic);
         let consumed = Rc::new(Cell::new(0));
         let counted =
-            Counted { inner: Cursor::new(magic).chain(reader), count: Rc::clone(&consumed) };
+            CountingReader { inner: Cursor::new(magic).chain(reader), count: Rc::clone(&consumed) };
         let buffered = BufReader::with_capacity(CHUNK_BYTES, counted);
         let inner: Box<dyn Read + 'a> = if is_gzip {
             Box::new(MultiGzDecoder::new(buffered))
@@ -70,7 +71,7 @@ impl<'a> Decoded<'a> {
     }
 }
 
-impl Read for Decoded<'_> {
+impl Read for Decoder<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.produced += count as u64;
@@ -88,15 +89,15 @@ impl Read for Decoded<'_> {
 /// # Errors
 /// Fails if the first bytes cannot be read.
 pub fn decompressed<'a>(reader: impl Read + 'a) -> io::Result<impl Read + 'a> {
-    Decoded::new(reader, &Limits { expansion: u64::MAX, ..Limits::default() })
+    Decoder::new(reader, &Limits { expansion: u64::MAX, ..Limits::default() })
 }
 
-struct Counted<R> {
+struct CountingReader<R> {
     inner: R,
     count: Rc<Cell<u64>>,
 }
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.count.set(self.count.get() + count as u64);

@@ -33,14 +33,14 @@ pub(super) fn read(directory: &Path) -> io::Result<Containers> {
     Ok(containers)
 }
 
-/// Records a container's image. Only a container that `is_kept` across reboots needs the sync.
+/// Records a container's image. Only a container that `is_persistent` across reboots needs the sync.
 pub(super) fn write(
     file: &Path,
     image: Digest,
     layers: &[Digest],
-    is_kept: bool,
+    is_persistent: bool,
 ) -> io::Result<()> {
     let content = ContainerFile::V1 { image, layers: layers.to_vec() };
     let bytes = postcard::to_stdvec(&content).map_err(io::Error::other)?;
-    if is_kept { bramble_durable::write(file, &bytes) } else { fs::write(file, bytes) }
+    if is_persistent { bramble_durable::write(file, &bytes) } else { fs::write(file, bytes) }
 }

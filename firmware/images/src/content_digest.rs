@@ -5,28 +5,28 @@ use std::{fmt, str::FromStr};
 use bramble_cluster::{Digest, ParseDigestError};
 
 /// Hexadecimal digits of a SHA-512.
-const LONG_DIGITS: usize = 128;
+const SHA512_DIGITS: usize = 128;
 
 /// A SHA-256 digest, as the store uses, or a SHA-512 digest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ContentDigest {
     /// A SHA-256 digest.
-    Short(Digest),
+    Sha256(Digest),
     /// A SHA-512 digest in text form.
-    Long(String),
+    Sha512(String),
 }
 
 impl From<Digest> for ContentDigest {
     fn from(digest: Digest) -> Self {
-        Self::Short(digest)
+        Self::Sha256(digest)
     }
 }
 
 impl fmt::Display for ContentDigest {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short(digest) => digest.fmt(formatter),
-            Self::Long(text) => formatter.write_str(text),
+            Self::Sha256(digest) => digest.fmt(formatter),
+            Self::Sha512(text) => formatter.write_str(text),
         }
     }
 }
@@ -37,18 +37,18 @@ impl FromStr for ContentDigest {
     fn from_str(text: &str) -> Result<Self, ParseDigestError> {
         let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         match text.strip_prefix("sha512:") {
-            Some(hex) if hex.len() == LONG_DIGITS && hex.bytes().all(is_digit) => {
-                Ok(Self::Long(text.to_owned()))
+            Some(hex) if hex.len() == SHA512_DIGITS && hex.bytes().all(is_digit) => {
+                Ok(Self::Sha512(text.to_owned()))
             }
-            _ => text.parse().map(Self::Short),
+            _ => text.parse().map(Self::Sha256),
         }
     }
 }
 
 /// An incremental SHA-512 hasher.
-pub(super) struct LongHasher(ring::digest::Context);
+pub(super) struct Sha512Hasher(ring::digest::Context);
 
-impl LongHasher {
+impl Sha512Hasher {
     pub(super) fn new() -> Self {
         Self(ring::digest::Context::new(&ring::digest::SHA512))
     }
@@ -58,7 +58,7 @@ impl LongHasher {
     }
 
     pub(super) fn finish(self) -> ContentDigest {
-        ContentDigest::Long(format!("sha512:{}", hex::encode(self.0.finish())))
+        ContentDigest::Sha512(format!("sha512:{}", hex::encode(self.0.finish())))
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn both_digest_kinds_round_trip() {
-        let mut hasher = LongHasher::new();
+        let mut hasher = Sha512Hasher::new();
         hasher.update(b"{}");
         let long = hasher.finish();
         assert!(long.to_string().starts_with("sha512:27c74670adb75075"), "{long}");

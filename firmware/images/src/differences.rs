@@ -15,9 +15,9 @@ use super::{
 };
 
 /// Maximum reported differences.
-const DIFFERENCES: usize = 100_000;
+const MAX_DIFFERENCES: usize = 100_000;
 /// Maximum directory depth.
-const DEPTH: usize = 256;
+const MAX_DEPTH: usize = 256;
 
 /// How a path changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,20 +79,25 @@ struct Comparison {
     layers: Vec<OwnedFd>,
     found: BTreeSet<Difference>,
     /// Directories in which the runtime created a file, so their mtime is meaningless.
-    served: BTreeSet<Vec<u8>>,
+    mount_parents: BTreeSet<Vec<u8>>,
     /// Directories that differ only in their mtime.
     touched: BTreeSet<Vec<u8>>,
 }
 
 impl Comparison {
     const fn new(layers: Vec<OwnedFd>) -> Self {
-        Self { layers, found: BTreeSet::new(), served: BTreeSet::new(), touched: BTreeSet::new() }
+        Self {
+            layers,
+            found: BTreeSet::new(),
+            mount_parents: BTreeSet::new(),
+            touched: BTreeSet::new(),
+        }
     }
 
     fn compare(&mut self, top: OwnedFd) -> rustix::io::Result<()> {
         self.walk(top)?;
         for path in std::mem::take(&mut self.touched) {
-            if !self.served.contains(&path) {
+            if !self.mount_parents.contains(&path) {
                 self.insert(&path, DifferenceKind::Modified);
             }
         }
@@ -122,32 +127,34 @@ impl Comparison {
                 Err(Errno::NOENT) => continue,
                 result => result?,
             };
-            self.judge(&path, &stat);
+            self.classify(&path, &stat);
             if is_directory(&stat)
-                && depth < DEPTH
-                && self.found.len() < DIFFERENCES
-                && let Ok(below) = open_directory(directory, name)
+                && depth < MAX_DEPTH
+                && self.found.len() < MAX_DIFFERENCES
+                && let Ok(child) = open_directory(directory, name)
             {
-                levels.push((Dir::new(below)?, path.len()));
+                levels.push((Dir::new(child)?, path.len()));
             }
         }
     }
 
-    fn judge(&mut self, path: &[u8], stat: &Stat) {
-        let former = self.former(path);
-        let is_gone = is_whiteout(stat);
+    fn classify(&mut self, path: &[u8], stat: &Stat) {
+        let original = self.original(path);
+        let is_deleted = is_whiteout(stat);
         let parent = path.iter().rposition(|byte| *byte == b'/').unwrap_or(0);
-        let kind = match former {
-            Some(_) if is_gone => DifferenceKind::Removed,
-            None if is_gone => return,
+        let kind = match original {
+            Some(_) if is_deleted => DifferenceKind::Removed,
+            None if is_deleted => return,
             None if is_runtime_mount_point(path, stat) => {
-                self.served.insert(path[..parent].to_owned());
+                self.mount_parents.insert(path[..parent].to_owned());
                 return;
             }
             None => DifferenceKind::Added,
             // An otherwise unchanged directory was copied up for its contents.
-            Some(former) if is_directory(stat) && is_same_directory(&former, stat) => {
-                if (former.st_mtime, former.st_mtime_nsec) != (stat.st_mtime, stat.st_mtime_nsec) {
+            Some(original) if is_directory(stat) && is_same_directory(&original, stat) => {
+                if (original.st_mtime, original.st_mtime_nsec)
+                    != (stat.st_mtime, stat.st_mtime_nsec)
+                {
                     self.touched.insert(path.to_owned());
                 }
                 return;
@@ -165,13 +172,13 @@ impl Comparison {
     }
 
     fn insert(&mut self, path: &[u8], kind: DifferenceKind) {
-        if self.found.len() < DIFFERENCES {
+        if self.found.len() < MAX_DIFFERENCES {
             self.found.insert(Difference { path: text(path), kind });
         }
     }
 
     /// The metadata of a path in the image.
-    fn former(&self, path: &[u8]) -> Option<Stat> {
+    fn original(&self, path: &[u8]) -> Option<Stat> {
         let name = path.strip_prefix(b"/")?;
         for layer in &self.layers {
             let flags = OFlags::PATH | OFlags::NOFOLLOW;
@@ -196,10 +203,10 @@ fn is_runtime_mount_point(path: &[u8], stat: &Stat) -> bool {
 }
 
 /// Whether a copied-up directory still has its mode and owner.
-fn is_same_directory(former: &Stat, stat: &Stat) -> bool {
-    is_directory(former)
-        && former.st_mode == stat.st_mode
-        && (former.st_uid, former.st_gid) == (stat.st_uid, stat.st_gid)
+fn is_same_directory(original: &Stat, stat: &Stat) -> bool {
+    is_directory(original)
+        && original.st_mode == stat.st_mode
+        && (original.st_uid, original.st_gid) == (stat.st_uid, stat.st_gid)
 }
 
 fn text(path: &[u8]) -> String {
@@ -240,7 +247,7 @@ mod tests {
         let open = |path| rustix::fs::open(at(path), OFlags::DIRECTORY, Mode::empty()).unwrap();
         let mut comparison = Comparison::new(vec![open("lower")]);
         comparison.compare(open("upper")).unwrap();
-        let told: Vec<_> =
+        let changes: Vec<_> =
             comparison.found.iter().map(|change| (change.path.as_str(), change.kind)).collect();
         let expected = [
             ("/etc/deep", DifferenceKind::Modified),
@@ -250,7 +257,7 @@ mod tests {
             ("/new", DifferenceKind::Added),
             ("/new/in", DifferenceKind::Added),
         ];
-        assert_eq!(told, expected);
+        assert_eq!(changes, expected);
     }
 
     #[test]
@@ -266,7 +273,7 @@ mod tests {
         let open = |path| rustix::fs::open(at(path), OFlags::DIRECTORY, Mode::empty()).unwrap();
         let mut comparison = Comparison::new(vec![open("lower")]);
         comparison.compare(open("upper")).unwrap();
-        let told: Vec<_> = comparison.found.iter().map(|change| change.path.as_str()).collect();
-        assert_eq!(told, ["/srv"], "the container modified this directory");
+        let changes: Vec<_> = comparison.found.iter().map(|change| change.path.as_str()).collect();
+        assert_eq!(changes, ["/srv"], "the container modified this directory");
     }
 }

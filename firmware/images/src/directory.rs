@@ -16,9 +16,9 @@ pub fn open_in(
     root: impl AsFd,
     path: &[u8],
     flags: OFlags,
-    more: ResolveFlags,
+    extra_flags: ResolveFlags,
 ) -> rustix::io::Result<OwnedFd> {
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | more;
+    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | extra_flags;
     loop {
         match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
             // The kernel could not rule out a race with a rename elsewhere.

@@ -111,7 +111,7 @@ impl Draft {
     }
 
     /// The digests of the layers and blobs that the draft depends on.
-    pub(super) fn needs(&self) -> impl Iterator<Item = Digest> + '_ {
+    pub(super) fn dependencies(&self) -> impl Iterator<Item = Digest> + '_ {
         self.layers.iter().copied().chain(self.blobs.iter().map(|blob| blob.digest))
     }
 

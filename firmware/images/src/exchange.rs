@@ -92,7 +92,7 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), buffer: &mut [u8]) -> io:
         stream.write_all(buffer).await?;
         stream.flush().await
     };
-    timeout(FRAME_TIMEOUT, written).await.map_err(|_| late())?
+    timeout(FRAME_TIMEOUT, written).await.map_err(|_| timed_out())?
 }
 
 /// Reads the next frame into `buffer`; `false` if the stream ended between two frames.
@@ -102,11 +102,11 @@ async fn receive(
     time_limit: Duration,
 ) -> io::Result<bool> {
     let mut length = [0; 4];
-    match timeout(time_limit, stream.read(&mut length[..1])).await.map_err(|_| late())?? {
+    match timeout(time_limit, stream.read(&mut length[..1])).await.map_err(|_| timed_out())?? {
         0 => return Ok(false),
         _ => timeout(FRAME_TIMEOUT, stream.read_exact(&mut length[1..]))
             .await
-            .map_err(|_| late())??,
+            .map_err(|_| timed_out())??,
     };
     let length = u32::from_be_bytes(length) as usize;
     if length > FRAME_BYTES {
@@ -114,7 +114,7 @@ async fn receive(
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     buffer.resize(length, 0);
-    timeout(FRAME_TIMEOUT, stream.read_exact(buffer)).await.map_err(|_| late())??;
+    timeout(FRAME_TIMEOUT, stream.read_exact(buffer)).await.map_err(|_| timed_out())??;
     Ok(true)
 }
 
@@ -123,7 +123,7 @@ fn parse<T: DeserializeOwned>(frame: &[u8]) -> io::Result<T> {
     postcard::from_bytes(frame).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-fn late() -> io::Error {
+fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "the peer is not responding")
 }
 

@@ -2,7 +2,7 @@
 //! unpacked while later ones are still downloading.
 
 mod arm;
-mod tally;
+mod progress;
 mod transfer;
 
 use std::{
@@ -14,17 +14,17 @@ use bramble_cluster::{Digest, ImageName, Timestamp};
 use futures_util::future::{try_join, try_join_all};
 use tokio::sync::watch;
 
-use self::{tally::FetchProgress, transfer::Transfer};
+use self::{progress::FetchProgress, transfer::Transfer};
 use crate::{
-    BlobError, BlobSource, DocumentError, ImageConfig, ImageStore, LayerStep, LoadError, Progress,
-    StoredImage, Wanted,
+    BlobError, BlobRef, BlobSource, DocumentError, ImageConfig, ImageStore, LayerStep, LoadError,
+    Progress, StoredImage,
     import::Import,
-    manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest, PlatformOf},
+    manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest, OciPlatform},
     store::{Inner, Pins},
 };
 
 /// Maximum concurrent layer downloads.
-const TRANSFERS: usize = 3;
+const MAX_TRANSFERS: usize = 3;
 
 /// An image could not be fetched. Downloaded data is kept for the next attempt.
 #[derive(Debug, thiserror::Error)]
@@ -55,14 +55,14 @@ pub enum FetchError {
         source: DocumentError,
     },
     /// The image does not support this node's platform.
-    #[error("image {image} does not support {platform}, only {}", given.join(", "))]
+    #[error("image {image} does not support {platform}, only {}", available.join(", "))]
     NoPlatform {
         /// The image digest.
         image: Digest,
         /// This node's platform.
         platform: String,
         /// The image's platforms.
-        given: Vec<String>,
+        available: Vec<String>,
     },
     /// A blob could not be written.
     #[error(transparent)]
@@ -83,7 +83,7 @@ struct Fetch {
     store: Arc<Inner>,
     image: Digest,
     pins: Arc<Mutex<Pins>>,
-    tally: Arc<Mutex<FetchProgress>>,
+    tracker: Arc<Mutex<FetchProgress>>,
     transfer: Transfer,
 }
 
@@ -98,20 +98,21 @@ impl ImageStore {
         progress: impl FnMut(Progress) + Send + 'static,
     ) -> Result<StoredImage, FetchError> {
         let lock = self.inner.fetch_lock(image);
-        let _alone = lock.lock().await;
-        let is_here = self.find(image).is_some();
-        if !is_here && sources.is_empty() {
+        let _guard = lock.lock().await;
+        let is_present = self.find(image).is_some();
+        if !is_present && sources.is_empty() {
             return Err(FetchError::NoSource { image });
         }
         let store = Arc::clone(&self.inner);
-        let is_far = sources.iter().any(|source| source.is_remote());
-        let new = if is_far { Pins::for_remote } else { Pins::new };
+        let is_remote = sources.iter().any(|source| source.is_remote());
+        let new = if is_remote { Pins::for_remote } else { Pins::new };
         let pins = Arc::new(Mutex::new(new(Arc::clone(&store))));
-        let tally = Arc::new(Mutex::new(FetchProgress::new(Box::new(progress))));
-        if !is_here {
-            let transfer = Transfer::new(Arc::clone(&store), image, sources, Arc::clone(&tally));
-            let (store, pins, tally) = (Arc::clone(&store), Arc::clone(&pins), Arc::clone(&tally));
-            Fetch { store, image, pins, tally, transfer }.run().await?;
+        let tracker = Arc::new(Mutex::new(FetchProgress::new(Box::new(progress))));
+        if !is_present {
+            let transfer = Transfer::new(Arc::clone(&store), image, sources, Arc::clone(&tracker));
+            let (store, pins, tracker) =
+                (Arc::clone(&store), Arc::clone(&pins), Arc::clone(&tracker));
+            Fetch { store, image, pins, tracker, transfer }.run().await?;
         }
         crate::blocking(move || {
             let mut pins = pins.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,8 +121,8 @@ impl ImageStore {
                 Some(_) => Ok(()),
                 None => Err(LoadError::Missing { path: digest.to_string() }),
             };
-            let mut tell = |step| tally::lock(&tally).tell(step);
-            Import::new(&store, &mut pins, &mut provide, &mut tell).run(
+            let mut report = |step| progress::lock(&tracker).report(step);
+            Import::new(&store, &mut pins, &mut provide, &mut report).run(
                 image,
                 &names,
                 Timestamp::default(),
@@ -137,15 +138,15 @@ impl Fetch {
         let manifest = self.manifest().await?;
         let Descriptor { digest, size, .. } = manifest.config;
         let sizes = manifest.layers.iter().map(|layer| layer.size);
-        tally::lock(&self.tally).expect(sizes.fold(size, u64::saturating_add));
+        progress::lock(&self.tracker).expect(sizes.fold(size, u64::saturating_add));
         for layer in &manifest.layers {
-            let is_here = self.store.blobs.size(layer.digest) == Some(layer.size);
-            let step = if is_here { LayerStep::Known } else { LayerStep::Waiting };
-            tally::lock(&self.tally).layer(layer.digest, step);
+            let is_present = self.store.blobs.size(layer.digest) == Some(layer.size);
+            let step = if is_present { LayerStep::Known } else { LayerStep::Waiting };
+            progress::lock(&self.tracker).layer(layer.digest, step);
         }
         let limit = self.store.limits.document_bytes;
         self.pin(digest);
-        self.transfer.blob(Wanted::Blob(digest), Some(size), limit).await?;
+        self.transfer.blob(BlobRef::Blob(digest), Some(size), limit).await?;
         let store = Arc::clone(&self.store);
         let config = crate::blocking(move || store.blobs.read_document(digest)).await?;
         // The import rejects an invalid configuration later.
@@ -162,11 +163,11 @@ impl Fetch {
     async fn manifest(&mut self) -> Result<Manifest, FetchError> {
         let image = self.image;
         let (mut blob, mut size) = (image, None);
-        let mut given = Vec::new();
+        let mut available = Vec::new();
         for _ in 0..=INDEX_DEPTH {
             let limit = self.store.limits.document_bytes;
             self.pin(blob);
-            self.transfer.blob(Wanted::Manifest(blob), size, limit).await?;
+            self.transfer.blob(BlobRef::Manifest(blob), size, limit).await?;
             let store = Arc::clone(&self.store);
             let bytes = crate::blocking(move || store.blobs.read_document(blob)).await?;
             let document = manifest::parse(&bytes, &self.store.limits)
@@ -179,7 +180,7 @@ impl Fetch {
                         None => {
                             let platforms = manifest::images(&manifests);
                             let platforms = platforms.filter_map(|it| it.platform.as_ref());
-                            given = platforms.map(PlatformOf::to_string).collect();
+                            available = platforms.map(OciPlatform::to_string).collect();
                             break;
                         }
                     }
@@ -188,46 +189,46 @@ impl Fetch {
         }
         let platform = &self.store.platform;
         let platform = format!("{}/{}", platform.os, platform.architecture);
-        Err(FetchError::NoPlatform { image, platform, given })
+        Err(FetchError::NoPlatform { image, platform, available })
     }
 
     /// Fetches the layers, and unpacks each once it and all lower ones have arrived.
     async fn layers(self, blobs: &[Descriptor], layers: &[Digest]) -> Result<(), FetchError> {
-        let Self { store, image, pins, tally, transfer } = self;
+        let Self { store, image, pins, tracker, transfer } = self;
         let mut known = BTreeSet::new();
-        let wanted = blobs.iter().filter(|layer| known.insert(layer.digest));
-        let queue: Mutex<VecDeque<&Descriptor>> = Mutex::new(wanted.collect());
+        let unique = blobs.iter().filter(|layer| known.insert(layer.digest));
+        let queue: Mutex<VecDeque<&Descriptor>> = Mutex::new(unique.collect());
         let arrived = watch::Sender::new(BTreeSet::new());
         for layer in blobs {
             pins.lock().unwrap_or_else(PoisonError::into_inner).add(layer.digest);
         }
-        let count = known.len().min(TRANSFERS);
+        let count = known.len().min(MAX_TRANSFERS);
         let mut transfers = vec![transfer];
         while transfers.len() < count
-            && let Some(another) = transfers[0].another()
+            && let Some(fork) = transfers[0].fork()
         {
-            transfers.push(another);
+            transfers.push(fork);
         }
         let limit = store.limits.archive_bytes;
         let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
-        let (next, told) = (&next, &arrived);
+        let (next, sender) = (&next, &arrived);
         let fetching = transfers.into_iter().map(|mut transfer| async move {
             while let Some(layer) = next() {
-                transfer.blob(Wanted::Blob(layer.digest), Some(layer.size), limit).await?;
-                told.send_modify(|arrived| {
+                transfer.blob(BlobRef::Blob(layer.digest), Some(layer.size), limit).await?;
+                sender.send_modify(|arrived| {
                     arrived.insert(layer.digest);
                 });
             }
             Ok(())
         });
-        let mut here = arrived.subscribe();
+        let mut receiver = arrived.subscribe();
         let unpacking = async {
             let mut budget = store.limits.unpacked_bytes;
             for (index, (blob, layer)) in blobs.iter().zip(layers).enumerate() {
                 let (blob, layer, below) = (blob.digest, *layer, layers[..index].to_vec());
                 // Cannot fail, because this function holds the sender.
-                let _ = here.wait_for(|arrived| arrived.contains(&blob)).await;
-                tally::lock(&tally).layer(blob, LayerStep::Unpacking);
+                let _ = receiver.wait_for(|arrived| arrived.contains(&blob)).await;
+                progress::lock(&tracker).layer(blob, LayerStep::Unpacking);
                 let (store, pins) = (Arc::clone(&store), Arc::clone(&pins));
                 let unpacked = crate::blocking(move || {
                     pins.lock().unwrap_or_else(PoisonError::into_inner).add(layer);
@@ -235,7 +236,7 @@ impl Fetch {
                 });
                 let failed = |source| FetchError::Unusable { image, source: Box::new(source) };
                 budget = unpacked.await.map_err(failed)?;
-                tally::lock(&tally).layer(blob, LayerStep::Unpacked);
+                progress::lock(&tracker).layer(blob, LayerStep::Unpacked);
             }
             Ok(())
         };

@@ -25,7 +25,7 @@ pub use self::{
     incremental::TrackedFiles,
     members::{Member, Selection},
     summary::TreeSummary,
-    unpack::Unpacking,
+    unpack::UnpackOptions,
 };
 use super::{
     Limits, TarError,
@@ -128,20 +128,15 @@ impl Files {
     /// The files below a host directory.
     pub fn below(directory: &Path) -> Result<Self, FilesError> {
         let opened = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY, Mode::empty());
-        let shown = directory.to_string_lossy();
-        opened.map(Self::new).map_err(|errno| failed(&shown, errno.into()))
+        let display_path = directory.to_string_lossy();
+        opened.map(Self::new).map_err(|errno| failed(&display_path, errno.into()))
     }
 
     /// The files of a volume. They are the administrator's own data, so their number is not
     /// limited.
     pub fn of_volume(directory: &Path) -> Result<Self, FilesError> {
-        let bounds = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
-        Ok(Self {
-            limits: bounds,
-            is_volume: true,
-            hides_checkpoints: true,
-            ..Self::below(directory)?
-        })
+        let limits = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
+        Ok(Self { limits, is_volume: true, hides_checkpoints: true, ..Self::below(directory)? })
     }
 
     /// Makes archives include the directories that start with [`Self::CHECKPOINT_PREFIX`].
@@ -158,7 +153,7 @@ impl Files {
     }
 
     /// Returns a file's metadata. A final symbolic link is followed only with a trailing slash.
-    pub fn look(&self, path: &str) -> Result<FileInfo, FilesError> {
+    pub fn stat_path(&self, path: &str) -> Result<FileInfo, FilesError> {
         let found = self.find(path)?;
         let is_link = FileType::from_raw_mode(found.stat.st_mode) == FileType::Symlink;
         let link_target = if is_link { self.link_target(path, &found) } else { String::new() };
@@ -179,13 +174,13 @@ impl Files {
 
     /// Archives a path with entry names that start with `name`.
     pub fn pack_as(&self, path: &str, name: &str, archive: impl Write) -> Result<(), FilesError> {
-        let found = Found { name: name.as_bytes().to_vec(), ..self.find(path)? };
+        let found = ResolvedPath { name: name.as_bytes().to_vec(), ..self.find(path)? };
         pack::pack(&found, self, archive)
     }
 
     /// Archives all files with names relative to the root. Blocks.
     pub fn pack_all(&self, archive: impl Write) -> Result<(), FilesError> {
-        let found = Found { name: Vec::new(), ..self.find("/")? };
+        let found = ResolvedPath { name: Vec::new(), ..self.find("/")? };
         pack::pack(&found, self, archive)
     }
 
@@ -194,7 +189,7 @@ impl Files {
         &self,
         path: &str,
         archive: impl Read,
-        options: Unpacking,
+        options: UnpackOptions,
     ) -> Result<(), FilesError> {
         for warning in self.unpack_with_warnings(path, archive, options)? {
             tracing::warn!(warning, "failed to copy a file's metadata");
@@ -207,14 +202,14 @@ impl Files {
         &self,
         path: &str,
         archive: impl Read,
-        options: Unpacking,
+        options: UnpackOptions,
     ) -> Result<Vec<String>, FilesError> {
         let found = self.find(&format!("{path}/."))?;
         if FileType::from_raw_mode(found.stat.st_mode) != FileType::Directory {
             return Err(FilesError::NotDirectory { path: path.to_owned() });
         }
         // A whole volume is its own root, so every path that could be packed is short enough.
-        let (root, inner) = match options.is_whole {
+        let (root, inner) = match options.is_full_volume {
             true => (open_directory(&found.directory, b".").map_err(io::Error::from), ""),
             false => (self.root.try_clone(), path),
         };
@@ -226,14 +221,14 @@ impl Files {
     }
 
     /// Resolves a path to its parent directory, following links, and its name there.
-    fn find(&self, path: &str) -> Result<Found, FilesError> {
+    fn find(&self, path: &str) -> Result<ResolvedPath, FilesError> {
         let is_followed = path.ends_with('/') || path.ends_with("/.") || path == ".";
-        let plain = Location::parse(path.as_bytes(), self.limits.depth).map_err(|error| {
+        let normalized = Location::parse(path.as_bytes(), self.limits.depth).map_err(|error| {
             FilesError::Entry { path: readable(path.as_bytes()), reason: error.to_string() }
         })?;
         // Docker's notation for a directory's contents without the directory itself.
         let is_content = path == "." || path.ends_with("/.");
-        let name = if is_content { &b"."[..] } else { plain.name().unwrap_or(b"/") }.to_vec();
+        let name = if is_content { &b"."[..] } else { normalized.name().unwrap_or(b"/") }.to_vec();
         let fail = |errno| match errno {
             Errno::NOENT | Errno::NOTDIR => FilesError::Missing { path: path.to_owned() },
             errno => failed(path, errno.into()),
@@ -242,35 +237,35 @@ impl Files {
         let open = |location: &Location| {
             open_in(&self.root, location.as_bytes(), flags, ResolveFlags::empty()).map_err(fail)
         };
-        let (directory, own_name) = match plain.name() {
-            Some(own_name) if !is_followed => (open(&plain.parent())?, own_name),
-            _ => (open(&plain)?, &b"."[..]),
+        let (directory, file_name) = match normalized.name() {
+            Some(file_name) if !is_followed => (open(&normalized.parent())?, file_name),
+            _ => (open(&normalized)?, &b"."[..]),
         };
-        let stat = statat(&directory, own_name, AtFlags::SYMLINK_NOFOLLOW).map_err(fail)?;
-        Ok(Found { directory, own_name: own_name.to_vec(), name, stat })
+        let stat = statat(&directory, file_name, AtFlags::SYMLINK_NOFOLLOW).map_err(fail)?;
+        Ok(ResolvedPath { directory, file_name: file_name.to_vec(), name, stat })
     }
 
     /// A link's resolved target, or its literal target if it dangles.
-    fn link_target(&self, path: &str, found: &Found) -> String {
-        let plain = path.as_bytes();
-        let target = open_in(&self.root, plain, OFlags::PATH, ResolveFlags::empty());
+    fn link_target(&self, path: &str, found: &ResolvedPath) -> String {
+        let normalized = path.as_bytes();
+        let target = open_in(&self.root, normalized, OFlags::PATH, ResolveFlags::empty());
         let inside = target.ok().and_then(|target| {
             let (target, root) = (path_of(&target).ok()?, path_of(&self.root).ok()?);
             Some(format!("/{}", target.strip_prefix(root).ok()?.display()))
         });
         inside.unwrap_or_else(|| {
-            let said = readlinkat(&found.directory, &found.own_name[..], Vec::new());
-            said.map(|said| said.to_string_lossy().into_owned()).unwrap_or_default()
+            let literal = readlinkat(&found.directory, &found.file_name[..], Vec::new());
+            literal.map(|literal| literal.to_string_lossy().into_owned()).unwrap_or_default()
         })
     }
 }
 
 /// A resolved path.
-struct Found {
+struct ResolvedPath {
     /// The parent directory, or the directory itself.
     directory: OwnedFd,
     /// The name within that directory, or `.` for the directory itself.
-    own_name: Vec<u8>,
+    file_name: Vec<u8>,
     /// The last path component.
     name: Vec<u8>,
     stat: Stat,

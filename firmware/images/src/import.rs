@@ -115,21 +115,21 @@ impl<'a> Import<'a> {
         let best = found
             .iter()
             .enumerate()
-            .min_by_key(|(place, parts)| {
-                let of = manifest::PlatformOf {
+            .min_by_key(|(index, parts)| {
+                let platform = manifest::OciPlatform {
                     os: parts.config.platform.os.clone(),
                     architecture: parts.config.platform.architecture.clone(),
                     variant: None,
                 };
-                let fitness = manifest::fitness(&of, &self.store.platform);
-                (fitness.unwrap_or(u32::MAX), *place)
+                let rank = manifest::platform_rank(&platform, &self.store.platform);
+                (rank.unwrap_or(u32::MAX), *index)
             })
-            .map(|(place, _)| place);
+            .map(|(index, _)| index);
         let best = best.ok_or(LoadError::NoPlatform { digest: root })?;
         let layers = found.iter().map(|parts| parts.config.layers.len()).sum();
         let mut done = 0;
-        for (place, parts) in found.iter().enumerate() {
-            self.unpack(parts, place == best, &mut done, layers)?;
+        for (index, parts) in found.iter().enumerate() {
+            self.unpack(parts, index == best, &mut done, layers)?;
         }
         let parts = found.swap_remove(best);
         let names = names.iter().map(ImageName::full).collect();
@@ -147,7 +147,7 @@ impl<'a> Import<'a> {
     }
 
     /// Adds a blob to the store and pins it.
-    fn take(&mut self, digest: Digest, size: Option<u64>) -> Result<(), LoadError> {
+    fn add_blob(&mut self, digest: Digest, size: Option<u64>) -> Result<(), LoadError> {
         self.pins.add(digest);
         (self.provide)(digest)?;
         let found = self.store.blobs.size(digest).ok_or(BlobError::Missing { digest })?;
@@ -161,7 +161,7 @@ impl<'a> Import<'a> {
     }
 
     fn document(&mut self, digest: Digest, size: Option<u64>) -> Result<Vec<u8>, LoadError> {
-        self.take(digest, size)?;
+        self.add_blob(digest, size)?;
         Ok(self.store.blobs.read_document(digest)?)
     }
 
@@ -223,7 +223,7 @@ impl<'a> Import<'a> {
             return Err(invalid(DocumentError::Layers { in_config, in_manifest }));
         }
         for layer in &manifest.layers {
-            self.take(layer.digest, Some(layer.size))?;
+            self.add_blob(layer.digest, Some(layer.size))?;
         }
         Ok(Parts { digest, manifest, config })
     }
@@ -232,7 +232,7 @@ impl<'a> Import<'a> {
     fn unpack(
         &mut self,
         parts: &Parts,
-        is_to_run: bool,
+        is_selected: bool,
         done: &mut usize,
         layers: usize,
     ) -> Result<(), LoadError> {
@@ -241,7 +241,7 @@ impl<'a> Import<'a> {
         for (index, (layer, blob)) in stack.iter().zip(&parts.manifest.layers).enumerate() {
             *done += 1;
             (self.progress)(Progress::Unpacking { layer: *done, layers });
-            if is_to_run {
+            if is_selected {
                 self.pins.add(*layer);
                 budget = self.store.unpack_layer(*layer, &stack[..index], blob.digest, budget)?;
             } else {
@@ -262,8 +262,8 @@ impl Inner {
         budget: u64,
     ) -> Result<u64, LoadError> {
         let lock = self.lock(layer);
-        let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
-        let path = self.kept_layer_path(layer);
+        let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let path = self.committed_layer_path(layer);
         let chain = chain_ids(&[below, &[layer]].concat()).last().unwrap_or(layer);
         if path.is_dir() && !is_for_other_stack(&path, chain) {
             return Ok(budget);
@@ -272,9 +272,9 @@ impl Inner {
         if inheriting.is_dir() {
             return Ok(budget);
         }
-        if self.new_layer_path(layer).is_dir() {
+        if self.pending_layer_path(layer).is_dir() {
             // A build in progress has produced the same layer.
-            self.settle(&[layer])?;
+            self.commit_layers(&[layer])?;
             return Ok(budget);
         }
         let (file, _) = self.blobs.open_blob(blob, None)?;
@@ -312,12 +312,12 @@ impl Inner {
 
     /// A layer's directory, whether or not it exists.
     pub(super) fn layer_path(&self, layer: Digest) -> PathBuf {
-        let new = self.new_layer_path(layer);
-        if new.is_dir() { new } else { self.kept_layer_path(layer) }
+        let new = self.pending_layer_path(layer);
+        if new.is_dir() { new } else { self.committed_layer_path(layer) }
     }
 
     /// A layer's permanent directory.
-    pub(super) fn kept_layer_path(&self, layer: Digest) -> PathBuf {
+    pub(super) fn committed_layer_path(&self, layer: Digest) -> PathBuf {
         self.directory.join("layers").join(layer.hex())
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use bramble_cluster::{Digest, Platform, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::manifest::{self, PlatformOf};
+use super::manifest::{self, OciPlatform};
 
 /// A complete image in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +39,7 @@ impl StoredImage {
     pub fn runs_on(&self, platform: &Platform) -> bool {
         let Platform { os, architecture } = self.platform.clone();
         architecture.is_empty()
-            || manifest::fitness(&PlatformOf { os, architecture, variant: None }, platform)
+            || manifest::platform_rank(&OciPlatform { os, architecture, variant: None }, platform)
                 .is_some()
     }
 

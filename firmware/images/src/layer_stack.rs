@@ -63,7 +63,7 @@ impl Inner {
     }
 
     pub(crate) fn inheriting_layer_path(&self, layer: Digest, chain: Digest) -> PathBuf {
-        self.kept_layer_path(layer).with_extension(chain.hex())
+        self.committed_layer_path(layer).with_extension(chain.hex())
     }
 
     /// A layer's directory in any stack, for measuring its size.

@@ -43,6 +43,7 @@
 mod archive;
 mod attributes;
 mod blobs;
+mod build_inputs;
 mod builder;
 mod changes;
 mod clock;
@@ -55,16 +56,16 @@ mod content_digest;
 mod differences;
 pub mod directory;
 mod draft;
+mod eviction;
 mod exchange;
 mod fetch;
 mod files;
-mod flat;
 mod import;
+mod import_files;
 mod index;
 mod layer_stack;
 mod limits;
 mod manifest;
-mod materials;
 mod mirror;
 mod outline;
 mod overlay;
@@ -72,7 +73,6 @@ mod publish;
 mod pull;
 mod pushed;
 mod registry;
-mod room;
 mod rootfs;
 mod save;
 mod source;
@@ -86,11 +86,12 @@ mod trash;
 mod unpack;
 mod upload;
 mod usage;
-mod workbench;
+mod workspace;
 mod writeback;
 
 pub use archive::archive_directory;
 pub use blobs::{BlobError, digest_of};
+pub use build_inputs::BuildInputError;
 pub use builder::{BuildError, FileContent, ImageBuilder};
 pub use changes::ChangesError;
 pub use commit::CommitError;
@@ -103,37 +104,36 @@ pub use draft::{Change, ConfigJson, Draft, NewLayer};
 pub use exchange::{PeerSource, ServeError};
 pub use fetch::FetchError;
 pub use files::{
-    FileInfo, Files, FilesError, Member, Selection, TrackedFiles, TreeSummary, Unpacking,
+    FileInfo, Files, FilesError, Member, Selection, TrackedFiles, TreeSummary, UnpackOptions,
 };
 pub use import::LoadError;
 pub use index::{IndexError, StoredImage};
 pub use limits::{Limits, OverLimit};
 pub use manifest::{DocumentError, native_platform};
-pub use materials::MaterialError;
 pub use mirror::{MirrorError, MirroredBlob};
 pub use outline::Referrer;
 pub use publish::{PublishError, Published, PushProgress, PushStep};
 pub use pull::{PullError, Pulled};
 pub use registry::{
-    Access, Answer, Call, Content, Credentials, DownloadError, ParseProxyError, Proxies,
-    PullRefused, ReadAuthorityError, Registries, RegistryError, RegistryOptions, RegistrySource,
-    Resolved, Session,
+    Access, Call, Content, Credentials, DownloadError, ParseProxyError, Proxies, PullRefused,
+    ReadAuthorityError, Registries, RegistryError, RegistryOptions, RegistryResponse,
+    RegistrySource, Resolved, Session,
 };
 pub use rootfs::RootfsError;
 pub use save::SaveError;
-pub use source::{BlobSource, OpenBlob, SourceError, Wanted};
+pub use source::{BlobRef, BlobSource, OpenBlob, SourceError};
 pub use space::DiskFull;
 pub use staging::StagedBlobs;
-pub use steps::ForgottenSteps;
+pub use steps::PrunedSteps;
 pub use store::{
-    ChangeImageError, ConfigError, FoundManifest, ImageStore, ImageStoreOptions, OpenStoreError,
-    PushManifestError, PushedManifest, ResolveError, UnlistError,
+    ChangeImageError, ConfigError, DeleteError, FoundManifest, ImageStore, ImageStoreOptions,
+    OpenStoreError, PushManifestError, PushedManifest, ResolveError,
 };
 pub use tar_stream::TarError;
 pub use unpack::UnpackError;
 pub use upload::{Upload, UploadError};
 pub use usage::Usage;
-pub use workbench::Workbench;
+pub use workspace::BuildWorkspace;
 
 use bramble_cluster::Digest;
 use bramble_threads::blocking;

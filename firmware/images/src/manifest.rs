@@ -37,7 +37,7 @@ pub(super) struct Descriptor {
     pub(super) digest: Digest,
     pub(super) size: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) platform: Option<PlatformOf>,
+    pub(super) platform: Option<OciPlatform>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) annotations: Option<BTreeMap<String, String>>,
 }
@@ -55,7 +55,7 @@ impl Descriptor {
 
 /// The platform of a manifest in an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PlatformOf {
+pub(super) struct OciPlatform {
     #[serde(default)]
     pub(super) os: String,
     #[serde(default)]
@@ -64,7 +64,7 @@ pub(super) struct PlatformOf {
     pub(super) variant: Option<String>,
 }
 
-impl fmt::Display for PlatformOf {
+impl fmt::Display for OciPlatform {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}/{}", self.os, self.architecture)?;
         match &self.variant {
@@ -174,9 +174,9 @@ pub fn native_platform() -> Platform {
     Platform { os: "linux".to_owned(), architecture: architecture.to_owned() }
 }
 
-/// Ranks `of` for a node of `platform`. Lower is better, and `None` is incompatible.
-pub(super) fn fitness(of: &PlatformOf, platform: &Platform) -> Option<u32> {
-    if of.os != platform.os {
+/// Ranks `candidate` for a node of `platform`. Lower is better, and `None` is incompatible.
+pub(super) fn platform_rank(candidate: &OciPlatform, platform: &Platform) -> Option<u32> {
+    if candidate.os != platform.os {
         return None;
     }
     let arm = |variant: Option<&str>| match variant {
@@ -186,10 +186,10 @@ pub(super) fn fitness(of: &PlatformOf, platform: &Platform) -> Option<u32> {
         Some("v5") => 3,
         _ => 4,
     };
-    match (platform.architecture.as_str(), of.architecture.as_str()) {
-        ("arm", "arm") => Some(arm(of.variant.as_deref())),
-        ("arm64", "arm") => Some(10 + arm(of.variant.as_deref())),
-        (wanted, given) if wanted == given => Some(0),
+    match (platform.architecture.as_str(), candidate.architecture.as_str()) {
+        ("arm", "arm") => Some(arm(candidate.variant.as_deref())),
+        ("arm64", "arm") => Some(10 + arm(candidate.variant.as_deref())),
+        (requested, actual) if requested == actual => Some(0),
         _ => None,
     }
 }
@@ -197,7 +197,7 @@ pub(super) fn fitness(of: &PlatformOf, platform: &Platform) -> Option<u32> {
 /// The image manifests of an index, excluding attestations.
 pub(super) fn images(manifests: &[Descriptor]) -> impl Iterator<Item = &Descriptor> {
     manifests.iter().filter(|descriptor| {
-        let is_unknown = |platform: &PlatformOf| platform.os == "unknown";
+        let is_unknown = |platform: &OciPlatform| platform.os == "unknown";
         !descriptor.platform.as_ref().is_some_and(is_unknown)
             && !descriptor
                 .annotations
@@ -213,13 +213,13 @@ pub(super) fn choose<'a>(
 ) -> Option<&'a Descriptor> {
     images(manifests)
         .filter_map(|descriptor| {
-            let fitness = match &descriptor.platform {
-                Some(of) => fitness(of, platform)?,
+            let rank = match &descriptor.platform {
+                Some(candidate) => platform_rank(candidate, platform)?,
                 None => u32::MAX,
             };
-            Some((fitness, descriptor))
+            Some((rank, descriptor))
         })
-        .min_by_key(|(fitness, _)| *fitness)
+        .min_by_key(|(rank, _)| *rank)
         .map(|(_, descriptor)| descriptor)
 }
 

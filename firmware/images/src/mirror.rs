@@ -9,8 +9,8 @@ use futures_util::StreamExt;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
-    BlobError, BlobSource, ContentDigest, DocumentError, FoundManifest, ImageStore, IndexError,
-    PullRefused, SourceError, Wanted,
+    BlobError, BlobRef, BlobSource, ContentDigest, DocumentError, FoundManifest, ImageStore,
+    IndexError, PullRefused, SourceError,
     blobs::digest_of,
     outline::Outline,
     store::{Inner, Pins, is_tagged},
@@ -48,7 +48,7 @@ pub struct MirroredBlob {
     /// The blob's size.
     pub size: u64,
     /// The blob's content.
-    pub pieces: mpsc::Receiver<io::Result<Bytes>>,
+    pub chunks: mpsc::Receiver<io::Result<Bytes>>,
 }
 
 impl ImageStore {
@@ -59,14 +59,14 @@ impl ImageStore {
     pub async fn mirror_manifest(&self, name: &ImageName) -> Result<FoundManifest, MirrorError> {
         let (digest, sources) = self.query_registries(name, None).await?;
         let inner = Arc::clone(&self.inner);
-        let here = crate::blocking(move || inner.blobs.read_document(digest)).await;
-        let bytes = match here {
+        let cached = crate::blocking(move || inner.blobs.read_document(digest)).await;
+        let bytes = match cached {
             Ok(bytes) => bytes,
             Err(BlobError::Missing { .. }) => read_manifest(sources, digest).await?,
             Err(error) => return Err(error.into()),
         };
         let (inner, name) = (Arc::clone(&self.inner), name.clone());
-        crate::blocking(move || inner.keep_mirrored(&name, digest, bytes)).await
+        crate::blocking(move || inner.cache_manifest(&name, digest, bytes)).await
     }
 
     /// Streams a blob from upstream. It is cached if there is space and a cached manifest uses it.
@@ -81,11 +81,11 @@ impl ImageStore {
         let pinned = format!("{}@{blob}", name.repository()).parse();
         let name = pinned.unwrap_or_else(|_| name.clone());
         let (_, sources) = self.query_registries(&name, None).await?;
-        let (begin, begun) = oneshot::channel();
-        let (sender, pieces) = mpsc::channel(BUFFERED_CHUNKS);
-        bramble_threads::spawn(relay(self.clone(), sources, blob, begin, sender));
-        let size = begun.await.unwrap_or(Err(SourceError::Missing))?;
-        Ok(MirroredBlob { size, pieces })
+        let (size_sender, size_receiver) = oneshot::channel();
+        let (sender, chunks) = mpsc::channel(BUFFERED_CHUNKS);
+        bramble_threads::spawn(relay(self.clone(), sources, blob, size_sender, sender));
+        let size = size_receiver.await.unwrap_or(Err(SourceError::Missing))?;
+        Ok(MirroredBlob { size, chunks })
     }
 }
 
@@ -93,12 +93,12 @@ async fn read_manifest(
     sources: Vec<Box<dyn BlobSource>>,
     digest: Digest,
 ) -> Result<Vec<u8>, MirrorError> {
-    let mut refused = SourceError::Missing;
+    let mut last_error = SourceError::Missing;
     for mut source in sources {
-        let mut open = match source.open(Wanted::Manifest(digest), 0).await {
+        let mut open = match source.open(BlobRef::Manifest(digest), 0).await {
             Ok(open) => open,
             Err(error) => {
-                refused = error;
+                last_error = error;
                 continue;
             }
         };
@@ -109,7 +109,7 @@ async fn read_manifest(
         }
         return if digest_of(&bytes) == digest { Ok(bytes) } else { Err(MirrorError::WrongDigest) };
     }
-    Err(refused.into())
+    Err(last_error.into())
 }
 
 /// Streams a blob from the first source that has it, and caches it. Stops if the client leaves.
@@ -117,55 +117,55 @@ async fn relay(
     store: ImageStore,
     sources: Vec<Box<dyn BlobSource>>,
     blob: Digest,
-    begin: oneshot::Sender<Result<u64, SourceError>>,
+    size_sender: oneshot::Sender<Result<u64, SourceError>>,
     reader: mpsc::Sender<io::Result<Bytes>>,
 ) {
-    let mut refused = SourceError::Missing;
+    let mut last_error = SourceError::Missing;
     for mut source in sources {
-        let mut open = match source.open(Wanted::Blob(blob), 0).await {
+        let mut open = match source.open(BlobRef::Blob(blob), 0).await {
             Ok(open) => open,
             Err(error) => {
-                refused = error;
+                last_error = error;
                 continue;
             }
         };
         let Some(size) = open.size else {
-            refused = crate::source::refused("did not report the blob's size");
+            last_error = crate::source::refused("did not report the blob's size");
             continue;
         };
-        if begin.send(Ok(size)).is_err() {
+        if size_sender.send(Ok(size)).is_err() {
             return;
         }
         let mut upload = store.begin_upload().await;
         while let Some(chunk) = open.chunks.next().await {
             let chunk = chunk.map_err(io::Error::other);
-            let is_broken = chunk.is_err();
+            let has_failed = chunk.is_err();
             if let (Ok(part), Ok(chunk)) = (upload, &chunk) {
                 upload = part.append(chunk.clone()).await;
             } else {
                 upload = Err(BlobError::Missing { digest: blob });
             }
-            if reader.send(chunk).await.is_err() || is_broken {
+            if reader.send(chunk).await.is_err() || has_failed {
                 return;
             }
         }
         // Commit before the client sees the end, so that the next request hits the cache.
-        let kept = match upload {
-            Ok(upload) => store.end_upload(upload, ContentDigest::Short(blob)).await.is_ok(),
+        let is_cached = match upload {
+            Ok(upload) => store.finish_upload(upload, ContentDigest::Sha256(blob)).await.is_ok(),
             Err(_) => false,
         };
-        if !kept {
+        if !is_cached {
             tracing::info!(%blob, "not enough disk space to cache mirrored content");
-            store.make_room(true).await;
+            store.evict_unused(true).await;
         }
         return;
     }
-    let _ = begin.send(Err(refused));
+    let _ = size_sender.send(Err(last_error));
 }
 
 impl Inner {
     /// Records a mirrored manifest and its references, so that those blobs are kept later. Blocks.
-    fn keep_mirrored(
+    fn cache_manifest(
         self: &Arc<Self>,
         name: &ImageName,
         digest: Digest,
@@ -179,7 +179,7 @@ impl Inner {
         self.blobs.write(&bytes)?;
         let mut blobs = BTreeMap::from([(digest, bytes.len() as u64)]);
         for part in outline.blobs() {
-            if let Ok(ContentDigest::Short(blob)) = part.digest() {
+            if let Ok(ContentDigest::Sha256(blob)) = part.digest() {
                 blobs.insert(blob, part.size);
             }
         }
@@ -201,7 +201,7 @@ impl Inner {
             }
             Ok::<_, IndexError>(())
         })?;
-        self.note_use_of(digest);
+        self.record_manifest_use(digest);
         Ok(FoundManifest {
             digest: digest.into(),
             media_type,

@@ -166,8 +166,8 @@ mod tests {
         ) {
             for document in DOCUMENTS {
                 let mut bytes = document.as_bytes().to_vec();
-                for (place, length, part) in &changes {
-                    let begin = place.index(bytes.len());
+                for (index, length, part) in &changes {
+                    let begin = index.index(bytes.len());
                     let end = (begin + length).min(bytes.len());
                     bytes.splice(begin..end, part.get(&PARTS).bytes());
                     bytes.push(b' ');
@@ -197,7 +197,7 @@ mod tests {
             "subject":{"digest":"s","size":2},"annotations":{"a":"b"}}"#;
         let manifest = parse(text).unwrap();
         assert_eq!((manifest.media_type(), manifest.subject()), ("x/y", Some("s")));
-        let referrer = manifest.referrer(&ContentDigest::Long("sha512:0".to_owned()), 9);
+        let referrer = manifest.referrer(&ContentDigest::Sha512("sha512:0".to_owned()), 9);
         assert_eq!((referrer.artifact_type.as_deref(), referrer.size), (Some("c"), 9));
         assert!(manifest.blobs().all(|blob| blob.digest().is_err()));
     }

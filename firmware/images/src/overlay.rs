@@ -28,14 +28,14 @@ const OPTIONS: [(&str, &str); 3] =
 
 /// Mounts `layers`, the topmost first, under `upper` at `target`. Device nodes do not work in it.
 ///
-/// Unless `lasts` is set, the mount is `volatile`: the container does not survive a reboot, so its
+/// Unless `is_persistent` is set, the mount is `volatile`: the container does not survive a reboot, so its
 /// writes need no sync. Volumes are not affected.
 pub(super) fn mount(
     layers: &[PathBuf],
     upper: &Path,
     work: &Path,
     target: &Path,
-    lasts: bool,
+    is_persistent: bool,
 ) -> io::Result<()> {
     let empty;
     let layers = if layers.is_empty() {
@@ -46,9 +46,9 @@ pub(super) fn mount(
     } else {
         layers
     };
-    match mount_one_by_one(layers, upper, work, target, lasts) {
+    match mount_one_by_one(layers, upper, work, target, is_persistent) {
         Err(Errno::INVAL | Errno::NOSYS) => {
-            Ok(mount_by_options(layers, upper, work, target, lasts)?)
+            Ok(mount_by_options(layers, upper, work, target, is_persistent)?)
         }
         result => Ok(result?),
     }
@@ -60,21 +60,21 @@ pub(super) fn mount_one_by_one(
     upper: &Path,
     work: &Path,
     target: &Path,
-    lasts: bool,
+    is_persistent: bool,
 ) -> rustix::io::Result<()> {
     let context = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
-    let mut held = Vec::new();
+    let mut descriptors = Vec::new();
     // These values appear in the mount table, which libcontainer parses on every container start.
     // Descriptors keep it short. `upperdir` stays a path, because it identifies the container.
     for layer in layers {
-        fsconfig_set_string(&context, "lowerdir+", by_descriptor(layer, &mut held)?)?;
+        fsconfig_set_string(&context, "lowerdir+", by_descriptor(layer, &mut descriptors)?)?;
     }
-    fsconfig_set_string(&context, "upperdir", short(upper, &mut held)?)?;
-    fsconfig_set_string(&context, "workdir", by_descriptor(work, &mut held)?)?;
+    fsconfig_set_string(&context, "upperdir", short(upper, &mut descriptors)?)?;
+    fsconfig_set_string(&context, "workdir", by_descriptor(work, &mut descriptors)?)?;
     for (name, value) in OPTIONS {
         fsconfig_set_string(&context, name, value)?;
     }
-    if !lasts {
+    if !is_persistent {
         fsconfig_set_flag(&context, "volatile")?;
     }
     fsconfig_set_string(&context, "source", "overlay")?;
@@ -89,20 +89,20 @@ pub(super) fn mount_by_options(
     upper: &Path,
     work: &Path,
     target: &Path,
-    lasts: bool,
+    is_persistent: bool,
 ) -> rustix::io::Result<()> {
-    let mut held = Vec::new();
+    let mut descriptors = Vec::new();
     let mut lower = Vec::with_capacity(layers.len());
     for layer in layers {
-        lower.push(by_descriptor(layer, &mut held)?);
+        lower.push(by_descriptor(layer, &mut descriptors)?);
     }
-    let upper = by_descriptor(upper, &mut held)?;
-    let work = by_descriptor(work, &mut held)?;
+    let upper = by_descriptor(upper, &mut descriptors)?;
+    let work = by_descriptor(work, &mut descriptors)?;
     let mut options = format!("lowerdir={},upperdir={upper},workdir={work}", lower.join(":"));
     for (name, value) in OPTIONS {
         options.push_str(&format!(",{name}={value}"));
     }
-    if !lasts {
+    if !is_persistent {
         options.push_str(",volatile");
     }
     let options = std::ffi::CString::new(options).map_err(|_| Errno::INVAL)?;
@@ -110,17 +110,17 @@ pub(super) fn mount_by_options(
 }
 
 /// Returns the path, or a `/proc/self/fd` alias if it is too long for fsconfig.
-fn short(path: &Path, held: &mut Vec<OwnedFd>) -> rustix::io::Result<PathBuf> {
+fn short(path: &Path, descriptors: &mut Vec<OwnedFd>) -> rustix::io::Result<PathBuf> {
     if path.as_os_str().len() <= VALUE_BYTES {
         return Ok(path.to_owned());
     }
-    by_descriptor(path, held).map(PathBuf::from)
+    by_descriptor(path, descriptors).map(PathBuf::from)
 }
 
-fn by_descriptor(path: &Path, held: &mut Vec<OwnedFd>) -> rustix::io::Result<String> {
+fn by_descriptor(path: &Path, descriptors: &mut Vec<OwnedFd>) -> rustix::io::Result<String> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let descriptor = rustix::fs::open(path, flags, Mode::empty())?;
     let short = format!("/proc/self/fd/{}", descriptor.as_raw_fd());
-    held.push(descriptor);
+    descriptors.push(descriptor);
     Ok(short)
 }

@@ -75,7 +75,7 @@ pub enum PublishError {
 
 /// The upload order: blobs, then manifests, each after those that it references.
 #[derive(Debug, Default)]
-struct Parts {
+struct PushPlan {
     blobs: BTreeMap<Digest, u64>,
     manifests: Vec<(Digest, String, Vec<u8>)>,
 }
@@ -87,7 +87,7 @@ impl ImageStore {
         image: Digest,
         name: &ImageName,
         credentials: Option<Credentials>,
-        tell: PushProgress,
+        report: PushProgress,
     ) -> Result<Published, PublishError> {
         let stored = self.find(image).ok_or(PublishError::Unknown { digest: image })?;
         let (blobs, limits) = (self.inner.blobs.clone(), Arc::clone(&self.inner.limits));
@@ -96,19 +96,19 @@ impl ImageStore {
         let mut session = self.registries().session(name, credentials, Access::Push);
         let from = sibling(&stored, name);
         if let Some(from) = &from {
-            session.also(from, Access::Pull);
+            session.add_scope(from, Access::Pull);
         }
         for blob in parts.blobs.keys() {
-            tell(*blob, PushStep::Preparing);
+            report(*blob, PushStep::Preparing);
         }
         for (blob, size) in parts.blobs {
-            self.send(&mut session, (blob, size), from.as_deref(), &tell).await?;
+            self.send(&mut session, (blob, size), from.as_deref(), &report).await?;
         }
         let mut published = Published { digest: image, size: 0, is_partial };
         let last = parts.manifests.len().saturating_sub(1);
-        for (place, (digest, kind, bytes)) in parts.manifests.into_iter().enumerate() {
+        for (index, (digest, kind, bytes)) in parts.manifests.into_iter().enumerate() {
             (published.digest, published.size) = (digest, bytes.len() as u64);
-            let tag = name.tag().filter(|_| place == last).map(str::to_owned);
+            let tag = name.tag().filter(|_| index == last).map(str::to_owned);
             let reference = tag.unwrap_or_else(|| digest.to_string());
             let call = Call::new(Method::PUT, format!("manifests/{reference}"));
             let call = call.header(header::CONTENT_TYPE, &kind);
@@ -123,38 +123,38 @@ impl ImageStore {
         session: &mut Session,
         (blob, total): (Digest, u64),
         from: Option<&str>,
-        tell: &PushProgress,
+        report: &PushProgress,
     ) -> Result<(), PublishError> {
-        let look = Call::new(Method::HEAD, format!("blobs/{blob}"));
-        let looked = session.send(look.allowing(StatusCode::NOT_FOUND)).await?;
-        if looked.status() != StatusCode::NOT_FOUND {
-            tell(blob, PushStep::Known);
+        let head = Call::new(Method::HEAD, format!("blobs/{blob}"));
+        let existing = session.send(head.allowing(StatusCode::NOT_FOUND)).await?;
+        if existing.status() != StatusCode::NOT_FOUND {
+            report(blob, PushStep::Known);
             return Ok(());
         }
-        let place = match from {
+        let target = match from {
             Some(from) => format!("blobs/uploads/?mount={blob}&from={from}"),
             None => "blobs/uploads/".to_owned(),
         };
-        let begun = session.send(Call::new(Method::POST, place)).await?;
-        if begun.status() == StatusCode::CREATED {
-            tell(blob, PushStep::Known);
+        let started = session.send(Call::new(Method::POST, target)).await?;
+        if started.status() == StatusCode::CREATED {
+            report(blob, PushStep::Known);
             return Ok(());
         }
-        let location = begun.header(header::LOCATION).unwrap_or_default().to_owned();
-        drop(begun.bytes(CHUNK_BYTES).await?);
-        let joint = if location.contains('?') { '&' } else { '?' };
+        let location = started.header(header::LOCATION).unwrap_or_default().to_owned();
+        drop(started.bytes(CHUNK_BYTES).await?);
+        let separator = if location.contains('?') { '&' } else { '?' };
         let (file, _) = self.open_blob(&blob.into(), 0).await?;
-        let pieces = ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK_BYTES);
-        let (told, mut bytes) = (Arc::clone(tell), 0);
-        let chunks = pieces.inspect_ok(move |piece| {
-            bytes += piece.len() as u64;
-            told(blob, PushStep::Sending { bytes, total });
+        let reader = ReaderStream::with_capacity(tokio::fs::File::from_std(file), CHUNK_BYTES);
+        let (report_chunk, mut bytes) = (Arc::clone(report), 0);
+        let chunks = reader.inspect_ok(move |chunk| {
+            bytes += chunk.len() as u64;
+            report_chunk(blob, PushStep::Sending { bytes, total });
         });
-        let call = Call::new(Method::PUT, format!("{location}{joint}digest={blob}"));
+        let call = Call::new(Method::PUT, format!("{location}{separator}digest={blob}"));
         let call = call.header(header::CONTENT_TYPE, "application/octet-stream");
         let content = Content::Stream { length: total, chunks: chunks.boxed() };
         session.send(call.content(content)).await?;
-        tell(blob, PushStep::Sent);
+        report(blob, PushStep::Sent);
         Ok(())
     }
 }
@@ -175,13 +175,13 @@ fn collect(
     blobs: &BlobStore,
     limits: &Limits,
     image: &StoredImage,
-) -> Result<(Parts, bool), PublishError> {
-    let mut parts = Parts::default();
-    let is_whole = gather(blobs, limits, image.digest, 0, &mut parts)?;
-    if is_whole {
+) -> Result<(PushPlan, bool), PublishError> {
+    let mut parts = PushPlan::default();
+    let is_complete = gather(blobs, limits, image.digest, 0, &mut parts)?;
+    if is_complete {
         return Ok((parts, false));
     }
-    let mut parts = Parts::default();
+    let mut parts = PushPlan::default();
     gather(blobs, limits, image.manifest, 0, &mut parts)?;
     Ok((parts, true))
 }
@@ -192,7 +192,7 @@ fn gather(
     limits: &Limits,
     digest: Digest,
     depth: usize,
-    parts: &mut Parts,
+    parts: &mut PushPlan,
 ) -> Result<bool, PublishError> {
     if parts.manifests.iter().any(|(known, ..)| *known == digest) {
         return Ok(true);
@@ -202,21 +202,21 @@ fn gather(
     }
     let bytes = blobs.read_document(digest)?;
     let kind = Outline::parse(&bytes, limits)?.media_type().to_owned();
-    let mut is_whole = true;
+    let mut is_complete = true;
     match manifest::parse(&bytes, limits)? {
         Document::Manifest(manifest) => {
             for blob in manifest.layers.iter().chain([&manifest.config]) {
-                is_whole &= blobs.size(blob.digest) == Some(blob.size);
+                is_complete &= blobs.size(blob.digest) == Some(blob.size);
                 parts.blobs.insert(blob.digest, blob.size);
             }
         }
         Document::Index(manifests) => {
-            let wanted: BTreeSet<Digest> = manifests.iter().map(|it| it.digest).collect();
-            for manifest in wanted {
-                is_whole &= gather(blobs, limits, manifest, depth + 1, parts)?;
+            let children: BTreeSet<Digest> = manifests.iter().map(|it| it.digest).collect();
+            for manifest in children {
+                is_complete &= gather(blobs, limits, manifest, depth + 1, parts)?;
             }
         }
     }
     parts.manifests.push((digest, kind, bytes));
-    Ok(is_whole)
+    Ok(is_complete)
 }

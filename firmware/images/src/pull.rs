@@ -15,7 +15,7 @@ pub struct Pulled {
     /// The stored image.
     pub image: StoredImage,
     /// Whether the name is new on this node or referred to another image.
-    pub is_news: bool,
+    pub is_new: bool,
 }
 
 /// An image could not be pulled.
@@ -65,18 +65,18 @@ impl ImageStore {
         if let Some(version) = arm_version {
             (digest, registries) = self.select_arm(digest, version, registries).await?;
         }
-        let former = self.resolve(&name.to_string()).ok().map(|image| image.digest);
+        let previous = self.resolve(&name.to_string()).ok().map(|image| image.digest);
         let mut sources = holders(digest);
         sources.extend(registries);
         self.fetch(digest, BTreeSet::new(), sources, progress).await?;
         if name.tag().is_some() && name.digest().is_none() {
-            if former != Some(digest) {
+            if previous != Some(digest) {
                 self.tag(digest, name.clone()).await?;
             }
             self.record_pull(name.full(), digest).await.map_err(ChangeImageError::Index)?;
         }
         let image = self.find(digest).ok_or(FetchError::NoSource { image: digest })?;
-        Ok(Pulled { image, is_news: former != Some(digest) })
+        Ok(Pulled { image, is_new: previous != Some(digest) })
     }
 
     /// Resolves a name at the first mirror or registry that knows it. Returns all as sources.
@@ -86,7 +86,7 @@ impl ImageStore {
         credentials: Option<Credentials>,
     ) -> Result<(Digest, Vec<Box<dyn BlobSource>>), PullRefused> {
         let mut sessions = self.registries().sessions(name, credentials);
-        let (mut found, mut refused) = (None, None);
+        let (mut found, mut last_error) = (None, None);
         for session in &mut sessions {
             match session.digest(name).await {
                 Ok(digest) => {
@@ -96,16 +96,16 @@ impl ImageStore {
                 Err(error) => {
                     let registry = session.registry();
                     tracing::debug!(registry, %name, %error, "failed to resolve an image name in a registry");
-                    refused = Some(error);
+                    last_error = Some(error);
                 }
             }
         }
         let Some(digest) = found else {
-            let nobody = || RegistryError::ProtocolViolation {
+            let no_endpoint = || RegistryError::ProtocolViolation {
                 registry: name.repository().to_owned(),
                 reason: "has no usable endpoint".to_owned(),
             };
-            return Err(refused.unwrap_or_else(nobody).of_pull(name));
+            return Err(last_error.unwrap_or_else(no_endpoint).of_pull(name));
         };
         let sources = sessions.into_iter().map(|session| {
             let source: Box<dyn BlobSource> = Box::new(RegistrySource::new(session));

@@ -9,8 +9,8 @@
 
 mod backoff;
 mod challenge;
+mod error;
 mod inspect;
-mod refusal;
 mod resolve;
 mod session;
 mod source;
@@ -34,9 +34,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::backoff::Backoff;
 pub use self::{
-    refusal::{PullRefused, RegistryError},
+    error::{PullRefused, RegistryError},
     resolve::Resolved,
-    session::{Answer, Call, Content, Session},
+    session::{Call, Content, RegistryResponse, Session},
     source::RegistrySource,
 };
 
@@ -166,10 +166,10 @@ impl Registries {
     }
 
     /// Requests the file at a URL, with the registries' proxies and CAs but no credentials.
-    pub async fn download(&self, address: &str) -> Result<Answer, DownloadError> {
+    pub async fn download(&self, address: &str) -> Result<RegistryResponse, DownloadError> {
         let (server, response) =
             Client::new(self.0.connector.clone()).download(address, Redirects::Any).await?;
-        Ok(Answer::new(server.to_string(), response))
+        Ok(RegistryResponse::new(server.to_string(), response))
     }
 
     /// Creates a session for the repository of `name`, without connecting.
@@ -214,11 +214,11 @@ impl Registries {
     }
 
     fn origin(&self, host: &str) -> Option<Origin> {
-        Origin::parse(host, !self.may_be_plain(host))
+        Origin::parse(host, !self.allows_http(host))
     }
 
     /// Whether a registry may be used without TLS.
-    fn may_be_plain(&self, host: &str) -> bool {
+    fn allows_http(&self, host: &str) -> bool {
         Origin::parse(host, true)
             .is_some_and(|origin| origin.is_loopback() || origin.is_among(&self.0.options.insecure))
     }

@@ -74,7 +74,11 @@ impl ImageStore {
     }
 
     /// Mounts a root file system whose writable layer survives a reboot.
-    pub async fn mount_kept(&self, container: &str, image: Digest) -> Result<PathBuf, RootfsError> {
+    pub async fn mount_persistent(
+        &self,
+        container: &str,
+        image: Digest,
+    ) -> Result<PathBuf, RootfsError> {
         let inner = Arc::clone(&self.inner);
         let container = container.to_owned();
         super::blocking(move || inner.mount(&container, image, true)).await
@@ -88,13 +92,13 @@ impl ImageStore {
     }
 
     /// The directories that receive a container's writes. overlayfs stages files in `work`.
-    pub fn written_to(&self, container: &str) -> Vec<PathBuf> {
+    pub fn writable_directories(&self, container: &str) -> Vec<PathBuf> {
         let directory = self.inner.directory.join("containers").join(container);
         ["upper", "work", "work/work"].map(|name| directory.join(name)).into()
     }
 
     /// The approximate size of a container's writable layer in bytes.
-    pub async fn written(&self, container: &str) -> u64 {
+    pub async fn writable_layer_size(&self, container: &str) -> u64 {
         let upper = self.inner.directory.join("containers").join(container).join("upper");
         let counted = bramble_threads::spawn_blocking(move || {
             let (mut directories, mut bytes) = (vec![upper], 0_u64);
@@ -132,18 +136,18 @@ impl Inner {
         &self,
         container: &str,
         digest: Digest,
-        is_kept: bool,
+        is_persistent: bool,
     ) -> Result<PathBuf, RootfsError> {
         check_id(container)?;
         let lock = self.lock(digest_of(container.as_bytes()));
-        let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let directory = self.directory.join("containers").join(container);
         let rootfs = directory.join("rootfs");
         if is_mount_point(&rootfs).map_err(failed("inspect", &rootfs))? {
             return Ok(rootfs);
         }
-        if is_kept && let Some(layers) = self.layers_below(container, &directory) {
-            let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
+        if is_persistent && let Some(layers) = self.layers_below(container, &directory) {
+            let _paths_guard = self.layer_paths_lock.read().unwrap_or_else(PoisonError::into_inner);
             self.mount_on(&layers, &directory, true)?;
             return Ok(rootfs);
         }
@@ -152,7 +156,7 @@ impl Inner {
             self.use_image(container, digest).ok_or(RootfsError::UnknownImage { digest })?;
         let ensured = self.ensure_layers(image.manifest, &image.layers);
         // An existing container keeps its writable layer when its record or a layer was lost.
-        if is_kept && has_directories(&directory) {
+        if is_persistent && has_directories(&directory) {
             ensured?;
             let file = directory.join("image");
             if !has_record {
@@ -160,11 +164,11 @@ impl Inner {
                 containers::write(&file, digest, &image.layers, true)
                     .map_err(failed("write", &file))?;
             }
-            let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
+            let _paths_guard = self.layer_paths_lock.read().unwrap_or_else(PoisonError::into_inner);
             self.mount_on(&image.layers, &directory, true)?;
             return Ok(rootfs);
         }
-        self.mount_or_clean(container, digest, &image.layers, ensured, is_kept)
+        self.mount_or_clean(container, digest, &image.layers, ensured, is_persistent)
     }
 
     /// Mounts a new root file system from layers that belong to no image yet. Blocks.
@@ -175,7 +179,7 @@ impl Inner {
     ) -> Result<PathBuf, RootfsError> {
         check_id(container)?;
         let lock = self.lock(digest_of(container.as_bytes()));
-        let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.use_layers(container, layers);
         self.mount_or_clean(container, Digest::default(), layers, Ok(()), false)
     }
@@ -187,20 +191,20 @@ impl Inner {
         image: Digest,
         layers: &[Digest],
         ensured: Result<(), RootfsError>,
-        is_kept: bool,
+        is_persistent: bool,
     ) -> Result<PathBuf, RootfsError> {
         let directory = self.directory.join("containers").join(container);
         let rootfs = directory.join("rootfs");
         let result = ensured.and_then(|()| {
-            self.make_directories(&directory, image, layers, is_kept)?;
-            let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
-            self.mount_on(layers, &directory, is_kept)
+            self.make_directories(&directory, image, layers, is_persistent)?;
+            let _paths_guard = self.layer_paths_lock.read().unwrap_or_else(PoisonError::into_inner);
+            self.mount_on(layers, &directory, is_persistent)
         });
         if let Err(error) = result {
-            if let Err(left) = self.unmount_locked(container) {
+            if let Err(cleanup_error) = self.unmount_locked(container) {
                 tracing::warn!(
                     container,
-                    error = &left as &dyn std::error::Error,
+                    error = &cleanup_error as &dyn std::error::Error,
                     "failed to clean up a root file system"
                 );
             }
@@ -212,15 +216,15 @@ impl Inner {
     /// The layers of a previously mounted container, if its directories and layers are intact.
     fn layers_below(&self, container: &str, directory: &Path) -> Option<Vec<Digest>> {
         let layers = self.layers_of(container)?;
-        let is_whole = has_directories(directory) && self.is_unpacked(&layers);
-        is_whole.then_some(layers)
+        let is_complete = has_directories(directory) && self.is_unpacked(&layers);
+        is_complete.then_some(layers)
     }
 
     fn mount_on(
         &self,
         layers: &[Digest],
         directory: &Path,
-        lasts: bool,
+        is_persistent: bool,
     ) -> Result<(), RootfsError> {
         let rootfs = directory.join("rootfs");
         // overlayfs takes the topmost layer first and rejects duplicates. A lower copy of a layer
@@ -228,8 +232,14 @@ impl Inner {
         let mut seen = BTreeSet::new();
         let layers = self.layer_paths(layers).into_iter().rev();
         let layers: Vec<_> = layers.filter(|layer| seen.insert(layer.clone())).collect();
-        overlay::mount(&layers, &directory.join("upper"), &directory.join("work"), &rootfs, lasts)
-            .map_err(failed("mount", &rootfs))
+        overlay::mount(
+            &layers,
+            &directory.join("upper"),
+            &directory.join("work"),
+            &rootfs,
+            is_persistent,
+        )
+        .map_err(failed("mount", &rootfs))
     }
 
     /// Unpacks layers that are missing, after corruption or for an image meant for another node.
@@ -262,14 +272,14 @@ impl Inner {
         directory: &Path,
         image: Digest,
         layers: &[Digest],
-        is_kept: bool,
+        is_persistent: bool,
     ) -> Result<(), RootfsError> {
         self.trash.discard(directory).map_err(failed("remove", directory))?;
         let mut builder = fs::DirBuilder::new();
         builder.mode(0o700);
         builder.create(directory).map_err(failed("create", directory))?;
         let file = directory.join("image");
-        containers::write(&file, image, layers, is_kept).map_err(failed("write", &file))?;
+        containers::write(&file, image, layers, is_persistent).map_err(failed("write", &file))?;
         for name in ["upper", "work", "rootfs"] {
             let path = directory.join(name);
             fs::create_dir(&path).map_err(failed("create", &path))?;
@@ -289,7 +299,7 @@ impl Inner {
     pub(super) fn unmount(&self, container: &str) -> Result<(), RootfsError> {
         check_id(container)?;
         let lock = self.lock(digest_of(container.as_bytes()));
-        let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
         self.unmount_locked(container)
     }
 
@@ -298,7 +308,7 @@ impl Inner {
         self.detach(container)?;
         self.trash.discard(&directory).map_err(failed("remove", &directory))?;
         if let Some(image) = self.image_of(container) {
-            self.note_use(image);
+            self.record_use(image);
         }
         if self.release_image(container) {
             self.collect_garbage();
@@ -331,8 +341,8 @@ fn is_mount_point(path: &Path) -> io::Result<bool> {
 }
 
 fn check_id(id: &str) -> Result<(), RootfsError> {
-    let is_fine = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if id.is_empty() || id.len() > ID_BYTES || id.starts_with('.') || !id.bytes().all(is_fine) {
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if id.is_empty() || id.len() > ID_BYTES || id.starts_with('.') || !id.bytes().all(is_valid) {
         return Err(RootfsError::BadId { id: id.chars().take(ID_BYTES).collect() });
     }
     Ok(())

@@ -17,10 +17,10 @@ use futures_util::stream::BoxStream;
 #[async_trait]
 pub trait BlobSource: Display + Send {
     /// Opens a blob at an offset.
-    async fn open(&mut self, wanted: Wanted, offset: u64) -> Result<OpenBlob<'_>, SourceError>;
+    async fn open(&mut self, blob_ref: BlobRef, offset: u64) -> Result<OpenBlob<'_>, SourceError>;
 
     /// A copy for concurrent downloads, or `None` if those would not help.
-    fn another(&self) -> Option<Box<dyn BlobSource>> {
+    fn fork(&self) -> Option<Box<dyn BlobSource>> {
         None
     }
 
@@ -32,14 +32,14 @@ pub trait BlobSource: Display + Send {
 
 /// The content requested from a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
+pub enum BlobRef {
     /// A manifest or index. Registries serve these separately from other blobs.
     Manifest(Digest),
     /// A configuration or a layer.
     Blob(Digest),
 }
 
-impl Wanted {
+impl BlobRef {
     /// Its digest.
     pub const fn digest(self) -> Digest {
         match self {

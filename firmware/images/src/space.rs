@@ -38,13 +38,13 @@ impl DiskFull {
 
 /// Monitors free space during a write.
 #[derive(Debug)]
-pub(super) struct SpaceWatch {
+pub(super) struct SpaceMonitor {
     path: PathBuf,
     reserve_bytes: u64,
     bytes_until_check: u64,
 }
 
-impl SpaceWatch {
+impl SpaceMonitor {
     /// Monitors writes under `path`. The first write triggers a check.
     pub(super) fn new(path: &Path, reserve_bytes: u64) -> Self {
         Self { path: path.to_owned(), reserve_bytes, bytes_until_check: 0 }

@@ -44,7 +44,7 @@ impl StagedBlobs {
         let mut provide = |digest: Digest| -> Result<(), LoadError> {
             if inner.blobs.size(digest).is_none() {
                 let missing = || LoadError::Missing { path: digest.to_string() };
-                blobs.remove(&digest).ok_or_else(missing)?.keep()?;
+                blobs.remove(&digest).ok_or_else(missing)?.commit()?;
             }
             Ok(())
         };

@@ -15,16 +15,16 @@ use bramble_cluster::Digest;
 use super::{Draft, ImageStore, store::Inner};
 
 /// Maximum cached steps. The least recently used are evicted.
-const STEPS: usize = 1_000;
+const MAX_STEPS: usize = 1_000;
 /// How long an unused step is kept.
-const KEPT: Duration = Duration::from_hours(14 * 24);
+const RETENTION: Duration = Duration::from_hours(14 * 24);
 
 /// The blobs and layers that each step depends on.
 pub(super) type Steps = BTreeMap<Digest, Vec<Digest>>;
 
 /// The result of pruning the build cache.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ForgottenSteps {
+pub struct PrunedSteps {
     /// The removed steps.
     pub steps: Vec<Digest>,
     /// The blob bytes reclaimed.
@@ -33,7 +33,7 @@ pub struct ForgottenSteps {
 
 impl ImageStore {
     /// Removes the steps not used since `before`, and the data that only they needed.
-    pub async fn forget_steps(&self, before: SystemTime) -> ForgottenSteps {
+    pub async fn prune_build_cache(&self, before: SystemTime) -> PrunedSteps {
         let inner = std::sync::Arc::clone(&self.inner);
         super::blocking(move || {
             let old = inner.steps_by_age().into_iter().filter(|(used, _)| *used < before);
@@ -43,9 +43,9 @@ impl ImageStore {
                 blobs.iter().filter_map(|blob| inner.blobs.size(*blob)).sum::<u64>()
             };
             let size = blobs(&inner);
-            inner.forget(&steps);
+            inner.remove_steps(&steps);
             inner.collect_garbage();
-            ForgottenSteps { steps, bytes: size.saturating_sub(blobs(&inner)) }
+            PrunedSteps { steps, bytes: size.saturating_sub(blobs(&inner)) }
         })
         .await
     }
@@ -78,47 +78,47 @@ impl Inner {
             .map_err(std::io::Error::other)
             .and_then(|bytes| fs::write(self.step_path(step), bytes));
         match written {
-            Ok(()) => drop(self.state().steps.insert(step, draft.needs().collect())),
+            Ok(()) => drop(self.state().steps.insert(step, draft.dependencies().collect())),
             Err(error) => tracing::warn!(%error, "failed to cache a build step"),
         }
     }
 
     /// Removes the steps that depend on any of `layers` that no image has any more. Blocks.
-    pub(super) fn forget_steps_without(&self, layers: &BTreeSet<Digest>) {
+    pub(super) fn remove_steps_without(&self, layers: &BTreeSet<Digest>) {
         let steps: Vec<Digest> = {
             let state = self.state();
             let kept: BTreeSet<_> = state.images.values().flat_map(|it| &it.layers).collect();
-            let is_gone = |needed: &Digest| layers.contains(needed) && !kept.contains(needed);
-            let steps = state.steps.iter().filter(|(_, needs)| needs.iter().any(is_gone));
+            let is_removed = |needed: &Digest| layers.contains(needed) && !kept.contains(needed);
+            let steps = state.steps.iter().filter(|(_, needs)| needs.iter().any(is_removed));
             steps.map(|(step, _)| *step).collect()
         };
-        self.forget(&steps);
+        self.remove_steps(&steps);
     }
 
     /// Loads the cache, deleting expired, corrupt and incomplete steps. Blocks.
     pub(super) fn read_steps(&self) {
         let now = SystemTime::now();
         let mut found = Steps::new();
-        let mut gone = Vec::new();
+        let mut stale = Vec::new();
         let by_age = self.steps_by_age();
-        let excess = by_age.len().saturating_sub(STEPS);
-        for (place, (used, step)) in by_age.into_iter().enumerate() {
-            let is_old = now.duration_since(used).is_ok_and(|age| age > KEPT);
+        let excess = by_age.len().saturating_sub(MAX_STEPS);
+        for (index, (used, step)) in by_age.into_iter().enumerate() {
+            let is_old = now.duration_since(used).is_ok_and(|age| age > RETENTION);
             let draft = fs::read(self.step_path(step)).ok();
             let draft = draft.and_then(|bytes| serde_json::from_slice::<Draft>(&bytes).ok());
             let draft = draft.filter(|draft| {
-                place >= excess
+                index >= excess
                     && !is_old
                     && self.is_unpacked(draft.layers())
                     && draft.blobs().iter().all(|it| self.blobs.size(it.digest) == Some(it.size))
             });
             match draft {
-                Some(draft) => drop(found.insert(step, draft.needs().collect())),
-                None => gone.push(step),
+                Some(draft) => drop(found.insert(step, draft.dependencies().collect())),
+                None => stale.push(step),
             }
         }
         self.state().steps = found;
-        self.forget(&gone);
+        self.remove_steps(&stale);
     }
 
     /// All steps on disk, least recently used first.
@@ -134,7 +134,7 @@ impl Inner {
         steps
     }
 
-    fn forget(&self, steps: &[Digest]) {
+    fn remove_steps(&self, steps: &[Digest]) {
         for step in steps {
             self.state().steps.remove(step);
             if let Err(error) = fs::remove_file(self.step_path(*step)) {

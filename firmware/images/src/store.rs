@@ -26,15 +26,15 @@ mod state;
 mod verification;
 
 pub use push::{PushManifestError, PushedManifest};
-pub use repositories::{FoundManifest, UnlistError};
+pub use repositories::{DeleteError, FoundManifest};
 pub(super) use state::{Pins, is_tagged};
 
 use state::{State, take_names};
 
 /// Maximum concurrent archive loads.
-const LOADS: usize = 4;
+const MAX_LOADS: usize = 4;
 /// Maximum concurrent blob transfers to other nodes.
-const SERVED: usize = 8;
+const MAX_TRANSFERS: usize = 8;
 /// Minimum length of an image ID prefix.
 const SHORT_ID_DIGITS: usize = 4;
 
@@ -81,10 +81,10 @@ pub(super) struct Inner {
     pub(super) served: Semaphore,
     state: Mutex<State>,
     /// Held while an index is written.
-    changing: Mutex<()>,
+    index_lock: Mutex<()>,
     changes: watch::Sender<u64>,
     /// Write-locked while new layers move to their final paths, and read-locked during mounts.
-    pub(super) settling: RwLock<()>,
+    pub(super) layer_paths_lock: RwLock<()>,
     locks: Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>,
     fetches: Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>,
 }
@@ -181,10 +181,10 @@ impl ImageStore {
         let blobs = BlobStore::open(&directory, Arc::clone(&limits))?;
         let trash = directory.join("trash");
         let trash = Trash::open(&trash).map_err(failed(&trash))?;
-        for under_way in ["unpacking", "making"].map(|name| directory.join(name)) {
+        for temporary in ["unpacking", "making"].map(|name| directory.join(name)) {
             // Keep the directory, because a full disk could not recreate it.
-            for left in fs::read_dir(&under_way).into_iter().flatten().flatten() {
-                trash.discard(&left.path()).map_err(failed(&under_way))?;
+            for leftover in fs::read_dir(&temporary).into_iter().flatten().flatten() {
+                trash.discard(&leftover.path()).map_err(failed(&temporary))?;
             }
         }
         for name in ["unpacking", "making", "layers", "containers", "steps"] {
@@ -206,12 +206,12 @@ impl ImageStore {
             registries,
             blobs,
             trash,
-            loads: Arc::new(Semaphore::new(LOADS)),
-            served: Semaphore::new(SERVED),
+            loads: Arc::new(Semaphore::new(MAX_LOADS)),
+            served: Semaphore::new(MAX_TRANSFERS),
             state: Mutex::new(State::new(images, containers, pushed)),
-            changing: Mutex::default(),
+            index_lock: Mutex::default(),
             changes: watch::Sender::new(0),
-            settling: RwLock::default(),
+            layer_paths_lock: RwLock::default(),
             locks: Mutex::default(),
             fetches: Mutex::default(),
         };
@@ -293,7 +293,7 @@ impl ImageStore {
 
     /// Untags an image, or removes it if `is_removed`. Its layers stay while containers use them. A
     /// missing image is not an error.
-    pub async fn give_up(
+    pub async fn untag_or_remove(
         &self,
         digest: Digest,
         names: &BTreeSet<String>,
@@ -349,11 +349,11 @@ fn resolve(
     if hex.len() < SHORT_ID_DIGITS || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(unknown());
     }
-    let mut fitting = images.values().filter(|image| {
+    let mut matching = images.values().filter(|image| {
         [image.digest, image.id, image.manifest].iter().any(|it| it.hex().starts_with(hex))
     });
-    let first = fitting.next().ok_or_else(unknown)?;
-    match fitting.next() {
+    let first = matching.next().ok_or_else(unknown)?;
+    match matching.next() {
         Some(_) => Err(ResolveError::Ambiguous { name: name.to_owned() }),
         None => Ok(first.clone()),
     }

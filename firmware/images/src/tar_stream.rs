@@ -68,7 +68,7 @@ impl TarError {
     /// The limit that the archive or its decompressor exceeded, if that is the cause.
     pub(super) fn over_limit(&self) -> Option<OverLimit> {
         match self {
-            Self::OverLimit(over) => Some(over.clone()),
+            Self::OverLimit(exceeded) => Some(exceeded.clone()),
             Self::Read(source) => source.get_ref()?.downcast_ref().cloned(),
             Self::Malformed { .. } | Self::Incomplete(_) => None,
         }
@@ -149,7 +149,7 @@ impl<R: Read> TarReader<R> {
     /// The next entry; the rest of the last one's data is skipped.
     pub(super) fn next_entry(&mut self) -> Result<Option<Entry>, TarError> {
         let mut extras = Extras::default();
-        let mut extras_room = self.extras_limit;
+        let mut extras_budget = self.extras_limit;
         loop {
             let Some(header) = self.read_header()? else { return Ok(None) };
             self.entries += 1;
@@ -167,7 +167,7 @@ impl<R: Read> TarReader<R> {
                     | EntryType::GNULongName
                     | EntryType::GNULongLink
             ) {
-                extras_room = extras_room.checked_sub(size).ok_or(OverLimit {
+                extras_budget = extras_budget.checked_sub(size).ok_or(OverLimit {
                     what: "size of an entry's name and attributes in bytes",
                     limit: self.extras_limit,
                 })?;
@@ -331,11 +331,11 @@ impl<R: Read> TarReader<R> {
 
 impl<R: Read> Read for TarReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let wanted = usize::try_from(self.remaining).unwrap_or(usize::MAX).min(buffer.len());
-        if wanted == 0 {
+        let requested = usize::try_from(self.remaining).unwrap_or(usize::MAX).min(buffer.len());
+        if requested == 0 {
             return Ok(0);
         }
-        let count = self.source.read(&mut buffer[..wanted])?;
+        let count = self.source.read(&mut buffer[..requested])?;
         if count == 0 {
             let reason = "the archive ends in the middle of an entry: it is truncated, or the entry's \
                  size is wrong";

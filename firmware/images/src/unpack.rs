@@ -16,9 +16,9 @@ use bramble_cluster::Digest;
 use super::{
     Limits,
     blobs::{BackgroundHasher, write_sparse},
-    compression::{CHUNK_BYTES, Decoded},
+    compression::{CHUNK_BYTES, Decoder},
     limits::OverLimit,
-    space::{DiskFull, SpaceWatch, disk_full},
+    space::{DiskFull, SpaceMonitor, disk_full},
     tar_stream::{Entry, EntryKind, TarError, TarReader},
     writeback::Writeback,
 };
@@ -108,7 +108,7 @@ pub(super) struct Unpacker<'a> {
     /// The layer and its destination, for error messages.
     layer: Digest,
     directory: PathBuf,
-    space: SpaceWatch,
+    space: SpaceMonitor,
     /// How many bytes may still be unpacked.
     budget: u64,
     /// Whether to interpret whiteouts.
@@ -139,7 +139,7 @@ impl<'a> Unpacker<'a> {
             tree,
             limits,
             layer,
-            space: SpaceWatch::new(&directory, limits.reserve_bytes),
+            space: SpaceMonitor::new(&directory, limits.reserve_bytes),
             directory,
             budget: budget.min(limits.unpacked_bytes),
             is_layer: true,
@@ -182,9 +182,9 @@ impl<'a> Unpacker<'a> {
 
     /// Unpacks an archive and returns its uncompressed digest.
     fn take(&mut self, blob: impl Read) -> Result<Digest, UnpackError> {
-        let decoded = Decoded::new(blob, self.limits)
+        let decoded = Decoder::new(blob, self.limits)
             .map_err(|error| self.unreadable(TarError::Read(error)))?;
-        let hashing = Hashing { inner: decoded, hasher: BackgroundHasher::new() };
+        let hashing = HashingReader { inner: decoded, hasher: BackgroundHasher::new() };
         let mut archive = TarReader::new(hashing, self.limits.layer_entries, self.limits);
         archive.may_end_unpadded = self.is_layer;
         while let Some(entry) = archive.next_entry().map_err(|error| self.unreadable(error))? {
@@ -202,7 +202,7 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Reads trailing data, which the digest also covers.
-    fn drain(&mut self, mut rest: Hashing<Decoded<'_>>) -> Result<Digest, UnpackError> {
+    fn drain(&mut self, mut rest: HashingReader<Decoder<'_>>) -> Result<Digest, UnpackError> {
         loop {
             match rest.read(&mut self.chunk) {
                 Ok(0) => return Ok(rest.hasher.finish()),
@@ -228,7 +228,7 @@ impl<'a> Unpacker<'a> {
             return self.finish_directory(entry, location);
         };
         if self.is_layer && name.starts_with(WHITEOUT_PREFIX) {
-            return self.hide(entry, &location, name);
+            return self.whiteout(entry, &location, name);
         }
         match entry.kind {
             EntryKind::File => self.write_file(entry, &location, archive),
@@ -259,9 +259,9 @@ impl<'a> Unpacker<'a> {
     }
 
     /// Applies a whiteout entry.
-    fn hide(&mut self, entry: &Entry, at: &Location, name: &[u8]) -> Result<(), UnpackError> {
+    fn whiteout(&mut self, entry: &Entry, at: &Location, name: &[u8]) -> Result<(), UnpackError> {
         if name == OPAQUE_MARKER {
-            return self.write(entry, |tree| tree.hide_directory(&at.parent()));
+            return self.write(entry, |tree| tree.make_opaque(&at.parent()));
         }
         if name.starts_with(AUFS_PREFIX) {
             return Ok(());
@@ -269,7 +269,7 @@ impl<'a> Unpacker<'a> {
         let hidden = at
             .sibling(&name[WHITEOUT_PREFIX.len()..])
             .map_err(|_| self.refused(entry, "is a whiteout with an invalid name"))?;
-        self.write(entry, |tree| tree.hide(&hidden))
+        self.write(entry, |tree| tree.whiteout(&hidden))
     }
 
     /// Creates a directory or updates its attributes. Its mtime is set at the end.
@@ -339,11 +339,11 @@ impl<'a> Unpacker<'a> {
     fn write(
         &mut self,
         entry: &Entry,
-        act: impl FnOnce(&mut Tree) -> Result<(), WriteEntryError>,
+        action: impl FnOnce(&mut Tree) -> Result<(), WriteEntryError>,
     ) -> Result<(), UnpackError> {
         let Some(tree) = &mut self.tree else { return Ok(()) };
         let checked = self.space.before_write(&*tree, INODE_BYTES);
-        match checked.map_err(WriteEntryError::Io).and_then(|()| act(tree)) {
+        match checked.map_err(WriteEntryError::Io).and_then(|()| action(tree)) {
             Ok(()) => Ok(()),
             Err(WriteEntryError::Refused(reason)) => Err(self.refused(entry, reason)),
             Err(WriteEntryError::Io(source)) => Err(self.failed(entry, source)),
@@ -392,10 +392,10 @@ impl<'a> Unpacker<'a> {
 
 /// Truncates a path and replaces its control characters, for messages.
 pub(super) fn readable(path: &[u8]) -> String {
-    const SHOWN: usize = 200;
+    const MAX_CHARACTERS: usize = 200;
     String::from_utf8_lossy(path)
         .chars()
-        .take(SHOWN)
+        .take(MAX_CHARACTERS)
         .map(|character| if character.is_control() { '?' } else { character })
         .collect()
 }
@@ -414,12 +414,12 @@ pub(super) fn fill(source: &mut impl Read, chunk: &mut [u8]) -> io::Result<usize
     Ok(filled)
 }
 
-struct Hashing<R> {
+struct HashingReader<R> {
     inner: R,
     hasher: BackgroundHasher,
 }
 
-impl<R: Read> Read for Hashing<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.inner.read(buffer)?;
         self.hasher.update(&buffer[..count]);

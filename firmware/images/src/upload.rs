@@ -45,8 +45,8 @@ impl ImageStore {
     }
 
     /// Verifies the digest and commits the blob. It is retained during further uploads, until a
-    /// manifest references it; see [`Self::forget_loose_blobs`].
-    pub async fn end_upload(
+    /// manifest references it; see [`Self::delete_unreferenced_blobs`].
+    pub async fn finish_upload(
         &self,
         upload: Upload,
         expected: ContentDigest,
@@ -57,8 +57,8 @@ impl ImageStore {
             check(&spooled, &expected)?;
             let digest = spooled.digest();
             // Retain it before the rename exposes it to garbage collection.
-            inner.hold_loose(digest, &expected);
-            spooled.keep()?;
+            inner.retain_unreferenced(digest, &expected);
+            spooled.commit()?;
             Ok(digest)
         })
         .await
@@ -67,8 +67,8 @@ impl ImageStore {
 
 fn check(spooled: &SpooledBlob, expected: &ContentDigest) -> Result<(), UploadError> {
     let found = match expected {
-        ContentDigest::Short(_) => spooled.digest().into(),
-        ContentDigest::Long(_) => spooled.long_digest()?,
+        ContentDigest::Sha256(_) => spooled.digest().into(),
+        ContentDigest::Sha512(_) => spooled.sha512_digest()?,
     };
     if found != *expected {
         return Err(UploadError::WrongDigest { expected: expected.clone(), found });

@@ -14,13 +14,13 @@ use rustix::fs::{XattrFlags, getxattr, setxattr};
 use crate::{ImageStore, StoredImage};
 
 /// The extended attribute that caches the size of an immutable, unpacked layer.
-const BYTES: &str = "trusted.bramble.bytes";
+const SIZE_ATTRIBUTE: &str = "trusted.bramble.bytes";
 /// Bytes in a block of [`MetadataExt::blocks`].
 const BLOCK_BYTES: u64 = 512;
 
 /// A blob or an unpacked layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Piece {
+enum Item {
     Blob(Digest),
     Layer(Digest),
 }
@@ -28,8 +28,8 @@ enum Piece {
 /// A snapshot of the images' disk usage.
 #[derive(Debug, Clone, Default)]
 pub struct Usage {
-    bytes: BTreeMap<Piece, u64>,
-    images: BTreeMap<Digest, BTreeSet<Piece>>,
+    bytes: BTreeMap<Item, u64>,
+    images: BTreeMap<Digest, BTreeSet<Item>>,
 }
 
 impl ImageStore {
@@ -39,15 +39,15 @@ impl ImageStore {
         crate::blocking(move || {
             let mut usage = Usage::default();
             for StoredImage { digest, blobs, layers, .. } in images {
-                let pieces = usage.images.entry(digest).or_default();
+                let items = usage.images.entry(digest).or_default();
                 for (blob, size) in blobs {
-                    pieces.insert(Piece::Blob(blob));
-                    usage.bytes.insert(Piece::Blob(blob), size);
+                    items.insert(Item::Blob(blob));
+                    usage.bytes.insert(Item::Blob(blob), size);
                 }
                 for layer in layers {
-                    pieces.insert(Piece::Layer(layer));
+                    items.insert(Item::Layer(layer));
                     let count = || layer_bytes(&inner.any_layer_path(layer));
-                    usage.bytes.entry(Piece::Layer(layer)).or_insert_with(count);
+                    usage.bytes.entry(Item::Layer(layer)).or_insert_with(count);
                 }
             }
             usage
@@ -70,29 +70,30 @@ impl Usage {
     /// The bytes that an image shares with others.
     pub fn shared(&self, image: Digest) -> u64 {
         let others = || self.images.iter().filter(|(digest, _)| **digest != image);
-        self.sum(image, |piece| others().any(|(_, pieces)| pieces.contains(piece)))
+        self.sum(image, |item| others().any(|(_, items)| items.contains(item)))
     }
 
     /// The size of an unpacked layer.
     pub fn layer(&self, layer: Digest) -> u64 {
-        self.bytes.get(&Piece::Layer(layer)).copied().unwrap_or(0)
+        self.bytes.get(&Item::Layer(layer)).copied().unwrap_or(0)
     }
 
-    fn sum(&self, image: Digest, is_counted: impl Fn(&Piece) -> bool) -> u64 {
-        let pieces = self.images.get(&image).into_iter().flatten();
-        pieces.filter(|piece| is_counted(piece)).filter_map(|piece| self.bytes.get(piece)).sum()
+    fn sum(&self, image: Digest, is_counted: impl Fn(&Item) -> bool) -> u64 {
+        let items = self.images.get(&image).into_iter().flatten();
+        items.filter(|item| is_counted(item)).filter_map(|item| self.bytes.get(item)).sum()
     }
 }
 
 /// The cached size of an unpacked layer.
 fn layer_bytes(layer: &Path) -> u64 {
-    let mut noted = [0; 20];
-    let read = getxattr(layer, BYTES, &mut noted).ok();
-    let noted = read.and_then(|count| std::str::from_utf8(noted.get(..count)?).ok()?.parse().ok());
-    noted.unwrap_or_else(|| {
+    let mut cached = [0; 20];
+    let read = getxattr(layer, SIZE_ATTRIBUTE, &mut cached).ok();
+    let cached =
+        read.and_then(|count| std::str::from_utf8(cached.get(..count)?).ok()?.parse().ok());
+    cached.unwrap_or_else(|| {
         let bytes = count(layer);
         // If caching fails, the next call scans again.
-        let _ = setxattr(layer, BYTES, bytes.to_string().as_bytes(), XattrFlags::empty());
+        let _ = setxattr(layer, SIZE_ATTRIBUTE, bytes.to_string().as_bytes(), XattrFlags::empty());
         bytes
     })
 }
@@ -135,8 +136,8 @@ mod tests {
     #[test]
     fn shared_data_is_counted_once() {
         let digest = |byte| Digest::from_bytes([byte; 32]);
-        let (own, other, shared) = (Piece::Blob(digest(1)), Piece::Blob(digest(2)), digest(3));
-        let shared = Piece::Layer(shared);
+        let (own, other, shared) = (Item::Blob(digest(1)), Item::Blob(digest(2)), digest(3));
+        let shared = Item::Layer(shared);
         let usage = Usage {
             bytes: BTreeMap::from([(own, 10), (other, 20), (shared, 100)]),
             images: BTreeMap::from([

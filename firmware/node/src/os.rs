@@ -301,7 +301,7 @@ impl OperatingSystem for LocalOs {
         staged
     }
 
-    async fn try_once(&self) -> Result<(), NodeError> {
+    async fn start_trial_boot(&self) -> Result<(), NodeError> {
         self.change(Self::begin_trial).await
     }
 
@@ -309,7 +309,7 @@ impl OperatingSystem for LocalOs {
         self.change(Self::commit_slot).await
     }
 
-    fn end(&self, power: Power) -> Result<(), NodeError> {
+    fn shut_down(&self, power: Power) -> Result<(), NodeError> {
         self.require_appliance("reboot it or power it off")?;
         let shutdown = self.shutdown.clone();
         bramble_threads::spawn(async move {

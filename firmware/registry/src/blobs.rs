@@ -12,7 +12,7 @@ use tokio_util::io::ReaderStream;
 
 use crate::{
     CONTENT_DIGEST,
-    refusal::{Code, Refusal},
+    error::{Code, ErrorResponse},
 };
 
 /// The size of one read.
@@ -25,7 +25,7 @@ enum Range {
     /// The first and last byte, inclusive.
     Part(u64, u64),
     /// The range is not satisfiable.
-    Outside,
+    Unsatisfiable,
 }
 
 /// `GET …/blobs/<digest>`, from this node.
@@ -33,26 +33,26 @@ pub(super) async fn get(
     control: &Control,
     digest: &ContentDigest,
     headers: &HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let (_, size) = match control.images.open_blob(digest, 0).await {
         Err(BlobError::Missing { .. }) => {
-            return Err(Refusal::new(Code::BlobUnknown, format!("{digest} not found")));
+            return Err(ErrorResponse::new(Code::BlobUnknown, format!("{digest} not found")));
         }
         opened => opened?,
     };
-    let wanted = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
-    let (status, begin, length, range) = match range(wanted, size) {
+    let requested = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
+    let (status, offset, length, range) = match range(requested, size) {
         Range::Whole => (StatusCode::OK, 0, size, None),
         Range::Part(first, last) => {
             let range = format!("bytes {first}-{last}/{size}");
             (StatusCode::PARTIAL_CONTENT, first, last - first + 1, Some(range))
         }
-        Range::Outside => {
+        Range::Unsatisfiable => {
             let range = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
             return Ok((StatusCode::RANGE_NOT_SATISFIABLE, range).into_response());
         }
     };
-    let (file, _) = control.images.open_blob(digest, begin).await?;
+    let (file, _) = control.images.open_blob(digest, offset).await?;
     let content = tokio::fs::File::from_std(file).take(length);
     let body = Body::from_stream(ReaderStream::with_capacity(content, CHUNK_BYTES));
     let headers = [
@@ -66,8 +66,8 @@ pub(super) async fn get(
 }
 
 /// Parses a `Range` header. One with several ranges or another unit is ignored.
-fn range(wanted: Option<&str>, size: u64) -> Range {
-    let parts = wanted.and_then(|wanted| wanted.strip_prefix("bytes=")?.split_once('-'));
+fn range(requested: Option<&str>, size: u64) -> Range {
+    let parts = requested.and_then(|requested| requested.strip_prefix("bytes=")?.split_once('-'));
     let Some((first, last)) = parts else { return Range::Whole };
     let (first, last) = match (first.trim().parse::<u64>(), last.trim()) {
         (Ok(first), "") => (first, size.saturating_sub(1)),
@@ -82,7 +82,7 @@ fn range(wanted: Option<&str>, size: u64) -> Range {
             _ => return Range::Whole,
         },
     };
-    if first >= size || last < first { Range::Outside } else { Range::Part(first, last) }
+    if first >= size || last < first { Range::Unsatisfiable } else { Range::Part(first, last) }
 }
 
 #[cfg(test)]
@@ -96,8 +96,8 @@ mod tests {
             ("bytes=500-", Range::Part(500, 2_047)),
             ("bytes=-500", Range::Part(1_548, 2_047)),
             ("bytes=2000-5000", Range::Part(2_000, 2_047)),
-            ("bytes=500-0", Range::Outside),
-            ("bytes=5000-10000", Range::Outside),
+            ("bytes=500-0", Range::Unsatisfiable),
+            ("bytes=5000-10000", Range::Unsatisfiable),
             ("bytes=0-1,5-6", Range::Whole),
             ("lines=1-2", Range::Whole),
             ("bytes=x-", Range::Whole),
@@ -105,6 +105,6 @@ mod tests {
             assert_eq!(range(Some(text), 2_048), expected, "{text}");
         }
         assert_eq!(range(None, 0), Range::Whole);
-        assert_eq!(range(Some("bytes=0-"), 0), Range::Outside);
+        assert_eq!(range(Some("bytes=0-"), 0), Range::Unsatisfiable);
     }
 }

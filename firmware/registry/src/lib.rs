@@ -11,14 +11,14 @@
 #![forbid(unsafe_code)]
 
 mod blobs;
+mod error;
 mod lists;
 mod manifests;
 mod mirroring;
 mod peers;
-mod receiving;
-mod refusal;
 mod server;
 mod target;
+mod upload_handlers;
 mod uploads;
 
 use std::sync::Arc;
@@ -35,7 +35,7 @@ use bramble_images::ContentDigest;
 
 pub use self::server::{IsTrusted, RegistryServer};
 use crate::{
-    refusal::{Code, Refusal},
+    error::{Code, ErrorResponse},
     target::Target,
     uploads::Uploads,
 };
@@ -71,7 +71,7 @@ async fn serve(
     Path(path): Path<String>,
     uploads: Uploads,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let (parts, body) = request.into_parts();
     let method = parts.method.clone();
     let is_read = method == Method::GET || method == Method::HEAD;
@@ -97,15 +97,22 @@ async fn serve(
             blob(&control, repository, digest, &parts).await
         }
         (Target::Uploads { repository }, &Method::POST) => {
-            receiving::begin(&control, &uploads, repository, &Parameters::of(&parts.uri), body)
-                .await
+            upload_handlers::begin(
+                &control,
+                &uploads,
+                repository,
+                &Parameters::of(&parts.uri),
+                body,
+            )
+            .await
         }
         (Target::Upload { repository, id }, _) => {
-            receiving::resume(&control, &uploads, repository, id, &parts, body).await
+            upload_handlers::resume(&control, &uploads, repository, id, &parts, body).await
         }
-        _ => {
-            Err(Refusal::new(Code::Unsupported, format!("{method} is not allowed for /v2/{path}")))
-        }
+        _ => Err(ErrorResponse::new(
+            Code::Unsupported,
+            format!("{method} is not allowed for /v2/{path}"),
+        )),
     }
 }
 
@@ -115,29 +122,29 @@ async fn blob(
     repository: &str,
     digest: &str,
     parts: &Parts,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let digest: ContentDigest =
-        digest.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
+        digest.parse().map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?;
     match parts.method {
         Method::GET | Method::HEAD => match blobs::get(control, &digest, &parts.headers).await {
-            Err(refusal) if refusal.code == Code::BlobUnknown => {
+            Err(error) if error.code == Code::BlobUnknown => {
                 match peers::from_any(control, &Call::from_parts(parts)).await {
                     Some(response) => Ok(response),
                     None => mirroring::blob(control, repository, &digest, parts)
                         .await
-                        .unwrap_or(Err(refusal)),
+                        .unwrap_or(Err(error)),
                 }
             }
             response => response,
         },
         Method::DELETE => {
-            let mut existed = control.images.forget_blob(&digest).await?;
+            let mut existed = control.images.delete_blob(&digest).await?;
             let others = peers::from_all(control, &Call::from_parts(parts)).await;
             existed |= others.iter().any(|(_, response)| response.status().is_success());
-            let unknown = || Refusal::new(Code::BlobUnknown, format!("{digest} not found"));
+            let unknown = || ErrorResponse::new(Code::BlobUnknown, format!("{digest} not found"));
             if existed { Ok(StatusCode::ACCEPTED.into_response()) } else { Err(unknown()) }
         }
-        _ => Err(Refusal::new(Code::Unsupported, "blobs support only GET and DELETE")),
+        _ => Err(ErrorResponse::new(Code::Unsupported, "blobs support only GET and DELETE")),
     }
 }
 

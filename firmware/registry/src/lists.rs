@@ -16,8 +16,8 @@ use bramble_images::{ContentDigest, Referrer};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    error::{Code, ErrorResponse},
     peers::from_all,
-    refusal::{Code, Refusal},
 };
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -48,7 +48,7 @@ pub(super) async fn tags(
     control: &Control,
     repository: &str,
     parts: &Parts,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let mut all = control.images.tags(repository);
     for Tags { tags, .. } in others::<Tags>(control, parts).await {
         all.extend(tags);
@@ -59,7 +59,7 @@ pub(super) async fn tags(
 }
 
 /// `GET /v2/_catalog`
-pub(super) async fn catalog(control: &Control, parts: &Parts) -> Result<Response, Refusal> {
+pub(super) async fn catalog(control: &Control, parts: &Parts) -> Result<Response, ErrorResponse> {
     let mut all = control.images.repositories();
     for Catalog { repositories } in others::<Catalog>(control, parts).await {
         all.extend(repositories);
@@ -75,9 +75,9 @@ pub(super) async fn referrers(
     repository: &str,
     subject: &str,
     parts: &Parts,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let digest = subject.parse::<ContentDigest>();
-    digest.map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
+    digest.map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?;
     let mut manifests = control.images.referrers(repository, subject).await;
     for referrers in others::<Referrers>(control, parts).await {
         manifests.extend(referrers.manifests);
@@ -85,13 +85,13 @@ pub(super) async fn referrers(
     manifests.sort_by(|one, other| one.digest.cmp(&other.digest));
     manifests.dedup_by(|one, other| one.digest == other.digest);
     let parameters = Parameters::of(&parts.uri);
-    let wanted = parameters.non_empty("artifactType");
-    if let Some(wanted) = wanted {
-        manifests.retain(|it| it.artifact_type.as_deref() == Some(wanted));
+    let requested = parameters.non_empty("artifactType");
+    if let Some(requested) = requested {
+        manifests.retain(|it| it.artifact_type.as_deref() == Some(requested));
     }
     let list = Referrers { schema_version: 2, media_type: INDEX.to_owned(), manifests };
     let mut response = ([(header::CONTENT_TYPE, INDEX)], Json(list)).into_response();
-    if wanted.is_some() {
+    if requested.is_some() {
         response.headers_mut().insert(FILTERS, HeaderValue::from_static("artifactType"));
     }
     Ok(response)
@@ -113,13 +113,16 @@ async fn others<T: DeserializeOwned>(control: &Control, parts: &Parts) -> Vec<T>
 fn page(
     all: BTreeSet<String>,
     parts: &Parts,
-) -> Result<(BTreeSet<String>, Option<String>), Refusal> {
+) -> Result<(BTreeSet<String>, Option<String>), ErrorResponse> {
     let parameters = Parameters::of(&parts.uri);
     let last = parameters.text("last");
     let rest = all.into_iter().filter(|it| it.as_str() > last);
     let Some(count) = parameters.get("n") else { return Ok((rest.collect(), None)) };
     let count: usize = count.parse().map_err(|_| {
-        Refusal::new(Code::NameInvalid, format!("invalid n={count}: expected a number of entries"))
+        ErrorResponse::new(
+            Code::NameInvalid,
+            format!("invalid n={count}: expected a number of entries"),
+        )
     })?;
     let mut rest = rest.peekable();
     let page: BTreeSet<String> = rest.by_ref().take(count).collect();

@@ -11,8 +11,8 @@ use bramble_images::{ContentDigest, FoundManifest, PushManifestError, PushedMani
 
 use crate::{
     CONTENT_DIGEST, NAMED_AT,
+    error::{Code, ErrorResponse},
     peers::{fetch_blob, from, from_all, from_any, newest},
-    refusal::{Code, Refusal},
 };
 
 /// The size limit of a manifest: the minimum that the specification requires.
@@ -28,7 +28,7 @@ pub(super) async fn get(
     repository: &str,
     reference: &str,
     parts: &Parts,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let (found, call) =
         (control.images.manifest(repository, reference).await?, Call::from_parts(parts));
     if reference.parse::<ContentDigest>().is_err() {
@@ -45,7 +45,7 @@ pub(super) async fn get(
         return Ok(respond(found));
     }
     let unknown =
-        || Refusal::new(Code::ManifestUnknown, format!("{repository}:{reference} not found"));
+        || ErrorResponse::new(Code::ManifestUnknown, format!("{repository}:{reference} not found"));
     from_any(control, &call).await.ok_or_else(unknown)
 }
 
@@ -66,13 +66,13 @@ pub(super) async fn put(
     reference: &str,
     parts: &Parts,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let bytes = axum::body::to_bytes(body, MANIFEST_BYTES).await.map_err(|_| {
         let message = format!("the manifest is incomplete or longer than {MANIFEST_BYTES} bytes");
-        Refusal::new(Code::SizeInvalid, message)
+        ErrorResponse::new(Code::SizeInvalid, message)
     })?;
     let digest = if reference.contains(':') {
-        Some(reference.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?)
+        Some(reference.parse().map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?)
     } else {
         None
     };
@@ -92,7 +92,7 @@ pub(super) async fn put(
             pushed = push().await;
         }
     }
-    let PushedManifest { digest, subject, flaw } = pushed?;
+    let PushedManifest { digest, subject, load_error } = pushed?;
     control.node.images_listed().await;
     let location = format!("/v2/{repository}/manifests/{digest}");
     let headers = [(header::LOCATION, location), (CONTENT_DIGEST, digest.to_string())];
@@ -105,9 +105,9 @@ pub(super) async fn put(
     if let Some(subject) = subject {
         add(SUBJECT, subject);
     }
-    if let Some(flaw) = flaw {
-        let flaw = flaw.replace(['"', '\\'], "'");
-        add(header::WARNING, format!("299 - \"no node can run this image: {flaw}\""));
+    if let Some(load_error) = load_error {
+        let load_error = load_error.replace(['"', '\\'], "'");
+        add(header::WARNING, format!("299 - \"no node can run this image: {load_error}\""));
     }
     if reference.contains(':') {
         tags.into_iter().for_each(|tag| add(TAG, tag));
@@ -121,8 +121,8 @@ pub(super) async fn delete(
     repository: &str,
     reference: &str,
     parts: &Parts,
-) -> Result<Response, Refusal> {
-    let mut existed = control.images.unlist(repository, reference).await?;
+) -> Result<Response, ErrorResponse> {
+    let mut existed = control.images.delete_manifest(repository, reference).await?;
     for (node, response) in from_all(control, &Call::from_parts(parts)).await {
         existed |= response.status().is_success();
         if !response.status().is_success() && response.status() != StatusCode::NOT_FOUND {
@@ -131,7 +131,7 @@ pub(super) async fn delete(
     }
     if !existed {
         let message = format!("{repository}:{reference} not found");
-        return Err(Refusal::new(Code::ManifestUnknown, message));
+        return Err(ErrorResponse::new(Code::ManifestUnknown, message));
     }
     control.node.images_listed().await;
     Ok(StatusCode::ACCEPTED.into_response())

@@ -18,8 +18,9 @@ use futures_util::stream;
 use tokio::time::timeout;
 
 use crate::{
-    CONTENT_DIGEST, manifests,
-    refusal::{Code, Refusal},
+    CONTENT_DIGEST,
+    error::{Code, ErrorResponse},
+    manifests,
 };
 
 /// The default upstream registry.
@@ -37,8 +38,8 @@ pub(super) async fn manifest(
     repository: &str,
     reference: &str,
     parts: &Parts,
-    local: Result<Response, Refusal>,
-) -> Result<Response, Refusal> {
+    local: Result<Response, ErrorResponse>,
+) -> Result<Response, ErrorResponse> {
     let is_digest = reference.parse::<ContentDigest>().is_ok();
     if is_digest && local.is_ok() {
         return local;
@@ -52,7 +53,7 @@ pub(super) async fn manifest(
         Ok(Ok(found)) => Ok(manifests::respond(found)),
         Ok(Err(error)) => {
             tracing::info!(%name, error = chain(&error), "the mirror failed to fetch a manifest");
-            local.map_err(|refusal| Refusal::new(refusal.code, chain(&error)))
+            local.map_err(|refusal| ErrorResponse::new(refusal.code, chain(&error)))
         }
         Err(_) => local,
     }
@@ -64,8 +65,8 @@ pub(super) async fn blob(
     repository: &str,
     digest: &ContentDigest,
     parts: &Parts,
-) -> Option<Result<Response, Refusal>> {
-    let ContentDigest::Short(blob) = digest else { return None };
+) -> Option<Result<Response, ErrorResponse>> {
+    let ContentDigest::Sha256(blob) = digest else { return None };
     let name = upstream_name(control, repository, "", parts)?;
     if parts.method != Method::GET {
         return None;
@@ -78,10 +79,10 @@ pub(super) async fn blob(
                 (header::CONTENT_LENGTH, mirrored.size.to_string()),
                 (CONTENT_DIGEST, digest.to_string()),
             ];
-            let chunks = stream::poll_fn(move |context| mirrored.pieces.poll_recv(context));
+            let chunks = stream::poll_fn(move |context| mirrored.chunks.poll_recv(context));
             Ok((headers, Body::from_stream(chunks)).into_response())
         }
-        Err(error) => Err(Refusal::new(Code::BlobUnknown, chain(&error))),
+        Err(error) => Err(ErrorResponse::new(Code::BlobUnknown, chain(&error))),
     })
 }
 
@@ -95,14 +96,14 @@ fn upstream_name(
     parts.extensions.get::<AsMirror>()?;
     let first = repository.split('/').next().unwrap_or_default();
     let own = ImageName::own(first, "latest").ok()?.repository().to_owned();
-    let is_ours = |name: &String| {
+    let is_internal = |name: &String| {
         let rest = name.strip_prefix(&own);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '/']))
     };
     let state = control.cluster.state();
     let local = control.images.list();
     let mut names = state.images().values().flat_map(|image| &image.names);
-    if names.any(is_ours) || local.iter().flat_map(|image| &image.names).any(is_ours) {
+    if names.any(is_internal) || local.iter().flat_map(|image| &image.names).any(is_internal) {
         return None;
     }
     // containerd names the upstream registry in `ns`.

@@ -68,7 +68,7 @@ pub(super) async fn fetch_blob(
     while let Some(chunk) = chunks.next().await {
         upload = upload.append(chunk.ok()?).await.ok()?;
     }
-    control.images.end_upload(upload, digest.clone()).await.ok().map(drop)
+    control.images.finish_upload(upload, digest.clone()).await.ok().map(drop)
 }
 
 /// The nodes to query. A request from another node covers only this one.

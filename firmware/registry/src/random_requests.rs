@@ -9,7 +9,7 @@ use proptest::{
 };
 
 const METHODS: [&str; 7] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"];
-const PLACES: [&str; 16] = [
+const PATHS: [&str; 16] = [
     "_catalog",
     "a/tags/list",
     "a/manifests/1",
@@ -49,28 +49,28 @@ fn no_request_sequence_causes_a_server_error() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime");
     let request =
-        (select(&METHODS[..]), select(&PLACES[..]), select(&HEADERS[..]), select(&BODIES[..]));
+        (select(&METHODS[..]), select(&PATHS[..]), select(&HEADERS[..]), select(&BODIES[..]));
     let mut runner = TestRunner::new(Config { cases: 40, ..Config::default() });
-    let ran = runner.run(&vec(request, 1..25), |requests| {
+    let result = runner.run(&vec(request, 1..25), |requests| {
         runtime.block_on(async {
             let world = World::with_routes(1, &[crate::routes]);
             let mut upload = "a/blobs/uploads/none".to_owned();
-            for (method, place, (name, value), body) in requests {
-                let path = place.replace("{digest}", DIGEST).replace("{upload}", &upload);
+            for (method, template, (name, value), body) in requests {
+                let path = template.replace("{digest}", DIGEST).replace("{upload}", &upload);
                 let request = Request::builder().method(method).uri(format!("/v2/{path}"));
                 let request = request.header(name, value).body(Body::from(body));
-                let answer = world.node(1).request(request.expect("a request")).await;
-                if answer.status >= 500 {
-                    let body = String::from_utf8_lossy(&answer.body).into_owned();
+                let response = world.node(1).request(request.expect("a request")).await;
+                if response.status >= 500 {
+                    let body = String::from_utf8_lossy(&response.body).into_owned();
                     return Err(TestCaseError::fail(format!("{method} {path}: {body}")));
                 }
-                let location = answer.headers.get("location").and_then(|it| it.to_str().ok());
-                if let Some(begun) = location.and_then(|it| it.strip_prefix("/v2/")) {
-                    upload = begun.to_owned();
+                let location = response.headers.get("location").and_then(|it| it.to_str().ok());
+                if let Some(started) = location.and_then(|it| it.strip_prefix("/v2/")) {
+                    upload = started.to_owned();
                 }
             }
             Ok(())
         })
     });
-    ran.unwrap_or_else(|error| panic!("{error}"));
+    result.unwrap_or_else(|error| panic!("{error}"));
 }

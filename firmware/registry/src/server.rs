@@ -27,7 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_api::{
-    Client, Connections, Opened, accept, bearer_token, client_credentials,
+    Client, Connections, OpenConnection, accept, bearer_token, client_credentials,
     listener::{bind, serve_unless},
     restrict,
 };
@@ -43,8 +43,8 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
+    error::{Code, ErrorResponse},
     mirroring::AsMirror,
-    refusal::{Code, Refusal},
 };
 
 /// The time between attempts to bind a port that is in use.
@@ -122,9 +122,9 @@ impl RegistryServer {
         let server = if is_mirror { self.as_mirror() } else { self.clone() };
         loop {
             let (stream, address) = accept(&listener).await;
-            let opening = server.clone().admit(stream, address);
+            let handshake = server.clone().admit(stream, address);
             bramble_threads::spawn(
-                self.connections.open(Client::at(address.ip()), Box::pin(opening)),
+                self.connections.open(Client::at(address.ip()), Box::pin(handshake)),
             );
         }
     }
@@ -136,29 +136,30 @@ impl RegistryServer {
         Self { registry, by_password, ..self.clone() }
     }
 
-    async fn admit(self, stream: TcpStream, address: SocketAddr) -> io::Result<Opened> {
+    async fn admit(self, stream: TcpStream, address: SocketAddr) -> io::Result<OpenConnection> {
         let mut first = [0];
         stream.peek(&mut first).await?;
         let client = Client::at(address.ip());
-        let end = pending().boxed();
+        let revoked = pending().boxed();
         if first != [HANDSHAKE] {
             let router = self.for_plain(&stream, address).await?;
-            return Ok(Opened { stream: Box::new(stream), client, router, end });
+            return Ok(OpenConnection { stream: Box::new(stream), client, router, revoked });
         }
         let stream = self.acceptor.accept(stream).await?;
-        let Some((credential, end)) = client_credentials(&stream, &self.maps, &self.clock) else {
+        let Some((credential, revoked)) = client_credentials(&stream, &self.maps, &self.clock)
+        else {
             let router = self.by_password;
-            return Ok(Opened { stream: Box::new(stream), client, router, end });
+            return Ok(OpenConnection { stream: Box::new(stream), client, router, revoked });
         };
         let router = match credential.is_read_only {
             true => self.registry.layer(middleware::map_request(restrict)),
             false => self.registry,
         };
-        Ok(Opened {
+        Ok(OpenConnection {
             stream: Box::new(stream),
             client: Client::Credential(credential.id),
             router,
-            end,
+            revoked,
         })
     }
 
@@ -167,17 +168,18 @@ impl RegistryServer {
         if !address.ip().to_canonical().is_loopback() {
             return Ok(Router::new().fallback(needs_tls));
         }
-        let (is_trusted, own) = (Arc::clone(&self.is_trusted), stream.local_addr()?);
-        let checked = bramble_threads::spawn_blocking(move || is_trusted(address, own)).await;
+        let (is_trusted, local_address) = (Arc::clone(&self.is_trusted), stream.local_addr()?);
+        let checked =
+            bramble_threads::spawn_blocking(move || is_trusted(address, local_address)).await;
         let is_trusted = checked.map_err(io::Error::other)?;
         Ok(if is_trusted { self.registry.clone() } else { self.by_password.clone() })
     }
 }
 
-async fn needs_tls() -> Refusal {
+async fn needs_tls() -> ErrorResponse {
     let message =
         "this registry requires https: its CA certificate is in your client credentials directory";
-    Refusal::new(Code::Denied, message)
+    ErrorResponse::new(Code::Denied, message)
 }
 
 /// Refuses paths outside the registry, and changes with read-only credentials.
@@ -185,12 +187,12 @@ async fn restrict_to_registry(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path != "/v2" && !path.starts_with("/v2/") {
         let message = "not found: registry paths begin with /v2/";
-        return Refusal::new(Code::NameInvalid, message).into_response();
+        return ErrorResponse::new(Code::NameInvalid, message).into_response();
     }
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
     if !is_read && request.headers().contains_key(READ_ONLY) {
         let message = "this client credential is read-only and cannot push";
-        return Refusal::new(Code::Denied, message).into_response();
+        return ErrorResponse::new(Code::Denied, message).into_response();
     }
     next.run(request).await
 }
@@ -212,7 +214,7 @@ async fn authenticate(
     let Some(is_read_only) = credential else {
         let message = "authentication required: run `docker login` with a client credential's token as the \
              password";
-        let mut refused = Refusal::new(Code::Unauthorized, message).into_response();
+        let mut refused = ErrorResponse::new(Code::Unauthorized, message).into_response();
         let challenge = HeaderValue::from_static("Basic realm=\"bramble\"");
         refused.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         return refused;

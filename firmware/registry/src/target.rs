@@ -2,7 +2,7 @@
 
 use bramble_cluster::ImageName;
 
-use crate::refusal::{Code, Refusal};
+use crate::error::{Code, ErrorResponse};
 
 /// The resource of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,8 +38,8 @@ pub(super) enum Target<'a> {
 
 impl<'a> Target<'a> {
     /// Parses a path.
-    pub(super) fn parse(path: &'a str) -> Result<Self, Refusal> {
-        let unknown = || Refusal::new(Code::NameInvalid, format!("/v2/{path} not found"));
+    pub(super) fn parse(path: &'a str) -> Result<Self, ErrorResponse> {
+        let unknown = || ErrorResponse::new(Code::NameInvalid, format!("/v2/{path} not found"));
         if path == "_catalog" {
             return Ok(Self::Catalog);
         }
@@ -63,7 +63,7 @@ impl<'a> Target<'a> {
             (repository, target)
         };
         let name = ImageName::own(repository, "latest");
-        name.map_err(|error| Refusal::new(Code::NameInvalid, error))?;
+        name.map_err(|error| ErrorResponse::new(Code::NameInvalid, error))?;
         Ok(target)
     }
 }

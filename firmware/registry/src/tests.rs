@@ -16,7 +16,7 @@ fn digest(bytes: &[u8]) -> Digest {
     token_digest(std::str::from_utf8(bytes).expect("test data is text"))
 }
 
-fn long_digest(bytes: &[u8]) -> String {
+fn sha512_digest(bytes: &[u8]) -> String {
     format!("sha512:{}", hex::encode(ring::digest::digest(&ring::digest::SHA512, bytes)))
 }
 
@@ -52,9 +52,10 @@ impl Registry {
 
     /// Starts an upload and returns its location.
     async fn begin(&self, repository: &str) -> String {
-        let begun = self.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], b"").await;
-        assert_eq!(begun.status, 202);
-        header(&begun, "location")
+        let started =
+            self.send("POST", &format!("/v2/{repository}/blobs/uploads/"), &[], b"").await;
+        assert_eq!(started.status, 202);
+        header(&started, "location")
     }
 
     /// Pushes a blob in one request.
@@ -78,7 +79,7 @@ impl Registry {
     }
 
     /// Pushes a configuration and layers, and then their manifest.
-    async fn manifest(&self, repository: &str, tag: &str, more: Value) -> (String, Value) {
+    async fn manifest(&self, repository: &str, tag: &str, extra: Value) -> (String, Value) {
         let config = self.blob(repository, b"{}").await;
         let mut document = json!({
             "schemaVersion": 2,
@@ -86,7 +87,7 @@ impl Registry {
             "config": {"mediaType": "application/vnd.oci.empty.v1+json", "digest": config.to_string(), "size": 2},
             "layers": [],
         });
-        let fields = more.as_object().expect("fields").clone();
+        let fields = extra.as_object().expect("fields").clone();
         document.as_object_mut().expect("an object").extend(fields);
         let pushed = self.put(repository, tag, MANIFEST, &document).await;
         assert_eq!(pushed.status, 201, "{}", code(&pushed));
@@ -96,15 +97,15 @@ impl Registry {
     }
 }
 
-fn header(answer: &TestResponse, name: &str) -> String {
-    let value = answer.headers.get(name).unwrap_or_else(|| panic!("no {name}: {answer:?}"));
+fn header(response: &TestResponse, name: &str) -> String {
+    let value = response.headers.get(name).unwrap_or_else(|| panic!("no {name}: {response:?}"));
     value.to_str().expect("text").to_owned()
 }
 
 /// The error code of a response.
-fn code(answer: &TestResponse) -> String {
-    let refusal: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-    refusal["errors"][0]["code"].as_str().unwrap_or_default().to_owned()
+fn code(response: &TestResponse) -> String {
+    let error: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+    error["errors"][0]["code"].as_str().unwrap_or_default().to_owned()
 }
 
 fn descriptor(kind: &str, bytes: &[u8]) -> Value {
@@ -118,14 +119,14 @@ async fn an_empty_registry_has_empty_lists() {
     assert_eq!(registry.status("GET", "/v2/").await, 200);
     let tags = registry.get("/v2/a/b/tags/list").await;
     assert_eq!((tags.status, tags.json()), (200, json!({"name": "a/b", "tags": []})));
-    let nobody = digest(b"nobody");
-    let referrers = registry.get(&format!("/v2/a/b/referrers/{nobody}")).await;
+    let unknown = digest(b"nobody");
+    let referrers = registry.get(&format!("/v2/a/b/referrers/{unknown}")).await;
     assert_eq!(header(&referrers, "content-type"), INDEX);
     let empty = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": []});
     assert_eq!((referrers.status, referrers.json()), (200, empty));
     let missing = registry.get("/v2/a/b/manifests/latest").await;
     assert_eq!((missing.status, code(&missing).as_str()), (404, "MANIFEST_UNKNOWN"));
-    let missing = registry.get(&format!("/v2/a/b/blobs/{nobody}")).await;
+    let missing = registry.get(&format!("/v2/a/b/blobs/{unknown}")).await;
     assert_eq!((missing.status, code(&missing).as_str()), (404, "BLOB_UNKNOWN"));
     for path in ["/v2/a/b/manifests/sha256:baddigeststring", "/v2/A/tags/list", "/v2/a/what/ever"] {
         assert!([400, 404].contains(&registry.status("GET", path).await), "{path}");
@@ -138,39 +139,40 @@ async fn uploads_can_be_monolithic_chunked_or_streamed() {
     let registry = Registry::new(&world, 1);
     registry.blob("a", b"at once").await;
     registry.blob("a", b"").await;
-    let whole = b"in three pieces";
-    let digest = digest(whole);
+    let content = b"in three pieces";
+    let digest = digest(content);
     for last_by_put in [false, true] {
-        let mut place = registry.begin("a").await;
+        let mut location = registry.begin("a").await;
         for (begin, end) in [(0, 5), (5, 10), (10, 15)] {
             if last_by_put && end == 15 {
                 break;
             }
             let range = format!("{begin}-{}", end - 1);
             let headers = [("Content-Range", range.as_str())];
-            let piece = registry.send("PATCH", &place, &headers, &whole[begin..end]).await;
-            assert_eq!((piece.status, header(&piece, "range")), (202, format!("0-{}", end - 1)));
-            place = header(&piece, "location");
+            let chunk = registry.send("PATCH", &location, &headers, &content[begin..end]).await;
+            assert_eq!((chunk.status, header(&chunk, "range")), (202, format!("0-{}", end - 1)));
+            location = header(&chunk, "location");
         }
-        let last: &[u8] = if last_by_put { &whole[10..] } else { b"" };
-        let ended = registry.send("PUT", &format!("{place}?digest={digest}"), &[], last).await;
-        assert_eq!(ended.status, 201, "{}", code(&ended));
-        assert_eq!(registry.get(&header(&ended, "location")).await.body, whole);
+        let last: &[u8] = if last_by_put { &content[10..] } else { b"" };
+        let finished =
+            registry.send("PUT", &format!("{location}?digest={digest}"), &[], last).await;
+        assert_eq!(finished.status, 201, "{}", code(&finished));
+        assert_eq!(registry.get(&header(&finished, "location")).await.body, content);
     }
-    let place = registry.begin("a").await;
-    assert_eq!(registry.send("PATCH", &place, &[], b"as a stream").await.status, 202);
+    let location = registry.begin("a").await;
+    assert_eq!(registry.send("PATCH", &location, &[], b"as a stream").await.status, 202);
     let digest = super::tests::digest(b"as a stream");
-    assert_eq!(registry.status("PUT", &format!("{place}?digest={digest}")).await, 201);
+    assert_eq!(registry.status("PUT", &format!("{location}?digest={digest}")).await, 201);
     for bytes in [&b"at once"[..], b"", b"as a stream"] {
         let path = format!("/v2/a/blobs/{}", super::tests::digest(bytes));
-        let (given, looked) =
+        let (fetched, head) =
             (registry.get(&path).await, registry.send("HEAD", &path, &[], b"").await);
-        assert_eq!((given.status, given.body.as_slice()), (200, bytes));
-        assert_eq!((looked.status, looked.body.len()), (200, 0));
+        assert_eq!((fetched.status, fetched.body.as_slice()), (200, bytes));
+        assert_eq!((head.status, head.body.len()), (200, 0));
         for name in ["content-length", "docker-content-digest", "content-type"] {
-            assert_eq!(header(&given, name), header(&looked, name), "{name}");
+            assert_eq!(header(&fetched, name), header(&head, name), "{name}");
         }
-        assert_eq!(header(&looked, "content-length"), bytes.len().to_string());
+        assert_eq!(header(&head, "content-length"), bytes.len().to_string());
     }
 }
 
@@ -178,23 +180,24 @@ async fn uploads_can_be_monolithic_chunked_or_streamed() {
 async fn an_upload_can_be_resumed_or_cancelled() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
-    let place = registry.begin("a").await;
-    assert_eq!(registry.send("PATCH", &place, &[], b"half ").await.status, 202);
+    let location = registry.begin("a").await;
+    assert_eq!(registry.send("PATCH", &location, &[], b"half ").await.status, 202);
     for range in ["0-4", "7-9", "nonsense"] {
-        let refused = registry.send("PATCH", &place, &[("Content-Range", range)], b"again").await;
+        let refused =
+            registry.send("PATCH", &location, &[("Content-Range", range)], b"again").await;
         assert_eq!((refused.status, code(&refused).as_str()), (416, "BLOB_UPLOAD_INVALID"));
     }
-    let there = registry.get(&place).await;
-    assert_eq!((there.status, header(&there, "range")), (204, "0-4".to_owned()));
-    let place = header(&there, "location");
+    let progress = registry.get(&location).await;
+    assert_eq!((progress.status, header(&progress, "range")), (204, "0-4".to_owned()));
+    let location = header(&progress, "location");
     let range = [("Content-Range", "5-8")];
-    assert_eq!(registry.send("PATCH", &place, &range, b"done").await.status, 202);
-    let path = format!("{place}?digest={}", digest(b"half done"));
+    assert_eq!(registry.send("PATCH", &location, &range, b"done").await.status, 202);
+    let path = format!("{location}?digest={}", digest(b"half done"));
     assert_eq!(registry.status("PUT", &path).await, 201);
-    let place = registry.begin("a").await;
-    assert_eq!(registry.status("DELETE", &place).await, 204);
+    let location = registry.begin("a").await;
+    assert_eq!(registry.status("DELETE", &location).await, 204);
     for method in ["PATCH", "GET", "DELETE"] {
-        let gone = registry.send(method, &place, &[], b"").await;
+        let gone = registry.send(method, &location, &[], b"").await;
         assert_eq!((gone.status, code(&gone).as_str()), (404, "BLOB_UPLOAD_UNKNOWN"), "{method}");
     }
 }
@@ -207,10 +210,10 @@ async fn a_digest_mismatch_is_rejected_and_stores_nothing() {
     let path = format!("/v2/a/blobs/uploads/?digest={wrong}");
     let refused = registry.send("POST", &path, &[], b"wrong").await;
     assert_eq!((refused.status, code(&refused).as_str()), (400, "DIGEST_INVALID"));
-    let place = registry.begin("a").await;
-    assert_eq!(registry.send("PATCH", &place, &[], b"wrong").await.status, 202);
+    let location = registry.begin("a").await;
+    assert_eq!(registry.send("PATCH", &location, &[], b"wrong").await.status, 202);
     for digest in [&wrong.to_string(), "sha256:baddigeststring", "md5:00", ""] {
-        let refused = registry.send("PUT", &format!("{place}?digest={digest}"), &[], b"").await;
+        let refused = registry.send("PUT", &format!("{location}?digest={digest}"), &[], b"").await;
         assert!([400, 404].contains(&refused.status), "{digest}: {}", refused.status);
     }
     assert_eq!(registry.status("GET", &format!("/v2/a/blobs/{wrong}")).await, 404);
@@ -235,10 +238,10 @@ async fn a_blob_is_mounted_from_another_repository() {
     }
     let unknown = super::tests::digest(b"unknown");
     let path = format!("/v2/two/blobs/uploads/?mount={unknown}&from=one");
-    let begun = registry.send("POST", &path, &[], b"").await;
-    let path = format!("{}?digest={unknown}", header(&begun, "location"));
+    let started = registry.send("POST", &path, &[], b"").await;
+    let path = format!("{}?digest={unknown}", header(&started, "location"));
     assert_eq!(
-        (begun.status, registry.send("PUT", &path, &[], b"unknown").await.status),
+        (started.status, registry.send("PUT", &path, &[], b"unknown").await.status),
         (202, 201)
     );
 }
@@ -260,27 +263,27 @@ async fn blobs_support_range_requests() {
 async fn sha512_digests_are_preserved() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
-    let blob = long_digest(b"{}");
+    let blob = sha512_digest(b"{}");
     let path = format!("/v2/a/blobs/uploads/?digest={blob}");
     assert_eq!(registry.send("POST", &path, &[], b"{}").await.status, 201);
-    let given = registry.get(&format!("/v2/a/blobs/{blob}")).await;
+    let fetched = registry.get(&format!("/v2/a/blobs/{blob}")).await;
     assert_eq!(
-        (header(&given, "docker-content-digest"), given.body),
+        (header(&fetched, "docker-content-digest"), fetched.body),
         (blob.clone(), b"{}".to_vec())
     );
     let manifest = json!({"config": {"mediaType": "x", "digest": blob, "size": 2}});
-    let digest = long_digest(manifest.to_string().as_bytes());
+    let digest = sha512_digest(manifest.to_string().as_bytes());
     let path = format!("/v2/a/manifests/{digest}?tag=one&tag=two");
     let pushed = registry.send("PUT", &path, &[], manifest.to_string().as_bytes()).await;
     let tags: Vec<_> = pushed.headers.get_all("oci-tag").iter().collect();
     assert_eq!(pushed.status, 201);
     assert_eq!(tags, ["one", "two"]);
     for reference in ["one", "two", &digest] {
-        let given = registry.get(&format!("/v2/a/manifests/{reference}")).await;
-        assert_eq!(header(&given, "docker-content-digest"), digest, "{reference}");
-        assert_eq!(given.json(), manifest);
+        let fetched = registry.get(&format!("/v2/a/manifests/{reference}")).await;
+        assert_eq!(header(&fetched, "docker-content-digest"), digest, "{reference}");
+        assert_eq!(fetched.json(), manifest);
     }
-    let wrong = format!("/v2/a/manifests/{}", long_digest(b"other"));
+    let wrong = format!("/v2/a/manifests/{}", sha512_digest(b"other"));
     assert_eq!(
         registry.send("PUT", &wrong, &[], manifest.to_string().as_bytes()).await.status,
         400
@@ -292,8 +295,8 @@ async fn a_manifest_is_stored_verbatim() {
     let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let (one, _) = registry.manifest("a", "plain", json!({})).await;
-    let more = json!({"org.example.unknown": [1, {"a": null}], "annotations": {"b": "c"}});
-    let (two, _) = registry.manifest("a", "unknown-fields", more).await;
+    let extra = json!({"org.example.unknown": [1, {"a": null}], "annotations": {"b": "c"}});
+    let (two, _) = registry.manifest("a", "unknown-fields", extra).await;
     let data = json!({"config": {"mediaType": "x", "digest": digest(b"{}").to_string(), "size": 2, "data": "e30="}});
     registry.manifest("a", "data", data).await;
     let large = json!({"annotations": {"large": "A".repeat(3_900_000)}});
@@ -317,15 +320,15 @@ async fn a_manifest_is_stored_verbatim() {
         [("plain", MANIFEST), ("nested", INDEX), ("empty", INDEX), (&one, MANIFEST)]
     {
         let path = format!("/v2/a/manifests/{reference}");
-        let (given, looked) =
+        let (fetched, head) =
             (registry.get(&path).await, registry.send("HEAD", &path, &[], b"").await);
-        assert_eq!((given.status, looked.status, looked.body.len()), (200, 200, 0));
+        assert_eq!((fetched.status, head.status, head.body.len()), (200, 200, 0));
         for name in ["content-length", "docker-content-digest", "content-type"] {
-            assert_eq!(header(&given, name), header(&looked, name), "{name} of {reference}");
+            assert_eq!(header(&fetched, name), header(&head, name), "{name} of {reference}");
         }
-        assert_eq!(header(&given, "content-type"), kind, "{reference}");
-        let found = digest(&given.body).to_string();
-        assert_eq!(header(&given, "docker-content-digest"), found);
+        assert_eq!(header(&fetched, "content-type"), kind, "{reference}");
+        let found = digest(&fetched.body).to_string();
+        assert_eq!(header(&fetched, "docker-content-digest"), found);
     }
 }
 
@@ -404,8 +407,12 @@ async fn deletion_takes_effect_immediately() {
     let registry = Registry::new(&world, 1);
     let (manifest, _) = registry.manifest("a", "1", json!({})).await;
     let blob = format!("/v2/a/blobs/{}", digest(b"{}"));
-    let kept = registry.send("DELETE", &blob, &[], b"").await;
-    assert_eq!((kept.status, code(&kept).as_str()), (405, "UNSUPPORTED"), "a manifest needs it");
+    let refused = registry.send("DELETE", &blob, &[], b"").await;
+    assert_eq!(
+        (refused.status, code(&refused).as_str()),
+        (405, "UNSUPPORTED"),
+        "a manifest needs it"
+    );
     assert_eq!(registry.status("DELETE", "/v2/a/manifests/1").await, 202);
     assert_eq!(registry.status("GET", "/v2/a/manifests/1").await, 404);
     let by_digest = format!("/v2/a/manifests/{manifest}");
@@ -484,18 +491,18 @@ async fn a_pushed_image_is_a_cluster_image() {
 #[tokio::test]
 async fn every_node_serves_all_images() {
     let world = World::with_routes(3, &[crate::routes]);
-    let _directories = world.give_disks(3);
+    let _directories = world.add_image_stores(3);
     let [one, two, three] = [1, 2, 3].map(|node| Registry::new(&world, node));
     assert_eq!(push_image(&one, "app", "1", "one").await.status, 201);
-    let given = two.get("/v2/app/manifests/1").await;
-    assert_eq!(given.status, 200);
-    let layer = given.json()["layers"][0]["digest"].as_str().expect("a layer").to_owned();
+    let fetched = two.get("/v2/app/manifests/1").await;
+    assert_eq!(fetched.status, 200);
+    let layer = fetched.json()["layers"][0]["digest"].as_str().expect("a layer").to_owned();
     let path = format!("/v2/app/blobs/{layer}");
     assert_eq!(three.send("GET", &path, &[("Range", "bytes=0-3")], b"").await.body, b"file");
     assert_eq!(three.send("HEAD", &path, &[], b"").await.status, 200);
     assert_eq!(two.get("/v2/app/tags/list").await.json()["tags"], json!(["1"]));
     // The client skips blobs that another node has, and sends this node only the manifest.
-    let retagged = two.put("app", "2", MANIFEST, &given.json()).await;
+    let retagged = two.put("app", "2", MANIFEST, &fetched.json()).await;
     assert_eq!(retagged.status, 201, "{}", code(&retagged));
     // The latest push of a tag wins, on whichever node it happened.
     push_image(&three, "app", "1", "newer").await;

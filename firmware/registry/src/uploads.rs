@@ -10,7 +10,7 @@ use bramble_control::random::random;
 use bramble_images::{ImageStore, Upload};
 use tokio::time::sleep;
 
-use crate::refusal::{Code, Refusal};
+use crate::error::{Code, ErrorResponse};
 
 /// The maximum number of concurrent uploads. Docker's client uses five.
 const UPLOADS_MAX: usize = 64;
@@ -23,17 +23,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The uploads to this node. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Uploads(Arc<Mutex<Open>>);
+pub(crate) struct Uploads(Arc<Mutex<UploadTable>>);
 
 #[derive(Debug, Default)]
-struct Open {
-    uploads: BTreeMap<String, Waiting>,
+struct UploadTable {
+    uploads: BTreeMap<String, PendingUpload>,
     /// The time of the last activity; `None` once everything has been cleaned up.
-    last: Option<Instant>,
+    last_activity: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingUpload {
     repository: String,
     /// `None` while a chunk is being received.
     upload: Option<Upload>,
@@ -46,59 +46,63 @@ impl Uploads {
         &self,
         images: &ImageStore,
         repository: &str,
-    ) -> Result<String, Refusal> {
+    ) -> Result<String, ErrorResponse> {
         let upload = Some(images.begin_upload().await?);
-        let number: [u8; 16] = random().map_err(|error| Refusal::new(Code::Unknown, error))?;
+        let number: [u8; 16] =
+            random().map_err(|error| ErrorResponse::new(Code::Unknown, error))?;
         let id = hex::encode(number);
-        self.watch(images);
-        let mut open = self.lock();
-        if open.uploads.len() >= UPLOADS_MAX {
+        self.start_cleanup(images);
+        let mut table = self.lock();
+        if table.uploads.len() >= UPLOADS_MAX {
             let message =
                 format!("{UPLOADS_MAX} uploads are in progress: try again when one has finished");
-            return Err(Refusal::new(Code::TooManyRequests, message));
+            return Err(ErrorResponse::new(Code::TooManyRequests, message));
         }
         let (repository, since) = (repository.to_owned(), Instant::now());
-        open.uploads.insert(id.clone(), Waiting { repository, upload, since });
+        table.uploads.insert(id.clone(), PendingUpload { repository, upload, since });
         Ok(id)
     }
 
     /// Takes an upload to continue it. The caller must give it back or end it.
-    pub(super) fn take(&self, repository: &str, id: &str) -> Result<Upload, Refusal> {
-        let mut open = self.lock();
-        let waiting = open.uploads.get_mut(id).filter(|it| it.repository == repository);
+    pub(super) fn take(&self, repository: &str, id: &str) -> Result<Upload, ErrorResponse> {
+        let mut table = self.lock();
+        let pending = table.uploads.get_mut(id).filter(|it| it.repository == repository);
         let unknown =
-            || Refusal::new(Code::BlobUploadUnknown, "upload not found: restart the upload");
+            || ErrorResponse::new(Code::BlobUploadUnknown, "upload not found: restart the upload");
         let busy = || {
-            Refusal::new(Code::TooManyRequests, "another chunk of this upload is still in progress")
+            ErrorResponse::new(
+                Code::TooManyRequests,
+                "another chunk of this upload is still in progress",
+            )
         };
-        waiting.ok_or_else(unknown)?.upload.take().ok_or_else(busy)
+        pending.ok_or_else(unknown)?.upload.take().ok_or_else(busy)
     }
 
     /// Returns an upload to wait for its next chunk, unless it was cancelled.
-    pub(super) fn give_back(&self, id: &str, upload: Upload) {
-        let mut open = self.lock();
+    pub(super) fn release(&self, id: &str, upload: Upload) {
+        let mut table = self.lock();
         let now = Instant::now();
-        open.last = Some(now);
-        if let Some(waiting) = open.uploads.get_mut(id) {
-            (waiting.upload, waiting.since) = (Some(upload), now);
+        table.last_activity = Some(now);
+        if let Some(pending) = table.uploads.get_mut(id) {
+            (pending.upload, pending.since) = (Some(upload), now);
         }
     }
 
     /// Removes an upload, and returns whether it existed.
-    pub(super) fn end(&self, repository: &str, id: &str) -> bool {
-        let mut open = self.lock();
-        open.last = Some(Instant::now());
-        let exists = open.uploads.get(id).is_some_and(|it| it.repository == repository);
-        exists && open.uploads.remove(id).is_some()
+    pub(super) fn remove(&self, repository: &str, id: &str) -> bool {
+        let mut table = self.lock();
+        table.last_activity = Some(Instant::now());
+        let exists = table.uploads.get(id).is_some_and(|it| it.repository == repository);
+        exists && table.uploads.remove(id).is_some()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, UploadTable> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts the cleanup task, unless it is running.
-    fn watch(&self, images: &ImageStore) {
-        if self.lock().last.replace(Instant::now()).is_some() {
+    fn start_cleanup(&self, images: &ImageStore) {
+        if self.lock().last_activity.replace(Instant::now()).is_some() {
             return;
         }
         let (uploads, images) = (self.clone(), images.clone());
@@ -106,7 +110,7 @@ impl Uploads {
             loop {
                 sleep(POLL_INTERVAL).await;
                 if uploads.expire(Instant::now()) {
-                    images.forget_loose_blobs().await;
+                    images.delete_unreferenced_blobs().await;
                     return;
                 }
             }
@@ -115,15 +119,17 @@ impl Uploads {
 
     /// Removes idle uploads. Returns whether none is left and unreferenced blobs may be deleted.
     fn expire(&self, now: Instant) -> bool {
-        let mut open = self.lock();
-        open.uploads
+        let mut table = self.lock();
+        table
+            .uploads
             .retain(|_, it| it.upload.is_none() || now.duration_since(it.since) < IDLE_TIMEOUT);
-        let is_quiet = open.last.is_none_or(|last| now.duration_since(last) >= MANIFEST_TIMEOUT);
-        let is_over = open.uploads.is_empty() && is_quiet;
-        if is_over {
-            open.last = None;
+        let is_idle =
+            table.last_activity.is_none_or(|last| now.duration_since(last) >= MANIFEST_TIMEOUT);
+        let is_finished = table.uploads.is_empty() && is_idle;
+        if is_finished {
+            table.last_activity = None;
         }
-        is_over
+        is_finished
     }
 }
 
@@ -144,7 +150,7 @@ mod tests {
         assert_eq!(uploads.take("a", &id).expect_err("busy").code, Code::TooManyRequests);
         let later = Instant::now() + IDLE_TIMEOUT;
         assert!(!uploads.expire(later), "a chunk arrives");
-        uploads.give_back(&id, upload);
+        uploads.release(&id, upload);
         assert!(!uploads.expire(later + Duration::from_secs(1)), "its blobs wait for a manifest");
         assert_eq!(uploads.take("a", &id).expect_err("gone").code, Code::BlobUploadUnknown);
         assert!(uploads.expire(later + MANIFEST_TIMEOUT));

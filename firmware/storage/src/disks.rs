@@ -78,12 +78,12 @@ enum Work {
 impl Disks {
     /// Starts from the disks that the node last knew.
     pub fn new(supervisor: Supervisor, node: (NodeId, String), boot_disk: Option<String>) -> Self {
-        let wanted = Wanted { disks: supervisor.layout().known_disks(), ..Wanted::default() };
+        let desired = Wanted { disks: supervisor.layout().known_disks(), ..Wanted::default() };
         Self {
             supervisor,
             node,
             boot_disk,
-            wanted: watch::Sender::new(wanted),
+            wanted: watch::Sender::new(desired),
             activities: Arc::default(),
         }
     }
@@ -95,9 +95,9 @@ impl Disks {
             let mut own = map.volumes.values().filter(|volume| volume.node == self.node.0);
             let has_disk_volumes = own.any(|it| it.copy.is_mount && !it.copy.is_shared);
             let hostname = map.nodes.get(&self.node.0).map(|node| node.hostname.clone());
-            let wanted = Wanted { hostname, disks: map.disks.clone(), has_disk_volumes };
-            if map.generation != Default::default() && *self.wanted.borrow() != wanted {
-                self.wanted.send_replace(wanted);
+            let desired = Wanted { hostname, disks: map.disks.clone(), has_disk_volumes };
+            if map.generation != Default::default() && *self.wanted.borrow() != desired {
+                self.wanted.send_replace(desired);
             }
             if maps.changed().await.is_err() {
                 return std::future::pending().await;

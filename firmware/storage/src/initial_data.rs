@@ -9,7 +9,7 @@ use std::{
 use bramble_api_types::initial_data::SuppliedData;
 use bramble_cluster::{FILE_LABEL, Labels};
 use bramble_containers::ArrivingVolume;
-use bramble_images::{Files, Unpacking, decompressed};
+use bramble_images::{Files, UnpackOptions, decompressed};
 use flate2::CrcReader;
 
 use crate::{backup::has_space, files::FileError};
@@ -67,8 +67,9 @@ impl InitialData {
                 ));
             }
             let archive = WithinReserve::new(decompressed(start.chain(&mut upload))?, &home)?;
-            let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-            warnings = Files::of_volume(&home)?.unpack_with_warnings(directory, archive, whole)?;
+            let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
+            warnings =
+                Files::of_volume(&home)?.unpack_with_warnings(directory, archive, options)?;
             warnings.extend(self.strip(&root)?);
         }
         let summary = Files::of_volume(&root)?.summarize(file.map_or("/.", String::as_str))?;

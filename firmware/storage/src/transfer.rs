@@ -9,7 +9,7 @@ use bramble_cluster::{DIRECTORY_LABEL, Labels, Timestamp};
 use bramble_containers::{
     ArrivingVolume, Volume, VolumeError, VolumeIdentity, directory_size, dump_marker,
 };
-use bramble_images::{Files, FilesError, Unpacking};
+use bramble_images::{Files, FilesError, UnpackOptions};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of the first line.
@@ -114,8 +114,8 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
     }
     if header.options.is_empty() {
         let (home, directory) = arriving.place();
-        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-        Files::of_volume(&home)?.unpack(directory, stream, whole)?;
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
+        Files::of_volume(&home)?.unpack(directory, stream, options)?;
         if header.bytes.is_some_and(|bytes| bytes != directory_size(&home.join(directory))) {
             return Err(ReceiveError::Size);
         }

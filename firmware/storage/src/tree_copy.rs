@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_containers::{directory_size, footprint};
-use bramble_images::{Files, FilesError, Unpacking};
+use bramble_images::{Files, FilesError, UnpackOptions};
 
 const DATA: &str = "data";
 
@@ -51,9 +51,11 @@ fn copy_files(
         writer.flush().map_err(FilesError::Write)
     };
     let unpack = || {
-        let (mut reader, whole) =
-            (BufReader::new(reader), Unpacking { is_whole: true, ..Unpacking::default() });
-        Files::of_volume(to)?.unpack(DATA, &mut reader, whole)?;
+        let (mut reader, options) = (
+            BufReader::new(reader),
+            UnpackOptions { is_full_volume: true, ..UnpackOptions::default() },
+        );
+        Files::of_volume(to)?.unpack(DATA, &mut reader, options)?;
         io::copy(&mut reader, &mut io::sink()).map(drop).map_err(FilesError::Write)
     };
     // Checked first, because Raft's log shares the disk that an export would fill.

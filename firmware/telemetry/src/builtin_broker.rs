@@ -109,7 +109,7 @@ fn owner(state: &ClusterState) -> Option<StackOwner> {
 
 fn has_signature(state: &ClusterState) -> bool {
     state.service_by_name(SERVICE).is_some_and(|service| {
-        service.spec.task.container.entrypoint.iter().any(|word| word.contains(SIGNATURE))
+        service.spec.task.container.entrypoint.iter().any(|argument| argument.contains(SIGNATURE))
     })
 }
 

@@ -106,7 +106,7 @@ async fn execute(
     let no_offer = || ControlError::Missing("no newer version is available".to_owned());
     Ok(match command {
         Command::Reboot => {
-            control.system.end(Power::Reboot)?;
+            control.system.shut_down(Power::Reboot)?;
             "rebooting this node".to_owned()
         }
         Command::Restart(id) => {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     commands::{OFF, ON, PRESS},
     events::Event,
-    report::{CONDITIONS, NODE_STATES, NodeReport, bounded},
+    report::{CONDITIONS, NODE_STATES, NodeReport, truncate},
     topics::{
         cluster_device, node_device, of_cluster, of_member, of_node, of_service, of_volume,
         service_device, volume_device,
@@ -62,8 +62,8 @@ impl Device {
         match config {
             Some(config) => self.entity(platform, key, name, config),
             None => {
-                let nothing = json!({"platform": platform});
-                self.entities.insert(format!("{}_{key}", self.id), nothing);
+                let removal = json!({"platform": platform});
+                self.entities.insert(format!("{}_{key}", self.id), removal);
             }
         }
     }
@@ -86,8 +86,8 @@ impl Device {
 }
 
 /// The discovery message of a node.
-pub(crate) fn node_config(node: NodeId, report: &NodeReport, is_commanded: bool) -> Value {
-    let mut it = Device::new(node_device(node), of_node(node, "state"));
+pub(crate) fn node_config(node: NodeId, report: &NodeReport, accepts_commands: bool) -> Value {
+    let mut builder = Device::new(node_device(node), of_node(node, "state"));
     let flag = |class: &str, key: &str| {
         let template = format!("{{{{ 'ON' if value_json.{key} else 'OFF' }}}}");
         json!({"device_class": class, "entity_category": "diagnostic", "value_template": template})
@@ -97,56 +97,67 @@ pub(crate) fn node_config(node: NodeId, report: &NodeReport, is_commanded: bool)
         ("backups", "Backups", "backup_problems", "backup_problems"),
     ] {
         let mut problems = flag("problem", is_on);
-        problems["json_attributes_topic"] = it.state.clone().into();
+        problems["json_attributes_topic"] = builder.state.clone().into();
         problems["json_attributes_template"] =
             format!("{{{{ {{'problems': value_json.{list}}} | tojson }}}}").into();
-        it.entity("binary_sensor", key, name, problems);
+        builder.entity("binary_sensor", key, name, problems);
     }
-    let backups = (!report.backups.is_empty()).then(|| oldest_backup(&it.state));
-    it.control("sensor", "oldest_backup", "Oldest backup", backups);
+    let backups = (!report.backups.is_empty()).then(|| oldest_backup(&builder.state));
+    builder.control("sensor", "oldest_backup", "Oldest backup", backups);
     if report.power.is_some() {
-        it.entity("binary_sensor", "undervoltage", "Undervoltage", flag("problem", "undervoltage"));
-        it.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
+        builder.entity(
+            "binary_sensor",
+            "undervoltage",
+            "Undervoltage",
+            flag("problem", "undervoltage"),
+        );
+        builder.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
     }
     if report.sensor_readings.temperature_millicelsius.is_some() {
         let degrees = json!({
             "device_class": "temperature", "state_class": "measurement", "unit_of_measurement": "°C",
             "suggested_display_precision": 0,
         });
-        it.sensor("temperature", "Temperature", degrees);
+        builder.sensor("temperature", "Temperature", degrees);
     }
-    let share = json!({
+    let percentage = json!({
         "state_class": "measurement", "unit_of_measurement": "%", "suggested_display_precision": 0,
     });
-    it.sensor("cpu_percent", "Processor", share.clone());
-    it.sensor("memory_percent", "Memory", share.clone());
+    builder.sensor("cpu_percent", "Processor", percentage.clone());
+    builder.sensor("memory_percent", "Memory", percentage.clone());
     if report.card_wear.is_some() {
-        it.sensor("card_wear", "Card wear", share.clone());
+        builder.sensor("card_wear", "Card wear", percentage.clone());
     }
-    it.sensor("disk_percent", "Disk", share);
+    builder.sensor("disk_percent", "Disk", percentage);
     let roles = ["leader", "manager", "worker", "seeking"];
-    it.sensor("role", "Role", json!({"device_class": "enum", "options": roles}));
-    it.sensor("version", "Version", json!({"entity_category": "diagnostic"}));
-    let reboots = is_commanded && report.can_reboot;
-    it.control("button", "reboot", "Restart", reboots.then(|| button(of_node(node, "set/reboot"))));
+    builder.sensor("role", "Role", json!({"device_class": "enum", "options": roles}));
+    builder.sensor("version", "Version", json!({"entity_category": "diagnostic"}));
+    let reboots = accepts_commands && report.can_reboot;
+    builder.control(
+        "button",
+        "reboot",
+        "Restart",
+        reboots.then(|| button(of_node(node, "set/reboot"))),
+    );
     if let Some(cluster) = report.cluster {
         let topic = of_member(cluster, node, "state");
         let state_name =
             json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
         let tasks = json!({"state_class": "measurement", "state_topic": topic});
-        it.sensor("state", "State", state_name);
-        it.sensor("tasks", "Tasks", tasks);
-        let system = || update(topic, is_commanded.then(|| of_member(cluster, node, "set/update")));
-        it.control("update", "system", "System", report.can_reboot.then(system));
+        builder.sensor("state", "State", state_name);
+        builder.sensor("tasks", "Tasks", tasks);
+        let system =
+            || update(topic, accepts_commands.then(|| of_member(cluster, node, "set/update")));
+        builder.control("update", "system", "System", report.can_reboot.then(system));
     }
-    let member = report.cluster.filter(|_| is_commanded);
-    it.control("switch", "takes_tasks", "Takes tasks", member.map(|id| takes_tasks(id, node)));
+    let member = report.cluster.filter(|_| accepts_commands);
+    builder.control("switch", "takes_tasks", "Takes tasks", member.map(|id| takes_tasks(id, node)));
     let mut device =
         json!({"name": report.hostname, "model": "Board", "sw_version": report.version});
     if let Some(cluster) = report.cluster {
         device["via_device"] = cluster_device(cluster).into();
     }
-    it.message(device, [node])
+    builder.message(device, [node])
 }
 
 /// The last backup of the volume that has gone longest without one.
@@ -186,32 +197,32 @@ fn button(topic: String) -> Value {
 }
 
 /// The discovery message of the cluster, the parent of all other devices.
-pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, is_commanded: bool) -> Value {
-    let mut it = Device::new(cluster_device(id), of_cluster(id, "state"));
-    it.problems();
-    it.sensor("leader", "Leader", json!({}));
+pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, accepts_commands: bool) -> Value {
+    let mut builder = Device::new(cluster_device(id), of_cluster(id, "state"));
+    builder.problems();
+    builder.sensor("leader", "Leader", json!({}));
     for (key, name) in [
         ("boards_ready", "Boards"),
         ("boards_down", "Lost boards"),
         ("services", "Services"),
         ("tasks_running", "Tasks"),
     ] {
-        it.sensor(key, name, json!({"state_class": "measurement"}));
+        builder.sensor(key, name, json!({"state_class": "measurement"}));
     }
     let event = json!({
         "state_topic": of_cluster(id, "event"),
         "event_types": Event::NAMES,
         "value_template": "{{ dict(value_json, event_type=value_json.event) | tojson }}",
     });
-    it.entity("event", "event", "Event", event);
+    builder.entity("event", "event", "Event", event);
     let updates = json!({
         "value_template": "{{ 'off' if value_json.holds_updates else 'on' }}",
         "command_topic": of_cluster(id, "set/updates"),
         "payload_on": ON,
         "payload_off": OFF,
     });
-    it.control("switch", "updates", "Updates", is_commanded.then_some(updates));
-    it.message(json!({"name": "Bramble", "model": "Cluster"}), managers.iter().copied())
+    builder.control("switch", "updates", "Updates", accepts_commands.then_some(updates));
+    builder.message(json!({"name": "Bramble", "model": "Cluster"}), managers.iter().copied())
 }
 
 /// The discovery message of a service.
@@ -219,60 +230,60 @@ pub(crate) fn service(
     id: ClusterId,
     managers: &BTreeSet<NodeId>,
     service: &Service,
-    is_commanded: bool,
+    accepts_commands: bool,
 ) -> Value {
-    let mut it = Device::new(service_device(service.id), of_service(id, service.id, "state"));
+    let mut builder = Device::new(service_device(service.id), of_service(id, service.id, "state"));
     let nodes = json!({
         "device_class": "enum",
         "options": CONDITIONS,
-        "json_attributes_topic": it.state.clone(),
+        "json_attributes_topic": builder.state.clone(),
         "json_attributes_template": "{{ {'boards': value_json.boards} | tojson }}",
     });
-    it.sensor("state", "State", nodes);
-    it.problems();
-    it.sensor("running", "Running", json!({"state_class": "measurement"}));
-    it.sensor("replicas", "Wanted", json!({"state_class": "measurement"}));
-    it.sensor("image", "Image", json!({"entity_category": "diagnostic"}));
-    let is_scaled = is_commanded && matches!(service.spec.mode, ServiceMode::Replicated { .. });
+    builder.sensor("state", "State", nodes);
+    builder.problems();
+    builder.sensor("running", "Running", json!({"state_class": "measurement"}));
+    builder.sensor("replicas", "Wanted", json!({"state_class": "measurement"}));
+    builder.sensor("image", "Image", json!({"entity_category": "diagnostic"}));
+    let is_scaled = accepts_commands && matches!(service.spec.mode, ServiceMode::Replicated { .. });
     let scale = json!({
         "value_template": "{{ value_json.replicas }}",
         "command_topic": of_service(id, service.id, "set/replicas"),
         "command_template": "{{ value | int }}",
         "min": 0, "max": limits::REPLICAS, "step": 1, "mode": "box",
     });
-    it.control("number", "scale", "Replicas", is_scaled.then_some(scale));
+    builder.control("number", "scale", "Replicas", is_scaled.then_some(scale));
     let restart = || button(of_service(id, service.id, "set/restart"));
-    it.control("button", "restart", "Restart", is_commanded.then(restart));
-    let install = is_commanded.then(|| of_service(id, service.id, "set/update"));
-    it.entity("update", "update", "Image", update(it.state.clone(), install));
+    builder.control("button", "restart", "Restart", accepts_commands.then(restart));
+    let install = accepts_commands.then(|| of_service(id, service.id, "set/update"));
+    builder.entity("update", "update", "Image", update(builder.state.clone(), install));
     let device = json!({
         "name": service.spec.name,
         "model": "Service",
-        "sw_version": bounded(&service.spec.task.container.image.name),
+        "sw_version": truncate(&service.spec.task.container.image.name),
         "via_device": cluster_device(id),
     });
-    it.message(device, managers.iter().copied())
+    builder.message(device, managers.iter().copied())
 }
 
 /// The discovery message of a replicated volume.
 pub(crate) fn volume(id: ClusterId, managers: &BTreeSet<NodeId>, volume: &Volume) -> Value {
-    let mut it = Device::new(volume_device(volume.copy.id), of_volume(id, volume.copy.id));
-    it.sensor(
+    let mut builder = Device::new(volume_device(volume.copy.id), of_volume(id, volume.copy.id));
+    builder.sensor(
         "state",
         "State",
         json!({"device_class": "enum", "options": ReplicationState::REPLICATED}),
     );
-    it.problems();
-    it.sensor("primary", "Primary", json!({}));
-    it.sensor("copies_in_sync", "Copies in sync", json!({"state_class": "measurement"}));
-    it.sensor(
+    builder.problems();
+    builder.sensor("primary", "Primary", json!({}));
+    builder.sensor("copies_in_sync", "Copies in sync", json!({"state_class": "measurement"}));
+    builder.sensor(
         "sync_percent",
         "Sync",
         json!({"state_class": "measurement", "unit_of_measurement": "%"}),
     );
     let device =
         json!({"name": volume.copy.name, "model": "Volume", "via_device": cluster_device(id)});
-    it.message(device, managers.iter().copied())
+    builder.message(device, managers.iter().copied())
 }
 
 #[cfg(test)]
@@ -323,17 +334,17 @@ mod tests {
     #[test]
     fn a_node_has_only_the_controls_that_it_accepts() {
         let mut report = NodeReport { cluster: Some(CLUSTER), ..NodeReport::default() };
-        let nothing = |platform: &str| json!({"platform": platform});
+        let removal = |platform: &str| json!({"platform": platform});
         assert_eq!(
             *entity(&node_config(node(7), &report, false), "takes_tasks"),
-            nothing("switch")
+            removal("switch")
         );
-        let machine = node_config(node(7), &report, true);
-        assert_eq!(*entity(&machine, "reboot"), nothing("button"));
+        let host = node_config(node(7), &report, true);
+        assert_eq!(*entity(&host, "reboot"), removal("button"));
         let topic = of_member(CLUSTER, node(7), "set/tasks");
-        assert_eq!(entity(&machine, "takes_tasks")["command_topic"], topic);
+        assert_eq!(entity(&host, "takes_tasks")["command_topic"], topic);
         report.can_reboot = true;
-        let card = node_config(node(7), &report, true);
-        assert_eq!(entity(&card, "reboot")["command_topic"], of_node(node(7), "set/reboot"));
+        let appliance = node_config(node(7), &report, true);
+        assert_eq!(entity(&appliance, "reboot")["command_topic"], of_node(node(7), "set/reboot"));
     }
 }

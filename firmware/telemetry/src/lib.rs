@@ -31,7 +31,7 @@ mod commands;
 mod connection;
 mod discovery;
 mod events;
-mod leading;
+mod leader;
 mod offers;
 mod outbox;
 mod report;

@@ -24,7 +24,7 @@ pub(crate) struct Message {
 pub(crate) struct Outbox {
     states: BTreeMap<String, State>,
     events: VecDeque<Message>,
-    under_way: Option<Message>,
+    in_flight: Option<Message>,
     dropped: u64,
 }
 
@@ -59,14 +59,14 @@ impl Outbox {
     }
 
     /// Marks a state for resending.
-    pub(crate) fn repeat_state(&mut self, topic: &str) {
+    pub(crate) fn resend_state(&mut self, topic: &str) {
         if let Some(state) = self.states.get_mut(topic) {
             state.is_sent = false;
         }
     }
 
     /// Marks all states for resending, for a new subscriber.
-    pub(crate) fn repeat(&mut self) {
+    pub(crate) fn resend_all(&mut self) {
         for state in self.states.values_mut() {
             state.is_sent = false;
         }
@@ -83,40 +83,40 @@ impl Outbox {
 
     /// The next message to send; `None` if one is in flight or none is pending.
     pub(crate) fn next(&mut self) -> Option<Message> {
-        if self.under_way.is_some() {
+        if self.in_flight.is_some() {
             return None;
         }
         let message = self.next_state().or_else(|| self.events.pop_front())?;
-        self.under_way = Some(message.clone());
+        self.in_flight = Some(message.clone());
         Some(message)
     }
 
     /// Handles the acknowledgement of the message in flight.
     pub(crate) fn confirm(&mut self) {
-        let Some(message) = self.under_way.take() else { return };
+        let Some(message) = self.in_flight.take() else { return };
         if !message.is_retained {
             return;
         }
-        let is_gone = match self.states.get_mut(&message.topic) {
+        let is_removed = match self.states.get_mut(&message.topic) {
             Some(state) if state.payload == message.payload => {
                 state.is_sent = true;
                 state.payload.is_empty()
             }
             _ => false,
         };
-        if is_gone {
+        if is_removed {
             self.states.remove(&message.topic);
         }
     }
 
     /// Requeues all states and the message in flight after a reconnect, because the broker may have
     /// lost them.
-    pub(crate) fn start_over(&mut self) {
-        match self.under_way.take() {
+    pub(crate) fn requeue_all(&mut self) {
+        match self.in_flight.take() {
             Some(message) if !message.is_retained => self.events.push_front(message),
             _ => {}
         }
-        self.repeat();
+        self.resend_all();
     }
 
     /// How many messages were dropped because the outbox was full.
@@ -128,8 +128,8 @@ impl Outbox {
         let mut due = self.states.iter().filter(|(_, state)| !state.is_sent);
         // Clear topics in reverse order: Home Assistant must remove a device before it receives the
         // empty state, which it cannot parse.
-        let news = due.clone().find(|(_, state)| !state.payload.is_empty());
-        let (topic, state) = news.or_else(|| due.next_back())?;
+        let update = due.clone().find(|(_, state)| !state.payload.is_empty());
+        let (topic, state) = update.or_else(|| due.next_back())?;
         let payload = state.payload.clone();
         Some(Message { topic: topic.clone(), payload, is_retained: true })
     }
@@ -176,7 +176,7 @@ mod tests {
         outbox.put_event("e".to_owned(), b"x".to_vec());
         outbox.put_event("e".to_owned(), b"y".to_vec());
         outbox.next().expect("the event is due");
-        outbox.start_over();
+        outbox.requeue_all();
         assert_eq!(drain(&mut outbox), ["a=1", "e=x", "e=y"]);
     }
 
@@ -214,7 +214,7 @@ mod tests {
         outbox.clear_state("a");
         assert_eq!(drain(&mut outbox), ["a="]);
         assert!(outbox.states.is_empty());
-        outbox.start_over();
+        outbox.requeue_all();
         assert!(drain(&mut outbox).is_empty());
         outbox.clear_state("another's");
         assert_eq!(drain(&mut outbox), ["another's="]);

@@ -102,14 +102,15 @@ fn percent(used: u64, total: u64) -> Option<u64> {
 }
 
 /// Truncates text to Home Assistant's limit.
-pub(crate) fn bounded(text: &str) -> String {
+pub(crate) fn truncate(text: &str) -> String {
     text.chars().take(TEXT_MAX).collect()
 }
 
 /// The payload of `bramble/cluster/<id>/state`.
 pub(crate) fn cluster_state(state: &ClusterState, leader: &str, problems: &[Problem]) -> Value {
-    let count =
-        |holds: &dyn Fn(&Node) -> bool| state.nodes().values().filter(|node| holds(node)).count();
+    let count = |predicate: &dyn Fn(&Node) -> bool| {
+        state.nodes().values().filter(|node| predicate(node)).count()
+    };
     let running = state.services().values().map(|service| state.replicas(service).running);
     let payload = json!({
         "leader": leader,
@@ -167,7 +168,7 @@ pub(crate) fn service_state(
     let problems = problems_of(problems, "service", &service.id.to_string());
     let payload = json!({
         "name": service.spec.name,
-        "image": bounded(&service.spec.task.container.image.name),
+        "image": truncate(&service.spec.task.container.image.name),
         "mode": service.spec.mode.name(),
         "state": condition(state, service, &problems),
         "replicas": replicas.desired,

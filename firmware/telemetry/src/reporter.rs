@@ -17,7 +17,7 @@ use crate::{
     connection::Connection,
     discovery,
     events::{Event, events_between, node_name},
-    leading,
+    leader,
     offers::Offers,
     outbox::Outbox,
     report,
@@ -35,7 +35,7 @@ const WITHDRAWAL_PAUSE: Duration = Duration::from_secs(600);
 /// The batching delay for cluster changes, of which a rollout has hundreds.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// The maximum logged length of a rejected message's topic.
-const TOPIC_SHOWN: usize = 160;
+const LOGGED_TOPIC_MAX: usize = 160;
 
 /// Publishes this node's state and, while it is the leader, the cluster's.
 #[derive(Debug)]
@@ -56,8 +56,8 @@ pub(crate) struct Reporter<'a> {
     /// when it removes a node.
     withdrawn_until: Option<Instant>,
     /// When all states were last resent because Home Assistant started.
-    repeated_at: Option<Instant>,
-    is_repeat_wanted: bool,
+    resent_at: Option<Instant>,
+    is_resend_requested: bool,
     /// Until then, the node publishes only its availability.
     settled_at: Instant,
 }
@@ -91,8 +91,8 @@ impl<'a> Reporter<'a> {
             published: None,
             filters: Vec::new(),
             withdrawn_until: None,
-            repeated_at: None,
-            is_repeat_wanted: false,
+            resent_at: None,
+            is_resend_requested: false,
             settled_at: Instant::now() + STARTUP_DELAY,
         }
     }
@@ -122,7 +122,7 @@ impl<'a> Reporter<'a> {
                     next_report = Instant::now() + REPORT_INTERVAL;
                     self.publish_node();
                     // A crash loop warning expires without any state change.
-                    if self.published.as_ref().is_some_and(|told| told.has_problems) {
+                    if self.published.as_ref().is_some_and(|published| published.has_problems) {
                         self.publish_cluster();
                     }
                 }
@@ -162,9 +162,10 @@ impl<'a> Reporter<'a> {
             Signal::Connected => {
                 info!(%url, "connected to the MQTT broker");
                 self.publish_online();
-                self.outbox.start_over();
+                self.outbox.requeue_all();
                 self.filters = topics::for_node(self.node, self.config.commands);
-                if let Some(cluster) = self.published.as_ref().and_then(|told| told.state.cluster())
+                if let Some(cluster) =
+                    self.published.as_ref().and_then(|published| published.state.cluster())
                 {
                     self.filters.extend(topics::for_leader(cluster.id, self.config.commands));
                 }
@@ -183,20 +184,20 @@ impl<'a> Reporter<'a> {
         let Some(subject) = Subject::of(&received.topic) else { return };
         match (subject, received.payload.as_slice()) {
             (Subject::HomeAssistant, b"online") => {
-                self.is_repeat_wanted = true;
-                self.repeat_if_wanted();
+                self.is_resend_requested = true;
+                self.resend_if_requested();
             }
-            (Subject::Availability(node), said) if node == self.node => match said {
+            (Subject::Availability(node), payload) if node == self.node => match payload {
                 // The leader marked this node down, or this is an old connection's last will.
                 b"offline" if self.withdrawn_until.is_none() => {
-                    self.outbox.repeat_state(&received.topic)
+                    self.outbox.resend_state(&received.topic)
                 }
                 b"" if self.withdrawn_until.is_none() => self.withdraw(),
                 _ => {}
             },
             (_, b"") => {}
             _ => {
-                self.clear_leftovers(&received.topic);
+                self.clear_stale_topics(&received.topic);
                 self.queue_command(subject, received);
             }
         }
@@ -210,12 +211,12 @@ impl<'a> Reporter<'a> {
     }
 
     /// Resends all states if requested. This is rate-limited, because events queue behind states.
-    fn repeat_if_wanted(&mut self) {
-        let is_soon = self.repeated_at.is_some_and(|at| at.elapsed() < REPORT_INTERVAL);
-        if self.is_repeat_wanted && !is_soon {
-            self.is_repeat_wanted = false;
-            self.repeated_at = Some(Instant::now());
-            self.outbox.repeat();
+    fn resend_if_requested(&mut self) {
+        let is_too_soon = self.resent_at.is_some_and(|at| at.elapsed() < REPORT_INTERVAL);
+        if self.is_resend_requested && !is_too_soon {
+            self.is_resend_requested = false;
+            self.resent_at = Some(Instant::now());
+            self.outbox.resend_all();
         }
     }
 
@@ -223,19 +224,19 @@ impl<'a> Reporter<'a> {
     /// node is still not a member after the pause, the leader clears them again.
     fn withdraw(&mut self) {
         info!("this node was removed from its cluster: pausing MQTT reports");
-        for topic in leading::of_gone_node(self.node) {
+        for topic in leader::node_topics(self.node) {
             self.outbox.clear_state(&topic);
         }
         self.withdrawn_until = Some(Instant::now() + WITHDRAWAL_PAUSE);
     }
 
     /// Clears the retained topics of a removed object.
-    fn clear_leftovers(&mut self, topic: &str) {
+    fn clear_stale_topics(&mut self, topic: &str) {
         let Some(Published { state, .. }) = &self.published else { return };
         let Some(cluster) = state.cluster() else { return };
         for topic in [
-            leading::leftovers(cluster, state, topic),
-            volumes::leftovers(cluster.id, state, topic),
+            leader::stale_topics(cluster, state, topic),
+            volumes::stale_topics(cluster.id, state, topic),
         ]
         .concat()
         {
@@ -246,23 +247,25 @@ impl<'a> Reporter<'a> {
     /// Queues a command, or logs why it is rejected.
     fn queue_command(&self, subject: Subject, received: &Received) {
         let state = self.states.borrow().clone();
-        let is_ours = match subject.cluster() {
+        let is_addressed = match subject.cluster() {
             Some(id) => self.published.is_some() && state.cluster().is_some_and(|it| it.id == id),
             None => subject == Subject::Reboot(self.node),
         };
         let Received { topic, payload, is_retained } = received;
         let command = commands::parse(subject, payload, *is_retained);
-        let Some(command) = command.filter(|_| is_ours && self.config.commands) else { return };
+        let Some(command) = command.filter(|_| is_addressed && self.config.commands) else {
+            return;
+        };
         let sent =
             command.and_then(|it| self.commands.try_send(it).map_err(|_| CommandError::QueueFull));
         if let Err(reason) = sent {
-            let topic: String = topic.chars().take(TOPIC_SHOWN).collect();
+            let topic: String = topic.chars().take(LOGGED_TOPIC_MAX).collect();
             warn!(topic, %reason, "rejected an MQTT command");
         }
     }
 
     fn publish_node(&mut self) {
-        self.repeat_if_wanted();
+        self.resend_if_requested();
         if self.withdrawn_until.unwrap_or(self.settled_at) > Instant::now() {
             return;
         }
@@ -278,18 +281,18 @@ impl<'a> Reporter<'a> {
     }
 
     fn publish_cluster(&mut self) {
-        let leads = self.sources.control.cluster.leadership.borrow().is_leader_here;
+        let is_leader = self.sources.control.cluster.leadership.borrow().is_leader_here;
         let state = self.states.borrow_and_update().clone();
         let Some(cluster) = state.cluster() else { return };
-        if !leads {
+        if !is_leader {
             return self.stop_leading();
         }
-        let (me, is_commanded) = (self.node, self.config.commands);
+        let (leader, accepts_commands) = (self.node, self.config.commands);
         let events = match &self.published {
-            Some(told) => events_between(&told.state, &state),
+            Some(published) => events_between(&published.state, &state),
             None => {
-                self.filters.extend(topics::for_leader(cluster.id, is_commanded));
-                vec![Event::LeaderChanged { board: node_name(&state, Some(me)) }]
+                self.filters.extend(topics::for_leader(cluster.id, accepts_commands));
+                vec![Event::LeaderChanged { board: node_name(&state, Some(leader)) }]
             }
         };
         for event in events {
@@ -297,14 +300,26 @@ impl<'a> Reporter<'a> {
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
         let problems = health::problems(&state, (self.sources.control.cluster.now)());
-        let mut kept =
-            leading::kept(cluster, &state, me, is_commanded, &self.offers.borrow(), &problems);
-        kept.extend(volumes::retained(cluster.id, &state, me, &self.observed.borrow(), &problems));
-        let topics: BTreeSet<String> = kept.keys().cloned().collect();
-        for (topic, payload) in kept {
+        let mut messages = leader::retained(
+            cluster,
+            &state,
+            leader,
+            accepts_commands,
+            &self.offers.borrow(),
+            &problems,
+        );
+        messages.extend(volumes::retained(
+            cluster.id,
+            &state,
+            leader,
+            &self.observed.borrow(),
+            &problems,
+        ));
+        let topics: BTreeSet<String> = messages.keys().cloned().collect();
+        for (topic, payload) in messages {
             self.outbox.put_state(topic, payload);
         }
-        let before = self.published.take().map(|told| told.topics).unwrap_or_default();
+        let before = self.published.take().map(|published| published.topics).unwrap_or_default();
         for topic in before.difference(&topics) {
             match Subject::of(topic) {
                 // The node is back and publishes its own availability.
@@ -313,7 +328,7 @@ impl<'a> Reporter<'a> {
                 }
                 _ => self.outbox.clear_state(topic),
             }
-            for topic in leading::leftovers(cluster, &state, topic) {
+            for topic in leader::stale_topics(cluster, &state, topic) {
                 self.outbox.clear_state(&topic);
             }
         }
@@ -326,7 +341,7 @@ impl<'a> Reporter<'a> {
 
     /// Leaves the cluster topics to the next leader.
     fn stop_leading(&mut self) {
-        for topic in self.published.take().map(|told| told.topics).unwrap_or_default() {
+        for topic in self.published.take().map(|published| published.topics).unwrap_or_default() {
             self.outbox.forget_state(&topic);
         }
     }

@@ -22,7 +22,7 @@ fn global() -> ServiceId {
     ServiceId::from_random(8)
 }
 
-pub(crate) fn home() -> ClusterState {
+pub(crate) fn sample_state() -> ClusterState {
     let cluster = Cluster {
         id: CLUSTER,
         bootstrap_node: node(1),

@@ -8,23 +8,23 @@ pub(crate) const STATUS: &str = "homeassistant/status";
 const LEVELS: usize = 8;
 
 /// A node's own state or command topic.
-pub(crate) fn of_node(node: NodeId, what: &str) -> String {
-    format!("bramble/board/{node}/{what}")
+pub(crate) fn of_node(node: NodeId, suffix: &str) -> String {
+    format!("bramble/board/{node}/{suffix}")
 }
 
 /// A cluster topic, which the leader serves.
-pub(crate) fn of_cluster(cluster: ClusterId, what: &str) -> String {
-    format!("bramble/cluster/{cluster}/{what}")
+pub(crate) fn of_cluster(cluster: ClusterId, suffix: &str) -> String {
+    format!("bramble/cluster/{cluster}/{suffix}")
 }
 
 /// The leader's state or command topic for a node.
-pub(crate) fn of_member(cluster: ClusterId, node: NodeId, what: &str) -> String {
-    of_cluster(cluster, &format!("board/{node}/{what}"))
+pub(crate) fn of_member(cluster: ClusterId, node: NodeId, suffix: &str) -> String {
+    of_cluster(cluster, &format!("board/{node}/{suffix}"))
 }
 
 /// The leader's state or command topic for a service.
-pub(crate) fn of_service(cluster: ClusterId, service: ServiceId, what: &str) -> String {
-    of_cluster(cluster, &format!("service/{service}/{what}"))
+pub(crate) fn of_service(cluster: ClusterId, service: ServiceId, suffix: &str) -> String {
+    of_cluster(cluster, &format!("service/{service}/{suffix}"))
 }
 
 /// The state of a replicated volume.
@@ -108,9 +108,9 @@ impl Subject {
         let levels: Vec<&str> = topic.splitn(LEVELS, '/').collect();
         Some(match levels.as_slice() {
             ["homeassistant", "status"] => Self::HomeAssistant,
-            ["bramble", "board", node, what @ ..] => {
+            ["bramble", "board", node, suffix @ ..] => {
                 let node = node.parse().ok()?;
-                match what {
+                match suffix {
                     ["availability"] => Self::Availability(node),
                     ["set", "reboot"] => Self::Reboot(node),
                     _ => return None,
@@ -122,18 +122,18 @@ impl Subject {
             ["bramble", "cluster", cluster, "set", "updates"] => {
                 Self::Updates(cluster.parse().ok()?)
             }
-            ["bramble", "cluster", cluster, "board", node, what @ ..] => {
+            ["bramble", "cluster", cluster, "board", node, suffix @ ..] => {
                 let (cluster, node) = (cluster.parse().ok()?, node.parse().ok()?);
-                match what {
+                match suffix {
                     ["state"] => Self::Member(cluster, node),
                     ["set", "tasks"] => Self::TakeTasks(cluster, node),
                     ["set", "update"] => Self::UpdateSystem(cluster, node),
                     _ => return None,
                 }
             }
-            ["bramble", "cluster", cluster, "service", service, what @ ..] => {
+            ["bramble", "cluster", cluster, "service", service, suffix @ ..] => {
                 let (cluster, service) = (cluster.parse().ok()?, service.parse().ok()?);
-                match what {
+                match suffix {
                     ["state"] => Self::Service(cluster, service),
                     ["set", "replicas"] => Self::Replicas(cluster, service),
                     ["set", "restart"] => Self::Restart(cluster, service),
@@ -147,9 +147,9 @@ impl Subject {
 }
 
 /// The subscriptions of every node.
-pub(crate) fn for_node(node: NodeId, is_commanded: bool) -> Vec<String> {
+pub(crate) fn for_node(node: NodeId, accepts_commands: bool) -> Vec<String> {
     let mut filters = vec![STATUS.to_owned(), of_node(node, "availability")];
-    if is_commanded {
+    if accepts_commands {
         filters.push(of_node(node, "set/reboot"));
     }
     filters
@@ -157,13 +157,13 @@ pub(crate) fn for_node(node: NodeId, is_commanded: bool) -> Vec<String> {
 
 /// The leader's additional subscriptions. They cover earlier leaders' retained topics, so that
 /// stale ones can be cleared.
-pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> {
+pub(crate) fn for_leader(cluster: ClusterId, accepts_commands: bool) -> Vec<String> {
     let mut filters = vec!["bramble/board/+/availability".to_owned()];
     filters.extend(
         ["board/+/state", "service/+/state", "volume/+/state"]
-            .map(|what| of_cluster(cluster, what)),
+            .map(|suffix| of_cluster(cluster, suffix)),
     );
-    if is_commanded {
+    if accepts_commands {
         let commands = [
             "set/updates",
             "board/+/set/tasks",
@@ -172,7 +172,7 @@ pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> 
             "board/+/set/update",
             "service/+/set/update",
         ];
-        filters.extend(commands.map(|what| of_cluster(cluster, what)));
+        filters.extend(commands.map(|suffix| of_cluster(cluster, suffix)));
     }
     filters
 }

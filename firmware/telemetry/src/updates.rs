@@ -37,10 +37,10 @@ pub(crate) struct Updates<'a> {
 impl Updates<'_> {
     pub(crate) async fn run(&self) -> Result<Infallible, ControlError> {
         tokio::select! {
-            ended = self.offer_images() => ended,
-            ended = self.offer_systems() => ended,
+            result = self.offer_images() => result,
+            result = self.offer_systems() => result,
             never = self.install_systems() => match never {},
-            ended = self.show_rollout() => ended,
+            result = self.show_rollout() => result,
         }
     }
 

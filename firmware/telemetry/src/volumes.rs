@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{
     discovery,
-    leading::{RetainedMessages, managers},
+    leader::{RetainedMessages, managers},
     report::volume_state,
     topics::{self, Subject, of_volume, volume_device},
 };
@@ -64,7 +64,7 @@ pub(crate) fn retained(
 }
 
 /// The topics to clear if the broker retains `topic` for a volume that is no longer replicated.
-pub(crate) fn leftovers(cluster: ClusterId, state: &ClusterState, topic: &str) -> Vec<String> {
+pub(crate) fn stale_topics(cluster: ClusterId, state: &ClusterState, topic: &str) -> Vec<String> {
     match Subject::of(topic) {
         Some(Subject::Volume(owner, id))
             if owner == cluster && published(state).all(|it| it.copy.id != id) =>
@@ -90,7 +90,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::sample::{CLUSTER, admission, applied, home, node};
+    use crate::sample::{CLUSTER, admission, applied, node, sample_state};
 
     const VOLUME: VolumeId = VolumeId::from_random(5);
     const FIRST: CopyId = CopyId::from_random(1);
@@ -130,7 +130,7 @@ mod tests {
             Step::Place(node(2)),
             Step::Register { node: node(2), copy: CopyId::from_random(2), size },
         ];
-        steps.into_iter().fold(commands.into_iter().fold(home(), applied), step)
+        steps.into_iter().fold(commands.into_iter().fold(sample_state(), applied), step)
     }
 
     /// The value of each entity of the volume's device, by entity name.
@@ -176,9 +176,9 @@ mod tests {
     #[test]
     fn the_topics_of_a_removed_volume_are_cleared() {
         let (state, topic) = (syncing(), of_volume(CLUSTER, VOLUME));
-        assert!(leftovers(CLUSTER, &state, &topic).is_empty());
-        assert!(leftovers(ClusterId::from_random(77), &home(), &topic).is_empty());
+        assert!(stale_topics(CLUSTER, &state, &topic).is_empty());
+        assert!(stale_topics(ClusterId::from_random(77), &sample_state(), &topic).is_empty());
         let all = retained(CLUSTER, &state, node(1), &Observations::new(), &[]);
-        assert_eq!(leftovers(CLUSTER, &home(), &topic), Vec::from_iter(all.into_keys()));
+        assert_eq!(stale_topics(CLUSTER, &sample_state(), &topic), Vec::from_iter(all.into_keys()));
     }
 }

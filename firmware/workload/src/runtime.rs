@@ -55,7 +55,7 @@ impl Runtime {
         is_persistent: bool,
     ) -> Result<PathBuf, RootfsError> {
         match is_persistent {
-            true => self.images.mount_kept(name, image).await,
+            true => self.images.mount_persistent(name, image).await,
             false => self.images.mount(name, image).await,
         }
     }
@@ -70,7 +70,7 @@ impl Runtime {
     ) -> Result<PathBuf, PrepareError> {
         let bytes = host.storage_bytes()?;
         let rootfs = self.mount(name, image, is_persistent).await?;
-        limit_size(self.images.written_to(name), bytes).await?;
+        limit_size(self.images.writable_directories(name), bytes).await?;
         Ok(rootfs)
     }
 

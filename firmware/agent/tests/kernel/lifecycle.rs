@@ -300,7 +300,7 @@ async fn images_listed_waits_for_the_leaders_acknowledgement() {
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().iter().any(|image| image.names.contains(IMAGE)));
     let image = agent.images().resolve(IMAGE).expect("an image");
-    agent.images().give_up(image.digest, &image.names, true).await.expect("removes");
+    agent.images().untag_or_remove(image.digest, &image.names, true).await.expect("removes");
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().is_empty());
     add_image(agent.images()).await;

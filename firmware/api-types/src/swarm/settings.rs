@@ -48,26 +48,26 @@ fn defaults() -> Value {
 }
 
 /// The settings in Docker's format.
-pub(super) fn shown(spec: &ClusterSpec) -> BTreeMap<String, Value> {
-    let mut shown = defaults();
+pub(super) fn to_json(spec: &ClusterSpec) -> BTreeMap<String, Value> {
+    let mut settings = defaults();
     // Older versions stored a heartbeat period without effect. Clients send back what they are
     // shown, so showing it would activate it with the next unrelated update.
-    let kept = spec.docker_settings.iter().filter(|(path, _)| *path != HEARTBEAT);
-    let kept = kept.filter_map(|(path, text)| {
+    let stored = spec.docker_settings.iter().filter(|(path, _)| *path != HEARTBEAT);
+    let stored = stored.filter_map(|(path, text)| {
         let (section, name) = path.split_once('.')?;
         Some((section, name, serde_json::from_str(text).ok()?))
     });
-    for (section, name, value) in kept {
-        shown[section][name] = value;
+    for (section, name, value) in stored {
+        settings[section][name] = value;
     }
     if let Some(lifetime) = spec.certificate_lifetime {
-        shown["CAConfig"]["NodeCertExpiry"] = nanoseconds(lifetime).into();
+        settings["CAConfig"]["NodeCertExpiry"] = nanoseconds(lifetime).into();
     }
     if let Some(period) = spec.heartbeat_period {
-        shown["Dispatcher"]["HeartbeatPeriod"] = nanoseconds(period).into();
+        settings["Dispatcher"]["HeartbeatPeriod"] = nanoseconds(period).into();
     }
-    match shown {
-        Value::Object(shown) => shown.into_iter().collect(),
+    match settings {
+        Value::Object(settings) => settings.into_iter().collect(),
         _ => BTreeMap::new(),
     }
 }
@@ -123,7 +123,7 @@ fn is_zero_value(value: &Value) -> bool {
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Object(entries) => entries.is_empty(),
-        Value::Bool(is_so) => !is_so,
+        Value::Bool(flag) => !flag,
     }
 }
 
@@ -146,10 +146,10 @@ mod tests {
         apply(&requested(first), &mut spec).expect("all fields are supported");
         assert_eq!(spec.certificate_lifetime, Some(Duration::from_secs(7_200)));
         apply(&requested(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec).expect("known");
-        let shown = shown(&spec);
-        assert_eq!(shown["Raft"]["SnapshotInterval"], 5_000);
-        assert_eq!(shown["CAConfig"]["NodeCertExpiry"], 7_200_000_000_000_u64);
-        assert_eq!(shown["Dispatcher"], defaults()["Dispatcher"]);
+        let settings = to_json(&spec);
+        assert_eq!(settings["Raft"]["SnapshotInterval"], 5_000);
+        assert_eq!(settings["CAConfig"]["NodeCertExpiry"], 7_200_000_000_000_u64);
+        assert_eq!(settings["Dispatcher"], defaults()["Dispatcher"]);
         assert_eq!(spec.docker_settings.len(), 1);
     }
 
@@ -158,10 +158,10 @@ mod tests {
         let period = |value: Value| requested(json!({"Dispatcher": {"HeartbeatPeriod": value}}));
         let mut spec = ClusterSpec::default();
         spec.docker_settings.insert(HEARTBEAT.to_owned(), "5000000000".to_owned());
-        apply(&shown(&spec), &mut spec).expect("an unrelated update");
+        apply(&to_json(&spec), &mut spec).expect("an unrelated update");
         assert_eq!(spec.heartbeat_period, None);
         apply(&period(json!(5_000_000_000_u64)), &mut spec).expect("a valid period");
-        apply(&shown(&spec), &mut spec).expect("an unrelated update");
+        apply(&to_json(&spec), &mut spec).expect("an unrelated update");
         for invalid in [json!(-1), json!("5s"), json!(u64::MAX)] {
             let error = apply(&period(invalid), &mut spec).expect_err("an invalid period");
             assert!(error.to_string().contains(HEARTBEAT), "{error}");
@@ -177,8 +177,8 @@ mod tests {
         let external = json!({"CAConfig": {"ExternalCAs": [{"Protocol": "cfssl", "URL": "u"}]}});
         let error = apply(&requested(external), &mut spec).expect_err("there is none");
         assert!(error.to_string().contains("CAConfig.ExternalCAs"), "{error}");
-        let brief = json!({"CAConfig": {"NodeCertExpiry": 1_000_000_000}});
-        let error = apply(&requested(brief), &mut spec).expect_err("a second is too short");
+        let too_short = json!({"CAConfig": {"NodeCertExpiry": 1_000_000_000}});
+        let error = apply(&requested(too_short), &mut spec).expect_err("a second is too short");
         assert!(error.to_string().contains("at least one hour"), "{error}");
         assert_eq!(spec, ClusterSpec::default());
     }

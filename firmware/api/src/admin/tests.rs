@@ -19,7 +19,7 @@ fn older_world() -> Arc<World> {
     for mut node in [1, 2].map(admission) {
         node.description.capabilities = SchemaCapabilities::own().clone();
         world.apply(vec![Command::DescribeNode { id: node.id, description: node.description }]);
-        world.pass_an_hour();
+        world.advance_one_hour();
     }
     world
 }
@@ -57,7 +57,7 @@ async fn after_a_clock_jump_a_used_cluster_is_claimable_only_in_its_first_hour()
         (2, ClaimWindow::Joined, false),
         (1, ClaimWindow::Joined, true),
     ] {
-        world.lead(Some(leader));
+        world.set_leader(Some(leader));
         let control = world.control(leader);
         control.passwords.window.send_replace(window);
         let result = admin::choose_password(&control, attempt("open sesame")).await;

@@ -35,7 +35,7 @@ struct RequestedUlimit {
 
 /// Parses the parameters and rejects unknown ones that are set.
 pub(super) fn read(query: &str) -> Result<BuildQuery, ControlError> {
-    let mut requested = BuildQuery { request: BuildRequest::default(), is_quiet: false };
+    let mut parsed = BuildQuery { request: BuildRequest::default(), is_quiet: false };
     let (mut quota, mut period) = (0, 100_000);
     let mut seen = BTreeSet::new();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
@@ -52,18 +52,18 @@ pub(super) fn read(query: &str) -> Result<BuildQuery, ControlError> {
                 let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
                 return Err(ControlError::Unsupported(message.to_owned()));
             }
-            "q" => requested.is_quiet = is_true(&value),
+            "q" => parsed.is_quiet = is_true(&value),
             "cpuquota" => quota = number(&name, &value)?,
             "cpuperiod" if value != "0" => period = number(&name, &value)?,
             "cpuperiod" => {}
-            _ => read_one(&mut requested.request, &name, &value)?,
+            _ => read_one(&mut parsed.request, &name, &value)?,
         }
     }
     if quota > 0 {
-        let billionths = quota.saturating_mul(1_000_000_000) / period.max(1);
-        requested.request.run_options.resources.limit_nano_cpus = billionths;
+        let nano_cpus = quota.saturating_mul(1_000_000_000) / period.max(1);
+        parsed.request.run_options.resources.limit_nano_cpus = nano_cpus;
     }
-    Ok(requested)
+    Ok(parsed)
 }
 
 fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), ControlError> {
@@ -92,9 +92,9 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         "shmsize" => *shared_memory_bytes = number(name, value)?,
         "extrahosts" => hosts.push(host(value)?),
         "ulimits" => {
-            let requested: Option<Vec<RequestedUlimit>> = json(name, value)?;
+            let parsed: Option<Vec<RequestedUlimit>> = json(name, value)?;
             let ulimit = |RequestedUlimit { name, soft, hard }| Ulimit { name, soft, hard };
-            *ulimits = requested.unwrap_or_default().into_iter().map(ulimit).collect();
+            *ulimits = parsed.unwrap_or_default().into_iter().map(ulimit).collect();
         }
         "platform" => {
             let platform = parse_platform(value);

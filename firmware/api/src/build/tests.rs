@@ -66,8 +66,8 @@ async fn a_build_uses_a_base_image_from_another_node() {
         "{messages:?}"
     );
     assert!(!String::from_utf8_lossy(&built.body).contains("Pulling"), "{messages:?}");
-    let here = world.node(2).get("/images/base/json?node=board2").await.json();
-    assert_eq!(here["Config"]["Env"][1], "A=1", "{here}");
+    let inspected = world.node(2).get("/images/base/json?node=board2").await.json();
+    assert_eq!(inspected["Config"]["Env"][1], "A=1", "{inspected}");
     // Fetch the image the way container creation does.
     assert!(ensure_local(&world.control(3), "app").await.is_some());
     assert_eq!(world.node(3).get("/images/app/json?node=board3").await.status, 200);
@@ -100,8 +100,8 @@ async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAdd
                 None => (404, Vec::new()),
             };
             let head = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n", body.len());
-            let answer = [head.into_bytes(), body].concat();
-            stream.write_all(&answer).await.expect("the requester is listening");
+            let response = [head.into_bytes(), body].concat();
+            stream.write_all(&response).await.expect("the requester is listening");
         }
     });
     address

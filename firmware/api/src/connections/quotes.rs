@@ -14,51 +14,51 @@ const READ_BYTES: usize = 4_096;
 
 /// A stream that replaces each double quote in its first line with `%22`.
 #[derive(Debug)]
-pub(super) struct Quoted<S> {
+pub(super) struct QuoteEscaper<S> {
     stream: S,
     /// Whether the first line has ended.
-    is_past: bool,
+    is_line_complete: bool,
     /// Buffered input.
-    waiting: Vec<u8>,
+    pending: Vec<u8>,
 }
 
-impl<S> Quoted<S> {
+impl<S> QuoteEscaper<S> {
     pub(super) const fn new(stream: S) -> Self {
-        Self { stream, is_past: false, waiting: Vec::new() }
+        Self { stream, is_line_complete: false, pending: Vec::new() }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Quoted<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for QuoteEscaper<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.waiting.is_empty() {
-            if this.is_past {
+        if this.pending.is_empty() {
+            if this.is_line_complete {
                 return Pin::new(&mut this.stream).poll_read(context, buffer);
             }
             let mut bytes = [0; READ_BYTES];
             let mut read = ReadBuf::new(&mut bytes);
             ready!(Pin::new(&mut this.stream).poll_read(context, &mut read))?;
             for &byte in read.filled() {
-                if byte == b'"' && !this.is_past {
-                    this.waiting.extend_from_slice(b"%22");
+                if byte == b'"' && !this.is_line_complete {
+                    this.pending.extend_from_slice(b"%22");
                 } else {
-                    this.is_past |= byte == b'\n';
-                    this.waiting.push(byte);
+                    this.is_line_complete |= byte == b'\n';
+                    this.pending.push(byte);
                 }
             }
         }
-        let length = this.waiting.len().min(buffer.remaining());
-        buffer.put_slice(&this.waiting[..length]);
-        this.waiting.drain(..length);
+        let length = this.pending.len().min(buffer.remaining());
+        buffer.put_slice(&this.pending[..length]);
+        this.pending.drain(..length);
         Poll::Ready(Ok(()))
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Quoted<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for QuoteEscaper<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -98,7 +98,7 @@ mod tests {
     async fn quotes_are_escaped_only_in_the_first_line() {
         let sent = b"GET /a?b={\"c\":1} HTTP/1.1\r\nD: \"e\"\r\n\r\n";
         let mut read = String::new();
-        Quoted::new(sent.as_slice()).read_to_string(&mut read).await.expect("a string");
+        QuoteEscaper::new(sent.as_slice()).read_to_string(&mut read).await.expect("a string");
         assert_eq!(read, "GET /a?b={%22c%22:1} HTTP/1.1\r\nD: \"e\"\r\n\r\n");
     }
 }

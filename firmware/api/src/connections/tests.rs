@@ -10,20 +10,20 @@ use super::{Client, Connections, Limits};
 use crate::{fixture::World, server::Socket};
 
 /// A node's API on a Unix socket.
-struct Served {
+struct TestServer {
     directory: tempfile::TempDir,
-    serving: AbortHandle,
+    server_task: AbortHandle,
 }
 
-impl Served {
+impl TestServer {
     async fn start() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let socket = Socket::bind(&directory.path().join("api.sock")).await.expect("a socket");
-        let serving = tokio::spawn(async move {
+        let server_task = tokio::spawn(async move {
             socket.serve(World::new(1).router(1)).await;
         });
-        let serving = serving.abort_handle();
-        Self { directory, serving }
+        let server_task = server_task.abort_handle();
+        Self { directory, server_task }
     }
 
     async fn connect(&self) -> UnixStream {
@@ -41,59 +41,59 @@ impl Served {
         let mut stream = self.connect().await;
         let request = format!("GET {path} HTTP/1.1\r\nHost: docker\r\n\r\n");
         stream.write_all(request.as_bytes()).await.expect("it is sent");
-        let mut answer = Vec::new();
-        while !answer.windows(4).any(|end| end == b"\r\n\r\n") {
+        let mut response = Vec::new();
+        while !response.windows(4).any(|end| end == b"\r\n\r\n") {
             assert_ne!(
-                stream.read_buf(&mut answer).await.expect("a response"),
+                stream.read_buf(&mut response).await.expect("a response"),
                 0,
                 "it was cut off"
             );
         }
-        (stream, String::from_utf8(answer).expect("text"))
+        (stream, String::from_utf8(response).expect("text"))
     }
 }
 
-impl Drop for Served {
+impl Drop for TestServer {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.server_task.abort();
     }
 }
 
 #[tokio::test]
 async fn idle_connections_do_not_block_new_ones() {
-    let served = Served::start().await;
-    let mut silent = Vec::new();
+    let server = TestServer::start().await;
+    let mut idle_connections = Vec::new();
     for _ in 0..=Limits::default().per_client {
-        silent.push(served.connect().await);
+        idle_connections.push(server.connect().await);
     }
-    let (_, answer) = served.get("/_ping").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let (_, response) = server.get("/_ping").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     // The oldest were evicted.
-    assert_eq!(silent[0].read(&mut [0]).await.unwrap_or(0), 0);
+    assert_eq!(idle_connections[0].read(&mut [0]).await.unwrap_or(0), 0);
 }
 
 #[tokio::test]
 async fn idle_event_streams_do_not_block_requests() {
-    let served = Served::start().await;
+    let server = TestServer::start().await;
     let (mut open, mut refused) = (Vec::new(), 0);
     for _ in 0..Limits::default().streams_per_client + 32 {
-        let (stream, answer) = served.get("/v1.47/events").await;
-        if answer.starts_with("HTTP/1.1 200") {
+        let (stream, response) = server.get("/v1.47/events").await;
+        if response.starts_with("HTTP/1.1 200") {
             open.push(stream);
         } else {
-            assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+            assert!(response.starts_with("HTTP/1.1 503"), "{response}");
             refused += 1;
         }
     }
     assert!(open.len() >= Limits::default().streams_per_client, "{refused} were refused");
-    let (_, answer) = served.get("/_ping").await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let (_, response) = server.get("/_ping").await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 }
 
 #[tokio::test]
 async fn an_incomplete_first_request_times_out() {
-    let served = Served::start().await;
-    let mut stream = served.connect().await;
+    let server = TestServer::start().await;
+    let mut stream = server.connect().await;
     stream.write_all(b"GET /_ping HTTP/1.1\r\nHost: ").await.expect("it is sent");
     while stream.write_all(b"x").await.is_ok() {
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -103,8 +103,8 @@ async fn an_incomplete_first_request_times_out() {
 
 #[tokio::test]
 async fn a_connection_is_kept_for_the_next_request() {
-    let served = Served::start().await;
-    let (mut stream, _) = served.get("/_ping").await;
+    let server = TestServer::start().await;
+    let (mut stream, _) = server.get("/_ping").await;
     stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await.expect("it is sent");
     let mut rest = String::new();
     stream.read_to_string(&mut rest).await.expect("text");
@@ -115,13 +115,13 @@ async fn a_connection_is_kept_for_the_next_request() {
 async fn the_server_closes_a_connection_after_the_client_does() {
     let (mut client, stream) = tokio::io::duplex(4_096);
     let router = World::new(1).router(1);
-    let serving = Connections::default().serve(stream, Client::Process(0), router);
-    let serving = tokio::spawn(serving);
+    let server_task = Connections::default().serve(stream, Client::Process(0), router);
+    let server_task = tokio::spawn(server_task);
     let request = b"GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
     client.write_all(request).await.expect("it is sent");
     client.read_to_end(&mut Vec::new()).await.expect("a response");
-    let ended = tokio::time::timeout(Duration::from_secs(5), serving).await;
-    ended.expect("its slot is released").expect("no panic");
+    let result = tokio::time::timeout(Duration::from_secs(5), server_task).await;
+    result.expect("its slot is released").expect("no panic");
 }
 
 #[test]
@@ -138,16 +138,16 @@ async fn requests_after_leaving_reach_the_restarted_daemon() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("api.sock");
     let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("a socket"));
-    let serving = std::sync::Arc::clone(&socket);
-    let serving = tokio::spawn(async move { serving.serve(World::new(1).router(1)).await });
+    let server_task = std::sync::Arc::clone(&socket);
+    let server_task = tokio::spawn(async move { server_task.serve(World::new(1).router(1)).await });
     let mut idle = UnixStream::connect(&path).await.expect("it listens");
     idle.write_all(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").await.expect("it is sent");
-    let mut answer = [0; 12];
-    idle.read_exact(&mut answer).await.expect("a response");
-    assert_eq!(&answer, b"HTTP/1.1 200");
-    socket.rest();
+    let mut response = [0; 12];
+    idle.read_exact(&mut response).await.expect("a response");
+    assert_eq!(&response, b"HTTP/1.1 200");
+    socket.stop_accepting();
     let mut rest = Vec::new();
-    let ended = tokio::time::timeout(Duration::from_secs(5), idle.read_to_end(&mut rest)).await;
-    ended.expect("an idle connection ends").expect("in order");
-    serving.abort();
+    let result = tokio::time::timeout(Duration::from_secs(5), idle.read_to_end(&mut rest)).await;
+    result.expect("an idle connection ends").expect("in order");
+    server_task.abort();
 }

@@ -9,22 +9,22 @@ use std::{
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
 
-use super::{ConnectionHandle, register::Activity};
+use super::{ConnectionHandle, table::Activity};
 
 /// A body, and the connection that sends it.
-pub(super) struct Tracked {
+pub(super) struct TrackedBody {
     body: Body,
-    place: ConnectionHandle,
-    doing: Activity,
+    handle: ConnectionHandle,
+    activity: Activity,
 }
 
-impl Tracked {
-    pub(super) fn new(body: Body, place: ConnectionHandle, activity: Activity) -> Self {
-        Self { body, place, doing: activity }
+impl TrackedBody {
+    pub(super) fn new(body: Body, handle: ConnectionHandle, activity: Activity) -> Self {
+        Self { body, handle, activity }
     }
 }
 
-impl HttpBody for Tracked {
+impl HttpBody for TrackedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -33,8 +33,8 @@ impl HttpBody for Tracked {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        if self.doing == Activity::Streaming && frame.is_ready() {
-            self.place.note(Activity::Streaming);
+        if self.activity == Activity::Streaming && frame.is_ready() {
+            self.handle.record_activity(Activity::Streaming);
         }
         frame
     }
@@ -48,14 +48,14 @@ impl HttpBody for Tracked {
     }
 }
 
-impl Drop for Tracked {
+impl Drop for TrackedBody {
     fn drop(&mut self) {
-        self.place.note(Activity::Waiting);
+        self.handle.record_activity(Activity::Idle);
     }
 }
 
-impl fmt::Debug for Tracked {
+impl fmt::Debug for TrackedBody {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Tracked").field("doing", &self.doing).finish_non_exhaustive()
+        formatter.debug_struct("Tracked").field("doing", &self.activity).finish_non_exhaustive()
     }
 }

@@ -20,7 +20,7 @@ use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf, split};
 use crate::{
     detach::{DetachDetector, copy_input},
     error::ApiError,
-    hijack::{Line, OutputFormat, hijack},
+    hijack::{ClientStream, OutputFormat, hijack},
     parameters::Parameters,
     websocket,
 };
@@ -31,7 +31,7 @@ struct AttachOptions {
     output: bool,
     errors: bool,
     input: bool,
-    shape: OutputFormat,
+    format: OutputFormat,
 }
 
 /// Delay between the response headers and replayed logs. Docker's Python SDK discards data that
@@ -44,8 +44,8 @@ pub(super) async fn attach(
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let view = View::open(&control, &name, &parameters).await?;
-    Ok(hijack(request, view.wanted.shape, |line| view.show(line)))
+    let session = AttachSession::open(&control, &name, &parameters).await?;
+    Ok(hijack(request, session.options.format, |connection| session.write_to(connection)))
 }
 
 /// `GET /containers/{id}/attach/ws`
@@ -55,24 +55,24 @@ pub(super) async fn attach_by_websocket(
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let mut view = View::open(&control, &name, &parameters).await?;
+    let mut session = AttachSession::open(&control, &name, &parameters).await?;
     // WebSocket messages need no further framing.
-    view.wanted.shape = OutputFormat::Raw;
-    websocket::answer(request, |line| view.show(line)).map_err(ApiError)
+    session.options.format = OutputFormat::Raw;
+    websocket::accept(request, |connection| session.write_to(connection)).map_err(ApiError)
 }
 
 /// An attachment to a container.
-struct View {
-    wanted: AttachOptions,
+struct AttachSession {
+    options: AttachOptions,
     /// Past output.
-    before: Option<LogReader>,
+    history: Option<LogReader>,
     /// The live streams.
-    conversation: Option<AttachStream>,
+    streams: Option<AttachStream>,
     /// The detach keys, if there is a terminal.
-    detaching: Option<DetachDetector>,
+    detach_keys: Option<DetachDetector>,
 }
 
-impl View {
+impl AttachSession {
     async fn open(
         control: &Control,
         name: &str,
@@ -89,51 +89,51 @@ impl View {
             let reason = format!("container {name} is paused, unpause the container before attach");
             return Err(ControlError::Conflict(reason));
         }
-        let wants = |name: &str| parameters.flag(name);
-        let before = if wants("logs") {
+        let flag = |name: &str| parameters.flag(name);
+        let history = if flag("logs") {
             let log = control.engine.logs(container.id, LogQuery::default());
             Some(log.map_err(|error| ControlError::internal(&error))?)
         } else {
             None
         };
-        let conversation = match wants("stream") {
+        let streams = match flag("stream") {
             true => Some(control.engine.attach(container.id).await?),
             false => None,
         };
-        let wanted = AttachOptions {
-            output: wants("stdout"),
-            errors: wants("stderr"),
-            input: wants("stdin") && container.config.open_stdin,
-            shape: OutputFormat::of(container.config.tty),
+        let options = AttachOptions {
+            output: flag("stdout"),
+            errors: flag("stderr"),
+            input: flag("stdin") && container.config.open_stdin,
+            format: OutputFormat::of(container.config.tty),
         };
         let keys = DetachDetector::parse(parameters.text("detachKeys"))?;
-        let detaching = container.config.tty.then_some(keys);
-        Ok(Self { wanted, before, conversation, detaching })
+        let detach_keys = container.config.tty.then_some(keys);
+        Ok(Self { options, history, streams, detach_keys })
     }
 
-    async fn show(self, line: Line) {
-        let Self { wanted, before, conversation, detaching } = self;
-        let (typed, mut shown) = split(line);
-        if let Some(mut log) = before {
+    async fn write_to(self, connection: ClientStream) {
+        let Self { options, history, streams, detach_keys } = self;
+        let (reader, mut writer) = split(connection);
+        if let Some(mut log) = history {
             tokio::time::sleep(REPLAY_DELAY).await;
             while let Ok(Some(entry)) = log.next_now() {
-                if wanted.show(&mut shown, entry.stream, relay::text(&entry)).await.is_err() {
+                if options.write_to(&mut writer, entry.stream, relay::text(&entry)).await.is_err() {
                     return;
                 }
             }
         }
-        if let Some(conversation) = conversation {
-            run_session(conversation, wanted, (typed, detaching), &mut shown).await;
+        if let Some(streams) = streams {
+            run_session(streams, options, (reader, detach_keys), &mut writer).await;
         }
         // The client may have disconnected.
-        drop(shown.shutdown().await);
+        drop(writer.shutdown().await);
     }
 }
 
 impl AttachOptions {
-    async fn show(
+    async fn write_to(
         &self,
-        shown: &mut WriteHalf<Line>,
+        writer: &mut WriteHalf<ClientStream>,
         stream: LogStream,
         bytes: Vec<u8>,
     ) -> std::io::Result<()> {
@@ -141,43 +141,43 @@ impl AttachOptions {
         if !is_wanted {
             return Ok(());
         }
-        shown.write_all(&self.shape.encode(relay::channel(stream), bytes)).await
+        writer.write_all(&self.format.encode(relay::channel(stream), bytes)).await
     }
 }
 
 /// Copies the streams until the container exits, or the client disconnects or detaches.
 async fn run_session(
-    mut conversation: AttachStream,
-    wanted: AttachOptions,
-    typed: (ReadHalf<Line>, Option<DetachDetector>),
-    shown: &mut WriteHalf<Line>,
+    mut streams: AttachStream,
+    options: AttachOptions,
+    reader: (ReadHalf<ClientStream>, Option<DetachDetector>),
+    writer: &mut WriteHalf<ClientStream>,
 ) {
-    let mut typed = Some(typed);
-    let mut typing = None;
+    let mut reader = Some(reader);
+    let mut input_task = None;
     loop {
-        let next = match &mut typing {
-            None => conversation.attachment.next().await,
+        let next = match &mut input_task {
+            None => streams.attachment.next().await,
             Some(task) => tokio::select! {
-                next = conversation.attachment.next() => next,
+                next = streams.attachment.next() => next,
                 has_detached = task => {
                     if has_detached {
                         return;
                     }
-                    typing = None;
-                    conversation.end_input().await;
+                    input_task = None;
+                    streams.end_input().await;
                     continue;
                 }
             },
         };
         match next {
             Ok(Some(Attached::Output(stream, bytes))) => {
-                if wanted.show(shown, stream, bytes).await.is_err() {
+                if options.write_to(writer, stream, bytes).await.is_err() {
                     break;
                 }
             }
-            Ok(Some(Attached::Input(input))) if wanted.input => {
-                let typed = typed.take();
-                typing = typed.map(|(typed, keys)| Box::pin(copy_input(typed, input, keys)));
+            Ok(Some(Attached::Input(input))) if options.input => {
+                let reader = reader.take();
+                input_task = reader.map(|(reader, keys)| Box::pin(copy_input(reader, input, keys)));
             }
             Ok(Some(Attached::Input(_))) => {}
             Ok(None) => break,

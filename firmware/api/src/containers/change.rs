@@ -106,8 +106,8 @@ pub(super) async fn rename(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let container = Subject::find_standalone(&control, &name, "rename")?;
-    let new = parameters.text("name");
-    control.engine.rename(container.id, new).await?;
+    let new_name = parameters.text("name");
+    control.engine.rename(container.id, new_name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn update(
     let policy = requested.get("RestartPolicy").cloned();
     let policy: Option<RestartPolicy> = policy.map(body::read).transpose()?;
     let host: HostConfig = body::read(requested)?;
-    let mut warnings = super::create::unused("", &host.rest);
+    let mut warnings = super::create::ignored_setting_warnings("", &host.rest);
     warnings.extend(super::create::memory_warning(host.memory.max(host.memory_reservation)));
     control.engine.update(container.id, &host, policy).await?;
     Ok(Json(json!({ "Warnings": warnings })))
@@ -183,12 +183,12 @@ pub(super) async fn prune(
 ) -> Result<Json<Value>, ApiError> {
     let filters = parameters.filters(&["until", "label", "label!"])?;
     let until = filters.until(now())?;
-    let is_meant = |container: &Container| {
+    let is_selected = |container: &Container| {
         until.is_none_or(|until| container.created_at < until)
             && filters.selects_labels(&container.config.labels)
     };
-    let (gone, bytes) = control.engine.prune(is_meant).await;
-    let gone: Vec<_> = gone.iter().map(ToString::to_string).collect();
-    let gone = (!gone.is_empty()).then_some(gone);
-    Ok(Json(json!({ "ContainersDeleted": gone, "SpaceReclaimed": bytes })))
+    let (removed, bytes) = control.engine.prune(is_selected).await;
+    let removed: Vec<_> = removed.iter().map(ToString::to_string).collect();
+    let removed = (!removed.is_empty()).then_some(removed);
+    Ok(Json(json!({ "ContainersDeleted": removed, "SpaceReclaimed": bytes })))
 }

@@ -40,8 +40,8 @@ pub(super) async fn commit(
         author: parameters.text("author").to_owned(),
         comment: parameters.text("comment").to_owned(),
     };
-    let pauses = parameters.get("pause").is_none_or(is_true);
-    let digest = container.commit(&control, change, names, pauses).await?;
+    let should_pause = parameters.get("pause").is_none_or(is_true);
+    let digest = container.commit(&control, change, names, should_pause).await?;
     Ok((StatusCode::CREATED, Json(json!({"Id": digest.to_string()}))))
 }
 
@@ -98,13 +98,13 @@ mod tests {
 
     #[test]
     fn names_are_built_from_repo_and_tag() {
-        let shown = |repository: &str, tag: &str| {
+        let names_of = |repository: &str, tag: &str| {
             Parameters::parse(&format!("repo={repository}&tag={tag}"))
                 .image_names()
                 .map(|names| names.iter().map(ImageName::full).collect::<Vec<_>>())
         };
-        assert_eq!(shown("", "v1"), Ok(vec![]));
-        assert_eq!(shown("mine", "v1"), Ok(vec!["docker.io/library/mine:v1".to_owned()]));
-        assert!(shown("Mine!", "").is_err());
+        assert_eq!(names_of("", "v1"), Ok(vec![]));
+        assert_eq!(names_of("mine", "v1"), Ok(vec!["docker.io/library/mine:v1".to_owned()]));
+        assert!(names_of("Mine!", "").is_err());
     }
 }

@@ -8,7 +8,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
+use bramble_api_types::{LabelTarget, label_warnings, submitted::dropped_fields};
 use bramble_build::parse_platform;
 use bramble_cluster::Platform;
 use bramble_control::{Control, ControlError, images::ensure_local};
@@ -57,10 +57,10 @@ pub(super) async fn create(
         host,
     };
     if let Some(platform) = parameters.non_empty("platform") {
-        is_for(&control, &requested.config.image, platform).await?;
+        check_image_platform(&control, &requested.config.image, platform).await?;
     }
-    let mut warnings = unused("", &requested.config.rest);
-    warnings.extend(unused("HostConfig.", &requested.host.rest));
+    let mut warnings = ignored_setting_warnings("", &requested.config.rest);
+    warnings.extend(ignored_setting_warnings("HostConfig.", &requested.host.rest));
     warnings.extend(memory_warning(requested.host.memory.max(requested.host.memory_reservation)));
     warnings.extend(label_warnings(&requested.config.labels, LabelTarget::Container));
     let driver = &requested.host.log_config.kind;
@@ -71,30 +71,34 @@ pub(super) async fn create(
         ));
     }
     let container = control.engine.create(requested).await?;
-    let answer = json!({ "Id": container.id.to_string(), "Warnings": warnings });
-    Ok((StatusCode::CREATED, Json(answer)))
+    let response = json!({ "Id": container.id.to_string(), "Warnings": warnings });
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 /// Rejects a local image of the wrong platform, so that the client pulls the right one.
-async fn is_for(control: &Control, image: &str, platform: &str) -> Result<(), ControlError> {
+async fn check_image_platform(
+    control: &Control,
+    image: &str,
+    platform: &str,
+) -> Result<(), ControlError> {
     let Ok(found) = control.images.resolve(image) else { return Ok(()) };
-    let has = control
+    let actual = control
         .images
         .config(found.digest)
         .await
         .map_err(|error| ControlError::internal(&error))?;
-    check_platform(image, &has.platform, platform)
+    check_platform(image, &actual.platform, platform)
 }
 
-fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ControlError> {
-    let requested = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
-    if *has == requested {
+fn check_platform(image: &str, actual: &Platform, platform: &str) -> Result<(), ControlError> {
+    let requested = parse_platform(platform).map_err(|error| ControlError::invalid(&error))?;
+    if *actual == requested {
         return Ok(());
     }
     Err(ControlError::Missing(format!(
         "image with reference {image} was found but does not match the specified platform: wanted \
-         {wanted}, actual: {}/{}",
-        has.os, has.architecture
+         {platform}, actual: {}/{}",
+        actual.os, actual.architecture
     )))
 }
 
@@ -105,7 +109,7 @@ pub(super) fn memory_warning(bytes: i64) -> Option<String> {
 }
 
 /// Returns a warning for each ignored setting.
-pub(super) fn unused(prefix: &str, rest: &Passthrough) -> Vec<String> {
+pub(super) fn ignored_setting_warnings(prefix: &str, rest: &Passthrough) -> Vec<String> {
     let Value::Object(rest) = json!(rest) else { return Vec::new() };
     let needs_warning = |(name, value): &(&String, &Value)| {
         // Docker's client sends -1 for "unlimited".
@@ -113,13 +117,13 @@ pub(super) fn unused(prefix: &str, rest: &Passthrough) -> Vec<String> {
             return false;
         }
         let known = SILENTLY_IGNORED.iter().find(|(known, _)| known == name);
-        known.is_none_or(|(_, words)| {
-            !words.is_empty() && !value.as_str().is_some_and(|value| words.contains(&value))
+        known.is_none_or(|(_, allowed)| {
+            !allowed.is_empty() && !value.as_str().is_some_and(|value| allowed.contains(&value))
         })
     };
     let rest = rest.iter().filter(needs_warning).map(|(name, value)| (name.clone(), value.clone()));
-    let left = leftovers(&Value::Object(rest.collect()), &json!({}));
-    left.iter().map(|name| format!("{prefix}{name} is not supported and was ignored")).collect()
+    let ignored = dropped_fields(&Value::Object(rest.collect()), &json!({}));
+    ignored.iter().map(|name| format!("{prefix}{name} is not supported and was ignored")).collect()
 }
 
 #[cfg(test)]
@@ -128,13 +132,13 @@ mod tests {
 
     #[test]
     fn an_image_matches_every_spelling_of_its_platform() {
-        let has = Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() };
-        for wanted in ["linux/arm64", "linux/arm64/v8", "linux/aarch64", "arm64", "aarch64"] {
-            assert!(check_platform("nginx", &has, wanted).is_ok(), "{wanted}");
+        let actual = Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() };
+        for platform in ["linux/arm64", "linux/arm64/v8", "linux/aarch64", "arm64", "aarch64"] {
+            assert!(check_platform("nginx", &actual, platform).is_ok(), "{platform}");
         }
-        let other = check_platform("nginx", &has, "linux/amd64").unwrap_err();
+        let other = check_platform("nginx", &actual, "linux/amd64").unwrap_err();
         assert!(matches!(other, ControlError::Missing(_)), "{other}");
-        let unknown = check_platform("nginx", &has, "toaster").unwrap_err();
+        let unknown = check_platform("nginx", &actual, "toaster").unwrap_err();
         assert!(matches!(unknown, ControlError::BadRequest(_)), "{unknown}");
     }
 
@@ -148,7 +152,7 @@ mod tests {
             "Isolation": "hyperv",
             "ArgsEscaped": true,
         });
-        let warnings = unused("HostConfig.", &read(rest).expect("an object"));
+        let warnings = ignored_setting_warnings("HostConfig.", &read(rest).expect("an object"));
         assert_eq!(
             warnings,
             [

@@ -20,7 +20,7 @@ use bramble_control::{
     containers::Subject,
     transfers::{on_thread, reader, written},
 };
-use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, Unpacking};
+use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, UnpackOptions};
 use serde_json::{Value, json};
 
 use crate::{error::ApiError, parameters::Parameters, streams};
@@ -29,16 +29,16 @@ use crate::{error::ApiError, parameters::Parameters, streams};
 const STAT: &str = "X-Docker-Container-Path-Stat";
 
 /// `HEAD /containers/{id}/archive`
-pub(super) async fn look(
+pub(super) async fn stat_path(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let path = path(&parameters)?;
     let root = Subject::find(&control, &id)?.root(&control).await?;
-    let info = on_thread(move || files(&root)?.look(&path)).await?;
-    let info = info.map_err(|error| refused(&id, &error))?;
-    Ok([(STAT, stat(&info))].into_response())
+    let info = on_thread(move || files(&root)?.stat_path(&path)).await?;
+    let info = info.map_err(|error| to_control_error(&id, &error))?;
+    Ok([(STAT, stat_header(&info))].into_response())
 }
 
 /// `GET /containers/{id}/archive`
@@ -49,15 +49,15 @@ pub(super) async fn copy_out(
 ) -> Result<Response, ApiError> {
     let path = path(&parameters)?;
     let root = Subject::find(&control, &id)?.root(&control).await?;
-    let looked = path.clone();
+    let stat_target = path.clone();
     let (root, info) = on_thread(move || {
-        let info = files(&root).and_then(|files| files.look(&looked));
+        let info = files(&root).and_then(|files| files.stat_path(&stat_target));
         (root, info)
     })
     .await?;
-    let info = info.map_err(|error| refused(&id, &error))?;
+    let info = info.map_err(|error| to_control_error(&id, &error))?;
     let mut response = streams::tar(written(move |output| files(&root)?.pack(&path, output)));
-    response.headers_mut().insert(STAT, stat(&info));
+    response.headers_mut().insert(STAT, stat_header(&info));
     Ok(response)
 }
 
@@ -74,12 +74,15 @@ pub(super) async fn copy_in(
         true => Some(container.user(&control).await?),
         false => None,
     };
-    let keeps_kinds = parameters.flag("noOverwriteDirNonDir");
-    let options = Unpacking { keeps_kinds, owner, ..Unpacking::default() };
+    let keeps_file_types = parameters.flag("noOverwriteDirNonDir");
+    let options = UnpackOptions { keeps_file_types, owner, ..UnpackOptions::default() };
     let root = container.root(&control).await?;
     let archive = reader(body);
     let unpacked = on_thread(move || files(&root)?.unpack(&path, archive, options)).await?;
-    unpacked.map(|()| StatusCode::OK).map_err(|error| refused(&id, &error)).map_err(ApiError)
+    unpacked
+        .map(|()| StatusCode::OK)
+        .map_err(|error| to_control_error(&id, &error))
+        .map_err(ApiError)
 }
 
 /// `GET /containers/{id}/export`
@@ -122,7 +125,7 @@ fn files(root: &ContainerRoot) -> Result<Files, FilesError> {
 }
 
 /// Encodes file metadata for Docker's client.
-fn stat(info: &FileInfo) -> HeaderValue {
+fn stat_header(info: &FileInfo) -> HeaderValue {
     let (seconds, _) = info.modified;
     let modified = Timestamp::from_millis(u64::try_from(seconds).unwrap_or(0) * 1_000);
     let text = json!({
@@ -148,11 +151,11 @@ fn go_mode(mode: u32) -> u32 {
         _ => 0,
     };
     let extra = [(0o4000, 23), (0o2000, 22), (0o1000, 20)];
-    let extra = extra.iter().filter(|(bit, _)| mode & bit != 0).map(|(_, place)| 1 << place);
+    let extra = extra.iter().filter(|(bit, _)| mode & bit != 0).map(|(_, shift)| 1 << shift);
     kind | extra.sum::<u32>() | (mode & 0o777)
 }
 
-fn refused(container: &str, error: &FilesError) -> ControlError {
+fn to_control_error(container: &str, error: &FilesError) -> ControlError {
     match error {
         FilesError::Missing { path } => ControlError::Missing(format!(
             "Could not find the file {path} in container {container}"
@@ -176,7 +179,7 @@ mod tests {
     fn a_truncated_archive_is_a_bad_request_but_a_full_disk_is_not() {
         let is_bad_request = |kind: io::ErrorKind| {
             let error = FilesError::Io { path: "file".to_owned(), source: kind.into() };
-            matches!(refused("web", &error), ControlError::BadRequest(_))
+            matches!(to_control_error("web", &error), ControlError::BadRequest(_))
         };
         assert!(is_bad_request(io::ErrorKind::UnexpectedEof));
         assert!(!is_bad_request(io::ErrorKind::StorageFull));

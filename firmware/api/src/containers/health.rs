@@ -7,7 +7,7 @@ use bramble_control::Control;
 use serde_json::{Value, json};
 
 /// Docker's name for a health status.
-pub(super) const fn word(health: Health) -> &'static str {
+pub(super) const fn name(health: Health) -> &'static str {
     match health {
         Health::Untested => "none",
         Health::Starting => "starting",
@@ -48,7 +48,7 @@ pub(super) fn details(control: &Control, id: ContainerId) -> Option<Value> {
     };
     (*health != Health::Untested).then(|| {
         json!({
-            "Status": word(*health),
+            "Status": name(*health),
             "FailingStreak": failures,
             "Log": probes.iter().map(probe).collect::<Vec<_>>(),
         })

@@ -16,39 +16,39 @@ use bramble_engine::Phase;
 use bramble_workload::HostConfig;
 use serde_json::{Value, json};
 
-use super::{health, listed::Listed, networking};
+use super::{health, listed::ListedContainer, networking};
 use crate::error::ApiError;
 
 /// Go's zero time, which Docker uses for unset timestamps.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn inspect(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
     let subject = Subject::find(&control, &name)?;
-    let listed = Listed::new(&control, &subject);
-    let mut shown = describe(&subject, &listed);
+    let listed = ListedContainer::new(&control, &subject);
+    let mut json = describe(&subject, &listed);
     match &subject.kind {
         Kind::Standalone(container) => {
-            shown["NetworkSettings"] = networking::settings(control.engine.networks(), container);
+            json["NetworkSettings"] = networking::settings(control.engine.networks(), container);
             if subject.host.ipc_mode.is_empty() {
-                shown["HostConfig"]["IpcMode"] = json!("private");
+                json["HostConfig"]["IpcMode"] = json!("private");
             }
             if let Some(run) = subject.run() {
                 let bundle = control.engine.supervisor().layout().bundle(run);
-                shown["ResolvConfPath"] = json!(bundle.join("resolv.conf"));
-                shown["HostnamePath"] = json!(bundle.join("hostname"));
-                shown["HostsPath"] = json!(bundle.join("hosts"));
+                json["ResolvConfPath"] = json!(bundle.join("resolv.conf"));
+                json["HostnamePath"] = json!(bundle.join("hostname"));
+                json["HostsPath"] = json!(bundle.join("hosts"));
             }
         }
         Kind::Task(container) => {
             // Traefik takes a backend's default port from these keys.
             let exposed = subject.config.exposed_ports.iter().filter(|_| subject.run().is_some());
             let ports = Value::from_iter(exposed.map(|port| (port.clone(), Value::Null)));
-            shown["NetworkSettings"] = json!({ "Ports": ports, "Networks": listed.networks });
+            json["NetworkSettings"] = json!({ "Ports": ports, "Networks": listed.networks });
             if let Some(AssignedTask { spec, .. }) = &container.task {
-                let host = &mut shown["HostConfig"];
+                let host = &mut json["HostConfig"];
                 host["Mounts"] =
                     json!(Vec::from_iter(spec.container.mounts.iter().map(Mount::from_cluster)));
                 host["MemoryReservation"] = json!(spec.resources.reserved_memory_bytes);
@@ -57,19 +57,20 @@ pub(super) async fn inspect(
             }
         }
     }
-    shown["Config"]["Labels"] = json!(listed.labels);
-    shown["HostConfig"]["NetworkMode"] = json!(listed.network_mode);
+    json["Config"]["Labels"] = json!(listed.labels);
+    json["HostConfig"]["NetworkMode"] = json!(listed.network_mode);
     if let Some(health) = health::details(&control, subject.state.run) {
-        shown["State"]["Health"] = health;
+        json["State"]["Health"] = health;
     }
-    Ok(Json(shown))
+    Ok(Json(json))
 }
 
-fn describe(subject: &Subject, listed: &Listed) -> Value {
+fn describe(subject: &Subject, listed: &ListedContainer) -> Value {
     let Subject { config, state, .. } = subject;
-    let words = config.command_line();
-    let (program, arguments) = words.split_first().map_or(("", &[][..]), |(a, b)| (a.as_str(), b));
-    let at = |at: Option<Timestamp>| at.map_or_else(|| NEVER.to_owned(), rfc3339);
+    let command = config.command_line();
+    let (program, arguments) =
+        command.split_first().map_or(("", &[][..]), |(a, b)| (a.as_str(), b));
+    let at = |at: Option<Timestamp>| at.map_or_else(|| ZERO_TIME.to_owned(), rfc3339);
     json!({
         "Id": subject.id,
         "Created": rfc3339(subject.created),

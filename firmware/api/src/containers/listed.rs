@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_api_types::{builtin, words::word};
+use bramble_api_types::{builtin, enum_names::docker_name};
 use bramble_cluster::{
     AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, NetworkMap, PublishMode,
     Timestamp,
@@ -46,7 +46,7 @@ const STATES: [&str; 7] =
 
 /// A container in a list.
 #[derive(Debug, Default)]
-pub(super) struct Listed {
+pub(super) struct ListedContainer {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) image: String,
@@ -72,7 +72,7 @@ pub(super) struct Listed {
     pub(super) sizes: Option<(u64, u64)>,
 }
 
-impl Listed {
+impl ListedContainer {
     pub(super) fn new(control: &Control, subject: &Subject) -> Self {
         let Subject { config, host, state, .. } = subject;
         let has_exited = matches!(state.phase, Phase::Exited | Phase::Restarting);
@@ -103,7 +103,9 @@ impl Listed {
                 ..listed
             },
             Kind::Task(container) => match &container.task {
-                Some(task) => listed.with_task(control, task).exposing(&config.exposed_ports),
+                Some(task) => {
+                    listed.with_task(control, task).with_exposed_ports(&config.exposed_ports)
+                }
                 None => listed,
             },
         }
@@ -129,58 +131,58 @@ impl Listed {
     }
 
     /// Adds a running container's exposed but unpublished ports.
-    fn exposing(mut self, exposed: &BTreeSet<String>) -> Self {
+    fn with_exposed_ports(mut self, exposed: &BTreeSet<String>) -> Self {
         if self.exit_code.is_some() {
             return self;
         }
         for port in exposed {
             let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
             let Ok(number) = number.parse::<u16>() else { continue };
-            let is_it = |port: &Value| port["PrivatePort"] == number && port["Type"] == protocol;
-            if !self.ports.iter().any(is_it) {
+            let is_match = |port: &Value| port["PrivatePort"] == number && port["Type"] == protocol;
+            if !self.ports.iter().any(is_match) {
                 self.ports.push(json!({ "PrivatePort": number, "Type": protocol }));
             }
         }
         self
     }
 
-    pub(super) fn is_admitted(&self, filters: &Filters) -> bool {
+    pub(super) fn matches_filters(&self, filters: &Filters) -> bool {
         let has_port = |name: &str, value: &str| {
             let (number, protocol) = value.split_once('/').unwrap_or((value, "tcp"));
             let number = number.parse().unwrap_or(0_u16);
-            let is_it = |port: &Value| port[name] == number && port["Type"] == protocol;
-            self.ports.iter().any(is_it)
+            let is_match = |port: &Value| port[name] == number && port["Type"] == protocol;
+            self.ports.iter().any(is_match)
         };
-        filters.admits("id", |value| self.id.starts_with(value))
-            && filters.admits("name", |value| is_named(&self.name, value))
-            && filters.admits("ancestor", |value| {
+        filters.accepts("id", |value| self.id.starts_with(value))
+            && filters.accepts("name", |value| matches_name(&self.name, value))
+            && filters.accepts("ancestor", |value| {
                 is_same_image(&self.image, value)
                     || self.image.split(':').next() == Some(value)
                     || is_digest(&self.image_id, value)
             })
-            && filters.admits("status", |value| self.state == value)
-            && filters.admits("exited", |value| {
+            && filters.accepts("status", |value| self.state == value)
+            && filters.accepts("exited", |value| {
                 self.exit_code.is_some_and(|code| code.to_string() == value)
             })
-            && filters.admits("network", |value| {
+            && filters.accepts("network", |value| {
                 let mut networks = self.networks.iter();
-                networks.any(|(name, place)| name == value || place["NetworkID"] == value)
+                networks.any(|(name, endpoint)| name == value || endpoint["NetworkID"] == value)
             })
-            && filters.admits("volume", |value| {
+            && filters.accepts("volume", |value| {
                 let mut mounts = self.mounts.iter();
                 mounts
                     .any(|it| ["Name", "Source", "Destination"].iter().any(|key| it[key] == value))
             })
-            && filters.admits("publish", |value| has_port("PublicPort", value))
-            && filters.admits("expose", |value| has_port("PrivatePort", value))
-            && filters.admits("is-task", |value| (value == "true" || value == "1") == self.is_task)
-            && filters.admits("health", |value| value == health::word(self.health))
+            && filters.accepts("publish", |value| has_port("PublicPort", value))
+            && filters.accepts("expose", |value| has_port("PrivatePort", value))
+            && filters.accepts("is-task", |value| (value == "true" || value == "1") == self.is_task)
+            && filters.accepts("health", |value| value == health::name(self.health))
             && filters.selects_labels(&self.labels)
     }
 
     pub(super) fn to_json(&self, now: Timestamp) -> Value {
         let elapsed = now.as_millis().saturating_sub(self.since.as_millis());
-        let elapsed = ago(Duration::from_millis(elapsed));
+        let elapsed = format_duration(Duration::from_millis(elapsed));
         let status = match (self.state, self.exit_code) {
             ("created", _) => "Created".to_owned(),
             ("paused", _) => format!("Up {elapsed} (Paused)"),
@@ -190,7 +192,7 @@ impl Listed {
             (_, None) => format!("Up {elapsed}{}", health::status_suffix(self.health)),
             (_, Some(code)) => format!("Exited ({code}) {elapsed} ago"),
         };
-        let mut shown = json!({
+        let mut json = json!({
             "Id": self.id,
             "Names": [format!("/{}", self.name)],
             "Image": self.image,
@@ -205,32 +207,32 @@ impl Listed {
             "NetworkSettings": {"Networks": self.networks},
             "Mounts": self.mounts,
         });
-        if let Some((written, whole)) = self.sizes {
-            (shown["SizeRw"], shown["SizeRootFs"]) = (written.into(), whole.into());
+        if let Some((written, total)) = self.sizes {
+            (json["SizeRw"], json["SizeRootFs"]) = (written.into(), total.into());
         }
-        shown
+        json
     }
 }
 
 /// Rejects invalid status and health filters.
 pub(super) fn check(filters: &Filters) -> Result<(), ControlError> {
-    filters.check_words("status", &STATES)?;
-    filters.check_words("health", &["starting", "healthy", "unhealthy", "none"])
+    filters.check_values("status", &STATES)?;
+    filters.check_values("health", &["starting", "healthy", "unhealthy", "none"])
 }
 
 /// Matches a name filter. Of Docker's regular expressions, only the commonly used `^` and `$` are
 /// supported.
-fn is_named(name: &str, pattern: &str) -> bool {
-    let (begins, pattern) = match pattern.strip_prefix('^') {
+fn matches_name(name: &str, pattern: &str) -> bool {
+    let (anchors_start, pattern) = match pattern.strip_prefix('^') {
         Some(rest) => (true, rest),
         None => (false, pattern),
     };
-    let (ends, pattern) = match pattern.strip_suffix('$') {
+    let (anchors_end, pattern) = match pattern.strip_suffix('$') {
         Some(rest) => (true, rest),
         None => (false, pattern),
     };
     let pattern = pattern.strip_prefix('/').unwrap_or(pattern);
-    match (begins, ends) {
+    match (anchors_start, anchors_end) {
         (true, true) => name == pattern,
         (true, false) => name.starts_with(pattern),
         (false, true) => name.ends_with(pattern),
@@ -263,24 +265,24 @@ fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     }
     // Traefik picks any of a container's addresses, and cannot reach the one on the ingress network.
     let is_backend = task.spec.container.labels.keys().any(|key| key.starts_with("traefik."));
-    let shown = task.attachments.iter().filter(|attachment| {
+    let visible = task.attachments.iter().filter(|attachment| {
         let (id, requested) = (attachment.network.to_string(), &task.spec.networks);
         !is_backend || task.attachments.len() == 1 || requested.iter().any(|it| it.target == id)
     });
-    let places = shown.map(|attachment| {
+    let endpoints = visible.map(|attachment| {
         let id = attachment.network.to_string();
         let network = map.networks.get(&attachment.network);
         let requested = task.spec.networks.iter().filter(|requested| requested.target == id);
-        let place = json!({
+        let endpoint = json!({
             "NetworkID": id,
             "EndpointID": task.id.to_string(),
             "Aliases": requested.flat_map(|requested| &requested.aliases).collect::<Vec<_>>(),
             "IPAddress": attachment.ip,
             "IPPrefixLen": attachment.subnet.prefix(),
         });
-        (network.map_or(id, |network| network.name.clone()), place)
+        (network.map_or(id, |network| network.name.clone()), endpoint)
     });
-    places.collect()
+    endpoints.collect()
 }
 
 /// The host-mode ports of a task's service.
@@ -292,14 +294,14 @@ fn ports(state: &ClusterState, task: &AssignedTask) -> Vec<Value> {
             "IP": Ipv4Addr::UNSPECIFIED,
             "PrivatePort": port.target,
             "PublicPort": port.published,
-            "Type": word(port.protocol),
+            "Type": docker_name(port.protocol),
         })
     });
     ports.collect()
 }
 
 /// Formats a duration as `docker ps` does.
-fn ago(elapsed: Duration) -> String {
+fn format_duration(elapsed: Duration) -> String {
     let seconds = elapsed.as_secs();
     match seconds {
         0 => "Less than a second".to_owned(),
@@ -314,17 +316,17 @@ fn ago(elapsed: Duration) -> String {
 }
 
 /// Joins a command, quoting arguments that contain spaces.
-fn command_line(words: &[String]) -> String {
-    let quoted = |(index, word): (usize, &String)| match index > 0 && word.contains(' ') {
-        true => format!("'{word}'"),
-        false => word.clone(),
+fn command_line(arguments: &[String]) -> String {
+    let quoted = |(index, argument): (usize, &String)| match index > 0 && argument.contains(' ') {
+        true => format!("'{argument}'"),
+        false => argument.clone(),
     };
-    words.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
+    arguments.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{command_line, is_named, is_same_image};
+    use super::{command_line, is_same_image, matches_name};
 
     #[test]
     fn image_comparison_applies_default_registry_and_tag() {
@@ -335,8 +337,8 @@ mod tests {
 
     #[test]
     fn command_arguments_with_spaces_are_quoted() {
-        let words = ["sh", "-c", "echo a", "b"].map(str::to_owned);
-        assert_eq!(command_line(&words), "sh -c 'echo a' b");
+        let arguments = ["sh", "-c", "echo a", "b"].map(str::to_owned);
+        assert_eq!(command_line(&arguments), "sh -c 'echo a' b");
     }
 
     #[test]
@@ -349,7 +351,7 @@ mod tests {
             ("^eb", false),
             ("web$", false),
         ] {
-            assert_eq!(is_named("web-1", pattern), is_found, "{pattern}");
+            assert_eq!(matches_name("web-1", pattern), is_found, "{pattern}");
         }
     }
 }

@@ -48,5 +48,5 @@ pub(super) async fn logs(
             Err(error) => Some(style.encode_error(&format!("{error}\n"))),
         })
     });
-    Ok(streams::respond(style.shape.content_type(), frames))
+    Ok(streams::respond(style.format.content_type(), frames))
 }

@@ -5,10 +5,10 @@ use bramble_cluster::{Metric, to_f64};
 use bramble_containers::{Process, Usage, now};
 use bramble_control::{Control, containers::Subject};
 
-use super::listed::Listed;
+use super::listed::ListedContainer;
 
 /// Maximum number of containers reported; each has about thirty samples.
-const CONTAINERS: usize = 500;
+const MAX_CONTAINERS: usize = 500;
 /// Metric labels and the container labels that supply their values.
 const LABELS: [(&str, &str); 6] = [
     ("container_label_com_docker_swarm_service_id", "com.docker.swarm.service.id"),
@@ -38,8 +38,8 @@ const TRAFFIC: [(&str, &str); 8] = [
 pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
     let running = Subject::all(control).into_iter().filter_map(|it| Some((it.run()?, it)));
     let mut metrics = Vec::new();
-    for (run, subject) in running.take(CONTAINERS) {
-        let listed = Listed::new(control, &subject);
+    for (run, subject) in running.take(MAX_CONTAINERS) {
+        let listed = ListedContainer::new(control, &subject);
         let node = control.cluster.node.to_string();
         let (usage, processes) =
             tokio::join!(control.containers.usage(run), control.containers.processes(run));
@@ -48,7 +48,7 @@ pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
     metrics
 }
 
-fn labels<'a>(listed: &'a Listed, node: &'a str) -> Vec<(&'static str, String)> {
+fn labels<'a>(listed: &'a ListedContainer, node: &'a str) -> Vec<(&'static str, String)> {
     let mut labels = vec![
         ("id", format!("/docker/{}", listed.id)),
         ("name", listed.name.clone()),
@@ -63,7 +63,7 @@ fn labels<'a>(listed: &'a Listed, node: &'a str) -> Vec<(&'static str, String)> 
 
 fn of_container(
     labels: &[(&'static str, String)],
-    listed: &Listed,
+    listed: &ListedContainer,
     usage: &Usage,
     processes: &[Process],
 ) -> Vec<Metric> {
@@ -74,7 +74,7 @@ fn of_container(
         found.copied().unwrap_or(0)
     };
     let cached = memory(["file", "total_cache"]);
-    let idle = memory(["inactive_file", "total_inactive_file"]);
+    let inactive = memory(["inactive_file", "total_inactive_file"]);
     let traffic = |of: fn(&bramble_containers::Traffic) -> u64| usage.disks.values().map(of).sum();
     let seconds = |at: bramble_cluster::Timestamp| to_f64(at.as_millis()) / 1_000.0;
     let counters = [
@@ -105,7 +105,7 @@ fn of_container(
         (
             "memory_working_set_bytes",
             "Working set in bytes.",
-            to_f64(usage.memory_bytes.saturating_sub(idle)),
+            to_f64(usage.memory_bytes.saturating_sub(inactive)),
         ),
         ("memory_rss", "Anonymous memory in bytes.", to_f64(memory(["anon", "total_rss"]))),
         ("memory_cache", "Page cache in bytes.", to_f64(cached)),
@@ -118,9 +118,9 @@ fn of_container(
         Metric::gauge(format!("container_{name}"), help).with(&labels, value)
     });
     let mut states = Metric::gauge("container_tasks_state", "Number of processes by state.");
-    for (word, letters) in STATES {
-        let count = processes.iter().filter(|process| letters.contains(process.state)).count();
-        states.add(&with("state", word), to_f64(u64::try_from(count).unwrap_or(u64::MAX)));
+    for (state, codes) in STATES {
+        let count = processes.iter().filter(|process| codes.contains(process.state)).count();
+        states.add(&with("state", state), to_f64(u64::try_from(count).unwrap_or(u64::MAX)));
     }
     let mut interfaces = TRAFFIC
         .map(|(name, help)| Metric::counter(format!("container_network_{name}_total"), help));

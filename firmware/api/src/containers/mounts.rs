@@ -2,31 +2,31 @@
 
 use std::path::Path;
 
-use bramble_api_types::words::word;
+use bramble_api_types::enum_names::docker_name;
 use bramble_engine::{MountPoint, MountType};
 use serde_json::{Value, json};
 
 pub(super) fn to_json(volumes: &Path, mount: &MountPoint) -> Value {
     let MountPoint { source, target, mode, is_read_only, .. } = mount;
-    let mut shown = json!({ "Destination": target, "Mode": mode, "RW": !is_read_only });
+    let mut json = json!({ "Destination": target, "Mode": mode, "RW": !is_read_only });
     match mount.kind {
         MountType::Bind => {
-            shown["Type"] = json!("bind");
-            shown["Source"] = json!(source);
-            shown["Propagation"] = json!(word(mount.propagation));
+            json["Type"] = json!("bind");
+            json["Source"] = json!(source);
+            json["Propagation"] = json!(docker_name(mount.propagation));
         }
         MountType::Volume => {
-            shown["Type"] = json!("volume");
-            shown["Name"] = json!(source);
-            shown["Source"] = json!(volumes.join(source).join("data"));
-            shown["Driver"] = json!("local");
-            shown["Propagation"] = json!("");
+            json["Type"] = json!("volume");
+            json["Name"] = json!(source);
+            json["Source"] = json!(volumes.join(source).join("data"));
+            json["Driver"] = json!("local");
+            json["Propagation"] = json!("");
         }
         MountType::Tmpfs => {
-            shown["Type"] = json!("tmpfs");
-            shown["Source"] = json!("");
-            shown["Propagation"] = json!("");
+            json["Type"] = json!("tmpfs");
+            json["Source"] = json!("");
+            json["Propagation"] = json!("");
         }
     }
-    shown
+    json
 }

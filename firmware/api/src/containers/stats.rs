@@ -52,8 +52,8 @@ pub(super) async fn stats(
         let [before, now] = samples;
         return Ok(axum::Json(to_json(&id, &name, &before, &now)).into_response());
     }
-    let beginning = (Sample::default(), Some(first));
-    let lines = stream::unfold(beginning, move |(before, first)| {
+    let initial = (Sample::default(), Some(first));
+    let lines = stream::unfold(initial, move |(before, first)| {
         let (control, id, name) = (Arc::clone(&control), id.clone(), name.clone());
         async move {
             let now = match first {
@@ -82,7 +82,7 @@ async fn sample(control: &Control, id: &str) -> Sample {
 
 fn to_json(id: &str, name: &str, before: &Sample, now: &Sample) -> Value {
     let instant =
-        |look: &Sample| look.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
+        |sample: &Sample| sample.at.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), rfc3339);
     let usage = &now.usage;
     let mut stats = json!({
         "read": instant(now),
@@ -111,8 +111,8 @@ fn pids(usage: &Usage) -> Value {
     }
 }
 
-fn cpu(look: &Sample) -> Value {
-    let usage = &look.usage;
+fn cpu(sample: &Sample) -> Value {
+    let usage = &sample.usage;
     let mut cpu = json!({
         "cpu_usage": {
             "total_usage": nanoseconds(usage.cpu),
@@ -129,16 +129,16 @@ fn cpu(look: &Sample) -> Value {
         let processors = usage.cpu_by_processor.iter().copied().map(nanoseconds);
         cpu["cpu_usage"]["percpu_usage"] = processors.collect();
     }
-    if look.at.is_some() {
+    if sample.at.is_some() {
         cpu["system_cpu_usage"] = nanoseconds(usage.host_cpu).into();
         cpu["online_cpus"] = usage.processors.into();
     }
     cpu
 }
 
-fn memory(look: &Sample) -> Value {
-    let usage = &look.usage;
-    if look.at.is_none() {
+fn memory(sample: &Sample) -> Value {
+    let usage = &sample.usage;
+    if sample.at.is_none() {
         return json!({});
     }
     let mut memory = json!({
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn stats_include_the_inputs_for_percentages() {
-        let look = |seconds: u64| Sample {
+        let sample = |seconds: u64| Sample {
             at: Some(Timestamp::from_millis(seconds * 1_000)),
             usage: Usage {
                 cpu: Duration::from_millis(500 * seconds),
@@ -226,7 +226,7 @@ mod tests {
                 ..Usage::default()
             },
         };
-        let stats = to_json("1", "web", &look(1), &look(2));
+        let stats = to_json("1", "web", &sample(1), &sample(2));
         assert!((cpu_percent(&stats) - 50.0).abs() < 0.001, "{stats}");
         assert_eq!(stats["networks"]["eth0"]["tx_bytes"], 5);
         assert_eq!(stats["preread"], "1970-01-01T00:00:01Z");
@@ -234,8 +234,8 @@ mod tests {
 
     #[test]
     fn a_stopped_container_has_empty_stats() {
-        let nothing = Sample::default();
-        let stats = to_json("1", "web", &nothing, &nothing);
+        let empty = Sample::default();
+        let stats = to_json("1", "web", &empty, &empty);
         assert_eq!(stats["read"], "0001-01-01T00:00:00Z");
         assert_eq!((&stats["memory_stats"], &stats["pids_stats"]), (&json!({}), &json!({})));
         assert_eq!(stats.get("networks"), None);

@@ -8,32 +8,35 @@ use bramble_images::ImageConfig;
 use bramble_workload::EffectiveSpec;
 use serde_json::json;
 
-use super::listed::Listed;
+use super::listed::ListedContainer;
 use crate::fixture::{
     FakeNode, World,
-    containers::{ended, running},
+    containers::{exited, running},
     create, web,
 };
 
 #[tokio::test]
 async fn the_list_shows_local_containers() {
     let world = World::new(1);
-    let containers = vec![running(), ended()];
+    let containers = vec![running(), exited()];
     world.add_node(1, FakeNode { containers, ..FakeNode::new(1) });
     let node = world.node(1);
-    let shown = node.get("/containers/json").await.json();
-    assert_eq!(shown.as_array().map(Vec::len), Some(1));
+    let inspected = node.get("/containers/json").await.json();
+    assert_eq!(inspected.as_array().map(Vec::len), Some(1));
     let name = format!("/web.1.{}", TaskId::from_random(1));
-    assert_eq!((&shown[0]["Names"][0], &shown[0]["State"]), (&json!(name), &json!("running")));
-    assert_eq!(shown[0]["Labels"]["com.docker.swarm.service.name"], "web");
-    let places = json!({"ingress": {
+    assert_eq!(
+        (&inspected[0]["Names"][0], &inspected[0]["State"]),
+        (&json!(name), &json!("running"))
+    );
+    assert_eq!(inspected[0]["Labels"]["com.docker.swarm.service.name"], "web");
+    let endpoints = json!({"ingress": {
         "NetworkID": NetworkId::from_random(7).to_string(),
         "EndpointID": TaskId::from_random(1).to_string(),
         "Aliases": [],
         "IPAddress": "10.0.4.9",
         "IPPrefixLen": 16,
     }});
-    assert_eq!(shown[0]["NetworkSettings"]["Networks"], places);
+    assert_eq!(inspected[0]["NetworkSettings"]["Networks"], endpoints);
     let all = node.get("/containers/json?all=1").await.json();
     assert_eq!(all.as_array().map(Vec::len), Some(2));
     let info = node.get("/info").await.json();
@@ -45,17 +48,18 @@ async fn the_status_includes_its_duration() {
     let control = World::new(1).control(1);
     let status = |container: LocalContainer, now| {
         let subject = Subject::task(control.engine.supervisor().layout(), container);
-        Listed::new(&control, &subject).to_json(Timestamp::from_millis(now))["Status"].clone()
+        ListedContainer::new(&control, &subject).to_json(Timestamp::from_millis(now))["Status"]
+            .clone()
     };
     assert_eq!(status(running(), 15_000), "Up 5 seconds");
     assert_eq!(status(running(), 5_000), "Up Less than a second", "clocks may jump");
-    assert_eq!(status(ended(), 100_000), "Exited (3) About a minute ago");
+    assert_eq!(status(exited(), 100_000), "Exited (3) About a minute ago");
 }
 
 #[tokio::test]
 async fn a_task_shows_its_effective_spec() {
     let world = World::new(1);
-    world.add_node(1, FakeNode { containers: vec![running(), ended()], ..FakeNode::new(1) });
+    world.add_node(1, FakeNode { containers: vec![running(), exited()], ..FakeNode::new(1) });
     let (node, control) = (world.node(1), world.control(1));
     let image = ImageConfig {
         env: vec!["A=image".to_owned()],
@@ -65,28 +69,28 @@ async fn a_task_shows_its_effective_spec() {
     };
     let spec = EffectiveSpec::default().with_image(image).unwrap();
     let layout = control.engine.supervisor().layout();
-    for id in [running().status.id, ended().status.id] {
+    for id in [running().status.id, exited().status.id] {
         std::fs::create_dir_all(layout.bundle(id)).unwrap();
         spec.save(layout, id).unwrap();
     }
     let listed = node.get("/containers/json?all=1").await.json();
     assert_eq!((&listed[0]["State"], &listed[0]["Ports"]), (&json!("exited"), &json!([])));
     assert_eq!(listed[1]["Ports"], json!([{"PrivatePort": 80, "Type": "tcp"}]));
-    let shown = node.get(&format!("/containers/{}/json", running().id)).await.json();
-    assert_eq!(shown["Config"]["Env"], json!(["A=image"]));
-    assert_eq!(shown["Config"]["Labels"]["com.docker.swarm.service.name"], "web");
-    assert_eq!(shown["Mounts"][0]["Name"], anonymous_name(running().status.id, 0));
+    let inspected = node.get(&format!("/containers/{}/json", running().id)).await.json();
+    assert_eq!(inspected["Config"]["Env"], json!(["A=image"]));
+    assert_eq!(inspected["Config"]["Labels"]["com.docker.swarm.service.name"], "web");
+    assert_eq!(inspected["Mounts"][0]["Name"], anonymous_name(running().status.id, 0));
 }
 
 #[tokio::test]
 async fn a_slot_names_its_current_container_on_any_node() {
     let world = World::new(2);
-    world.add_node(1, FakeNode { containers: vec![ended()], ..FakeNode::new(1) });
-    world.add_node(2, FakeNode { containers: vec![running(), ended()], ..FakeNode::new(2) });
+    world.add_node(1, FakeNode { containers: vec![exited()], ..FakeNode::new(1) });
+    world.add_node(2, FakeNode { containers: vec![running(), exited()], ..FakeNode::new(2) });
     world.run_task(create(&world.node(1), &web()).await, 1, 2);
     for node in [1, 2] {
-        let shown = world.node(node).get("/containers/web.1/json").await.json();
-        assert_eq!(shown["Id"], running().id.to_string());
+        let inspected = world.node(node).get("/containers/web.1/json").await.json();
+        assert_eq!(inspected["Id"], running().id.to_string());
         assert_eq!(world.node(node).get("/containers/web.2/json").await.status, 404);
     }
 }

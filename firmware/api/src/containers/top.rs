@@ -57,28 +57,28 @@ pub(super) async fn top(
 /// Parses `ps` arguments into columns.
 fn columns(arguments: &str) -> Result<Vec<Column>, ControlError> {
     let mut names: Vec<&str> = Vec::new();
-    let mut words = arguments.split_whitespace();
-    while let Some(word) = words.next() {
-        let options = word.trim_start_matches('-');
+    let mut tokens = arguments.split_whitespace();
+    while let Some(argument) = tokens.next() {
+        let options = argument.trim_start_matches('-');
         // Column names follow `o`, as in `-eo pid,cmd`, `-opid` and `-o pid -o cmd`.
         if let Some((_, list)) = options.split_once('o') {
-            let list = if list.is_empty() { words.next().unwrap_or_default() } else { list };
+            let list = if list.is_empty() { tokens.next().unwrap_or_default() } else { list };
             names.extend(list.trim_start_matches('=').split(',').filter(|name| !name.is_empty()));
         } else if !options.chars().all(|option| "eAafFlwuxww".contains(option)) {
-            return Err(unknown(word));
+            return Err(unsupported_option(argument));
         }
     }
     if names.is_empty() {
         let is_by_user = arguments.contains('u');
-        let usual: &[&str] = if is_by_user { &BY_USER } else { &FULL };
-        return usual.iter().map(|name| column(name, !is_by_user)).collect();
+        let defaults: &[&str] = if is_by_user { &BY_USER } else { &FULL };
+        return defaults.iter().map(|name| column(name, !is_by_user)).collect();
     }
     names.into_iter().map(|name| column(name, false)).collect()
 }
 
-fn unknown(word: &str) -> ControlError {
+fn unsupported_option(argument: &str) -> ControlError {
     let message = format!(
-        "ps: unsupported option `{word}`: expected -ef, aux or -o with pid, ppid, user, comm, \
+        "ps: unsupported option `{argument}`: expected -ef, aux or -o with pid, ppid, user, comm, \
          cmd, time, etime, stat, tty, vsz, rss, %cpu, %mem, ni, nlwp"
     );
     ControlError::BadRequest(message)
@@ -86,7 +86,8 @@ fn unknown(word: &str) -> ControlError {
 
 /// Looks up a column by name, with an optional custom title: `pid=NUMBER`.
 fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
-    let (name, own) = name.split_once('=').map_or((name, None), |(name, own)| (name, Some(own)));
+    let (name, custom) =
+        name.split_once('=').map_or((name, None), |(name, custom)| (name, Some(custom)));
     let (title, value): (&str, fn(&Process, &HostInfo) -> String) = match name {
         "pid" => ("PID", |it, _| it.pid.to_string()),
         "ppid" => ("PPID", |it, _| it.parent.to_string()),
@@ -94,26 +95,26 @@ fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
         "uid" | "euid" => ("UID", |it, _| it.user.to_string()),
         "user" | "euser" | "uname" if is_full => ("UID", |it, _| user(it)),
         "user" | "euser" | "uname" => ("USER", |it, _| user(it)),
-        "c" => ("C", |it, host| share(it, host).trunc().to_string()),
-        "%cpu" | "pcpu" => ("%CPU", |it, host| format!("{:.1}", share(it, host))),
-        "%mem" | "pmem" => ("%MEM", |it, host| format!("{:.1}", memory_share(it, host))),
+        "c" => ("C", |it, host| cpu_percent(it, host).trunc().to_string()),
+        "%cpu" | "pcpu" => ("%CPU", |it, host| format!("{:.1}", cpu_percent(it, host))),
+        "%mem" | "pmem" => ("%MEM", |it, host| format!("{:.1}", memory_percent(it, host))),
         "vsz" | "vsize" => ("VSZ", |it, _| (it.virtual_bytes / 1_024).to_string()),
         "rss" => ("RSS", |it, _| (it.resident_bytes / 1_024).to_string()),
         "tty" | "tt" | "tname" => (if is_full { "TTY" } else { "TT" }, |it, _| terminal(it)),
         "stat" | "s" | "state" => ("STAT", |it, _| it.state.to_string()),
-        "stime" => ("STIME", |it, host| started(it, host)),
-        "start" | "start_time" => ("START", |it, host| started(it, host)),
-        "time" | "cputime" => ("TIME", |it, _| clock(it.cpu)),
-        "etime" => ("ELAPSED", |it, host| clock(age(it, host))),
+        "stime" => ("STIME", |it, host| start_time(it, host)),
+        "start" | "start_time" => ("START", |it, host| start_time(it, host)),
+        "time" | "cputime" => ("TIME", |it, _| format_duration(it.cpu)),
+        "etime" => ("ELAPSED", |it, host| format_duration(age(it, host))),
         "etimes" => ("ELAPSED", |it, host| age(it, host).as_secs().to_string()),
         "ni" | "nice" => ("NI", |it, _| it.nice.to_string()),
         "nlwp" | "thcount" => ("NLWP", |it, _| it.threads.to_string()),
         "comm" | "ucmd" | "ucomm" => ("COMMAND", |it, _| it.name.clone()),
         "cmd" => ("CMD", |it, _| it.command.clone()),
         "command" | "args" => ("COMMAND", |it, _| it.command.clone()),
-        name => return Err(unknown(name)),
+        name => return Err(unsupported_option(name)),
     };
-    Ok(Column { title: own.unwrap_or(title).to_owned(), value })
+    Ok(Column { title: custom.unwrap_or(title).to_owned(), value })
 }
 
 /// A node has no user database, so only root has a name.
@@ -126,14 +127,14 @@ fn age(process: &Process, host: &HostInfo) -> Duration {
 }
 
 /// Lifetime CPU usage in percent.
-fn share(process: &Process, host: &HostInfo) -> f64 {
+fn cpu_percent(process: &Process, host: &HostInfo) -> f64 {
     let age = age(process, host).as_secs_f64();
     if age > 0.0 { process.cpu.as_secs_f64() * 100.0 / age } else { 0.0 }
 }
 
-fn memory_share(process: &Process, host: &HostInfo) -> f64 {
-    let parts = process.resident_bytes.saturating_mul(1_000) / host.memory_bytes.max(1);
-    f64::from(u32::try_from(parts).unwrap_or(u32::MAX)) / 10.0
+fn memory_percent(process: &Process, host: &HostInfo) -> f64 {
+    let permille = process.resident_bytes.saturating_mul(1_000) / host.memory_bytes.max(1);
+    f64::from(u32::try_from(permille).unwrap_or(u32::MAX)) / 10.0
 }
 
 /// The controlling terminal, such as `pts/0`, or `?` if there is none.
@@ -148,14 +149,14 @@ fn terminal(process: &Process) -> String {
 }
 
 /// The start time in UTC, or the date if the process is more than a day old.
-fn started(process: &Process, host: &HostInfo) -> String {
+fn start_time(process: &Process, host: &HostInfo) -> String {
     let at = i64::try_from(process.started_at.as_millis()).ok();
     let at = at.and_then(|at| jiff::Timestamp::from_millisecond(at).ok()).unwrap_or_default();
     let is_old = age(process, host) >= Duration::from_secs(24 * 60 * 60);
     at.strftime(if is_old { "%b%d" } else { "%H:%M" }).to_string()
 }
 
-fn clock(duration: Duration) -> String {
+fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     format!("{:02}:{:02}:{:02}", seconds / 3_600, seconds / 60 % 60, seconds % 60)
 }
@@ -180,7 +181,7 @@ mod tests {
         }
     }
 
-    fn shown(arguments: &str) -> (String, String) {
+    fn render(arguments: &str) -> (String, String) {
         let host = HostInfo { now: Timestamp::from_millis(1_900_000), memory_bytes: 20_480 };
         let columns = columns(arguments).unwrap();
         let titles: Vec<_> = columns.iter().map(|column| column.title.clone()).collect();
@@ -191,14 +192,17 @@ mod tests {
     #[test]
     fn columns_match_ps() {
         let full = "33 70 1 10 00:16 pts/3 00:01:30 nginx -g daemon off;";
-        assert_eq!(shown("-ef"), ("UID PID PPID C STIME TTY TIME CMD".to_owned(), full.to_owned()));
+        assert_eq!(
+            render("-ef"),
+            ("UID PID PPID C STIME TTY TIME CMD".to_owned(), full.to_owned())
+        );
         let titles = "USER PID %CPU %MEM VSZ RSS TTY STAT START TIME COMMAND";
         let values = "33 70 10.0 10.0 0 2 pts/3 S 00:16 00:01:30 nginx -g daemon off;";
-        assert_eq!(shown("aux"), (titles.to_owned(), values.to_owned()));
-        let own = ("PID WHAT".to_owned(), "70 nginx".to_owned());
-        assert_eq!(shown("-o pid,comm=WHAT"), own);
-        assert_eq!(shown("-eo pid -o comm=WHAT"), own);
-        assert_eq!(shown("").0, shown("-ef").0);
+        assert_eq!(render("aux"), (titles.to_owned(), values.to_owned()));
+        let custom = ("PID WHAT".to_owned(), "70 nginx".to_owned());
+        assert_eq!(render("-o pid,comm=WHAT"), custom);
+        assert_eq!(render("-eo pid -o comm=WHAT"), custom);
+        assert_eq!(render("").0, render("-ef").0);
     }
 
     #[test]

@@ -8,18 +8,18 @@ use crate::fixture::{World, create, web};
 async fn credentials_are_issued_listed_and_revoked_on_any_node() {
     let world = World::new(3);
     let node = world.node(2);
-    let wanted = json!({"name": "laptop", "is_read_only": true, "days": 7});
-    let bundle = node.post("/bramble/accesses", &wanted).await;
+    let body = json!({"name": "laptop", "is_read_only": true, "days": 7});
+    let bundle = node.post("/bramble/accesses", &body).await;
     assert_eq!(bundle.status, 200);
     let bundle = bundle.json();
-    for (part, begins) in [
+    for (part, prefix) in [
         ("ca", "-----BEGIN CERTIFICATE-----\n"),
         ("certificate", "-----BEGIN CERTIFICATE-----\n"),
         ("key", "-----BEGIN PRIVATE KEY-----\n"),
     ] {
-        assert!(bundle[part].as_str().is_some_and(|text| text.starts_with(begins)), "{part}");
+        assert!(bundle[part].as_str().is_some_and(|text| text.starts_with(prefix)), "{part}");
     }
-    let again = node.post("/bramble/accesses", &wanted).await;
+    let again = node.post("/bramble/accesses", &body).await;
     assert_eq!(again.status, 409, "{}", again.message());
     let listed = world.node(3).get("/bramble/accesses").await.json();
     assert_eq!((&listed[0]["name"], &listed[0]["is_read_only"]), (&json!("laptop"), &json!(true)));
@@ -33,8 +33,8 @@ async fn credentials_are_issued_listed_and_revoked_on_any_node() {
 async fn credentials_need_a_valid_name_and_lifetime() {
     let world = World::new(1);
     for (name, days) in [("", 7), ("my laptop", 7), ("laptop", 0), ("laptop", 100_000)] {
-        let wanted = json!({"name": name, "is_read_only": false, "days": days});
-        assert_eq!(world.node(1).post("/bramble/accesses", &wanted).await.status, 400, "{name}");
+        let body = json!({"name": name, "is_read_only": false, "days": days});
+        assert_eq!(world.node(1).post("/bramble/accesses", &body).await.status, 400, "{name}");
     }
 }
 
@@ -56,14 +56,14 @@ async fn read_only_clients_cannot_make_changes() {
     let world = World::new(3);
     create(&world.node(1), &web()).await;
     for number in 1..=3 {
-        let ask = async |method: &str, path: &str| {
+        let send = async |method: &str, path: &str| {
             let request = axum::http::Request::builder().method(method).uri(path);
             let request = request.header(READ_ONLY, "1").header("Content-Type", "application/json");
             let request = request.body(axum::body::Body::from("{}")).expect("a request");
             world.node(number).request(request).await
         };
-        assert_eq!(ask("GET", "/services/web").await.status, 200);
-        let swarm = ask("GET", "/swarm").await;
+        assert_eq!(send("GET", "/services/web").await.status, 200);
+        let swarm = send("GET", "/swarm").await;
         assert_eq!(swarm.status, 200);
         assert!(
             !String::from_utf8_lossy(&swarm.body).contains("BRMTKN"),
@@ -76,7 +76,7 @@ async fn read_only_clients_cannot_make_changes() {
             ("POST", "/bramble/certificate"),
             ("POST", "/swarm/leave"),
         ] {
-            let refused = ask(method, path).await;
+            let refused = send(method, path).await;
             assert_eq!(refused.status, 403, "{method} {path}");
             assert!(
                 refused.message().contains("this client credential is read-only"),

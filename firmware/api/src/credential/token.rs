@@ -36,8 +36,8 @@ mod tests {
         let by_password = headers("Basic bGFwdG9wOnNlY3JldA==");
         assert_eq!(bearer_token(&by_password).as_deref(), Some("secret"));
         assert_eq!(bearer_token(&headers("bearer secret")).as_deref(), Some("secret"));
-        for nothing in ["Basic", "Basic !", "Basic c2VjcmV0", "Digest secret", "secret"] {
-            assert_eq!(bearer_token(&headers(nothing)), None, "{nothing}");
+        for invalid in ["Basic", "Basic !", "Basic c2VjcmV0", "Digest secret", "secret"] {
+            assert_eq!(bearer_token(&headers(invalid)), None, "{invalid}");
         }
         assert_eq!(bearer_token(&HeaderMap::new()), None);
     }

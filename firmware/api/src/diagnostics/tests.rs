@@ -7,7 +7,7 @@ use crate::fixture::{World, node_id};
 #[tokio::test]
 async fn the_named_node_responds_without_a_leader() {
     let world = World::new(3);
-    world.lead(None);
+    world.set_leader(None);
     let path = "/bramble/node/logs?node=board3&source=kernel&follow=1&tail=7&since=1.5";
     let line = world.node(1).get(path).await.json();
     let (source, since) = (NodeLogSource::Kernel, Duration::from_millis(1_500));
@@ -30,8 +30,8 @@ async fn invalid_queries_name_the_parameter() {
         ("node=pi-9", 404, "node pi-9 not found"),
         ("node=", 404, "node  not found"),
     ] {
-        let answer = node.get(&format!("/bramble/node/logs?{query}")).await;
-        assert_eq!((answer.status, answer.message().as_str()), (status, message));
+        let response = node.get(&format!("/bramble/node/logs?{query}")).await;
+        assert_eq!((response.status, response.message().as_str()), (status, message));
     }
 }
 

@@ -1,9 +1,9 @@
 use bramble_cluster::{Command, NodeState, Version};
 use serde_json::{Value, json};
 
-use crate::fixture::{Following, World, create, node_id, web};
+use crate::fixture::{StreamingResponse, World, create, node_id, web};
 
-async fn next(events: &mut Following) -> Value {
+async fn next(events: &mut StreamingResponse) -> Value {
     let line = events.line().await.expect("the stream continues");
     serde_json::from_str(&line).expect("JSON")
 }
@@ -53,6 +53,6 @@ async fn past_events_are_returned_when_until_has_passed() {
     assert_eq!(node.post("/networks/create", &json!({"Name": "home"})).await.status, 201);
     let now = jiff::Timestamp::now();
     let until = format!("{}.{:09}", now.as_second(), now.subsec_nanosecond());
-    let told = node.get(&format!("/events?since=1&until={until}")).await.json();
-    assert_eq!((&told["Type"], &told["Action"]), (&json!("network"), &json!("create")));
+    let event = node.get(&format!("/events?since=1&until={until}")).await.json();
+    assert_eq!((&event["Type"], &event["Action"]), (&json!("network"), &json!("create")));
 }

@@ -6,10 +6,10 @@ use crate::connections::{Client, Connections, Limits};
 
 /// Echoes input until end of file.
 async fn echo(request: Request) -> Response {
-    hijack(request, OutputFormat::Raw, |line| async move {
-        let (mut heard, mut said) = split(line);
-        drop(copy(&mut heard, &mut said).await);
-        drop(said.shutdown().await);
+    hijack(request, OutputFormat::Raw, |connection| async move {
+        let (mut reader, mut writer) = split(connection);
+        drop(copy(&mut reader, &mut writer).await);
+        drop(writer.shutdown().await);
     })
 }
 
@@ -21,7 +21,7 @@ fn connect(connections: &Connections) -> DuplexStream {
 }
 
 /// Sends an attach request and returns the response headers.
-async fn ask(stream: &mut DuplexStream, headers: &str) -> String {
+async fn send_attach(stream: &mut DuplexStream, headers: &str) -> String {
     let request = format!("POST /attach HTTP/1.1\r\nHost: here\r\n{headers}\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut head = Vec::new();
@@ -36,13 +36,13 @@ const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: tcp\r\n";
 #[tokio::test]
 async fn an_upgraded_connection_is_bidirectional() {
     let mut stream = connect(&Connections::default());
-    let head = ask(&mut stream, UPGRADE).await;
+    let head = send_attach(&mut stream, UPGRADE).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
-    for word in ["one", "three"] {
-        stream.write_all(word.as_bytes()).await.unwrap();
-        let mut heard = vec![0; word.len()];
-        stream.read_exact(&mut heard).await.unwrap();
-        assert_eq!(heard, word.as_bytes());
+    for message in ["one", "three"] {
+        stream.write_all(message.as_bytes()).await.unwrap();
+        let mut received = vec![0; message.len()];
+        stream.read_exact(&mut received).await.unwrap();
+        assert_eq!(received, message.as_bytes());
     }
     stream.shutdown().await.unwrap();
     assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "it ends when the input does");
@@ -51,7 +51,7 @@ async fn an_upgraded_connection_is_bidirectional() {
 #[tokio::test]
 async fn a_client_without_an_upgrade_gets_a_body() {
     let mut stream = connect(&Connections::default());
-    let head = ask(&mut stream, "Connection: close\r\nContent-Length: 3\r\n").await;
+    let head = send_attach(&mut stream, "Connection: close\r\nContent-Length: 3\r\n").await;
     assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
     stream.write_all(b"one").await.unwrap();
     let mut body = String::new();
@@ -64,12 +64,12 @@ async fn a_hijacked_connection_counts_towards_the_limit() {
     let limits = Limits { connections: 1, per_client: 1, streams: 1, streams_per_client: 1 };
     let connections = Connections::new(limits);
     let mut first = connect(&connections);
-    assert!(ask(&mut first, UPGRADE).await.contains(" 101 "));
-    assert!(ask(&mut connect(&connections), UPGRADE).await.contains(" 503 "));
+    assert!(send_attach(&mut first, UPGRADE).await.contains(" 101 "));
+    assert!(send_attach(&mut connect(&connections), UPGRADE).await.contains(" 503 "));
     drop(first);
     // The server detects the disconnect asynchronously.
     for _ in 0..100 {
-        if ask(&mut connect(&connections), UPGRADE).await.contains(" 101 ") {
+        if send_attach(&mut connect(&connections), UPGRADE).await.contains(" 101 ") {
             return;
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -87,8 +87,8 @@ async fn a_half_closed_client_reads_until_the_server_closes() {
     server.read_to_string(&mut requested).await.expect("a request");
     server.write_all(b"a response").await.expect("received");
     drop(server);
-    let mut answered = String::new();
-    client.read_to_string(&mut answered).await.expect("a response");
-    assert_eq!((requested.as_str(), answered.as_str()), ("a request", "a response"));
+    let mut response = String::new();
+    client.read_to_string(&mut response).await.expect("a response");
+    assert_eq!((requested.as_str(), response.as_str()), ("a request", "a response"));
     joined.await.expect("it ends while the client is connected");
 }

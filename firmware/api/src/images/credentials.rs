@@ -77,8 +77,8 @@ mod tests {
         let text = "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6IsO8PyJ9";
         let entry = read(text).expect("a name");
         assert_eq!((entry.username.as_str(), entry.password.as_str()), ("a", "ü?"));
-        for nothing in ["e30=", "e30", "FOO", "secret!", ""] {
-            assert_eq!(read(nothing), None, "{nothing}");
+        for invalid in ["e30=", "e30", "FOO", "secret!", ""] {
+            assert_eq!(read(invalid), None, "{invalid}");
         }
         assert_eq!(of_request(&HeaderMap::new()), None);
     }

@@ -15,8 +15,8 @@ pub(super) fn history(entry: &CatalogImage, config: &Value) -> Value {
     );
     lines.reverse();
     let (tags, _) = references(&entry.image.digest, &entry.image.names);
-    for (place, line) in lines.iter_mut().enumerate() {
-        let (id, tags) = match place {
+    for (index, line) in lines.iter_mut().enumerate() {
+        let (id, tags) = match index {
             0 => (entry.image.digest.as_str(), json!(tags)),
             _ => ("<missing>", Value::Null),
         };
@@ -59,9 +59,9 @@ mod tests {
         ]});
         let lines = history(&entry, &config);
         let all = lines.as_array().expect("a list").iter();
-        let told: Vec<_> = all.map(|it| (&it["CreatedBy"], &it["Size"])).collect();
+        let steps: Vec<_> = all.map(|it| (&it["CreatedBy"], &it["Size"])).collect();
         assert_eq!(
-            told,
+            steps,
             [(&json!(""), &json!(20)), (&json!("CMD"), &json!(0)), (&json!("ADD /"), &json!(10))]
         );
         assert_eq!((&lines[0]["Id"], &lines[0]["Tags"]), (&json!("sha256:1"), &json!(["a:1"])));

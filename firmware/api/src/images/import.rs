@@ -37,7 +37,7 @@ pub(super) async fn create(
     let comment = parameters.non_empty("message").unwrap_or("Imported from -").to_owned();
     let change = Change { run: ConfigJson::of(&run), comment, ..Change::default() };
     let archive = async_reader(body);
-    messages::answer(move |_| async move {
+    messages::respond(move |_| async move {
         let digest = load::import(&control, archive, platform, change, names).await?;
         Ok(vec![json!({"status": digest.to_string()})])
     })

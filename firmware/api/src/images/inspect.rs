@@ -33,8 +33,8 @@ pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
     let text = |key: &str| config[key].as_str().unwrap_or_default();
     let layers = config.pointer("/rootfs/diff_ids").cloned().unwrap_or_else(|| json!([]));
     let mut run = config_defaults();
-    if let (Some(run), Some(said)) = (run.as_object_mut(), config["config"].as_object()) {
-        run.extend(said.clone());
+    if let (Some(run), Some(content)) = (run.as_object_mut(), config["config"].as_object()) {
+        run.extend(content.clone());
     }
     let comment = config["history"].as_array().and_then(|steps| steps.last()?["comment"].as_str());
     // Legacy images have a layer ID in this field.

@@ -33,7 +33,7 @@ impl LayerProgress {
     }
 
     pub(super) fn send_heading(&mut self) {
-        self.heading.take().into_iter().for_each(|heading| self.messages.tell(heading));
+        self.heading.take().into_iter().for_each(|heading| self.messages.send(heading));
     }
 
     /// Reports a layer's status and, during its transfer, the current and total bytes.
@@ -48,6 +48,6 @@ impl LayerProgress {
             detail = json!({"current": current, "total": total});
         }
         let id = &layer.hex()[..ID_DIGITS];
-        self.messages.tell(json!({"status": status, "progressDetail": detail, "id": id}));
+        self.messages.send(json!({"status": status, "progressDetail": detail, "id": id}));
     }
 }

@@ -19,19 +19,19 @@ pub(super) async fn load(
 ) -> Result<Response, ApiError> {
     let is_quiet = parameters.flag("quiet");
     let archive = async_reader(body);
-    messages::answer(move |told| async move {
-        let tell = move |step| {
+    messages::respond(move |messages| async move {
+        let report = move |step| {
             if !is_quiet && let Some(status) = describe(step) {
                 // Docker's client overwrites the previous line with the same ID.
-                told.tell(json!({"id": "archive", "status": status, "progressDetail": {}}));
+                messages.send(json!({"id": "archive", "status": status, "progressDetail": {}}));
             }
         };
-        let loaded = match load::load(&control, archive, tell).await {
+        let loaded = match load::load(&control, archive, report).await {
             Ok(loaded) => loaded,
             // Docker's SDKs expect the error in the body, not the status.
             Err(error) => return Ok(vec![messages::failure(&error.to_string())]),
         };
-        let mut lines: Vec<_> = loaded.images.iter().flat_map(announcements).collect();
+        let mut lines: Vec<_> = loaded.images.iter().flat_map(loaded_messages).collect();
         let warning = |warning| text(format!("Warning: {warning}\n"));
         lines.extend(loaded.warnings.iter().map(warning));
         Ok(lines)
@@ -60,7 +60,7 @@ fn text(text: String) -> Value {
     json!(StreamMessage { stream: Some(text), error: None })
 }
 
-fn announcements(image: &StoredImage) -> Vec<Value> {
+fn loaded_messages(image: &StoredImage) -> Vec<Value> {
     let names = image.names.iter().filter_map(|name| name.parse::<ImageName>().ok());
     let names = names.map(|name| format!("Loaded image: {}\n", name.familiar()));
     let mut lines: Vec<_> = names.map(text).collect();

@@ -34,11 +34,11 @@ pub(super) async fn pull(
     let platform = parameters.text("platform").to_owned();
     let credentials = credentials::of_request(headers);
     let names = pull::names(&control, &reference, &platform, credentials.clone()).await?;
-    messages::answer(move |messages| async move {
+    messages::respond(move |messages| async move {
         let pulls = async {
             let mut summary = Vec::new();
             for name in &names {
-                summary.drain(..).for_each(|message| messages.tell(message));
+                summary.drain(..).for_each(|message| messages.send(message));
                 summary =
                     pull_one(&control, name, &platform, credentials.clone(), &messages).await?;
             }
@@ -47,7 +47,7 @@ pub(super) async fn pull(
         // A client that disconnects cancels the pull. Downloaded layers are kept for the next one.
         tokio::select! {
             summary = pulls => summary,
-            () = messages.gone() => Ok(Vec::new()),
+            () = messages.disconnected() => Ok(Vec::new()),
         }
     })
     .await

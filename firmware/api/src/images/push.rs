@@ -36,11 +36,11 @@ pub(super) async fn push(
     }
     let credentials = credentials::of_request(&headers);
     let heading = json!({"status": format!("The push refers to repository [{}]", plan.repository)});
-    messages::answer(move |messages| async move {
+    messages::respond(move |messages| async move {
         let progress = Arc::new(Mutex::new(LayerProgress::new(messages.clone(), heading)));
         let mut summary = Vec::new();
         for target in &plan.targets {
-            summary.drain(..).for_each(|message| messages.tell(message));
+            summary.drain(..).for_each(|message| messages.send(message));
             let report = reporter(Arc::clone(&progress));
             let published = push::image(&control, target, credentials.clone(), report).await?;
             summary.extend(progress.lock().unwrap_or_else(PoisonError::into_inner).take_heading());

@@ -39,10 +39,10 @@ async fn archives_are_loaded_or_refused() {
     assert!(text.contains(expected), "{text}");
     let refused = node.send("POST", "/images/load", b"this is none".to_vec()).await;
     // Docker's SDKs expect the error in the body.
-    let said = String::from_utf8_lossy(&refused.body).into_owned();
+    let content = String::from_utf8_lossy(&refused.body).into_owned();
     assert!(
-        refused.status == 200 && said.contains("\"error\":\"cannot load the archive"),
-        "{said}"
+        refused.status == 200 && content.contains("\"error\":\"cannot load the archive"),
+        "{content}"
     );
 }
 

@@ -17,7 +17,7 @@ async fn a_viewer_gets_a_snapshot_and_then_changes() {
     let spec = json!({"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "whoami"}}});
     let created = world.node(1).post("/services/create", &spec).await;
     assert_eq!(created.status, 201, "{}", created.json());
-    let told = async {
+    let service_name = async {
         loop {
             let line: Value =
                 serde_json::from_str(&lines.line().await.expect("a line")).expect("it is JSON");
@@ -28,7 +28,7 @@ async fn a_viewer_gets_a_snapshot_and_then_changes() {
             }
         }
     };
-    let name = tokio::time::timeout(Duration::from_secs(30), told).await.expect("reported");
+    let name = tokio::time::timeout(Duration::from_secs(30), service_name).await.expect("reported");
     assert_eq!(name, "web");
 }
 
@@ -40,12 +40,12 @@ async fn rendering_stops_without_viewers() {
     let viewers = [live::follow(&control), live::follow(&control)];
     assert_eq!(Arc::strong_count(&control), idle + 1, "one task renders for both");
     drop(viewers);
-    let ended = async {
+    let stopped = async {
         while Arc::strong_count(&control) > idle {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), ended).await.expect("it ended");
+    tokio::time::timeout(Duration::from_secs(30), stopped).await.expect("it ended");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ pub(crate) struct Style {
     has_times: bool,
     /// Whether to prefix the source.
     has_details: bool,
-    pub(crate) shape: OutputFormat,
+    pub(crate) format: OutputFormat,
 }
 
 impl Style {
@@ -34,7 +34,7 @@ impl Style {
             has_errors: parameters.flag("stderr"),
             has_times: parameters.flag("timestamps"),
             has_details: parameters.flag("details"),
-            shape: OutputFormat::of(is_raw),
+            format: OutputFormat::of(is_raw),
         };
         if !style.has_output && !style.has_errors {
             let message = "Bad parameters: you must choose at least one stream (stdout, stderr)";
@@ -54,7 +54,7 @@ impl Style {
         }
         let mut content = String::new();
         if self.has_times {
-            content.push_str(&fixed(entry.at_nanoseconds));
+            content.push_str(&format_timestamp(entry.at_nanoseconds));
             content.push(' ');
         }
         if self.has_details
@@ -67,17 +67,17 @@ impl Style {
         }
         let mut content = content.into_bytes();
         content.extend_from_slice(&text(entry));
-        Some(self.shape.encode(channel(entry.stream), content))
+        Some(self.format.encode(channel(entry.stream), content))
     }
 
     /// Encodes a daemon error, at which clients stop reading.
     pub(crate) fn encode_error(&self, message: &str) -> Vec<u8> {
-        self.shape.encode(Channel::Engine, message.into())
+        self.format.encode(Channel::Engine, message.into())
     }
 }
 
 /// Formats a log timestamp as Docker does: RFC 3339 with nine fractional digits.
-fn fixed(at: u64) -> String {
+fn format_timestamp(at: u64) -> String {
     let instant = jiff::Timestamp::from_nanosecond(i128::from(at)).unwrap_or_default();
     format!("{instant:.9}")
 }

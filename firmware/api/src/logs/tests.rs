@@ -37,7 +37,7 @@ async fn logs_from_all_nodes_are_merged_in_order() {
     assert_eq!(single.body, expected[1]);
     assert_eq!(world.node(1).get("/services/web/logs").await.status, 400, "no stream is chosen");
     assert_eq!(world.node(1).get(&format!("/services/x/logs?{both}")).await.status, 404);
-    world.cut(3);
+    world.disconnect(3);
     let partly = world.node(1).get(&format!("/services/web/logs?{both}")).await;
     let text = String::from_utf8_lossy(&partly.body).into_owned();
     assert!(text.contains("a\n") && text.contains("node board3 is not available"), "{text}");

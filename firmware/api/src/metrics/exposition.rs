@@ -36,12 +36,12 @@ fn write_sample(text: &mut String, name: &str, sample: &Sample) {
         text.push(if index == 0 { '{' } else { ',' });
         text.push_str(label);
         text.push_str("=\"");
-        for letter in value.chars() {
-            match letter {
+        for character in value.chars() {
+            match character {
                 '\\' => text.push_str("\\\\"),
                 '"' => text.push_str("\\\""),
                 '\n' => text.push_str("\\n"),
-                letter => text.push(letter),
+                character => text.push(character),
             }
         }
         text.push('"');

@@ -3,9 +3,9 @@ use serde_json::json;
 use crate::fixture::{FakeNode, World, containers::running, create, node_id, with};
 
 async fn text(world: &std::sync::Arc<World>, number: u8, path: &str) -> String {
-    let answer = world.node(number).get(path).await;
-    assert_eq!(answer.status, 200, "{path}");
-    String::from_utf8(answer.body.to_vec()).expect("it is text")
+    let response = world.node(number).get(path).await;
+    assert_eq!(response.status, 200, "{path}");
+    String::from_utf8(response.body.to_vec()).expect("it is text")
 }
 
 #[tokio::test]

@@ -26,17 +26,17 @@ fn overlay(name: &str, field: &str, value: Value) -> Value {
 }
 
 async fn create_network(node: &Client, request: &Value) -> String {
-    let answer = node.post("/networks/create", request).await;
-    assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
-    answer.json()["Id"].as_str().expect("an id").to_owned()
+    let response = node.post("/networks/create", request).await;
+    assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
+    response.json()["Id"].as_str().expect("an id").to_owned()
 }
 
 /// The names of the networks that match the filters.
 async fn names(node: &Client, filters: &Value) -> Vec<String> {
     let filters: String = form_urlencoded::byte_serialize(filters.to_string().as_bytes()).collect();
-    let answer = node.get(&format!("/networks?filters={filters}")).await;
-    assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
-    let networks = answer.json();
+    let response = node.get(&format!("/networks?filters={filters}")).await;
+    assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
+    let networks = response.json();
     let networks = networks.as_array().expect("a list").iter();
     networks.map(|network| network["Name"].as_str().expect("a name").to_owned()).collect()
 }
@@ -50,13 +50,13 @@ async fn a_network_has_the_requested_settings() {
     request["IPAM"]["Config"] = json!([
         {"Subnet": "10.9.0.0/24", "IPRange": "10.9.0.128/25", "Gateway": "10.9.0.9"},
     ]);
-    let answer = node.post("/networks/create", &request).await;
-    assert_eq!((answer.status, &answer.json()["Warning"]), (201, &json!("")));
-    let id = answer.json()["Id"].clone();
-    let mut shown = node.get("/v1.47/networks/back").await.json();
-    assert!(shown["Created"].take().as_str().is_some_and(|at| at.starts_with("2026-")));
+    let response = node.post("/networks/create", &request).await;
+    assert_eq!((response.status, &response.json()["Warning"]), (201, &json!("")));
+    let id = response.json()["Id"].clone();
+    let mut inspected = node.get("/v1.47/networks/back").await.json();
+    assert!(inspected["Created"].take().as_str().is_some_and(|at| at.starts_with("2026-")));
     assert_eq!(
-        shown,
+        inspected,
         json!({
             "Name": "back", "Id": id, "Created": null, "Scope": "swarm", "Driver": "overlay",
             "EnableIPv4": true, "EnableIPv6": false,
@@ -72,8 +72,8 @@ async fn a_network_has_the_requested_settings() {
             "Containers": {}, "Options": {}, "Labels": {"a": "b"},
         })
     );
-    let beginning = &id.as_str().expect("an id")[..12];
-    assert_eq!(node.get(&format!("/networks/{beginning}")).await.json()["Name"], "back");
+    let prefix = &id.as_str().expect("an id")[..12];
+    assert_eq!(node.get(&format!("/networks/{prefix}")).await.json()["Name"], "back");
 }
 
 #[tokio::test]
@@ -122,16 +122,16 @@ async fn a_macvlan_network_is_created_as_in_docker() {
     request["IPAM"]["Config"] = json!([
         {"Subnet": "192.168.1.0/24", "IPRange": "192.168.1.192/27", "Gateway": "192.168.1.1"},
     ]);
-    let answer = node.post("/networks/create", &request).await;
-    assert_eq!((answer.status, &answer.json()["Warning"]), (201, &json!("")));
-    let shown = node.get("/networks/home").await.json();
-    assert_eq!((&shown["Driver"], &shown["Scope"]), (&json!("macvlan"), &json!("swarm")));
-    assert_eq!(shown["Options"]["parent"], "eth0");
+    let response = node.post("/networks/create", &request).await;
+    assert_eq!((response.status, &response.json()["Warning"]), (201, &json!("")));
+    let inspected = node.get("/networks/home").await.json();
+    assert_eq!((&inspected["Driver"], &inspected["Scope"]), (&json!("macvlan"), &json!("swarm")));
+    assert_eq!(inspected["Options"]["parent"], "eth0");
     assert_eq!(names(&node, &json!({"driver": {"macvlan": true}})).await, ["home"]);
     request["Options"] = json!({"macvlan_mode": "vepa"});
-    let answer = node.post("/networks/create", &request).await;
-    assert_eq!(answer.status, 501);
-    assert_eq!(answer.message(), "macvlan_mode `vepa` is not supported: use `bridge`");
+    let response = node.post("/networks/create", &request).await;
+    assert_eq!(response.status, 501);
+    assert_eq!(response.message(), "macvlan_mode `vepa` is not supported: use `bridge`");
 }
 
 #[tokio::test]
@@ -168,11 +168,11 @@ async fn invalid_networks_are_rejected_without_changes() {
         (overlay("", "Internal", json!(true)), 400, "invalid name"),
     ];
     let before = world.state().networks().clone();
-    for (request, status, words) in cases {
-        let answer = node.post("/networks/create", &request).await;
-        let message = answer.message();
-        assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should contain `{words}`");
+    for (request, status, expected) in cases {
+        let response = node.post("/networks/create", &request).await;
+        let message = response.message();
+        assert_eq!(response.status, status, "{message}");
+        assert!(message.contains(expected), "`{message}` should contain `{expected}`");
     }
     assert_eq!(*world.state().networks(), before);
 }
@@ -206,17 +206,17 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
 #[tokio::test]
 async fn encryption_needs_kernel_support_on_every_reachable_node() {
     let world = World::new(2);
-    let give_key = |number: u8| {
+    let set_key = |number: u8| {
         let mut description = node(&world.state(), number).description.clone();
         description.tunnel_key = Some([number; 32]);
         world.apply(vec![Command::DescribeNode { id: node_id(number), description }]);
     };
     let request = overlay("back", "Options", json!({"encrypted": ""}));
-    give_key(1);
+    set_key(1);
     let refused = world.node(1).post("/networks/create", &request).await;
     assert_eq!(refused.status, 501);
     assert!(refused.message().starts_with("node board2's kernel has no WireGuard"));
-    give_key(2);
+    set_key(2);
     let created = world.node(1).post("/networks/create", &request).await;
     assert_eq!((created.status, &created.json()["Warning"]), (201, &json!("")));
     let network = world.node(1).get("/networks/back").await.json();
@@ -358,16 +358,16 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
         {"Protocol": "tcp", "TargetPort": 80, "PublishMode": "ingress"},
         {"Protocol": "tcp", "TargetPort": 91, "PublishedPort": 90, "PublishMode": "host"},
     ]});
-    let answer = node.post("/services/create", &spec).await.json();
-    assert!(answer.get("Warnings").is_none(), "{answer}");
-    let service = answer["ID"].as_str().expect("an id").parse().expect("an id");
+    let response = node.post("/services/create", &spec).await.json();
+    assert!(response.get("Warnings").is_none(), "{response}");
+    let service = response["ID"].as_str().expect("an id").parse().expect("an id");
     let task = world.run_task(service, 1, 1);
-    let shown = node.get("/services/web").await.json();
+    let inspected = node.get("/services/web").await.json();
     let attached = json!([{"Target": id, "Aliases": ["www"]}]);
-    assert_eq!(shown["Spec"]["TaskTemplate"]["Networks"], attached);
-    assert!(shown["Spec"]["EndpointSpec"]["Ports"][0].get("PublishedPort").is_none());
-    assert_eq!(shown["Endpoint"]["Ports"][0]["PublishedPort"], 30_000);
-    let virtual_address = &shown["Endpoint"]["VirtualIPs"][0];
+    assert_eq!(inspected["Spec"]["TaskTemplate"]["Networks"], attached);
+    assert!(inspected["Spec"]["EndpointSpec"]["Ports"][0].get("PublishedPort").is_none());
+    assert_eq!(inspected["Endpoint"]["Ports"][0]["PublishedPort"], 30_000);
+    let virtual_address = &inspected["Endpoint"]["VirtualIPs"][0];
     assert_eq!(virtual_address["NetworkID"], id);
     let in_network = |address: &Value| {
         let text = address.as_str().expect("a string");
@@ -380,7 +380,7 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
     assert_eq!(in_network(&virtual_address["Addr"]), subnet);
     let tasks = node.get("/tasks").await.json();
     let attachments = tasks[0]["NetworksAttachments"].as_array().expect("a list");
-    let names = attachments.iter().map(|place| place["Network"]["Spec"]["Name"].clone());
+    let names = attachments.iter().map(|attachment| attachment["Network"]["Spec"]["Name"].clone());
     assert_eq!(names.collect::<Vec<_>>(), ["back", "ingress"]);
     assert_eq!(attachments[0]["Network"]["ID"], id);
     assert_eq!(in_network(&attachments[0]["Addresses"][0]), subnet);

@@ -5,7 +5,7 @@ use bramble_cluster::{
     Availability, ClusterState, Command, Digest, NodeDescription, NodeId, NodeState, NodeStatus,
     Platform, Role, Timestamp, Version,
 };
-use bramble_control::nodes::shown;
+use bramble_control::nodes::describe;
 use bramble_manager::Leadership;
 use serde_json::{Value, json};
 
@@ -33,28 +33,28 @@ async fn nodes_are_listed_filtered_and_named() {
     assert_eq!(node.get(&format!("/nodes/{}", node_id(3))).await.status, 200);
     let missing = node.get("/nodes/nobody").await;
     assert_eq!((missing.status, &*missing.message()), (404, "node nobody not found"));
-    let vague = node.get("/nodes/00000").await;
-    assert_eq!(vague.status, 400);
-    assert!(vague.message().contains("ambiguous: 3 match"), "{}", vague.message());
+    let ambiguous = node.get("/nodes/00000").await;
+    assert_eq!(ambiguous.status, 400);
+    assert!(ambiguous.message().contains("ambiguous: 3 match"), "{}", ambiguous.message());
 }
 
 #[tokio::test]
 async fn a_node_is_changed_pinned_and_removed() {
     let world = World::new(3);
     let client = world.node(1);
-    let shown = client.get("/nodes/board3").await.json();
-    let mut spec = shown["Spec"].clone();
+    let inspected = client.get("/nodes/board3").await.json();
+    let mut spec = inspected["Spec"].clone();
     spec["Labels"]["room"] = json!("attic");
-    let path = format!("/nodes/board3/update?version={}", shown["Version"]["Index"]);
+    let path = format!("/nodes/board3/update?version={}", inspected["Version"]["Index"]);
     assert_eq!(client.post(&path, &spec).await.status, 200);
     assert_eq!(node(&world.state(), 3).spec.labels["room"], "attic");
     assert_eq!(node(&world.state(), 3).spec.role, None, "the role that was shown pins nothing");
     let stale = client.post(&path, &json!({"Availability": "drain"})).await;
     assert_eq!(stale.status, 409);
     assert!(stale.message().starts_with("update out of sequence: node"), "{}", stale.message());
-    let shown = client.get("/nodes/board3").await.json();
+    let inspected = client.get("/nodes/board3").await.json();
     spec["Role"] = json!("worker");
-    let path = format!("/nodes/board3/update?version={}", shown["Version"]["Index"]);
+    let path = format!("/nodes/board3/update?version={}", inspected["Version"]["Index"]);
     assert_eq!(client.post(&path, &spec).await.status, 200);
     assert_eq!(node(&world.state(), 3).spec.role, Some(Role::Worker));
     assert_eq!(client.post("/nodes/board3/update", &spec).await.status, 400, "no version");
@@ -79,10 +79,10 @@ async fn a_node_is_changed_pinned_and_removed() {
 #[tokio::test]
 async fn the_last_manager_cannot_be_demoted() {
     let world = World::new(1);
-    let shown = world.node(1).get("/nodes/board1").await.json();
-    let mut spec = shown["Spec"].clone();
+    let inspected = world.node(1).get("/nodes/board1").await.json();
+    let mut spec = inspected["Spec"].clone();
     spec["Role"] = json!("worker");
-    let path = format!("/nodes/board1/update?version={}", shown["Version"]["Index"]);
+    let path = format!("/nodes/board1/update?version={}", inspected["Version"]["Index"]);
     let refused = world.node(1).post(&path, &spec).await;
     assert_eq!(
         (refused.status, &*refused.message()),
@@ -128,9 +128,9 @@ fn only_a_role_change_pins_the_role() {
         (Some(Role::Manager), "worker", Some(Role::Worker)),
         (Some(Role::Worker), "worker", Some(Role::Worker)),
     ] {
-        let wanted = NodeSpec { role: requested.to_owned(), ..NodeSpec::default() };
-        let wanted = wanted.into_cluster(&some_node(pinned)).expect("valid");
-        assert_eq!(wanted.role, expected, "{pinned:?} {requested}");
+        let spec = NodeSpec { role: requested.to_owned(), ..NodeSpec::default() };
+        let spec = spec.into_cluster(&some_node(pinned)).expect("valid");
+        assert_eq!(spec.role, expected, "{pinned:?} {requested}");
     }
 }
 
@@ -142,7 +142,7 @@ fn a_node_uses_the_docker_format() {
         reachable: BTreeSet::from([node.id]),
         ..Leadership::default()
     };
-    let json = serde_json::to_value(shown(&ClusterState::default(), &node, &leadership));
+    let json = serde_json::to_value(describe(&ClusterState::default(), &node, &leadership));
     assert_eq!(
         json.expect("plain data"),
         json!({

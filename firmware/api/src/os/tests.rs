@@ -19,9 +19,12 @@ async fn os_status_is_available_through_any_node() {
     let path = format!("/bramble/os?node={}", node_id(2));
     assert_eq!(world.node(1).get(&path).await.json()["version"], "0.2.0");
     assert_eq!(world.node(2).get(&path).await.json()["version"], "0.2.0", "its own name");
-    world.cut(2);
-    let answer = world.node(1).get(&path).await;
-    assert_eq!((answer.status, answer.message()), (503, "node board2 is not available".to_owned()));
+    world.disconnect(2);
+    let response = world.node(1).get(&path).await;
+    assert_eq!(
+        (response.status, response.message()),
+        (503, "node board2 is not available".to_owned())
+    );
     assert_eq!(world.node(1).get("/bramble/os?node=none").await.status, 404);
 }
 
@@ -32,21 +35,21 @@ async fn an_update_is_streamed_to_its_node_with_progress() {
         (1, "/bramble/os".to_owned(), "9.1.0"),
         (1, format!("/bramble/os?node={}", node_id(2)), "9.2.0"),
     ] {
-        let answer = world.node(node).send("POST", &path, b"an update".to_vec()).await;
-        assert_eq!(answer.status, 200);
+        let response = world.node(node).send("POST", &path, b"an update".to_vec()).await;
+        assert_eq!(response.status, 200);
         let staged = OsProgress::Staged { version: version.to_owned() };
-        assert_eq!(lines(&answer.body), [OsProgress::Written { bytes: 9, total: 9 }, staged]);
+        assert_eq!(lines(&response.body), [OsProgress::Written { bytes: 9, total: 9 }, staged]);
     }
-    let answer = world.node(1).send("POST", "/bramble/os", b"a poem".to_vec()).await;
+    let response = world.node(1).send("POST", "/bramble/os", b"a poem".to_vec()).await;
     let failed = OsProgress::Failed("this is not an update".to_owned());
-    assert_eq!(lines(&answer.body).last(), Some(&failed));
+    assert_eq!(lines(&response.body).last(), Some(&failed));
 }
 
 #[tokio::test]
 async fn a_refused_trial_returns_the_nodes_error() {
     let world = World::new(2);
-    let answer = world.node(1).send("POST", "/bramble/os/try", Vec::new()).await;
-    assert_eq!((answer.status, answer.message()), (409, "there is nothing to try".to_owned()));
+    let response = world.node(1).send("POST", "/bramble/os/try", Vec::new()).await;
+    assert_eq!((response.status, response.message()), (409, "there is nothing to try".to_owned()));
     let path = format!("/bramble/os/commit?node={}", node_id(2));
     assert_eq!(world.node(1).send("POST", &path, Vec::new()).await.status, 200);
 }
@@ -54,9 +57,9 @@ async fn a_refused_trial_returns_the_nodes_error() {
 #[tokio::test]
 async fn a_linux_host_reports_that_it_is_not_an_appliance() {
     let world = World::new(3);
-    let answer = world.node(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
+    let response = world.node(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
     assert_eq!(
-        (answer.status, answer.message()),
+        (response.status, response.message()),
         (501, "this board is not an appliance".to_owned())
     );
 }
@@ -110,7 +113,7 @@ async fn only_a_signed_newer_and_intact_update_is_staged() {
     let [own, other] = [(); 2].map(|()| minisign::KeyPair::generate_unencrypted_keypair().unwrap());
     let (world, trusted_keys) = (World::new(3), vec![own.pk.to_box().unwrap().into_string()]);
     world.add_node(2, FakeNode { trusted_keys, ..FakeNode::new(2) });
-    world.lead(Some(1));
+    world.set_leader(Some(1));
     let url = serve(vec![
         ("index", index("9.2.0", &other.sk)),
         ("index", index("9.2.0", &other.sk)),

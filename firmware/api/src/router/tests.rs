@@ -9,10 +9,10 @@ use crate::fixture::{World, create, web};
 async fn any_node_forwards_to_the_leader() {
     let world = World::new(3);
     create(&world.node(3), &web()).await;
-    world.lead(Some(2));
-    let shown = world.node(3).get("/services/web").await;
-    assert_eq!(shown.status, 200);
-    assert!(!shown.headers.contains_key("Bramble-State-Age"));
+    world.set_leader(Some(2));
+    let inspected = world.node(3).get("/services/web").await;
+    assert_eq!(inspected.status, 200);
+    assert!(!inspected.headers.contains_key("Bramble-State-Age"));
     let request = axum::http::Request::get("/services")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::empty())
@@ -49,8 +49,8 @@ async fn web_sites_cannot_use_the_api() {
 async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     let world = World::new(3);
     create(&world.node(1), &web()).await;
-    world.lead(None);
-    let looks = world.looks();
+    world.set_leader(None);
+    let lookups = world.leader_lookups();
     let listed = world.node(2).get("/services").await;
     assert_eq!(listed.status, 503, "task placement is unknown");
     let read = world.node(2).get("/services/web").await;
@@ -62,7 +62,7 @@ async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     let message = refused.message();
     assert!(message.starts_with("The swarm does not have a leader."), "{message}");
     assert!(message.contains("no quorum: 1 of 3 managers reachable"), "{message}");
-    assert_eq!(world.looks(), looks + 3, "no request waited for a leader");
+    assert_eq!(world.leader_lookups(), lookups + 3, "no request waited for a leader");
     let own = world.node(2).get("/bramble/board").await.json();
     assert_eq!((&own["leader"], &own["consensus"]["has_quorum"]), (&Value::Null, &json!(false)));
     assert_eq!(own["problems"], json!(["there is no network cable"]));
@@ -72,11 +72,11 @@ async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
 #[tokio::test]
 async fn a_change_waits_for_the_next_leader_when_the_old_one_is_lost() {
     let world = World::new(3);
-    world.cut(1);
+    world.disconnect(1);
     let client = world.node(2);
     let election = async {
         world.wait_for_failed_dial().await;
-        world.lead(Some(3));
+        world.set_leader(Some(3));
     };
     let spec = web();
     let (created, ()) = tokio::join!(client.post("/services/create", &spec), election);
@@ -106,10 +106,10 @@ async fn oversized_and_invalid_json_bodies_are_rejected() {
 #[tokio::test]
 async fn unsupported_docker_endpoints_return_501() {
     let world = World::new(1);
-    let answer = world.node(1).post("/plugins/pull", &json!({})).await;
-    assert_eq!(answer.status, 501);
-    assert!(answer.message().contains("does not support"), "{}", answer.message());
-    let answer = world.node(1).get("/bogus").await;
-    assert_eq!((answer.status, &*answer.message()), (404, "page not found: GET /bogus"));
+    let response = world.node(1).post("/plugins/pull", &json!({})).await;
+    assert_eq!(response.status, 501);
+    assert!(response.message().contains("does not support"), "{}", response.message());
+    let response = world.node(1).get("/bogus").await;
+    assert_eq!((response.status, &*response.message()), (404, "page not found: GET /bogus"));
     assert_eq!(world.node(1).get("/volumes").await.json()["Volumes"], json!([]));
 }

@@ -7,11 +7,11 @@ use crate::fixture::{Client, World, web};
 /// `hunter2` in base64.
 const DATA: &str = "aHVudGVyMg==";
 
-async fn create(node: &Client, noun: &str, name: &str) -> String {
+async fn create(node: &Client, resource: &str, name: &str) -> String {
     let request = json!({"Name": name, "Labels": {"a": "b"}, "Data": DATA});
-    let answer = node.post(&format!("/{noun}/create"), &request).await;
-    assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
-    answer.json()["ID"].as_str().expect("an id").to_owned()
+    let response = node.post(&format!("/{resource}/create"), &request).await;
+    assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
+    response.json()["ID"].as_str().expect("an id").to_owned()
 }
 
 /// A service with a secret, as Docker's client sends it.
@@ -30,9 +30,9 @@ async fn config_data_is_returned_but_secret_data_is_not() {
     let node = world.node(2);
     let id = create(&node, "secrets", "key").await;
     create(&node, "configs", "key").await;
-    let shown = node.get("/v1.47/secrets/key").await.json();
-    assert_eq!(shown["Spec"], json!({"Name": "key", "Labels": {"a": "b"}}));
-    assert_eq!(shown["ID"], json!(id));
+    let inspected = node.get("/v1.47/secrets/key").await.json();
+    assert_eq!(inspected["Spec"], json!({"Name": "key", "Labels": {"a": "b"}}));
+    assert_eq!(inspected["ID"], json!(id));
     let listed = node.get("/secrets").await;
     assert!(!String::from_utf8_lossy(&listed.body).contains(DATA));
     let config = &node.get("/configs").await.json()[0];
@@ -54,11 +54,11 @@ async fn invalid_secrets_get_dockers_errors() {
         (json!({"Name": "a", "Driver": {"Name": "vault"}}), 400, "`vault` is not supported"),
         (json!({"Name": "a", "Data": DATA, "Templating": {"Name": "jinja"}}), 400, "use `golang`"),
     ];
-    for (request, status, words) in cases {
-        let answer = node.post("/secrets/create", &request).await;
-        let message = answer.message();
-        assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should contain `{words}`");
+    for (request, status, expected) in cases {
+        let response = node.post("/secrets/create", &request).await;
+        let message = response.message();
+        assert_eq!(response.status, status, "{message}");
+        assert!(message.contains(expected), "`{message}` should contain `{expected}`");
     }
     let path = format!("/secrets/key/update?version={}", world.state().version());
     let renamed = node.post(&path, &json!({"Name": "other"})).await;
@@ -74,9 +74,9 @@ async fn a_service_shows_its_secret_and_keeps_it_from_being_removed() {
     let id = create(&node, "secrets", "key").await;
     let request = with_secret(&id);
     assert_eq!(node.post("/services/create", &request).await.status, 201);
-    let shown = node.get("/services/web").await.json();
+    let inspected = node.get("/services/web").await.json();
     let secrets = "/Spec/TaskTemplate/ContainerSpec/Secrets";
-    assert_eq!(shown.pointer(secrets), request.pointer(secrets.trim_start_matches("/Spec")));
+    assert_eq!(inspected.pointer(secrets), request.pointer(secrets.trim_start_matches("/Spec")));
     let refused = node.delete("/secrets/key").await;
     assert_eq!(refused.status, 400);
     assert_eq!(refused.message(), "secret key is in use by the following service: web");

@@ -18,10 +18,10 @@ async fn a_service_is_created_with_its_image_pinned() {
     assert_eq!(spec.task.container.image.name, "whoami:latest");
     assert_eq!(spec.task.container.image.digest, Some(whoami()));
     assert_eq!(spec.task.networks[0].target, "host");
-    let shown = world.node(3).get("/v1.47/services/web?insertDefaults=true").await.json();
-    assert_eq!(shown["ID"], id.to_string());
+    let inspected = world.node(3).get("/v1.47/services/web?insertDefaults=true").await.json();
+    assert_eq!(inspected["ID"], id.to_string());
     assert_eq!(
-        shown["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"],
+        inspected["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"],
         format!("whoami:latest@{}", whoami())
     );
     let distribution = world.node(3).get("/distribution/whoami:latest/json").await.json();
@@ -70,14 +70,14 @@ async fn invalid_services_are_rejected_without_changes() {
             "only one service mode can be set",
         ),
     ];
-    for (mut spec, status, words) in cases {
+    for (mut spec, status, expected) in cases {
         if status != 409 && spec["Name"] == "web" {
             spec["Name"] = json!("other");
         }
-        let answer = node.post("/services/create", &spec).await;
-        let message = answer.message();
-        assert_eq!(answer.status, status, "{message}");
-        assert!(message.contains(words), "`{message}` should contain `{words}`");
+        let response = node.post("/services/create", &spec).await;
+        let message = response.message();
+        assert_eq!(response.status, status, "{message}");
+        assert!(message.contains(expected), "`{message}` should contain `{expected}`");
     }
     assert_eq!(world.state().services().len(), 1);
     assert_eq!(world.state().version(), version, "nothing was even proposed");
@@ -87,12 +87,15 @@ async fn invalid_services_are_rejected_without_changes() {
 async fn a_service_waits_for_an_image_whose_registry_is_unreachable() {
     let world = World::new(1);
     let requested = with("/TaskTemplate/ContainerSpec/Image", json!("localhost:1/nginx"));
-    let answer = world.node(1).post("/services/create", &requested).await;
-    assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
-    let warnings = answer.json()["Warnings"].to_string();
+    let response = world.node(1).post("/services/create", &requested).await;
+    assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
+    let warnings = response.json()["Warnings"].to_string();
     assert!(warnings.contains("registry localhost:1 cannot be reached"), "{warnings}");
-    let shown = world.node(1).get("/services/web").await.json();
-    assert_eq!(shown["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"], "localhost:1/nginx:latest");
+    let inspected = world.node(1).get("/services/web").await.json();
+    assert_eq!(
+        inspected["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"],
+        "localhost:1/nginx:latest"
+    );
 }
 
 #[tokio::test]
@@ -101,8 +104,8 @@ async fn ignored_options_cause_warnings() {
     let mut spec = web();
     spec["TaskTemplate"]["Resources"] = json!({"SwapBytes": 5});
     spec["EndpointSpec"] = json!({"Ports": [{"TargetPort": 80, "PublishedPort": 8080}]});
-    let answer = world.node(1).post("/services/create", &spec).await.json();
-    let warnings = answer["Warnings"].to_string();
+    let response = world.node(1).post("/services/create", &spec).await.json();
+    let warnings = response["Warnings"].to_string();
     assert!(warnings.contains("TaskTemplate.Resources.SwapBytes: it is ignored"), "{warnings}");
     assert!(warnings.contains("port 8080 is not mapped to 80"), "{warnings}");
     assert!(
@@ -121,23 +124,23 @@ async fn a_service_is_updated_rolled_back_and_removed() {
     let world = World::new(1);
     let node = world.node(1);
     let id = create(&node, &web()).await;
-    let shown = node.get("/services/web").await.json();
-    let mut spec = shown["Spec"].clone();
+    let inspected = node.get("/services/web").await.json();
+    let mut spec = inspected["Spec"].clone();
     spec["Mode"]["Replicated"]["Replicas"] = json!(4);
-    let path = format!("/services/{id}/update?version={}", shown["Version"]["Index"]);
+    let path = format!("/services/{id}/update?version={}", inspected["Version"]["Index"]);
     assert_eq!(node.post(&path, &spec).await.status, 200);
     let stale = node.post(&path, &spec).await;
     assert_eq!(stale.status, 409);
     assert!(stale.message().contains("update out of sequence"), "{}", stale.message());
-    let shown = node.get("/services/web").await.json();
-    assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], 4);
-    assert_eq!(shown["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 2);
-    let path = format!("/services/{id}/update?version={}", shown["Version"]["Index"]);
+    let inspected = node.get("/services/web").await.json();
+    assert_eq!(inspected["Spec"]["Mode"]["Replicated"]["Replicas"], 4);
+    assert_eq!(inspected["PreviousSpec"]["Mode"]["Replicated"]["Replicas"], 2);
+    let path = format!("/services/{id}/update?version={}", inspected["Version"]["Index"]);
     let renamed = node.post(&path, &with("/Name", json!("other"))).await;
     assert!(renamed.message().contains("cannot be renamed"), "{}", renamed.message());
     assert_eq!(node.post(&(path + "&rollback=previous"), &spec).await.status, 200);
-    let shown = node.get("/services/web").await.json();
-    assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
+    let inspected = node.get("/services/web").await.json();
+    assert_eq!(inspected["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
     assert_eq!(node.delete("/services/web").await.status, 200);
     let gone = node.delete("/services/web").await;
     assert_eq!((gone.status, &*gone.message()), (404, "service web not found"));
@@ -200,8 +203,8 @@ async fn the_service_list_is_never_stale() {
         let counted = node.get("/services?status=true&filters={%22name%22:[%22web%22]}").await;
         let counted = counted.json();
         assert_eq!(counted[0]["ID"], id.to_string());
-        let wanted = &counted[0]["Spec"]["Mode"]["Replicated"]["Replicas"];
-        assert_eq!(counted[0]["ServiceStatus"]["DesiredTasks"], *wanted);
+        let replica_count = &counted[0]["Spec"]["Mode"]["Replicated"]["Replicas"];
+        assert_eq!(counted[0]["ServiceStatus"]["DesiredTasks"], *replica_count);
         let path = format!("/services/{id}/update?version={}", counted[0]["Version"]["Index"]);
         let spec = with("/Mode/Replicated/Replicas", json!(replicas));
         assert_eq!(node.post(&path, &spec).await.status, 200);
@@ -220,8 +223,8 @@ async fn rollback_none_is_an_ordinary_update() {
     for (rollback, status, replicas) in [("next", 400, 2), ("none", 200, 4)] {
         let path = format!("/services/{id}/update?version={version}&rollback={rollback}");
         assert_eq!(node.post(&path, &spec).await.status, status);
-        let shown = node.get("/services/web").await.json();
-        assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], replicas);
+        let inspected = node.get("/services/web").await.json();
+        assert_eq!(inspected["Spec"]["Mode"]["Replicated"]["Replicas"], replicas);
     }
 }
 
@@ -232,9 +235,9 @@ async fn rollback_needs_a_previous_spec() {
     let id = create(&node, &web()).await;
     let version = world.state().service(id).expect("it exists").version;
     let path = format!("/services/{id}/update?version={version}&rollback=previous");
-    let answer = node.post(&path, &web()).await;
-    assert_eq!(answer.status, 400);
-    assert!(answer.message().contains("no previous specification"), "{}", answer.message());
+    let response = node.post(&path, &web()).await;
+    assert_eq!(response.status, 400);
+    assert!(response.message().contains("no previous specification"), "{}", response.message());
 }
 
 /// Before networks had IDs, services referred to them by name.
@@ -249,13 +252,14 @@ async fn a_legacy_network_reference_by_name_is_readable_and_preserved() {
     let old = ServiceId::from_random(5);
     world.apply(vec![Command::CreateService { id: old, spec: Box::new(spec) }]);
     let before = Arc::clone(&world.state().services()[&old]);
-    let shown = node.get("/services/old").await.json();
-    let target = shown["Spec"]["TaskTemplate"]["Networks"][0]["Target"].as_str().expect("a name");
+    let inspected = node.get("/services/old").await.json();
+    let target =
+        inspected["Spec"]["TaskTemplate"]["Networks"][0]["Target"].as_str().expect("a name");
     let network = node.get(&format!("/networks/{target}?scope=swarm")).await.json();
     assert_eq!((&network["Name"], &network["Ingress"]), (&json!("ingress"), &json!(true)));
-    let mut spec = shown["Spec"].clone();
+    let mut spec = inspected["Spec"].clone();
     spec["Mode"]["Replicated"]["Replicas"] = json!(3);
-    let path = format!("/services/old/update?version={}", shown["Version"]["Index"]);
+    let path = format!("/services/old/update?version={}", inspected["Version"]["Index"]);
     let updated = node.post(&path, &spec).await;
     assert_eq!(updated.status, 200, "{}", String::from_utf8_lossy(&updated.body));
     let after = Arc::clone(&world.state().services()[&old]);
@@ -277,23 +281,23 @@ async fn registry_credentials_are_stored_but_never_returned() {
     let node = world.node(2);
     let created = node.request(request("/services/create", login, &web())).await;
     assert_eq!(created.status, 201, "{}", created.message());
-    let kept = || {
+    let stored_password = || {
         let state = world.state();
         let service = state.service_by_name("web").expect("it exists");
         Credentials::read(&service.spec.registry_login).map(|it| it.password)
     };
-    assert_eq!(kept().as_deref(), Some("hunter2"));
-    let shown = node.get("/services/web").await;
-    assert!(!String::from_utf8_lossy(&shown.body).contains("hunter2"));
+    assert_eq!(stored_password().as_deref(), Some("hunter2"));
+    let inspected = node.get("/services/web").await;
+    assert!(!String::from_utf8_lossy(&inspected.body).contains("hunter2"));
     assert!(!format!("{:?}", world.state()).contains("hunter2"));
-    let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
+    let path = format!("/services/web/update?version={}", inspected.json()["Version"]["Index"]);
     assert_eq!(node.post(&path, &with("/Mode/Replicated/Replicas", json!(5))).await.status, 200);
-    assert_eq!(kept().as_deref(), Some("hunter2"), "an update without one keeps it");
-    let shown = node.get("/services/web").await;
-    let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
+    assert_eq!(stored_password().as_deref(), Some("hunter2"), "an update without one keeps it");
+    let inspected = node.get("/services/web").await;
+    let path = format!("/services/web/update?version={}", inspected.json()["Version"]["Index"]);
     let moved = with("/TaskTemplate/ContainerSpec/Image", json!("127.0.0.1:1/web"));
     assert_eq!(node.post(&path, &moved).await.status, 200);
-    assert_eq!(kept(), None, "another registry does not get the password");
+    assert_eq!(stored_password(), None, "another registry does not get the password");
 }
 
 #[tokio::test]

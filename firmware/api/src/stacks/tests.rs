@@ -30,12 +30,12 @@ fn request(compose: &str) -> Value {
 }
 
 /// `action kind name` of each change in a response.
-fn changes(answer: &TestResponse) -> Vec<String> {
-    assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
-    let answer = answer.json();
-    let word = |value: &Value| value.as_str().expect("a word").to_owned();
-    let line = |it: &Value| [&it["Action"], &it["Kind"], &it["Name"]].map(word).join(" ");
-    answer["Changes"].as_array().expect("a list").iter().map(line).collect()
+fn changes(response: &TestResponse) -> Vec<String> {
+    assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
+    let response = response.json();
+    let text = |value: &Value| value.as_str().expect("a word").to_owned();
+    let line = |it: &Value| [&it["Action"], &it["Kind"], &it["Name"]].map(text).join(" ");
+    response["Changes"].as_array().expect("a list").iter().map(line).collect()
 }
 
 async fn services(node: &Client) -> usize {
@@ -89,10 +89,10 @@ async fn a_stack_is_planned_deployed_changed_and_removed_on_any_node() {
     let fewer = node.post(unique("/bramble/stacks/shop?prune=1"), &next).await;
     assert_eq!(changes(&fewer), [unique("remove service shop_extra")]);
 
-    let gone = node.delete(unique("/bramble/stacks/shop")).await;
+    let removed = node.delete(unique("/bramble/stacks/shop")).await;
     let parts =
         [unique("service shop_web"), unique("secret shop_key"), unique("network shop_default")];
-    assert_eq!(changes(&gone), parts.map(|part| format!("remove {part}")));
+    assert_eq!(changes(&removed), parts.map(|part| format!("remove {part}")));
     assert_eq!(services(&node).await, 0);
     assert_eq!(node.delete(unique("/bramble/stacks/shop")).await.status, 404);
 }
@@ -103,25 +103,25 @@ async fn an_invalid_stack_is_rejected_without_changes() {
     let node = world.node(1);
     let no_number = COMPOSE.replace("replicas: 2", "replicas: two");
     let too_small = COMPOSE.replace("replicas: 2", "resources: {limits: {memory: 1k}}");
-    let mut alone = request(COMPOSE);
-    alone["Files"] = json!({});
+    let mut without_files = request(COMPOSE);
+    without_files["Files"] = json!({});
     let cases = [
         (request(&no_number), "compose.yaml:9: services.web.deploy.replicas: "),
         (request(&too_small), "compose.yaml:3: services.web: "),
-        (alone, "compose.yaml:12: secrets.key: "),
+        (without_files, "compose.yaml:12: secrets.key: "),
         (json!({"Compose": COMPOSE, "Files": {"/key": ""}}), "invalid Files./key: "),
         (json!({"Compose": COMPOSE, "Files": {"key": "?"}}), "invalid Files.key: "),
         (json!({"Compose": COMPOSE, "Variables": {}}), "unknown field `Variables`"),
         (json!({}), "missing field `Compose`"),
     ];
-    for (request, words) in cases {
-        let answer = node.post(unique("/bramble/stacks/shop"), &request).await;
-        let message = answer.message();
-        assert_eq!(answer.status, 400, "{message}");
-        assert!(message.contains(words), "`{message}` should contain `{words}`");
+    for (request, expected) in cases {
+        let response = node.post(unique("/bramble/stacks/shop"), &request).await;
+        let message = response.message();
+        assert_eq!(response.status, 400, "{message}");
+        assert!(message.contains(expected), "`{message}` should contain `{expected}`");
     }
-    let answer = node.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
-    assert!(answer.message().contains("such as `myshop`"), "{}", answer.message());
+    let response = node.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
+    assert!(response.message().contains("such as `myshop`"), "{}", response.message());
     let large =
         node.send("POST", unique("/bramble/stacks/shop"), vec![b' '; super::BYTES + 1]).await;
     assert!(large.message().contains("longer than"), "{}", large.message());
@@ -132,7 +132,7 @@ async fn an_invalid_stack_is_rejected_without_changes() {
 
 #[test]
 fn read_only_credentials_cannot_change_stacks() {
-    let rights: Vec<_> =
+    let permissions: Vec<_> =
         super::routes().routes.into_iter().map(|it| (it.path, it.permission)).collect();
     let expected = [
         ("/bramble/stacks/{name}/trial-plan", Permission::Change),
@@ -165,5 +165,5 @@ fn read_only_credentials_cannot_change_stacks() {
         ("/bramble/stacks/{name}/updates", Permission::Read),
         ("/bramble/stacks/{name}/update", Permission::Change),
     ];
-    assert_eq!(rights, expected);
+    assert_eq!(permissions, expected);
 }

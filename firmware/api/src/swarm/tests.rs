@@ -56,7 +56,7 @@ async fn ca_rotation_reports_its_progress() {
     }
     let infos = async || {
         let nodes = node.get("/nodes").await.json();
-        [0, 1].map(|place| nodes[place]["Description"]["TLSInfo"].clone())
+        [0, 1].map(|index| nodes[index]["Description"]["TLSInfo"].clone())
     };
     assert_eq!(infos().await, [before.clone(), before.clone()]);
     let digest = world.state().cluster().and_then(|cluster| cluster.authority_digest());
@@ -117,8 +117,8 @@ async fn a_locked_manager_serves_only_local_routes_until_unlocked() {
     let refused = node.post("/swarm/leave", &Value::Null).await;
     assert!(refused.message().starts_with("Swarm is encrypted and locked."));
     let unlock = async |key: &str| {
-        let answer = node.post("/swarm/unlock", &json!({"UnlockKey": key})).await;
-        (answer.status, if answer.status == 200 { String::new() } else { answer.message() })
+        let response = node.post("/swarm/unlock", &json!({"UnlockKey": key})).await;
+        (response.status, if response.status == 200 { String::new() } else { response.message() })
     };
     assert_eq!(unlock("SWMKEY").await, (400, "invalid key string".to_owned()));
     let wrong = "swarm could not be unlocked: invalid key provided".to_owned();
@@ -145,7 +145,7 @@ async fn unlock_key_rotation_waits_for_a_quorum_to_persist_it() {
     slow.iter().for_each(|slow| slow.store(true, Ordering::Relaxed));
     let (spec, path) = specification(&node).await;
     let rotated = path + "&rotateManagerUnlockKey=true";
-    let answer = node.post(&rotated, &spec);
+    let response = node.post(&rotated, &spec);
     let managers = async {
         for slow in &slow[1..] {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -153,10 +153,10 @@ async fn unlock_key_rotation_waits_for_a_quorum_to_persist_it() {
         }
         Instant::now()
     };
-    let answered = async { (answer.await.status, Instant::now()) };
-    let ((status, answered), kept) = tokio::join!(answered, managers);
+    let responded = async { (response.await.status, Instant::now()) };
+    let ((status, responded), stored) = tokio::join!(responded, managers);
     assert_eq!(status, 200);
-    assert!(answered >= kept, "one of three is not a quorum");
+    assert!(responded >= stored, "one of three is not a quorum");
 }
 
 #[tokio::test]
@@ -188,10 +188,10 @@ async fn a_manager_leaves_only_by_force() {
     assert_eq!(refused.status, 503);
     assert!(refused.message().contains("participating as a manager"), "{}", refused.message());
     assert!(refused.message().contains("Use `--force`"), "{}", refused.message());
-    assert!(!is_gone(&world, 2));
+    assert!(!has_left(&world, 2));
     world.apply(vec![Command::SetNodeRole { id: node_id(2), role: Role::Worker }]);
     assert_eq!(world.node(2).post("/swarm/leave", &Value::Null).await.status, 200);
-    assert!(is_gone(&world, 2), "a node that has left stays listed");
+    assert!(has_left(&world, 2), "a node that has left stays listed");
     let again = world.node(2).post("/swarm/leave?force=1", &Value::Null).await;
     assert_eq!((again.status, again.message().as_str()), (503, "This node is not part of a swarm"));
     let world = World::new(1);
@@ -203,12 +203,12 @@ async fn a_manager_leaves_only_by_force() {
 #[tokio::test]
 async fn a_forced_leave_needs_no_quorum() {
     let world = World::new(3);
-    world.lead(None);
+    world.set_leader(None);
     assert_eq!(world.node(2).post("/swarm/leave?force=1", &Value::Null).await.status, 200);
-    assert!(!is_gone(&world, 2), "the cluster was not notified");
+    assert!(!has_left(&world, 2), "the cluster was not notified");
 }
 
-fn is_gone(world: &World, number: u8) -> bool {
+fn has_left(world: &World, number: u8) -> bool {
     world.state().node(node_id(number)).is_some_and(|node| node.has_left)
 }
 
@@ -222,9 +222,9 @@ async fn a_standalone_node_serves_local_routes_and_bootstraps_a_cluster() {
     world.add_node(2, standalone(2));
     let node = world.node(2);
     for path in ["/nodes", "/services", "/tasks", "/swarm"] {
-        let answer = node.get(path).await;
-        assert_eq!(answer.status, 503, "{path}");
-        assert!(answer.message().starts_with("This node is not a swarm manager. Use"), "{path}");
+        let response = node.get(path).await;
+        assert_eq!(response.status, 503, "{path}");
+        assert!(response.message().starts_with("This node is not a swarm manager. Use"), "{path}");
     }
     for path in ["/images/json", "/containers/json", "/networks", "/volumes", "/version"] {
         assert_eq!(node.get(path).await.status, 200, "{path}");
@@ -238,8 +238,8 @@ async fn a_standalone_node_serves_local_routes_and_bootstraps_a_cluster() {
     );
     let swarm = node.get("/info").await.json()["Swarm"].clone();
     assert_eq!((&swarm["LocalNodeState"], &swarm["NodeID"]), (&json!("inactive"), &json!("")));
-    let begun = node.post("/swarm/init", &json!({"AdvertiseAddr": "eth0"})).await;
-    assert_eq!((begun.status, begun.json()), (200, json!(node_id(2).to_string())));
+    let initialized = node.post("/swarm/init", &json!({"AdvertiseAddr": "eth0"})).await;
+    assert_eq!((initialized.status, initialized.json()), (200, json!(node_id(2).to_string())));
     assert_eq!(node.get("/info").await.json()["Swarm"]["LocalNodeState"], "active");
 }
 
@@ -250,8 +250,8 @@ async fn an_automatically_formed_cluster_is_claimed_once() {
         "Spec": {"Orchestration": {"TaskHistoryRetentionLimit": 2}, "Raft": {"SnapshotInterval": 5}},
         "DefaultAddrPool": ["10.30.0.0/16"], "SubnetSize": 25,
     });
-    let begun = world.node(2).post("/swarm/init", &settings).await;
-    assert_eq!((begun.status, begun.json()), (200, json!(node_id(2).to_string())));
+    let initialized = world.node(2).post("/swarm/init", &settings).await;
+    assert_eq!((initialized.status, initialized.json()), (200, json!(node_id(2).to_string())));
     let state = world.state();
     let cluster = state.cluster().expect("a cluster");
     assert!(cluster.spec.is_manually_initialized && cluster.spec.task_history_limit == 2);
@@ -296,13 +296,13 @@ async fn an_invalid_token_is_rejected_with_a_reason() {
     let world = World::new(2);
     let node = world.node(2);
     let join = |token: &str| json!({"RemoteAddrs": ["10.0.0.1"], "JoinToken": token});
-    for (token, words) in
+    for (token, expected) in
         [("", "it is empty"), ("SWMTKN-1-a-b", "a Docker Engine swarm"), ("x", "BRMTKN")]
     {
         let refused = node.post("/swarm/join", &join(token)).await;
         assert_eq!(refused.status, 400);
         assert!(refused.message().starts_with("invalid join token: "), "{}", refused.message());
-        assert!(refused.message().contains(words), "{}", refused.message());
+        assert!(refused.message().contains(expected), "{}", refused.message());
     }
     let old = node.get("/swarm").await.json()["JoinTokens"]["Worker"].clone();
     let secrets = JoinSecrets { worker: [8; 16], manager: [9; 16] };

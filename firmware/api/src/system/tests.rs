@@ -5,11 +5,11 @@ use crate::fixture::{World, node_id};
 #[tokio::test]
 async fn ping_returns_dockers_headers() {
     let world = World::new(1);
-    let answer = world.node(1).send("HEAD", "/_ping", Vec::new()).await;
-    assert_eq!(answer.status, 200);
-    assert_eq!(answer.headers["Api-Version"], "1.47");
-    assert_eq!(answer.headers["Ostype"], "linux");
-    assert_eq!(answer.headers["Swarm"], "active/manager");
+    let response = world.node(1).send("HEAD", "/_ping", Vec::new()).await;
+    assert_eq!(response.status, 200);
+    assert_eq!(response.headers["Api-Version"], "1.47");
+    assert_eq!(response.headers["Ostype"], "linux");
+    assert_eq!(response.headers["Swarm"], "active/manager");
     assert_eq!(world.node(1).get("/_ping").await.body, b"OK");
 }
 

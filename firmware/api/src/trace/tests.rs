@@ -15,9 +15,9 @@ fn published() -> Value {
 }
 
 async fn trace(node: &Client, to: &str) -> (Value, String, bool) {
-    let answer = node.get(&format!("/bramble/network/trace?to={to}")).await;
-    assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
-    let trace = answer.json();
+    let response = node.get(&format!("/bramble/network/trace?to={to}")).await;
+    assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
+    let trace = response.json();
     let verdict = trace["verdict"].as_str().expect("a verdict").to_owned();
     let is_working = trace["is_working"].as_bool().expect("a claim");
     (trace, verdict, is_working)

@@ -32,13 +32,13 @@ async fn service_usage_is_summed_over_nodes_under_any_leader() {
     record(&world.control(3).usage, 500, service, 1_000);
     let before = world.state();
     for leader in [1, 2] {
-        world.lead(Some(leader));
+        world.set_leader(Some(leader));
         let report = fetch(&world, path).await;
         assert_eq!(newest_cpu(&report), [Some(10.0), None, Some(120.0)]);
         assert_eq!(report.series["memory_used_bytes"][SAMPLES - 1], Some(2_048.0));
         assert!(report.missing.is_empty());
     }
-    world.cut(3);
+    world.disconnect(3);
     let report = fetch(&world, path).await;
     assert_eq!(newest_cpu(&report), [Some(10.0), None, Some(20.0)]);
     assert_eq!(report.missing, ["board3"]);
@@ -51,7 +51,7 @@ async fn node_usage_comes_from_the_named_node_without_a_leader() {
     assert_eq!(world.node(1).get("/bramble/services/none/usage").await.status, 404);
     assert_eq!(world.node(1).get("/bramble/node/usage?service=web").await.status, 400);
     record(&world.control(2).usage, 1, ServiceId::from_random(1), 255);
-    world.lead(None);
+    world.set_leader(None);
     let report = fetch(&world, "/bramble/node/usage?node=board2").await;
     assert_eq!(newest_cpu(&report), [None, None, Some(25.5)]);
     assert!(report.series["temperature_celsius"].iter().all(Option::is_none));

@@ -2,8 +2,8 @@ use serde_json::{Value, json};
 
 use crate::fixture::World;
 
-fn names(answer: &Value) -> Vec<&str> {
-    let volumes = answer["Volumes"].as_array().expect("a list");
+fn names(response: &Value) -> Vec<&str> {
+    let volumes = response["Volumes"].as_array().expect("a list");
     volumes.iter().filter_map(|volume| volume["Name"].as_str()).collect()
 }
 
@@ -52,7 +52,7 @@ async fn volumes_are_created_listed_inspected_and_removed() {
 async fn invalid_volumes_are_rejected() {
     let world = World::new(1);
     let node = world.node(1);
-    for (requested, status, word) in [
+    for (requested, status, expected) in [
         (json!({"Name": "a/b"}), 400, "invalid volume name"),
         (json!({"Name": "a", "Driver": "rexray"}), 404, "unknown volume driver `rexray`"),
         (json!({"Name": "a", "DriverOpts": {"type": "nfs"}}), 400, "\"device\""),
@@ -61,7 +61,7 @@ async fn invalid_volumes_are_rejected() {
     ] {
         let refused = node.post("/volumes/create", &requested).await;
         assert_eq!(refused.status, status, "{requested}");
-        assert!(refused.message().contains(word), "{}", refused.message());
+        assert!(refused.message().contains(expected), "{}", refused.message());
     }
 }
 
@@ -75,9 +75,9 @@ async fn volumes_of_all_nodes_are_reachable_from_any_node() {
     let node = world.node(1);
     let listed = node.get("/bramble/volumes").await.json();
     let listed = listed.as_array().expect("a list").iter();
-    let places: Vec<_> = listed.map(|it| (it["Name"].clone(), it["Hostname"].clone())).collect();
+    let locations: Vec<_> = listed.map(|it| (it["Name"].clone(), it["Hostname"].clone())).collect();
     let expected = [("films", "board1"), ("films", "board2"), ("songs", "board2")];
-    assert_eq!(places, expected.map(|(name, node)| (json!(name), json!(node))));
+    assert_eq!(locations, expected.map(|(name, node)| (json!(name), json!(node))));
     assert_eq!(node.delete("/bramble/volumes/films?node=board2").await.status, 204);
     let left = node.get("/bramble/volumes?node=board2").await.json();
     assert_eq!(left.as_array().map(Vec::len), Some(1));
@@ -91,13 +91,13 @@ async fn a_volume_archive_is_restored_on_another_node() {
     let files = |volume: &Value| {
         std::path::PathBuf::from(volume["Mountpoint"].as_str().expect("a path")).join("row")
     };
-    let made = node.post("/volumes/create", &json!({"Name": "db"})).await.json();
-    std::fs::write(files(&made), "one").expect("written");
+    let created = node.post("/volumes/create", &json!({"Name": "db"})).await.json();
+    std::fs::write(files(&created), "one").expect("written");
     let archive = node.get("/bramble/volumes/db/archive?compression=zstd").await;
     assert_eq!(archive.status, 200);
     let restore = "/bramble/volumes/db/restore?node=board2";
-    let answer = node.send("POST", restore, archive.body.clone()).await;
-    assert_eq!(answer.status, 204, "{}", String::from_utf8_lossy(&answer.body));
+    let response = node.send("POST", restore, archive.body.clone()).await;
+    assert_eq!(response.status, 204, "{}", String::from_utf8_lossy(&response.body));
     let copy = world.node(2).get("/volumes/db").await.json();
     assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "one");
 
@@ -112,8 +112,8 @@ async fn a_volume_archive_is_restored_on_another_node() {
     let one = node.get("/bramble/volumes/db/archive?path=/row&name=copy").await;
     let into = "/bramble/volumes/db/archive?path=/";
     assert_eq!(node.send("PUT", into, one.body).await.status, 204);
-    let looked = node.get("/bramble/volumes/db/file?path=/copy").await.json();
-    assert_eq!(looked, json!({"Name": "copy", "Size": 3, "IsFolder": false}));
+    let metadata = node.get("/bramble/volumes/db/file?path=/copy").await.json();
+    assert_eq!(metadata, json!({"Name": "copy", "Size": 3, "IsFolder": false}));
     let missing = node.get("/bramble/volumes/db/archive?path=/none").await;
     assert_eq!(
         (missing.status, missing.message().as_str()),

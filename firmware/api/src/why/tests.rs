@@ -3,9 +3,9 @@ use serde_json::{Value, json};
 use crate::fixture::{World, create, node_id, with};
 
 async fn why(world: &std::sync::Arc<World>, name: &str) -> Value {
-    let answer = world.node(2).get(&format!("/bramble/why?of={name}")).await;
-    assert_eq!(answer.status, 200, "{}", String::from_utf8_lossy(&answer.body));
-    answer.json()
+    let response = world.node(2).get(&format!("/bramble/why?of={name}")).await;
+    assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
+    response.json()
 }
 
 #[tokio::test]
@@ -22,13 +22,13 @@ async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
         ("board2".to_owned(), "board", node_id(2).to_string()),
         (node_id(2).to_string(), "board", node_id(2).to_string()),
     ] {
-        let told = why(&world, &name).await;
-        assert_eq!((&told["kind"], &told["id"]), (&json!(kind), &json!(id)), "{name}: {told}");
-        assert!(told["answer"].as_str().is_some_and(|answer| answer.ends_with('.')), "{told}");
+        let body = why(&world, &name).await;
+        assert_eq!((&body["kind"], &body["id"]), (&json!(kind), &json!(id)), "{name}: {body}");
+        assert!(body["answer"].as_str().is_some_and(|response| response.ends_with('.')), "{body}");
     }
     for (path, status) in [("?of=wbe", 404), ("", 200), ("?of=", 200)] {
-        let answer = world.node(1).get(&format!("/bramble/why{path}")).await;
-        assert_eq!(answer.status, status, "{path}");
+        let response = world.node(1).get(&format!("/bramble/why{path}")).await;
+        assert_eq!(response.status, status, "{path}");
     }
 }
 
@@ -36,9 +36,9 @@ async fn services_tasks_and_nodes_are_explained_by_name_or_id() {
 async fn quorum_loss_is_reported_first() {
     let world = World::new(3);
     create(&world.node(1), &with("/Name", json!("web"))).await;
-    world.lead(None);
-    let told = why(&world, "web").await;
-    assert_eq!((&told["is_fine"], &told["facts"][0]["about"]), (&json!(false), &json!("cluster")));
+    world.set_leader(None);
+    let body = why(&world, "web").await;
+    assert_eq!((&body["is_fine"], &body["facts"][0]["about"]), (&json!(false), &json!("cluster")));
 }
 
 #[tokio::test]

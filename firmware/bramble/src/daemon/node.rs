@@ -390,7 +390,7 @@ fn membership(
         discovers,
         requests,
         restart: Box::new(move || {
-            socket.rest();
+            socket.stop_accepting();
             restart.notify_one();
         }),
     }

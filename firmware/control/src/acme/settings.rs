@@ -104,12 +104,12 @@ fn directory(text: &str) -> &str {
     }
 }
 
-fn url(what: &str, text: &str) -> Result<String, String> {
+fn url(field: &str, text: &str) -> Result<String, String> {
     let origin = text.parse::<Uri>().ok().as_ref().and_then(Origin::of);
     let is_protected = origin.is_some_and(|origin| origin.is_secure || origin.is_loopback());
     match is_protected && text.len() <= TEXT_BYTES_MAX && !text.contains(['?', '#']) {
         true => Ok(text.to_owned()),
-        false => Err(format!("invalid {what} URL: expected https://HOST/PATH")),
+        false => Err(format!("invalid {field} URL: expected https://HOST/PATH")),
     }
 }
 
@@ -180,11 +180,11 @@ mod tests {
     #[test]
     fn displayed_settings_hide_the_token_and_can_be_saved_unchanged() {
         let settings = configured();
-        let shown = json!(describe(&settings));
-        assert!(!format!("{shown} {settings:?}").contains("hunter2"));
-        assert_eq!(shown["Wildcards"], json!(["example.org"]));
+        let displayed = json!(describe(&settings));
+        assert!(!format!("{displayed} {settings:?}").contains("hunter2"));
+        assert_eq!(displayed["Wildcards"], json!(["example.org"]));
         assert!(!settings.is_enabled);
-        assert_eq!(changed(&settings, shown).unwrap(), settings);
+        assert_eq!(changed(&settings, displayed).unwrap(), settings);
         assert_eq!(changed(&settings, json!({})).unwrap(), settings);
     }
 

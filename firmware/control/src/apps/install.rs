@@ -47,9 +47,9 @@ pub async fn show(
     stack: Option<&str>,
 ) -> Result<AppDetails, ControlError> {
     let draft = Draft::new(control, (source, id), stack).boxed().await?;
-    let (draft, asked) = bramble_threads::blocking(move || {
-        let asked = draft.questions();
-        (draft, asked)
+    let (draft, questions) = bramble_threads::blocking(move || {
+        let questions = draft.questions();
+        (draft, questions)
     })
     .await;
     let app = draft.fetched.app(&control.cluster.state());
@@ -68,7 +68,7 @@ pub async fn show(
         credit: source,
         stack: draft.stack,
         reuses_data: !matches!(draft.leftovers, Leftovers::Nothing),
-        questions: questions::describe(asked?),
+        questions: questions::describe(questions?),
     })
 }
 
@@ -118,14 +118,14 @@ impl Draft {
         if let Leftovers::Known(files) = leftovers {
             return Ok(catalog::update_questions(entry, files, facts)?);
         }
-        let mut asked = entry.questions(facts);
+        let mut questions = entry.questions(facts);
         if matches!(leftovers, Leftovers::Unknown) {
-            let generated = asked.passwords.extract_if(.., |password| password.is_generated);
+            let generated = questions.passwords.extract_if(.., |password| password.is_generated);
             let required =
                 generated.map(|it| Setting { id: it.id, is_required: true, is_secret: true });
-            asked.settings.extend(required);
+            questions.settings.extend(required);
         }
-        Ok(asked)
+        Ok(questions)
     }
 
     fn convert(&self, answers: &Answers) -> Result<Conversion, ControlError> {
@@ -144,7 +144,7 @@ impl Draft {
             }
         };
         let notes = &mut conversion.notes;
-        notes.extend(reused.map(|what| format!("uses the {what} of the earlier stack {stack}")));
+        notes.extend(reused.map(|kind| format!("uses the {kind} of the earlier stack {stack}")));
         if (1..fetched.details.memory_bytes).contains(&facts.memory_bytes) {
             let needed = fetched.details.memory_bytes >> 20;
             notes.push(format!("the store recommends {needed} MiB of memory, which no node has"));
@@ -217,7 +217,7 @@ fn earlier_version(error: ConvertError, files: &StackSources) -> Result<Conversi
 fn choose_stack(
     state: &ClusterState,
     Fetched { source, listing, .. }: &Fetched,
-    wanted: Option<&str>,
+    requested: Option<&str>,
 ) -> (String, Leftovers) {
     let volumes = || state.volumes().all().values();
     let owners = BTreeSet::from_iter(volumes().filter_map(|it| it.copy.labels.get(STACK_LABEL)));
@@ -226,7 +226,7 @@ fn choose_stack(
     let foreign = owners.iter().map(|stack| stack.as_str()).filter(|stack| files(stack).is_none());
     let stacks = running.iter().copied().chain(foreign).map(str::to_owned).collect();
     let taken = Facts { stacks, ..Facts::default() };
-    let stack = wanted.map_or_else(|| taken.free_stack_name(&listing.name()), str::to_owned);
+    let stack = requested.map_or_else(|| taken.free_stack_name(&listing.name()), str::to_owned);
     // A directory on a node has no labels, but the cluster remembers its services.
     let prefix = format!("{stack}_");
     let has_paths = volumes().flat_map(|it| &it.users).any(|it| it.service.starts_with(&prefix));

@@ -30,8 +30,8 @@ pub(super) fn describe(questions: catalog::Questions) -> Questions {
     }
 }
 
-pub(super) fn answers(given: &Answers) -> catalog::Answers {
-    let Answers { values, locations, consents, host, .. } = given.clone();
+pub(super) fn answers(provided: &Answers) -> catalog::Answers {
+    let Answers { values, locations, consents, host, .. } = provided.clone();
     catalog::Answers { values, locations, consents, host, accepts_data_risk: false }
 }
 

@@ -143,14 +143,14 @@ impl FileJob {
 fn open_stored(
     control: &Arc<Control>,
     file: String,
-    place: String,
+    directory: String,
     holder: &str,
 ) -> Result<SavedFiles, ControlError> {
-    location(&place)?;
+    location(&directory)?;
     let holder = peer::find_node(control, holder)?;
     let (control, runtime) = (Arc::clone(control), Handle::current());
     Ok(SavedFiles::Archive(Box::new(move || {
-        let opened = runtime.block_on(stored::open(&control, &file, &place, holder));
+        let opened = runtime.block_on(stored::open(&control, &file, &directory, holder));
         opened.map_err(|error| match error.status() {
             StatusCode::NOT_FOUND => BackupError::NotFound(error.to_string()).into(),
             _ => BackupError::Unavailable(error.to_string()).into(),

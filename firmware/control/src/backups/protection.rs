@@ -113,11 +113,11 @@ impl Protection {
     /// Assesses a volume's protection against the loss of its disk.
     pub(super) fn assess(&self, volume: &mut ListedVolume) {
         let SourceFacts { medium, risk, .. } = self.facts(volume);
-        let nothing = Loss::Nodes(&BTreeSet::new());
+        let no_loss = Loss::Nodes(&BTreeSet::new());
         let loss = match volume.node.parse() {
             Ok(node) if volume.is_available() => Loss::Medium(node, &medium),
             // The loss has happened, so every listed file has survived it.
-            _ => nothing,
+            _ => no_loss,
         };
         volume.surviving_backup = self.surviving(volume, loss);
         volume.backup_risk = risk.or_else(|| {
@@ -128,7 +128,7 @@ impl Protection {
                 return Some(format!("it has only dumps, and no {BACKUP_RESTORE_LABEL} for them"));
             }
             let was_saved = volume.backup.as_ref().is_some_and(|last| !last.made_at.is_empty())
-                || self.newest_file(volume, nothing, true).is_some();
+                || self.newest_file(volume, no_loss, true).is_some();
             was_saved.then(|| "no backup on another disk is reachable".to_owned())
         });
     }

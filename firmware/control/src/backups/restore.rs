@@ -129,17 +129,18 @@ impl Restore {
         control: &Control,
         volume: &Volume,
     ) -> Result<OperationStatus, ControlError> {
-        let mut wanted = VolumeRestore {
+        let mut requested = VolumeRestore {
             id: volume.copy.id.to_string(),
             overwrite: self.replaces.is_none(),
             dump: self.source.is_dump(),
             ..VolumeRestore::default()
         };
         if let RestoreSource::Stored { file, location, holder } = self.source.clone() {
-            (wanted.backup, wanted.location, wanted.holder) = (file, location, holder.to_string());
+            (requested.backup, requested.location, requested.holder) =
+                (file, location, holder.to_string());
         }
         let request = VolumesRestore {
-            volumes: vec![wanted],
+            volumes: vec![requested],
             node: Some(control.cluster.node.to_string()),
             stop: self.may_stop,
             empty: self.starts_empty,

@@ -48,13 +48,13 @@ pub(super) async fn search(
     only: Option<BackupTarget>,
     limit: Duration,
 ) -> BackupList {
-    let wanted = timeout(limit, wanted_targets(control, only.as_ref())).await;
-    let (wanted, warnings) = wanted.unwrap_or_else(|_| {
+    let requested = timeout(limit, wanted_targets(control, only.as_ref())).await;
+    let (requested, warnings) = requested.unwrap_or_else(|_| {
         (BTreeSet::new(), vec!["no leader listed the configured backup targets".to_owned()])
     });
     let mut all = BackupList { warnings, ..BackupList::default() };
     let nodes = [control.cluster.node].into_iter().chain(others(control));
-    for list in join_all(nodes.map(|node| of_node(control, node, &wanted, limit))).await {
+    for list in join_all(nodes.map(|node| of_node(control, node, &requested, limit))).await {
         all.backups.extend(list.backups);
         all.warnings.extend(list.warnings);
     }
@@ -67,12 +67,17 @@ pub(super) async fn search(
 }
 
 /// Whether `target` means a location on a node, by any of the node's names or by none.
-pub(super) fn is_at(control: &Control, node: NodeId, place: &str, target: &BackupTarget) -> bool {
+pub(super) fn is_at(
+    control: &Control,
+    node: NodeId,
+    directory: &str,
+    target: &BackupTarget,
+) -> bool {
     let (map, id) = (control.node.network_map(), node.to_string());
     let own = (node == control.cluster.node).then(|| control.node.facts().description.hostname);
     let names = map.nodes.get(&node).into_iter().flat_map(|it| it.names()).map(Some);
     let mut names = names.chain([None, Some(&*id), own.as_deref()]);
-    location(place).is_ok_and(|at| names.any(|name| at.on_node(name) == *target))
+    location(directory).is_ok_and(|at| names.any(|name| at.on_node(name) == *target))
 }
 
 /// The locations to search, and a warning for each that cannot be reached.
@@ -81,19 +86,19 @@ pub(super) async fn wanted_targets(
     only: Option<&BackupTarget>,
 ) -> (BTreeSet<String>, Vec<String>) {
     let mut warnings = Vec::new();
-    let wanted = match only {
+    let requested = match only {
         Some(only) => Ok(BTreeSet::from([only.to_string()])),
         None => read_or_default(control, "/bramble/backups/targets", targets).await,
     };
-    let wanted = wanted.unwrap_or_else(|error| {
+    let requested = requested.unwrap_or_else(|error| {
         warnings.push(format!("cannot read the configured backup targets: {error}"));
         BTreeSet::new()
     });
-    let unreachable = parse_all(&wanted).into_iter().filter_map(|target| {
+    let unreachable = parse_all(&requested).into_iter().filter_map(|target| {
         Some(format!("cannot list {target}: {}", local(control).remote_node(&target).err()?))
     });
     warnings.extend(unreachable);
-    (wanted, warnings)
+    (requested, warnings)
 }
 
 /// Opens a stored backup on any node. Reads block.
@@ -119,14 +124,14 @@ pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
     targets.iter().filter_map(|target| BackupTarget::parse(target)).collect()
 }
 
-/// This node's backups in the `wanted` locations and in all that it has written to.
-pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> BackupList {
+/// This node's backups in the `requested` locations and in all that it has written to.
+pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) -> BackupList {
     let (mut list, hostname) = (BackupList::default(), control.node.facts().description.hostname);
     let map = control.node.network_map();
     let owners = map.volumes.values().map(|it| (series_of(it.node, &it.copy), it.copy.id));
     let owners: BTreeMap<_, _> = owners.collect();
     let owner = |series| owners.get(&series).unwrap_or(&series).to_string();
-    for (location, listed) in local(control).list(&parse_all(wanted)).await {
+    for (location, listed) in local(control).list(&parse_all(requested)).await {
         let Some(target) = BackupTarget::parse(&location) else { continue };
         let medium = local(control).target_medium(&target).await;
         let describe = |StoredBackup { name, bytes }| BackupFile {
@@ -150,14 +155,14 @@ pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Ba
 async fn of_node(
     control: &Arc<Control>,
     node: NodeId,
-    wanted: &BTreeSet<String>,
+    requested: &BTreeSet<String>,
     limit: Duration,
 ) -> BackupList {
     let listed = timeout(limit, async {
         if node == control.cluster.node {
-            return Some(list_local(control, wanted).await);
+            return Some(list_local(control, requested).await);
         }
-        let targets = escape_component(&serde_json::to_string(wanted).ok()?);
+        let targets = escape_component(&serde_json::to_string(requested).ok()?);
         let path = format!("/bramble/backups/local?targets={targets}");
         peer::call(control, node, &Call::get(path)).await.ok()
     });

@@ -32,15 +32,15 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         _ => return Ok(None),
     };
     let map = control.node.network_map();
-    let node = match of_task(&map, plain) {
-        None => of_task_at_leader(control, &map, plain).await,
+    let node = match node_of_task(&map, plain) {
+        None => node_from_leader(control, &map, plain).await,
         found => found,
     };
     if node.is_some() || is_local {
         return Ok(node.filter(|node| *node != control.cluster.node));
     }
     // The map has neither exited nor standalone containers.
-    let query = |node| async move { has(control, node, name).await.then_some(node) };
+    let query = |node| async move { has_container(control, node, name).await.then_some(node) };
     let found = join_all(peer::others(control).into_iter().map(query)).await;
     let found: Vec<NodeId> = found.into_iter().flatten().collect();
     match found.as_slice() {
@@ -60,7 +60,7 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
 }
 
 /// The node of a running task, by the name or ID of its container.
-fn of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
+fn node_of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
     let exact = name.parse().ok().and_then(|id| map.tasks.get(&id));
     if let Some(task) = exact {
         return Some(task.node);
@@ -73,7 +73,7 @@ fn of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
             slot: task.slot,
             hostname: map.nodes.get(&task.node).map(|node| node.hostname.as_str()),
         };
-        lookup::begins(id, name) || task_name.matches(name)
+        lookup::has_prefix(id, name) || task_name.matches(name)
     });
     let first = found.next()?;
     // With several matches, all nodes are queried, so that the error can name them.
@@ -81,7 +81,7 @@ fn of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
 }
 
 /// The node of a slot's current task, where the slot has no running task or several.
-async fn of_task_at_leader(control: &Control, map: &NetworkMap, name: &str) -> Option<NodeId> {
+async fn node_from_leader(control: &Control, map: &NetworkMap, name: &str) -> Option<NodeId> {
     if !map.services.values().any(|service| name.starts_with(&format!("{service}."))) {
         return None;
     }
@@ -95,7 +95,7 @@ async fn of_task_at_leader(control: &Control, map: &NetworkMap, name: &str) -> O
 }
 
 /// Whether another node has a container.
-async fn has(control: &Control, node: NodeId, name: &str) -> bool {
+async fn has_container(control: &Control, node: NodeId, name: &str) -> bool {
     let call = Call::get(format!("/containers/{}/json", escape_component(name)));
     let response = timeout(SEARCH_TIMEOUT, peer::open(control, node, &call)).await;
     matches!(response, Ok(Ok(response)) if response.status() == StatusCode::OK)

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Display, sync::OnceLock};
 
-use bramble_api_types::words::word;
+use bramble_api_types::enum_names::docker_name;
 use bramble_cluster::{Change, Changes, Node, SecretOrConfig, SecretOrConfigKind, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
 use bramble_engine::Event as EngineEvent;
@@ -53,16 +53,16 @@ impl Event {
         Self::new("service", change, service.id, &service.spec.name).with(
             "updatestate",
             change,
-            |service| service.update_status.as_ref().map_or("", |status| word(status.state)),
+            |service| service.update_status.as_ref().map_or("", |status| docker_name(status.state)),
         )
     }
 
     fn of_node(change: &Change<'_, Node>) -> Self {
         let node = change.object();
         Self::new("node", change, node.id, &node.description.hostname)
-            .with("state", change, |node| word(node.status.state))
-            .with("availability", change, |node| word(node.spec.availability))
-            .with("role", change, |node| word(node.role))
+            .with("state", change, |node| docker_name(node.status.state))
+            .with("availability", change, |node| docker_name(node.spec.availability))
+            .with("role", change, |node| docker_name(node.role))
     }
 
     fn of_secret_or_config(change: &Change<'_, SecretOrConfig>) -> Self {
@@ -118,34 +118,35 @@ impl Event {
         mut self,
         field: &str,
         change: &Change<'_, T>,
-        word: impl Fn(&T) -> &'static str,
+        docker_name: impl Fn(&T) -> &'static str,
     ) -> Self {
         if let Change::Updated { before, after } = change
-            && word(before) != word(after)
+            && docker_name(before) != docker_name(after)
         {
-            self.attributes.insert(format!("{field}.old"), word(before).to_owned());
-            self.attributes.insert(format!("{field}.new"), word(after).to_owned());
+            self.attributes.insert(format!("{field}.old"), docker_name(before).to_owned());
+            self.attributes.insert(format!("{field}.new"), docker_name(after).to_owned());
         }
         self
     }
 
-    pub fn passes(&self, filters: &Filters) -> bool {
+    pub fn matches(&self, filters: &Filters) -> bool {
         let attribute = |name: &str| self.attributes.get(name).map_or("", String::as_str);
-        let is_about = |subject: &str, value: &str| {
-            let is_it = self.id.starts_with(value) || attribute("name") == value;
-            (self.kind == subject && is_it) || (subject == "image" && attribute("image") == value)
+        let matches_subject = |subject: &str, value: &str| {
+            let is_match = self.id.starts_with(value) || attribute("name") == value;
+            (self.kind == subject && is_match)
+                || (subject == "image" && attribute("image") == value)
         };
-        filters.admits("type", |value| value == self.kind)
-            && filters.admits("event", |value| {
+        filters.accepts("type", |value| value == self.kind)
+            && filters.accepts("event", |value| {
                 // `exec_create` also matches `exec_create: ls`.
                 self.action
                     .strip_prefix(value)
                     .is_some_and(|it| it.is_empty() || it.starts_with(':'))
             })
-            && filters.admits("scope", |value| value == self.scope)
+            && filters.accepts("scope", |value| value == self.scope)
             && SUBJECTS
                 .iter()
-                .all(|subject| filters.admits(subject, |value| is_about(subject, value)))
-            && filters.admits_labels("label", &self.attributes)
+                .all(|subject| filters.accepts(subject, |value| matches_subject(subject, value)))
+            && filters.matches_labels("label", &self.attributes)
     }
 }

@@ -54,13 +54,13 @@ impl Feed {
     /// Runs until a change finds no subscriber.
     async fn publish(self, mut states: States, mut before: Arc<ClusterState>) {
         loop {
-            let is_over = states.changed().await.is_err();
+            let is_closed = states.changed().await.is_err();
             let after = Arc::clone(&states.borrow_and_update());
             let events = Event::all(&Changes::between(&before, &after));
             let events = events.into_iter().map(Arc::new).collect();
             before = after;
             let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            if sender.take_if(|sender| sender.send(events).is_err() || is_over).is_some() {
+            if sender.take_if(|sender| sender.send(events).is_err() || is_closed).is_some() {
                 return;
             }
         }

@@ -71,13 +71,13 @@ impl CatalogImage {
 
 /// Lists the images in a scope.
 pub async fn list(control: &Control, scope: Scope) -> Vec<CatalogImage> {
-    let (own, others) = match scope {
+    let (local, others) = match scope {
         Scope::Node => (inventory::list(control).await, Vec::new()),
         Scope::Cluster => {
             tokio::join!(inventory::list(control), peer::query_all(control, NODE_ROUTE))
         }
     };
-    merge(std::iter::once((control.cluster.node, own)).chain(others).collect())
+    merge(std::iter::once((control.cluster.node, local)).chain(others).collect())
 }
 
 /// The image with this name, digest or unique ID prefix.
@@ -146,12 +146,12 @@ pub(super) fn find<'a>(
     if hex.len() < SHORT_ID_DIGITS || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(missing());
     }
-    let begins = |digest: &String| {
+    let has_prefix = |digest: &String| {
         digest.strip_prefix("sha256:").is_some_and(|digits| digits.starts_with(hex))
     };
-    let mut matching = images
-        .iter()
-        .filter(|entry| begins(&entry.image.digest) || entry.image.aliases.iter().any(begins));
+    let mut matching = images.iter().filter(|entry| {
+        has_prefix(&entry.image.digest) || entry.image.aliases.iter().any(has_prefix)
+    });
     let first = matching.next().ok_or_else(missing)?;
     match matching.count() {
         0 => Ok(first),
@@ -169,8 +169,8 @@ pub(crate) fn is_tagged(name: &str) -> bool {
 /// Merges the nodes' lists. A tag that several images have goes to the one that was named last.
 fn merge(nodes: Vec<(NodeId, Vec<LocalImage>)>) -> Vec<CatalogImage> {
     let mut images: BTreeMap<String, CatalogImage> = BTreeMap::new();
-    for (node, held) in nodes {
-        for image in held {
+    for (node, node_images) in nodes {
+        for image in node_images {
             let entry = images.entry(image.digest.clone()).or_default();
             entry.holders.push(node);
             entry.users.extend(image.users.iter().cloned());
@@ -218,11 +218,11 @@ mod tests {
     fn a_tag_belongs_to_the_image_that_was_named_last_on_any_node() {
         let (one, two) = (NodeId::from_random(1), NodeId::from_random(2));
         let name = "docker.io/library/app:1";
-        let held = vec![
+        let node_images = vec![
             (one, vec![image(1, &[name, "localhost:5000/app"], 5), image(2, &[], 0)]),
             (two, vec![image(3, &[name, "localhost:5000/app"], 9), image(2, &["a/b:1"], 1)]),
         ];
-        let images = merge(held);
+        let images = merge(node_images);
         assert_eq!(images.len(), 3);
         let map = NetworkMap::default();
         let newest = find(&images, &map, "app:1").expect("the tag exists");

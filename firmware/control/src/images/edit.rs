@@ -79,7 +79,7 @@ pub async fn apply_locally(control: &Control, edit: &Edit) -> Result<u64, Contro
         tagged.map_err(|error| ControlError::internal(&error))?;
     }
     let before = control.images.usage().await.total();
-    let dropped = control.images.give_up(digest, &edit.names, edit.is_removed).await;
+    let dropped = control.images.untag_or_remove(digest, &edit.names, edit.is_removed).await;
     dropped.map_err(|error| ControlError::internal(&error))?;
     emit_events(control, edit);
     control.node.images_listed().await;

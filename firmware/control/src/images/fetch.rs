@@ -21,19 +21,19 @@ use crate::Control;
 /// A name that a user set on this node wins. A copy that was fetched automatically is replaced if
 /// the name has moved to another image since.
 pub async fn ensure_local(control: &Control, name: &str) -> Option<Digest> {
-    let own = control.images.resolve(name).ok();
-    if let Some(own) = own.as_ref().filter(|own| own.named_at != Timestamp::default()) {
-        return Some(own.digest);
+    let local = control.images.resolve(name).ok();
+    if let Some(local) = local.as_ref().filter(|local| local.named_at != Timestamp::default()) {
+        return Some(local.digest);
     }
-    let own = own.map(|own| own.digest);
-    let Ok(image) = catalog::get(control, Scope::Cluster, name).await else { return own };
+    let local = local.map(|local| local.digest);
+    let Ok(image) = catalog::get(control, Scope::Cluster, name).await else { return local };
     let digest = image.digest().ok()?;
-    if own == Some(digest) {
-        return own;
+    if local == Some(digest) {
+        return local;
     }
-    if let Err(error) = fetch(control, &image, digest, own).await {
+    if let Err(error) = fetch(control, &image, digest, local).await {
         tracing::warn!(name, error = chain(&error), "failed to fetch an image from another node");
-        return own;
+        return local;
     }
     control.node.images_listed().await;
     Some(digest)
@@ -49,13 +49,13 @@ async fn fetch(
     let fetch =
         |names| control.images.fetch(digest, names, sources(control, &image.holders), |_| {});
     while let Err(error) = fetch(BTreeSet::new()).await {
-        if !error.is_disk_full() || control.images.make_room(true).await == 0 {
+        if !error.is_disk_full() || control.images.evict_unused(true).await == 0 {
             return Err(error);
         }
     }
     let tags: BTreeSet<String> = image.tags().cloned().collect();
     if let Some(older) = older
-        && let Err(error) = control.images.give_up(older, &tags, false).await
+        && let Err(error) = control.images.untag_or_remove(older, &tags, false).await
     {
         tracing::warn!(error = chain(&error), "failed to untag an older image");
     }
@@ -85,7 +85,7 @@ pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
             .await;
         if let Err(PullError::Fetch(error)) = &pulled
             && error.is_disk_full()
-            && control.images.make_room(true).await > 0
+            && control.images.evict_unused(true).await > 0
         {
             continue;
         }

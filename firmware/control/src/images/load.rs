@@ -56,11 +56,12 @@ fn warning(image: &StoredImage, platforms: &[Platform]) -> Option<String> {
     }
     let name = image.names.first().and_then(|name| name.parse::<ImageName>().ok());
     let name = name.map_or_else(|| image.digest.to_string(), |name| name.familiar());
-    let shown = |platform: &Platform| format!("{}/{}", platform.os, platform.architecture);
-    let platforms: BTreeSet<String> = platforms.iter().map(shown).collect();
+    let format_platform =
+        |platform: &Platform| format!("{}/{}", platform.os, platform.architecture);
+    let platforms: BTreeSet<String> = platforms.iter().map(format_platform).collect();
     Some(format!(
         "{name} is for {}, but your nodes are {}: none of them can run it",
-        shown(&image.platform),
+        format_platform(&image.platform),
         Vec::from_iter(platforms).join(" and ")
     ))
 }

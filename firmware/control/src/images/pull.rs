@@ -60,36 +60,36 @@ pub async fn image<P: FnMut(Progress) + Send + 'static>(
     let attributes = BTreeMap::from([("name".to_owned(), name.familiar_repository().to_owned())]);
     control.engine.tell(Event::new("image", "pull", &familiar, attributes));
     control.node.images_listed().await;
-    Ok(Pulled { name: familiar, digest: pulled.image.digest, is_new: pulled.is_news })
+    Ok(Pulled { name: familiar, digest: pulled.image.digest, is_new: pulled.is_new })
 }
 
 /// Rejects platforms that the node cannot run. Returns the version if 32-bit ARM is requested.
 fn check_platform(
     name: &ImageName,
-    wanted: &str,
-    own: &Platform,
+    platform: &str,
+    native: &Platform,
 ) -> Result<Option<u8>, ControlError> {
-    if wanted.is_empty() {
+    if platform.is_empty() {
         return Ok(None);
     }
-    let requested = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
-    if requested == *own {
+    let requested = parse_platform(platform).map_err(|error| ControlError::invalid(&error))?;
+    if requested == *native {
         return Ok(None);
     }
-    let variant = wanted.split('/').nth(2).unwrap_or("v7");
-    if requested.os == own.os
+    let variant = platform.split('/').nth(2).unwrap_or("v7");
+    if requested.os == native.os
         && requested.architecture == "arm"
-        && own.architecture == "arm64"
+        && native.architecture == "arm64"
         && let Ok(version @ 5..=8) = variant.trim_start_matches('v').parse::<u8>()
     {
         return Ok(Some(version));
     }
     Err(ControlError::BadRequest(format!(
-        "{} was requested for {wanted}, but this node is {}/{}: pull it on a node with that \
+        "{} was requested for {platform}, but this node is {}/{}: pull it on a node with that \
          platform",
         name.familiar(),
-        own.os,
-        own.architecture
+        native.os,
+        native.architecture
     )))
 }
 
@@ -133,18 +133,18 @@ mod tests {
 
     #[test]
     fn only_arm64_nodes_pull_32_bit_arm_images() {
-        for (wanted, own, expected) in [
+        for (platform, native, expected) in [
             ("linux/arm/v6", "linux/arm64", Some(Some(6))),
             ("linux/arm", "linux/arm64", Some(Some(7))),
             ("linux/arm64/v8", "linux/arm64", Some(None)),
             ("linux/arm/new", "linux/arm64", None),
             ("linux/arm/v7", "linux/amd64", None),
         ] {
-            let own = parse_platform(own).unwrap();
+            let native = parse_platform(native).unwrap();
             assert_eq!(
-                check_platform(&"app".parse().unwrap(), wanted, &own).ok(),
+                check_platform(&"app".parse().unwrap(), platform, &native).ok(),
                 expected,
-                "{wanted}"
+                "{platform}"
             );
         }
     }

@@ -44,16 +44,16 @@ pub async fn plan(
     let named = |text: &str| -> Result<ImageName, ControlError> {
         text.parse().map_err(|error| ControlError::invalid(&error))
     };
-    let mut wanted = named(name)?;
-    let own_tag = wanted.tag().filter(|tag| name.ends_with(&format!(":{tag}")));
+    let mut requested = named(name)?;
+    let own_tag = requested.tag().filter(|tag| name.ends_with(&format!(":{tag}")));
     let tag = tag.filter(|tag| !tag.is_empty()).or(own_tag);
     let tag = tag.map(str::to_owned);
     if let Some(tag) = &tag {
-        wanted = named(&format!("{}:{tag}", wanted.repository()))?;
+        requested = named(&format!("{}:{tag}", requested.repository()))?;
     }
-    let (map, repository) = (control.node.network_map(), wanted.repository().to_owned());
+    let (map, repository) = (control.node.network_map(), requested.repository().to_owned());
     let names = match &tag {
-        Some(_) => vec![wanted],
+        Some(_) => vec![requested],
         None => {
             let prefix = format!("{repository}:");
             let tags = images.iter().flat_map(CatalogImage::tags);
@@ -103,15 +103,15 @@ pub async fn image(
 /// The name in the cluster registry, if the image goes there. A local container that publishes the
 /// registry's port takes precedence.
 fn cluster_name(control: &Control, map: &NetworkMap, name: &ImageName) -> Option<ImageName> {
-    let own = map.own_image_name(name)?;
+    let internal_name = map.own_image_name(name)?;
     let is_at = |host: &str| name.repository().starts_with(&format!("{host}:{REGISTRY_PORT}/"));
-    let is_here = is_at("localhost") || is_at("127.0.0.1");
+    let is_loopback = is_at("localhost") || is_at("127.0.0.1");
     let networks = control.engine.networks();
-    let is_taken = control.engine.list().iter().any(|container| {
+    let is_port_taken = control.engine.list().iter().any(|container| {
         let linked = networks.container(container.state.run).unwrap_or_default();
         linked.ports.iter().any(|port| port.port == REGISTRY_PORT)
     });
-    (!(is_here && is_taken)).then_some(own)
+    (!(is_loopback && is_port_taken)).then_some(internal_name)
 }
 
 fn push_error(error: &PublishError) -> ControlError {

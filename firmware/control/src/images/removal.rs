@@ -50,7 +50,7 @@ pub async fn prune(
         is_unused(entry, &needed)
             && (only.is_empty() || only.contains(&entry.image.digest))
             && (is_all || entry.tags().count() == 0)
-            && selection.fits(entry)
+            && selection.matches_except_dangling(entry)
     };
     let mut pruned = ImagesPruned::default();
     for image in images.iter().filter(is_selected) {
@@ -104,12 +104,12 @@ fn plan(entry: &CatalogImage, name: &str, is_forced: bool) -> Result<Edit, Contr
         return Ok(Edit { digest, names: tags, is_removed, tag: None });
     }
     if let Some(user) = user.filter(|user| user.is_running || !is_forced) {
-        let (must, state) = match user.is_running {
+        let (hint, state) = match user.is_running {
             true => ("cannot be forced", "running"),
             false => ("must be forced", "stopped"),
         };
         return Err(ControlError::Conflict(format!(
-            "conflict: unable to delete {id} ({must}) - image is being used by {state} container {}",
+            "conflict: unable to delete {id} ({hint}) - image is being used by {state} container {}",
             short(&user.id)
         )));
     }

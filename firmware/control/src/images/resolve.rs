@@ -21,8 +21,8 @@ const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An image in the cluster. Its platform is known only if it is local and has a single one.
 fn in_cluster(control: &Control, image: &Image) -> Resolved {
-    let own = control.images.find(image.digest).filter(|own| own.manifest == own.digest);
-    let platforms = own.map(|own| own.platform).into_iter();
+    let local = control.images.find(image.digest).filter(|local| local.manifest == local.digest);
+    let platforms = local.map(|local| local.platform).into_iter();
     Resolved {
         digest: image.digest,
         size: image.size,
@@ -75,18 +75,18 @@ pub async fn of(
     let known = lookup::image(&state, name).ok();
     let parsed: Result<ImageName, _> = name.parse();
     let is_pinned = parsed.as_ref().map_or(true, |name| name.digest().is_some());
-    let own = known.map(|image| in_cluster(control, image));
-    if let Some(own) = &own
+    let local = known.map(|image| in_cluster(control, image));
+    if let Some(local) = &local
         && (is_pinned || overrides_registry(control, known, name).await)
     {
-        return Ok(own.clone());
+        return Ok(local.clone());
     }
     let parsed = parsed.map_err(|error| ControlError::invalid(&error))?;
     let credentials = stored_logins::select(control, &parsed, credentials).await;
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
     let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
-    match (response, running.map(|image| in_cluster(control, image)).or(own)) {
+    match (response, running.map(|image| in_cluster(control, image)).or(local)) {
         (Ok(Ok(resolved)), _) | (_, Some(resolved)) => Ok(resolved),
         (Ok(Err(error)), None) => {
             let status = status(error.refusal());
@@ -155,10 +155,10 @@ pub(crate) async fn published_digest(control: &Control, spec: &ServiceSpec) -> O
     let name = &spec.task.container.image.name;
     let state = control.cluster.state();
     let known = lookup::image(&state, name).ok();
-    let own = known.map(|image| image.digest);
-    let Ok(parsed) = name.parse::<ImageName>() else { return own };
+    let local = known.map(|image| image.digest);
+    let Ok(parsed) = name.parse::<ImageName>() else { return local };
     if overrides_registry(control, known, name).await {
-        return own;
+        return local;
     }
     let credentials = login_for(control, spec);
     let response =
@@ -218,7 +218,7 @@ pub async fn pin(
 /// Docker's status code for a registry error.
 pub fn status(error: &RegistryError) -> StatusCode {
     match error {
-        RegistryError::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
+        RegistryError::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
         error if error.is_missing() || error.is_denied() => StatusCode::NOT_FOUND,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }

@@ -42,18 +42,18 @@ pub async fn save(
     let images = catalog::list(control, scope).await;
     let map = control.node.network_map();
     let mut contents = Contents::new();
-    let mut wanted: Vec<&CatalogImage> = Vec::new();
+    let mut requested: Vec<&CatalogImage> = Vec::new();
     for name in names {
         for (image, tags) in select(&images, &map, name)? {
             contents.entry(image.image.digest.clone()).or_default().extend(tags);
-            wanted.push(image);
+            requested.push(image);
         }
     }
-    let has_all = |node| wanted.iter().all(|image| image.holders.contains(node));
+    let has_all = |node| requested.iter().all(|image| image.holders.contains(node));
     if has_all(&control.cluster.node) {
         return save_local(control, contents);
     }
-    let Some(holder) = wanted.iter().flat_map(|image| &image.holders).find(|node| has_all(node))
+    let Some(holder) = requested.iter().flat_map(|image| &image.holders).find(|node| has_all(node))
     else {
         let message = "no node has all of these images: save them one by one".to_owned();
         return Err(ControlError::Conflict(message));

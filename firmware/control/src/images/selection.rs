@@ -24,7 +24,7 @@ pub async fn list(
 ) -> Result<Vec<ImageSummary>, ControlError> {
     let images = catalog::list(control, scope).await;
     let selection = Selection::new(control, filters, &images)?;
-    let selected = images.iter().filter(|image| selection.admits(image));
+    let selected = images.iter().filter(|image| selection.accepts(image));
     let mut images: Vec<_> = selected.map(|image| summary(image, has_shared_size)).collect();
     for image in &mut images {
         selection.retain_matching(&mut image.repo_tags);
@@ -69,7 +69,7 @@ impl Selection {
         images: &[CatalogImage],
     ) -> Result<Self, ControlError> {
         let (map, now) = (control.node.network_map(), (control.cluster.now)());
-        filters.check_words("dangling", &["true", "false", "1", "0"])?;
+        filters.check_values("dangling", &["true", "false", "1", "0"])?;
         let built = |key| {
             let named = filters
                 .values(key)
@@ -88,18 +88,19 @@ impl Selection {
     }
 
     /// Whether an image matches all filters.
-    pub(super) fn admits(&self, entry: &CatalogImage) -> bool {
+    pub(super) fn accepts(&self, entry: &CatalogImage) -> bool {
         let is_dangling = entry.tags().count() == 0;
-        self.is_dangling().is_none_or(|wanted| wanted == is_dangling) && self.fits(entry)
+        self.is_dangling().is_none_or(|requested| requested == is_dangling)
+            && self.matches_except_dangling(entry)
     }
 
     /// Whether an image matches all filters but `dangling`.
-    pub(super) fn fits(&self, entry: &CatalogImage) -> bool {
+    pub(super) fn matches_except_dangling(&self, entry: &CatalogImage) -> bool {
         let at = entry.built_at();
         self.before.is_none_or(|before| at < before)
             && self.since.is_none_or(|since| at > since)
             && self.filters.selects_labels(&entry.image.labels)
-            && self.filters.admits("reference", |pattern| {
+            && self.filters.accepts("reference", |pattern| {
                 entry.image.names.iter().any(|name| matches_name(pattern, name))
             })
     }
@@ -154,9 +155,9 @@ fn match_byte(pattern: &[u8], byte: u8) -> Option<usize> {
                 [b'^', set @ ..] => (set, true),
                 set => (set, false),
             };
-            let is_in = set.contains(&byte)
+            let is_in_set = set.contains(&byte)
                 || set.windows(3).any(|it| it[1] == b'-' && (it[0]..=it[2]).contains(&byte));
-            (byte != b'/' && is_in != is_negated).then_some(end + 1)
+            (byte != b'/' && is_in_set != is_negated).then_some(end + 1)
         }
         literal => (literal == byte).then_some(1),
     }
@@ -170,7 +171,7 @@ mod tests {
 
     #[test]
     fn patterns_match_as_in_docker() {
-        let fits = |pattern: &str, text: &str| matches(pattern.as_bytes(), text.as_bytes());
+        let is_match = |pattern: &str, text: &str| matches(pattern.as_bytes(), text.as_bytes());
         for (pattern, text) in [
             ("app", "app"),
             ("app:*", "app:1.2"),
@@ -181,12 +182,12 @@ mod tests {
             ("[^b]pp", "app"),
             ("*", ""),
         ] {
-            assert!(fits(pattern, text), "{pattern} {text}");
+            assert!(is_match(pattern, text), "{pattern} {text}");
         }
         for (pattern, text) in
             [("app", "apps"), ("*", "a/b"), ("a?c", "a/c"), ("a[", "a["), ("", "a"), ("*b", "abc")]
         {
-            assert!(!fits(pattern, text), "{pattern} {text}");
+            assert!(!is_match(pattern, text), "{pattern} {text}");
         }
     }
 

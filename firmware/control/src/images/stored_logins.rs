@@ -85,17 +85,17 @@ pub fn local(control: &Control, registry: &str) -> Option<Credentials> {
     Credentials::read(&control.cluster.state().registry_logins().get(registry)?.credentials)
 }
 
-/// The credentials to pull an image with, on any node: `given` if they are for its registry, or else
+/// The credentials to pull an image with, on any node: `provided` if they are for its registry, or else
 /// the stored login.
 pub(super) async fn select(
     control: &Control,
     image: &ImageName,
-    given: Option<Credentials>,
+    provided: Option<Credentials>,
 ) -> Option<Credentials> {
     let registry = image.registry();
-    let given = given.filter(|it| it.is_for(&registry));
-    if given.is_some() || control.membership.state() != MembershipState::Member {
-        return given;
+    let provided = provided.filter(|it| it.is_for(&registry));
+    if provided.is_some() || control.membership.state() != MembershipState::Member {
+        return provided;
     }
     let call = Call { is_read: true, ..Call::post(NODE_ROUTE, &registry) };
     let request = leader::run(control, call, async { Ok(local(control, &registry)) }).boxed();

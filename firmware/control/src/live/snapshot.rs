@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::{
+    enum_names::docker_name,
     live::{self as json, Port, Update},
     service::STACK_LABEL,
-    words::word,
 };
 use bramble_cluster::{
     ClusterState, Node, NodeId, PROBLEMS_LABEL, PublishMode, SCHEDULE_LABEL, Service, Slot, Task,
@@ -85,8 +85,8 @@ fn of_node(node: &Node, leader: Option<NodeId>) -> json::Node {
             bramble_api_types::node::role_name(node)
         }
         .to_owned(),
-        availability: word(node.spec.availability).to_owned(),
-        state: word(node.status.state).to_owned(),
+        availability: docker_name(node.spec.availability).to_owned(),
+        state: docker_name(node.status.state).to_owned(),
         since: node.status.since.as_millis(),
         message: node.status.message.clone(),
         has_left: node.has_left,
@@ -102,7 +102,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
     let ports = service.endpoint.ports.iter().map(|port| Port {
         published: port.published,
         target: port.target,
-        protocol: word(port.protocol).to_owned(),
+        protocol: docker_name(port.protocol).to_owned(),
     });
     let host_ports = service.endpoint.ports.iter().filter(|port| port.mode == PublishMode::Host);
     let stack = spec.stack().and_then(|name| state.stacks().get(name));
@@ -117,7 +117,7 @@ fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> jso
         completed: replicas.completed,
         ports: ports.collect(),
         update: service.update_status.as_ref().map(|update| Update {
-            state: word(update.state).to_owned(),
+            state: docker_name(update.state).to_owned(),
             message: update.message.clone(),
             failed_task: failed_update_task(state, service).map(|task| task.id.to_string()),
         }),
@@ -142,8 +142,8 @@ fn of_task(state: &ClusterState, task: &Task, wait: Option<&TaskWait>) -> json::
             Slot::Node(node) => node.to_string(),
         },
         board: task.node.map(|node| node.to_string()),
-        state: word(task.status.state).to_owned(),
-        desired: word(task.desired).to_owned(),
+        state: docker_name(task.status.state).to_owned(),
+        desired: docker_name(task.desired).to_owned(),
         since: task.status.since.as_millis(),
         message: task.status.message.to_string(),
         error: task.status.error.to_string(),

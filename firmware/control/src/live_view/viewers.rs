@@ -9,28 +9,28 @@ use super::View;
 
 /// The shared live view.
 #[derive(Debug, Default)]
-pub struct Live(Mutex<Weak<Viewing>>);
+pub struct Live(Mutex<Weak<Subscription>>);
 
 /// Rendering continues while a viewer holds this.
 #[derive(Debug)]
-pub struct Viewing {
+pub struct Subscription {
     pub(crate) views: watch::Receiver<Arc<View>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Live {
-    /// Joins the viewers; the first one calls `begin`.
+    /// Joins the viewers; the first one calls `start`.
     pub fn join(
         &self,
-        begin: impl FnOnce() -> (watch::Receiver<Arc<View>>, JoinHandle<()>),
-    ) -> Arc<Viewing> {
+        start: impl FnOnce() -> (watch::Receiver<Arc<View>>, JoinHandle<()>),
+    ) -> Arc<Subscription> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(viewing) = known.upgrade() {
-            return viewing;
+        if let Some(subscription) = known.upgrade() {
+            return subscription;
         }
-        let (views, task) = begin();
-        let viewing = Arc::new(Viewing { views, _task: AbortOnDropHandle::new(task) });
-        *known = Arc::downgrade(&viewing);
-        viewing
+        let (views, task) = start();
+        let subscription = Arc::new(Subscription { views, _task: AbortOnDropHandle::new(task) });
+        *known = Arc::downgrade(&subscription);
+        subscription
     }
 }

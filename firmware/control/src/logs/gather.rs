@@ -100,7 +100,7 @@ enum Event {
     Entry(Entry),
     Changed,
     ReaderEnded(Batch, Result<(), ControlError>),
-    Over,
+    Closed,
 }
 
 /// Sends existing and new lines, also of tasks that start later. When an unreachable node returns, its
@@ -120,39 +120,39 @@ pub(super) async fn follow(
         for (batch, query) in progress.begin(subject.sources(&state), query) {
             let (control, entries) = (Arc::clone(control), entries.clone());
             readers.spawn(async move {
-                let ended = read(&control, &batch, query, &entries).await;
-                (batch, ended)
+                let result = read(&control, &batch, query, &entries).await;
+                (batch, result)
             });
         }
-        let may_come = match subject {
+        let expects_more = match subject {
             Subject::Service(_) => subject.exists(&state),
             Subject::Task(task) => !progress.sources.contains_key(&task) && subject.exists(&state),
         };
         loop {
-            if readers.is_empty() && received.is_empty() && !may_come {
+            if readers.is_empty() && received.is_empty() && !expects_more {
                 return;
             }
             let event = tokio::select! {
                 Some(entry) = received.recv() => Event::Entry(entry),
-                Some(Ok((batch, ended))) = readers.join_next(), if !readers.is_empty() => {
-                    Event::ReaderEnded(batch, ended)
+                Some(Ok((batch, result))) = readers.join_next(), if !readers.is_empty() => {
+                    Event::ReaderEnded(batch, result)
                 }
-                changed = states.changed() => changed.map_or(Event::Over, |()| Event::Changed),
-                () = items.closed() => Event::Over,
+                changed = states.changed() => changed.map_or(Event::Closed, |()| Event::Changed),
+                () = items.closed() => Event::Closed,
             };
             match event {
                 Event::Entry((task, line)) => {
-                    progress.seen.insert(task, line.at_nanoseconds);
+                    progress.last_timestamps.insert(task, line.at_nanoseconds);
                     if let Some(source) = progress.sources.get(&task)
                         && items.send(Item::Line(*source, line)).await.is_err()
                     {
                         return;
                     }
                 }
-                Event::ReaderEnded(batch, Err(_)) => progress.lost.extend(batch.tasks),
+                Event::ReaderEnded(batch, Err(_)) => progress.interrupted.extend(batch.tasks),
                 Event::ReaderEnded(_, Ok(())) => {}
                 Event::Changed => break,
-                Event::Over => return,
+                Event::Closed => return,
             }
         }
     }
@@ -164,11 +164,11 @@ struct Progress {
     /// The tasks whose log is being read or has been read.
     sources: BTreeMap<TaskId, Source>,
     /// The tasks whose node became unreachable during the read.
-    lost: BTreeSet<TaskId>,
+    interrupted: BTreeSet<TaskId>,
     /// The timestamp of each task's last line.
-    seen: BTreeMap<TaskId, u64>,
+    last_timestamps: BTreeMap<TaskId, u64>,
     /// Whether the first tasks were requested. `tail` applies only to those.
-    has_begun: bool,
+    has_started: bool,
 }
 
 impl Progress {
@@ -179,8 +179,8 @@ impl Progress {
         for source in now {
             if self.sources.insert(source.task, source).is_none() {
                 fresh.push(source);
-            } else if self.lost.remove(&source.task) {
-                let seen = self.seen.get(&source.task);
+            } else if self.interrupted.remove(&source.task) {
+                let seen = self.last_timestamps.get(&source.task);
                 let since_nanoseconds =
                     seen.map_or(query.since_nanoseconds, |seen| Some(seen.saturating_add(1)));
                 let batch = Batch { node: source.node, tasks: vec![source.task] };
@@ -188,8 +188,8 @@ impl Progress {
             }
         }
         // A task that starts after the request is shown in full.
-        let tail = query.tail.filter(|_| !self.has_begun);
-        self.has_begun = true;
+        let tail = query.tail.filter(|_| !self.has_started);
+        self.has_started = true;
         let fresh = Batch::of(fresh).into_iter();
         reads.extend(fresh.map(|batch| (batch, LogQuery { tail, ..query })));
         reads

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use bramble_api_types::words::word;
+use bramble_api_types::enum_names::docker_name;
 use bramble_cluster::{
     ClusterState, DesiredState, Metric, NodeState, SecretOrConfigKind, TaskState, to_f64,
 };
@@ -87,14 +87,14 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
         by_state(
             "swarm_manager_nodes",
             "Number of nodes by state.",
-            &[NodeState::Ready, NodeState::Down, NodeState::Unknown].map(word),
-            state.nodes().values().map(|node| word(node.status.state)),
+            &[NodeState::Ready, NodeState::Down, NodeState::Unknown].map(docker_name),
+            state.nodes().values().map(|node| docker_name(node.status.state)),
         ),
         by_state(
             "swarm_manager_tasks_total",
             "Number of tasks by state, including task history.",
-            &[TaskState::Running, TaskState::Pending, TaskState::Failed].map(word),
-            state.tasks().values().map(|task| word(task.status.state)),
+            &[TaskState::Running, TaskState::Pending, TaskState::Failed].map(docker_name),
+            state.tasks().values().map(|task| docker_name(task.status.state)),
         ),
     ];
     let objects =
@@ -106,13 +106,13 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
             ("secrets", objects(SecretOrConfigKind::Secret)),
             ("configs", objects(SecretOrConfigKind::Config)),
         ]
-        .map(|(what, count)| {
-            let help = format!("Number of {what}.");
-            Metric::untyped(format!("swarm_manager_{what}_total"), &help).with(&[], number(count))
+        .map(|(kind, count)| {
+            let help = format!("Number of {kind}.");
+            Metric::untyped(format!("swarm_manager_{kind}_total"), &help).with(&[], number(count))
         }),
     );
-    let wanted = state.tasks().values().filter(|task| task.desired == DesiredState::Running);
-    let waiting = wanted.filter(|task| task.node.is_none()).count();
+    let active = state.tasks().values().filter(|task| task.desired == DesiredState::Running);
+    let waiting = active.filter(|task| task.node.is_none()).count();
     let mut ready = Metric::gauge("bramble_board_ready", "Whether the node is ready.");
     for node in state.nodes().values().filter(|node| !node.has_left) {
         // Several nodes may have the same hostname.
@@ -138,15 +138,17 @@ fn by_state<'a>(
     name: &str,
     help: &str,
     always: &[&'a str],
-    words: impl Iterator<Item = &'a str>,
+    states: impl Iterator<Item = &'a str>,
 ) -> Metric {
-    let mut counts: BTreeMap<&str, usize> = always.iter().map(|word| (*word, 0)).collect();
-    words.for_each(|word| *counts.entry(word).or_default() += 1);
+    let mut counts: BTreeMap<&str, usize> = always.iter().map(|state| (*state, 0)).collect();
+    states.for_each(|state| *counts.entry(state).or_default() += 1);
     let counted = match name.ends_with("_total") {
         true => Metric::untyped(name, help),
         false => Metric::gauge(name, help),
     };
-    counts.into_iter().fold(counted, |it, (word, count)| it.with(&[("state", word)], number(count)))
+    counts
+        .into_iter()
+        .fold(counted, |it, (state, count)| it.with(&[("state", state)], number(count)))
 }
 
 fn number(count: usize) -> f64 {

@@ -30,8 +30,8 @@ const TASKS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Lists the predefined and the created networks.
 pub fn list(control: &Control, filters: &Filters) -> Result<Vec<Network>, ControlError> {
-    filters.check_words("scope", &["swarm", "global", "local"])?;
-    filters.check_words("type", &["builtin", "custom"])?;
+    filters.check_values("scope", &["swarm", "global", "local"])?;
+    filters.check_values("type", &["builtin", "custom"])?;
     let state = control.cluster.state();
     let builtin =
         BUILTIN.iter().map(|network| (network.to_json(created_at(&state)), "builtin", true));
@@ -46,13 +46,13 @@ pub fn list(control: &Control, filters: &Filters) -> Result<Vec<Network>, Contro
 
 /// Whether a network passes the filters of a list.
 pub fn matches(filters: &Filters, network: &Network, kind: &str, is_used: bool) -> bool {
-    filters.admits("id", |value| network.id.starts_with(value))
-        && filters.admits("name", |value| network.name.contains(value))
-        && filters.admits("driver", |value| network.driver == value)
-        && filters.admits("scope", |value| network.scope == value)
-        && filters.admits("type", |value| value == kind)
-        && filters.admits("dangling", |value| matches!(value, "true" | "1") != is_used)
-        && filters.admits_labels("label", &network.labels)
+    filters.accepts("id", |value| network.id.starts_with(value))
+        && filters.accepts("name", |value| network.name.contains(value))
+        && filters.accepts("driver", |value| network.driver == value)
+        && filters.accepts("scope", |value| network.scope == value)
+        && filters.accepts("type", |value| value == kind)
+        && filters.accepts("dangling", |value| matches!(value, "true" | "1") != is_used)
+        && filters.matches_labels("label", &network.labels)
 }
 
 /// One network with its containers and, if `is_verbose`, its services.

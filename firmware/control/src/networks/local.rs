@@ -10,7 +10,7 @@ use hyper::StatusCode;
 use serde::Deserialize;
 
 use super::cluster::matches;
-use crate::{Control, ControlError, filters::Filters, lookup::begins};
+use crate::{Control, ControlError, filters::Filters, lookup::has_prefix};
 
 /// A request to connect or disconnect a container.
 #[derive(Debug, Default, Deserialize)]
@@ -47,8 +47,9 @@ pub(super) fn find(control: &Control, name: &str) -> Option<ClusterNetwork> {
     let networks = control.engine.networks();
     let is_shared = || control.cluster.state().network(name).is_some();
     networks.find(name).or_else(|| {
-        let mut begun = networks.list().into_iter().filter(|network| begins(network.id, name));
-        begun.next().filter(|_| !is_shared())
+        let mut matching =
+            networks.list().into_iter().filter(|network| has_prefix(network.id, name));
+        matching.next().filter(|_| !is_shared())
     })
 }
 
@@ -59,8 +60,8 @@ pub(super) fn list(control: &Control, filters: &Filters) -> Vec<Network> {
         let is_used = kind == "builtin" || !networks.users(network.id).is_empty();
         (to_json(&network), kind, is_used)
     });
-    let admitted = all.filter(|(network, kind, is_used)| matches(filters, network, kind, *is_used));
-    admitted.map(|(network, ..)| network).collect()
+    let matching = all.filter(|(network, kind, is_used)| matches(filters, network, kind, *is_used));
+    matching.map(|(network, ..)| network).collect()
 }
 
 fn to_json(network: &ClusterNetwork) -> Network {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bramble_api_types::{
+    enum_names::parse_enum,
     json::InvalidField,
     network::{IpamConfig, NewNetwork, OVERLAY},
     submitted::Submitted,
-    words::parse_word,
 };
 use bramble_cluster::{
     Availability, ClusterState, ENCRYPTED_OPTION, NetworkDriver, NetworkSpec, Node, NodeState,
@@ -30,7 +30,7 @@ pub(crate) struct NetworkRequest {
 
 /// Translates a request.
 pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest, ControlError> {
-    let unknown = request.leftovers(&request.value);
+    let unknown = request.dropped_fields(&request.value);
     let mut request = request.value;
     check_supported(&request)?;
     let mut warnings = Vec::new();
@@ -38,7 +38,7 @@ pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest
     let is_local = match request.driver.as_str() {
         OVERLAY => request.scope == "local",
         "macvlan" | "ipvlan" => {
-            driver = parse_word("Driver", &request.driver)?;
+            driver = parse_enum("Driver", &request.driver)?;
             check_mode(&request)?;
             false
         }
@@ -67,7 +67,7 @@ pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest
         unknown
             .into_iter()
             .chain(options)
-            .map(|what| format!("Bramble does not support {what}: it is ignored")),
+            .map(|setting| format!("Bramble does not support {setting}: it is ignored")),
     );
     let configs = request.ipam.config.iter().enumerate();
     let subnets = configs.map(|(index, config)| subnet(&format!("IPAM.Config[{index}]"), config));
@@ -90,9 +90,9 @@ pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest
 
 /// Refuses macvlan and ipvlan modes other than the default.
 fn check_mode(request: &NewNetwork) -> Result<(), ControlError> {
-    for (option, usual) in [("macvlan_mode", "bridge"), ("ipvlan_mode", "l2")] {
-        if let Some(mode) = request.options.get(option).filter(|mode| *mode != usual) {
-            let message = format!("{option} `{mode}` is not supported: use `{usual}`");
+    for (option, default) in [("macvlan_mode", "bridge"), ("ipvlan_mode", "l2")] {
+        if let Some(mode) = request.options.get(option).filter(|mode| *mode != default) {
+            let message = format!("{option} `{mode}` is not supported: use `{default}`");
             return Err(ControlError::Unsupported(message));
         }
     }
@@ -102,12 +102,12 @@ fn check_mode(request: &NewNetwork) -> Result<(), ControlError> {
 /// Refuses an encrypted network while a node that accepts tasks cannot join it.
 pub(crate) fn check_nodes(state: &ClusterState, spec: &NetworkSpec) -> Result<(), ControlError> {
     let mut nodes = state.nodes().values();
-    let is_unfit = |node: &&Arc<Node>| {
+    let lacks_wireguard = |node: &&Arc<Node>| {
         node.status.state == NodeState::Ready
             && node.spec.availability != Availability::Drain
             && node.description.tunnel_key.is_none()
     };
-    match nodes.find(is_unfit).filter(|_| spec.is_encrypted()) {
+    match nodes.find(lacks_wireguard).filter(|_| spec.is_encrypted()) {
         Some(node) => Err(ControlError::Unsupported(format!(
             "node {}'s kernel has no WireGuard, which encrypted network {} requires: drain the \
              node, or omit the `encrypted` option if you trust your LAN",

@@ -9,7 +9,7 @@ use crate::{Control, ControlError};
 /// The nodes that are waiting for approval, including rejected ones.
 pub fn list(control: &Control) -> Vec<live::PendingNode> {
     let state = control.cluster.state();
-    let shown = waiting(control).map(|it| live::PendingNode {
+    let displayed = waiting(control).map(|it| live::PendingNode {
         id: it.key.hex(),
         is_rejected: is_rejected(&state, &it),
         name: it.hostname,
@@ -19,7 +19,7 @@ pub fn list(control: &Control) -> Vec<live::PendingNode> {
         serial: it.serial,
         mac: it.mac,
     });
-    shown.collect()
+    displayed.collect()
 }
 
 /// Approves a pending node. If `name` is empty, it keeps its own, with a suffix if that is taken.

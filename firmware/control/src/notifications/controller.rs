@@ -85,7 +85,8 @@ async fn run_senders(
 /// Sends to a channel until it is replaced or removed, then returns its name.
 async fn serve(control: &Control, name: String, channel: Channel) -> Result<String, ControlError> {
     let mut states = control.cluster.states.clone();
-    let is_gone = |it: &Arc<ClusterState>| it.notifications().channels.get(&name) != Some(&channel);
+    let is_removed =
+        |it: &Arc<ClusterState>| it.notifications().channels.get(&name) != Some(&channel);
     let sender = Sender { control, name: &name, courier: Notifier::new(control, &channel) };
     let sending = match channel.kind {
         ChannelKind::Ping => sender.ping().boxed(),
@@ -93,7 +94,7 @@ async fn serve(control: &Control, name: String, channel: Channel) -> Result<Stri
     };
     tokio::select! {
         biased;
-        gone = states.wait_for(is_gone) => drop(gone?),
+        gone = states.wait_for(is_removed) => drop(gone?),
         Err(error) = sending => return Err(error),
     }
     Ok(name)

@@ -200,26 +200,26 @@ fn settings(
 ) -> Result<UpdateSettings, String> {
     let mut settings =
         state.stacks().get(stack).map(|stored| stored.updates.clone()).unwrap_or_default();
-    let place = |word: &String| {
-        let found = resolve(state, stack, word).into_iter();
+    let position = |name: &String| {
+        let found = resolve(state, stack, name).into_iter();
         let found = Vec::from_iter(
             found.map(|(name, path)| if path.is_empty() { name } else { format!("{name}/{path}") }),
         );
         match &found[..] {
             [only] => Ok(only.clone()),
             [] => Err(format!(
-                "stack {stack} has no mount `{word}`: expected a volume name, a bind source or a path in a container"
+                "stack {stack} has no mount `{name}`: expected a volume name, a bind source or a path in a container"
             )),
-            several => Err(format!("`{word}` is ambiguous: name one of {}", several.join(", "))),
+            several => Err(format!("`{name}` is ambiguous: name one of {}", several.join(", "))),
         }
     };
-    let included = options.include.iter().map(place).collect::<Result<Vec<_>, _>>()?;
+    let included = options.include.iter().map(position).collect::<Result<Vec<_>, _>>()?;
     settings
         .excluded
         .retain(|path| !included.iter().any(|root| bramble_cluster::is_within(path, root)));
     settings.included.extend(included.iter().cloned());
-    for word in &options.exclude {
-        let path = place(word)?;
+    for name in &options.exclude {
+        let path = position(name)?;
         if included.contains(&path) {
             return Err(format!("{path} cannot be both included and excluded"));
         }

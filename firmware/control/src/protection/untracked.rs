@@ -40,9 +40,9 @@ pub async fn report(control: &Control, mut paths: BTreeSet<String>) -> Report {
     let (mut users, mut anonymous) =
         (volumes::users(control).await, control.engine.volumes().list().await);
     anonymous.retain(|volume| volume.labels.contains_key(ANONYMOUS_LABEL));
-    let (layout, turn) = (control.engine.supervisor().layout().clone(), READING.lock().await);
+    let (layout, lock) = (control.engine.supervisor().layout().clone(), READING.lock().await);
     bramble_threads::blocking(move || {
-        let _turn = turn;
+        let _guard = lock;
         paths.retain(|path| host_path(&layout, path.as_ref()).is_some_and(|path| has_files(&path)));
         let filled = anonymous.iter().filter(|volume| has_files(&volume.path));
         let containers = filled.filter_map(|volume| users.remove(&volume.name)).flatten().collect();

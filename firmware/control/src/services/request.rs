@@ -35,16 +35,16 @@ pub(crate) fn translate(
 ) -> Result<(ServiceSpec, Vec<String>), ControlError> {
     let mut spec = request.value.clone().into_cluster(previous)?;
     let mut warnings = Vec::new();
-    for path in request.leftovers(&json::ServiceSpec::from_cluster(&spec)) {
+    for path in request.dropped_fields(&json::ServiceSpec::from_cluster(&spec)) {
         // `Networks` is moved to `TaskTemplate.Networks`; the others were checked to match the
         // default.
-        let is_kept = path == "Networks"
+        let is_supported = path == "Networks"
             || path.ends_with("VolumeOptions.DriverConfig.Name")
             || path.ends_with("BindOptions.Propagation")
             // Nodes have neither AppArmor nor SELinux.
             || path.ends_with("Privileges.AppArmor.Mode")
             || path.contains("Privileges.SELinuxContext.");
-        if is_kept {
+        if is_supported {
             continue;
         }
         let is_refused = REFUSED
@@ -154,10 +154,10 @@ fn pin_secrets_and_configs(
         let name =
             if file.id == SecretOrConfigId::default() { &file.name } else { &file.id.to_string() };
         let object = lookup::secret_or_config(state, file.kind, name)?;
-        let kept = known.iter().find(|known| known.id == object.id);
+        let existing = known.iter().find(|known| known.id == object.id);
         file.id = object.id;
         file.name.clone_from(&object.spec.name);
-        file.revision = kept.map_or(object.revision, |kept| kept.revision);
+        file.revision = existing.map_or(object.revision, |existing| existing.revision);
     }
     Ok(())
 }
@@ -175,8 +175,8 @@ fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
 /// A warning for a log driver that has no effect.
 fn log_warning(spec: &ServiceSpec) -> Option<String> {
     let name = &spec.task.log_driver.as_ref()?.name;
-    let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none" | "syslog");
-    (!is_kept).then(|| {
+    let is_supported = matches!(name.as_str(), "" | "json-file" | "local" | "none" | "syslog");
+    (!is_supported).then(|| {
         format!(
             "log driver {name} is not supported: logs stay on the node; read them with `service \
              logs`"

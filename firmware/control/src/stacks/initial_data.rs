@@ -42,11 +42,11 @@ async fn plan_on_leader(
     let services = request.services.iter().map(|it| it.clone().into_cluster(None));
     let services = services.collect::<Result<Vec<_>, _>>()?;
     let survey = Survey::take(control, &Query::default()).await;
-    let (state, wanted) = (control.cluster.state(), volumes(stack, &services));
+    let (state, requested) = (control.cluster.state(), volumes(stack, &services));
     let holders = survey
         .reports
         .iter()
-        .filter(|(_, report)| report.volumes.iter().any(|it| wanted.contains_key(&it.name)));
+        .filter(|(_, report)| report.volumes.iter().any(|it| requested.contains_key(&it.name)));
     let criteria = Criteria {
         services: &services,
         free: survey.reports.iter().map(|(id, report)| (*id, report.free)).collect(),
@@ -55,7 +55,7 @@ async fn plan_on_leader(
         chosen: request.node.as_ref().map(|name| peer::find_node(control, name)).transpose()?,
     };
     let node = choose(&state, &criteria).map_err(ControlError::Conflict)?;
-    let volumes = wanted.into_iter().map(|(name, (mount, mounts))| DataVolume {
+    let volumes = requested.into_iter().map(|(name, (mount, mounts))| DataVolume {
         mounts,
         ..describe(&state, &survey, node, &name, mount)
     });

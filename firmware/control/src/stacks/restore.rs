@@ -133,8 +133,8 @@ fn require_consent(
 /// Leaves out the available volumes of other stacks, whose remaining data would not match them.
 fn keep_foreign_volumes(state: &ClusterState, name: &str, saved: &mut SavedStack) {
     let warnings = &mut saved.warnings;
-    saved.volumes.retain(|wanted| {
-        let volumes = state.volumes().named(&wanted.name);
+    saved.volumes.retain(|requested| {
+        let volumes = state.volumes().named(&requested.name);
         let mut available = volumes.filter(|volume| state.volume_outage(volume).is_none());
         let owner = available.find_map(|volume| {
             let owner = volume.copy.labels.get(STACK_LABEL).filter(|owner| *owner != name)?;
@@ -142,7 +142,7 @@ fn keep_foreign_volumes(state: &ClusterState, name: &str, saved: &mut SavedStack
             users.iter().any(|user| user.spec.stack() == Some(owner)).then_some(owner)
         });
         warnings.extend(owner.map(|owner| {
-            format!("volume {} keeps its data, because it belongs to stack {owner}", wanted.name)
+            format!("volume {} keeps its data, because it belongs to stack {owner}", requested.name)
         }));
         owner.is_none()
     });

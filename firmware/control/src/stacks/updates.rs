@@ -33,9 +33,9 @@ pub async fn install(
     selected: &[String],
 ) -> Result<Vec<ImageUpdate>, ControlError> {
     let mut services = services_of(&control.cluster.state(), name)?;
-    for wanted in selected {
-        if services.iter().all(|service| service.spec.name != *wanted) {
-            return Err(ControlError::NotFound { kind: "service", name: wanted.clone() });
+    for requested in selected {
+        if services.iter().all(|service| service.spec.name != *requested) {
+            return Err(ControlError::NotFound { kind: "service", name: requested.clone() });
         }
     }
     services.retain(|service| selected.is_empty() || selected.contains(&service.spec.name));

@@ -8,22 +8,22 @@ use bramble_peering::{authority, credential};
 use crate::{Control, ControlError};
 
 /// The current CA. Clients compare it with each node's to follow a rotation.
-pub fn present(cluster: &Cluster) -> TlsInfo {
+pub fn current(cluster: &Cluster) -> TlsInfo {
     describe(&cluster.authority.certificate)
 }
 
 /// The CA that signed a node's certificate. A node that has left does not delay a rotation.
 pub fn of_node(cluster: &Cluster, node: &Node) -> TlsInfo {
-    let has_present = node.description.authority == cluster.authority_digest();
-    if has_present || node.has_left {
-        return present(cluster);
+    let has_current = node.description.authority == cluster.authority_digest();
+    if has_current || node.has_left {
+        return current(cluster);
     }
     let former = &cluster.former_authorities;
     // Each CA is identified by its predecessor; the first has none.
     let known = node.description.authority;
-    let is_its = |pair: &&[bramble_cluster::FormerAuthority]| Some(pair[1].replaced_by) == known;
-    let its = former.windows(2).find(is_its).map(|pair| &pair[0]).or_else(|| former.last());
-    its.map(|former| describe(&former.certificate)).unwrap_or_default()
+    let is_issuer = |pair: &&[bramble_cluster::FormerAuthority]| Some(pair[1].replaced_by) == known;
+    let issuer = former.windows(2).find(is_issuer).map(|pair| &pair[0]).or_else(|| former.last());
+    issuer.map(|former| describe(&former.certificate)).unwrap_or_default()
 }
 
 fn describe(certificate: &[u8]) -> TlsInfo {

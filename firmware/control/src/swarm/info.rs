@@ -12,7 +12,7 @@ use crate::{Control, leader, local_node::Facts, membership::MembershipState, pee
 /// The cluster as this node sees it, from any node.
 pub async fn local(control: &Control, facts: &Facts) -> SwarmInfo {
     let membership = control.membership.state();
-    let local_node_state = membership.word().to_owned();
+    let local_node_state = membership.as_str().to_owned();
     if membership != MembershipState::Member {
         return SwarmInfo { local_node_state, ..SwarmInfo::default() };
     }

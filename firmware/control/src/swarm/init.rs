@@ -4,14 +4,14 @@
 //! it is still unused, the user claims that cluster.
 
 use bramble_api_types::{
+    enum_names::parse_enum,
     json::{InvalidField, nullable},
     swarm::SwarmSpec,
-    words::parse_word,
 };
 use bramble_cluster::{Availability, ClusterSpec, Command, NodeId, Role, UnlockKey, validate};
 use serde::{Deserialize, Serialize};
 
-use super::{already, members};
+use super::{already_member, members};
 use crate::{
     Control, ControlError, NodeError, leader, membership::MembershipState, peer::Call,
     random::random,
@@ -52,7 +52,7 @@ impl InitRequest {
 
     /// Whether the node accepts tasks.
     fn availability(&self) -> Result<Availability, InvalidField> {
-        parse_word("Availability", &self.availability)
+        parse_enum("Availability", &self.availability)
     }
 }
 
@@ -61,7 +61,7 @@ pub async fn init(control: &Control, request: InitRequest) -> Result<(), Control
     if request.force_new_cluster && control.membership.state() == MembershipState::Member {
         leader::require_unlocked(control)?;
         control.membership.force_new_cluster().await?;
-        members::settle(control).await;
+        members::wait_until_ready(control).await;
         return Ok(());
     }
     tracing::debug!(
@@ -88,7 +88,7 @@ pub async fn init(control: &Control, request: InitRequest) -> Result<(), Control
         }
         Err(error) => return Err(error.into()),
     }
-    members::settle(control).await;
+    members::wait_until_ready(control).await;
     if request.auto_lock_managers || request.spec.locks_managers() == Some(true) {
         let key = Some(UnlockKey(random()?));
         control.cluster.change(Command::SetUnlockKey { key }).await?;
@@ -105,7 +105,7 @@ pub async fn claim(
     let state = control.cluster.state();
     let cluster = state.cluster().ok_or(ControlError::Discovering)?;
     if state.is_used() {
-        return Err(already());
+        return Err(already_member());
     }
     let spec = request.spec(&ClusterSpec::default())?;
     // The floating IP from `bramble.toml` and the settings stay.

@@ -5,13 +5,13 @@ use std::{
     time::Duration,
 };
 
-use bramble_api_types::{json::nullable, words::parse_word};
+use bramble_api_types::{enum_names::parse_enum, json::nullable};
 use bramble_cluster::{Availability, NodeId, Role, chain};
 use bramble_peering::{JoinError, JoinRefusal, JoinToken, JoinTokens, PORT};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{already, members};
+use super::{already_member, members};
 use crate::{Control, ControlError, leader, membership::MembershipState, peer::Call};
 
 /// Docker's manager port. Tutorials use it, so it stands for Bramble's port.
@@ -31,7 +31,7 @@ pub struct JoinRequest {
 
 /// Joins a cluster. Returns whether the daemon restarts, which it does to leave another cluster.
 pub async fn join(control: &Control, request: JoinRequest) -> Result<bool, ControlError> {
-    let availability = parse_word("Availability", &request.availability)?;
+    let availability = parse_enum("Availability", &request.availability)?;
     let token = parse(&request.join_token)?;
     let was_member = control.membership.state() == MembershipState::Member;
     if was_member && token_origin(control, &request.join_token).await? == TokenOrigin::Own {
@@ -43,7 +43,7 @@ pub async fn join(control: &Control, request: JoinRequest) -> Result<bool, Contr
             return Ok(true);
         }
     }
-    members::settle(control).await;
+    members::wait_until_ready(control).await;
     if availability != Availability::Active {
         members::set_availability(control, availability).await?;
     }
@@ -52,13 +52,13 @@ pub async fn join(control: &Control, request: JoinRequest) -> Result<bool, Contr
 
 fn parse(token: &str) -> Result<JoinToken, ControlError> {
     token.parse().map_err(|error| {
-        let what = match token {
+        let reason = match token {
             _ if token.starts_with("SWMTKN-") => "it belongs to a Docker Engine swarm".to_owned(),
             "" => "it is empty".to_owned(),
             _ => format!("{error}"),
         };
         let advice = "run `docker swarm join-token worker` on a manager to get one";
-        ControlError::BadRequest(format!("invalid join token: {what}; {advice}"))
+        ControlError::BadRequest(format!("invalid join token: {reason}; {advice}"))
     })
 }
 
@@ -151,7 +151,7 @@ pub async fn check_token(
         _ if token == tokens.manager => Role::Manager,
         _ if token == tokens.worker => Role::Worker,
         _ if token.authority == tokens.worker.authority => return Err(wrong_token()),
-        _ if state.is_used() => return Err(already()),
+        _ if state.is_used() => return Err(already_member()),
         _ => return Ok(TokenOrigin::Foreign),
     };
     let spec = state.node(node).map(|node| node.spec.clone()).unwrap_or_default();
@@ -160,7 +160,7 @@ pub async fn check_token(
     }
     if spec.role.is_some() {
         // A user has already set its role.
-        return Err(already());
+        return Err(already_member());
     }
     members::pin(control, &state, node, role, spec.availability).await?;
     Ok(TokenOrigin::Own)

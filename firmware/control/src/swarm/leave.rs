@@ -79,15 +79,15 @@ pub(crate) async fn notify(control: &Control) {
     }
     let state = control.cluster.state();
     let can_vote = |other: &&Arc<bramble_cluster::Node>| {
-        let is_there = other.status.state == NodeState::Ready;
-        other.id != node && is_there && other.spec.role != Some(Role::Worker)
+        let is_ready = other.status.state == NodeState::Ready;
+        other.id != node && is_ready && other.spec.role != Some(Role::Worker)
     };
     if !state.task_nodes().any(|other| can_vote(&other)) {
         return;
     }
     let started = Instant::now();
-    let votes = || control.cluster.leadership.borrow().voters.contains(&node);
-    while votes() && started.elapsed() < HANDOVER_TIMEOUT {
+    let is_voter = || control.cluster.leadership.borrow().voters.contains(&node);
+    while is_voter() && started.elapsed() < HANDOVER_TIMEOUT {
         sleep(POLL_INTERVAL).await;
     }
 }

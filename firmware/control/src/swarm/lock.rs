@@ -47,11 +47,11 @@ pub fn key(control: &Control) -> Result<Key, ControlError> {
 }
 
 /// Unlocks this manager.
-pub async fn unlock(control: &Control, given: &Key) -> Result<(), ControlError> {
+pub async fn unlock(control: &Control, provided: &Key) -> Result<(), ControlError> {
     if !control.membership.is_locked() {
         return Err(ControlError::Conflict("swarm is not locked".to_owned()));
     }
-    let key = read(&given.unlock_key);
+    let key = read(&provided.unlock_key);
     let key = key.ok_or_else(|| ControlError::BadRequest("invalid key string".to_owned()))?;
     match control.membership.unlock(key).await? {
         true => Ok(()),
@@ -66,17 +66,17 @@ pub async fn unlock(control: &Control, given: &Key) -> Result<(), ControlError> 
 pub async fn set(
     control: &Control,
     cluster: &Cluster,
-    (is_wanted, is_new): (bool, bool),
+    (is_enabled, is_new): (bool, bool),
 ) -> Result<(), ControlError> {
-    let has_right_one = is_wanted == cluster.unlock_key.is_some() && !(is_wanted && is_new);
-    if has_right_one {
+    let is_unchanged = is_enabled == cluster.unlock_key.is_some() && !(is_enabled && is_new);
+    if is_unchanged {
         return Ok(());
     }
-    let key = if is_wanted { Some(UnlockKey(random()?)) } else { None };
-    let is_another = key.is_some() && cluster.unlock_key.is_some();
+    let key = if is_enabled { Some(UnlockKey(random()?)) } else { None };
+    let is_rotation = key.is_some() && cluster.unlock_key.is_some();
     control.cluster.change(Command::SetUnlockKey { key }).await?;
     // A user who gets a new key discards the previous one.
-    if is_another { until_stored(control).await } else { Ok(()) }
+    if is_rotation { until_stored(control).await } else { Ok(()) }
 }
 
 /// The state of this manager's lock.
@@ -88,8 +88,8 @@ pub fn status(control: &Control) -> LockStatus {
 
 /// Waits until a quorum of managers has stored the key.
 async fn until_stored(control: &Control) -> Result<(), ControlError> {
-    let (version, began) = (control.cluster.state().version(), Instant::now());
-    while began.elapsed() < STORE_TIMEOUT {
+    let (version, started) = (control.cluster.state().version(), Instant::now());
+    while started.elapsed() < STORE_TIMEOUT {
         let voters = control.cluster.leadership.borrow().voters.clone();
         let others = query_all::<LockStatus>(control, STATUS_PATH).await;
         let statuses = others.into_iter().chain([(control.cluster.node, status(control))]);

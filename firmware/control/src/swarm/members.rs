@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_api_types::{node::Node, words::word};
+use bramble_api_types::{enum_names::docker_name, node::Node};
 use bramble_cluster::{
     Availability, ClusterState, Command, NodeId, NodeSpec, NodeState, Role, Version,
 };
@@ -29,10 +29,13 @@ pub(super) async fn pin(
 }
 
 /// Waits until the cluster reports this node as ready. A timeout only logs a warning.
-pub(super) async fn settle(control: &Control) {
+pub(super) async fn wait_until_ready(control: &Control) {
     let started = Instant::now();
     while started.elapsed() < READY_TIMEOUT {
-        if own_node(control).await.is_ok_and(|node| node.status.state == word(NodeState::Ready)) {
+        if own_node(control)
+            .await
+            .is_ok_and(|node| node.status.state == docker_name(NodeState::Ready))
+        {
             // Register the local images, so that services can use them immediately.
             control.node.images_listed().await;
             return;
@@ -55,7 +58,7 @@ pub(super) async fn set_availability(
     availability: Availability,
 ) -> Result<(), ControlError> {
     let node = own_node(control).await?;
-    let is_manager = node.spec.role == word(Role::Manager);
+    let is_manager = node.spec.role == docker_name(Role::Manager);
     let role = Some(if is_manager { Role::Manager } else { Role::Worker });
     let (labels, name) = (node.spec.labels, node.spec.name);
     let spec = NodeSpec { labels, availability, role, name };

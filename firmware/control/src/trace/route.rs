@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
-use bramble_api_types::{task::name_in_service, words::word};
+use bramble_api_types::{enum_names::docker_name, task::name_in_service};
 use bramble_cluster::{
     ClusterState, ContainerNetwork, DesiredState, PortConfig, PortProtocol, Service, Slot, Task,
     TaskState,
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{ControlError, lookup};
 
 /// How many services are suggested for an unknown name.
-const NAMES: usize = 10;
+const MAX_SUGGESTIONS: usize = 10;
 
 /// Where requests for a service should go.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,9 +57,10 @@ pub(super) struct Backend {
 impl Route {
     /// The route to the service with this name or ID, or that publishes this port.
     pub fn find(state: &ClusterState, target: &str) -> Result<Self, ControlError> {
-        let whole = |service: &Service| Self::to(state, service, service.endpoint.ports.clone());
+        let all_ports =
+            |service: &Service| Self::to(state, service, service.endpoint.ports.clone());
         if let Some(service) = state.service_by_name(target) {
-            return Ok(whole(service));
+            return Ok(all_ports(service));
         }
         // Try ports before ID prefixes, which can also be numeric.
         let (number, protocol) = target.split_once('/').unwrap_or((target, ""));
@@ -67,12 +68,14 @@ impl Route {
             return Ok(Self::by_port(state, number, protocol));
         }
         match lookup::service(state, target) {
-            Ok(service) => Ok(whole(service)),
+            Ok(service) => Ok(all_ports(service)),
             Err(ControlError::NotFound { .. }) => {
                 let names = state.services().values().map(|service| service.spec.name.as_str());
-                let names: Vec<&str> = names.take(NAMES).collect();
-                let there = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-                Ok(Self::none(format!("service {target} not found; available services: {there}")))
+                let names: Vec<&str> = names.take(MAX_SUGGESTIONS).collect();
+                let available = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+                Ok(Self::none(format!(
+                    "service {target} not found; available services: {available}"
+                )))
             }
             Err(error) => Err(error),
         }
@@ -149,8 +152,8 @@ fn backends(state: &ClusterState, service: &Service) -> Vec<Backend> {
             continue;
         }
         // A slot whose tasks are all stopping was removed from the service.
-        let wanted = tasks.iter().find(|task| task.desired == DesiredState::Running);
-        if let Some(task) = wanted {
+        let desired = tasks.iter().find(|task| task.desired == DesiredState::Running);
+        if let Some(task) = desired {
             backends.push(backend(state, task, explanation(task, &tasks)));
         }
     }
@@ -163,7 +166,7 @@ fn is_serving(task: &Task) -> bool {
 
 /// Why a task does not run. One that is about to start may follow others that failed.
 fn explanation(task: &Task, slot: &[&Arc<Task>]) -> String {
-    let state = word(task.status.state);
+    let state = docker_name(task.status.state);
     if !task.status.error.is_empty() {
         return format!("{state}: {}", task.status.error);
     }

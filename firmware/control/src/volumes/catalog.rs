@@ -62,7 +62,8 @@ pub fn nodes_of(state: &ClusterState, name: &str) -> BTreeSet<NodeId> {
     let tracked = state.volumes().named(name).filter(|it| !state.services_using(it).is_empty());
     let users =
         state.services().values().filter(|it| it.spec.task.local_volumes().any(|n| n == name));
-    let untracked = users.flat_map(|service| service.volumes.values().map(|place| place.node));
+    let untracked =
+        users.flat_map(|service| service.volumes.values().map(|location| location.node));
     tracked.map(|volume| volume.node).chain(untracked).collect()
 }
 

@@ -47,7 +47,7 @@ impl VolumeFile {
     /// Describes it for `volume cp`.
     pub async fn stat(&self, control: &Arc<Control>) -> Result<FileInVolume, ControlError> {
         let path = self.path.clone();
-        let info = self.run(control, "read", move |files, _| files.look(&path)).await?;
+        let info = self.run(control, "read", move |files, _| files.stat_path(&path)).await?;
         Ok(FileInVolume {
             name: info.name,
             size: info.size,

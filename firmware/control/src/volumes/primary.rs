@@ -121,9 +121,9 @@ pub(super) fn options(control: &Control, name: &str) -> Option<Labels> {
 /// The volume that a name means on this node, if it is replicated.
 pub(super) fn record(control: &Control, name: &str) -> Option<Arc<Volume>> {
     let map = control.node.network_map();
-    let here =
+    let local =
         map.volumes.values().filter(|it| it.node == control.cluster.node && it.copy.name == name);
-    here.min_by_key(|it| it.is_superseded).filter(|it| it.replication.is_some()).cloned()
+    local.min_by_key(|it| it.is_superseded).filter(|it| it.replication.is_some()).cloned()
 }
 
 async fn check_cluster(control: &Control, name: &str) -> Result<(), ControlError> {

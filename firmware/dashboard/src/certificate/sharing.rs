@@ -14,7 +14,7 @@ use jiff::{Timestamp, tz::TimeZone};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, sleep};
 
-use super::{DashboardCertificate, Stored};
+use super::{DashboardCertificate, StoredCertificate};
 
 const PATH: &str = "/bramble/dashboard/certificate";
 /// How often a node checks its own view of the cluster.
@@ -45,21 +45,29 @@ impl View {
         Some(Self { leader, year: now.to_zoned(TimeZone::UTC).year(), authority })
     }
 
-    fn accepts(&self, stored: &Stored) -> bool {
+    fn accepts(&self, stored: &StoredCertificate) -> bool {
         stored.authority.is_some()
             && (self.authority.is_none() || self.authority == stored.authority)
             && !stored.is_due(self.year)
     }
 
     /// Chooses a certificate when the leader's `own` is not the cluster's.
-    fn choose(&self, own: Stored, others: Vec<Stored>, hostname: &str) -> Option<Stored> {
+    fn choose(
+        &self,
+        own: StoredCertificate,
+        others: Vec<StoredCertificate>,
+        hostname: &str,
+    ) -> Option<StoredCertificate> {
         let authority = Some(self.authority.clone()?);
         others.into_iter().find(|other| self.accepts(other)).or_else(|| {
             // A browser may have accepted it already, but former members must not know its key.
             let is_usable = own.authority.is_none() && !own.is_due(self.year);
-            let chosen =
-                if is_usable { own } else { Stored::generate(hostname, self.year).ok()? };
-            Some(Stored { authority, ..chosen })
+            let chosen = if is_usable {
+                own
+            } else {
+                StoredCertificate::generate(hostname, self.year).ok()?
+            };
+            Some(StoredCertificate { authority, ..chosen })
         })
     }
 }
@@ -105,10 +113,11 @@ impl DashboardCertificate {
     }
 
     /// The certificate that must replace this one, if any.
-    async fn successor(&self, control: &Control, view: &View) -> Option<Stored> {
+    async fn successor(&self, control: &Control, view: &View) -> Option<StoredCertificate> {
         let own = self.stored();
         if view.leader != control.cluster.node {
-            let offered: Option<Stored> = peer::query_one(control, view.leader, PATH).await?;
+            let offered: Option<StoredCertificate> =
+                peer::query_one(control, view.leader, PATH).await?;
             return offered.filter(|offered| view.accepts(offered) && *offered != own);
         }
         let shared = match view.accepts(&own) {
@@ -119,15 +128,19 @@ impl DashboardCertificate {
         let issued = state
             .certificate_for(LocalCa::DASHBOARD)
             .map(|it| [it.chain.clone(), String::from_utf8_lossy(&it.key).into_owned()]);
-        Some(Stored { issued, ..shared }).filter(|next| *next != own)
+        Some(StoredCertificate { issued, ..shared }).filter(|next| *next != own)
     }
 
     /// Finds or creates the cluster's self-signed certificate, on a leader that lacks it.
-    async fn adopt(control: &Control, view: &View, own: Stored) -> Option<Stored> {
+    async fn adopt(
+        control: &Control,
+        view: &View,
+        own: StoredCertificate,
+    ) -> Option<StoredCertificate> {
         // The other nodes are known only from the network map.
         let map = control.node.network_map();
         let node = map.nodes.get(&view.leader)?;
-        let others = peer::query_all::<Option<Stored>>(control, PATH).await;
+        let others = peer::query_all::<Option<StoredCertificate>>(control, PATH).await;
         view.choose(own, others.into_iter().filter_map(|it| it.1).collect(), &node.hostname)
     }
 }
@@ -143,7 +156,7 @@ mod tests {
     #[test]
     fn the_first_certificate_is_kept_until_renewal_or_ca_rotation() {
         let [bootstrap_node, newcomer] =
-            ["a", "b"].map(|name| Stored::generate(name, 2026).unwrap());
+            ["a", "b"].map(|name| StoredCertificate::generate(name, 2026).unwrap());
         let shared = view(2026, "ca").choose(bootstrap_node.clone(), Vec::new(), "a").unwrap();
         assert_eq!(shared.certificate, bootstrap_node.certificate);
         let later = view(2027, "ca");

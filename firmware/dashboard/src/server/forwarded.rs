@@ -16,7 +16,7 @@ use axum::{
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
-use bramble_api::{Client, Connections, Limits, Opened, Router, Upload, redirect_to_https};
+use bramble_api::{Client, Connections, Limits, OpenConnection, Router, Upload, redirect_to_https};
 use futures_util::FutureExt;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
@@ -52,13 +52,13 @@ async fn listen(path: &Path, connections: &Connections, router: &Router) -> io::
     let listener = UnixListener::bind(path)?;
     loop {
         let (stream, _) = listener.accept().await?;
-        let opening = identify(stream, router.clone()).boxed();
-        bramble_threads::spawn(connections.open(Client::Process(0), opening));
+        let handshake = identify(stream, router.clone()).boxed();
+        bramble_threads::spawn(connections.open(Client::Process(0), handshake));
     }
 }
 
 /// Reads ahead to the client's address, so that connection and stream limits apply per client.
-async fn identify(stream: UnixStream, router: Router) -> io::Result<Opened> {
+async fn identify(stream: UnixStream, router: Router) -> io::Result<OpenConnection> {
     let (reader, writer) = stream.into_split();
     let (mut reader, mut head) = (BufReader::new(reader).take(MAX_HEAD_BYTES), Vec::new());
     let address = loop {
@@ -75,7 +75,7 @@ async fn identify(stream: UnixStream, router: Router) -> io::Result<Opened> {
     };
     let client = Client::at(address.ok_or_else(|| io::Error::other("no client address"))?);
     let stream = Box::new(tokio::io::join(Cursor::new(head).chain(reader.into_inner()), writer));
-    Ok(Opened { stream, client, router, end: pending().boxed() })
+    Ok(OpenConnection { stream, client, router, revoked: pending().boxed() })
 }
 
 async fn admit(State(filter): State<AddressFilter>, request: Request, next: Next) -> Response {
@@ -126,8 +126,10 @@ mod tests {
     async fn the_proxy_can_send_a_body_after_its_refusal() {
         let (mut proxy, stream) = UnixStream::pair().unwrap();
         let filter: AddressFilter = Arc::new(|_| false);
-        let opening = identify(stream, Router::new().layer(from_fn_with_state(filter, admit)));
-        bramble_threads::spawn(Connections::new(LIMITS).open(Client::Process(0), opening.boxed()));
+        let handshake = identify(stream, Router::new().layer(from_fn_with_state(filter, admit)));
+        bramble_threads::spawn(
+            Connections::new(LIMITS).open(Client::Process(0), handshake.boxed()),
+        );
         let head = "POST / HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1\r\nContent-Length: 4\r\n\r\n";
         proxy.write_all(head.as_bytes()).await.unwrap();
         let mut status = [0; 12];

@@ -44,34 +44,34 @@ async fn read_first_chunk(stream: &mut (impl AsyncRead + Unpin)) {
 #[tokio::test]
 async fn a_download_link_works_once_and_only_while_its_session_lasts() {
     let world = World::new(1);
-    let visit = TestClient::with_api(&world, 1, api()).await;
-    let token = visit.set_up().await;
-    assert_eq!(visit.call("invalid", "POST /api/backup", DOWNLOAD, "").await.status, 401);
-    assert_eq!(visit.call(&token, "POST /api/missing", DOWNLOAD, "").await.status, 404);
+    let client = TestClient::with_api(&world, 1, api()).await;
+    let token = client.set_up().await;
+    assert_eq!(client.call("invalid", "POST /api/backup", DOWNLOAD, "").await.status, 401);
+    assert_eq!(client.call(&token, "POST /api/missing", DOWNLOAD, "").await.status, 404);
     let long = format!("Bramble-Download: {}\r\n", "x".repeat(256));
-    assert_eq!(visit.call(&token, "POST /api/backup", &long, "").await.status, 400);
+    assert_eq!(client.call(&token, "POST /api/backup", &long, "").await.status, 400);
 
-    let link = visit.call(&token, "POST /api/backup", DOWNLOAD, "").await.field("url");
+    let link = client.call(&token, "POST /api/backup", DOWNLOAD, "").await.field("url");
     assert!(!link.contains(&token));
-    assert_eq!(visit.call("", &format!("HEAD {link}"), "", "").await.status, 405);
-    let file = visit.get(&link).await;
+    assert_eq!(client.call("", &format!("HEAD {link}"), "", "").await.status, 405);
+    let file = client.get(&link).await;
     assert_eq!(file.text(), "contents");
     assert!(file.head.contains("filename*=UTF-8''caf%C3%A9%22%0D%0A%2Etar"), "{}", file.head);
-    assert_eq!(visit.get(&link).await.status, 410);
+    assert_eq!(client.get(&link).await.status, 410);
 
-    let link = visit.call(&token, "POST /api/backup", DOWNLOAD, "").await.field("url");
+    let link = client.call(&token, "POST /api/backup", DOWNLOAD, "").await.field("url");
     revoke_all(&world);
-    assert_eq!(visit.get(&link).await.status, 410);
+    assert_eq!(client.get(&link).await.status, 410);
 }
 
 #[tokio::test]
 async fn a_download_streams_and_is_incomplete_after_a_revocation() {
     let world = World::new(1);
-    let visit = TestClient::with_api(&world, 1, api()).await;
-    let token = visit.set_up().await;
-    let link = visit.call(&token, "GET /api/endless", DOWNLOAD, "").await.field("url");
+    let client = TestClient::with_api(&world, 1, api()).await;
+    let token = client.set_up().await;
+    let link = client.call(&token, "GET /api/endless", DOWNLOAD, "").await.field("url");
     let request = format!("GET {link} HTTP/1.1\r\nHost: {HOST}\r\nConnection: close\r\n\r\n");
-    let mut stream = visit.open(&request).await;
+    let mut stream = client.open(&request).await;
     read_first_chunk(&mut stream).await;
     revoke_all(&world);
     let mut rest = Vec::new();
@@ -83,20 +83,20 @@ async fn a_download_streams_and_is_incomplete_after_a_revocation() {
 #[tokio::test]
 async fn a_large_upload_reaches_the_api_before_it_is_complete() {
     let world = World::new(1);
-    let visit = TestClient::with_api(&world, 1, api()).await;
-    let token = visit.set_up().await;
+    let client = TestClient::with_api(&world, 1, api()).await;
+    let token = client.set_up().await;
     let request = format!(
         "POST /api/echo HTTP/1.1\r\nHost: {HOST}\r\nAuthorization: Bearer {token}\r\n\
          Content-Length: 8000000000\r\n\r\nfirst chunk"
     );
-    read_first_chunk(&mut visit.open(&request).await).await;
+    read_first_chunk(&mut client.open(&request).await).await;
 }
 
 #[tokio::test]
 async fn a_browser_can_finish_a_refused_upload_and_read_the_reason() {
     let world = World::new(1);
-    let visit = TestClient::with_api(&world, 1, api()).await;
-    let token = visit.set_up().await;
+    let client = TestClient::with_api(&world, 1, api()).await;
+    let token = client.set_up().await;
     // More than the sockets can buffer.
     let body = "x".repeat(32 << 20);
     let request = format!(
@@ -105,6 +105,6 @@ async fn a_browser_can_finish_a_refused_upload_and_read_the_reason() {
         body.len()
     );
     let mut status = [0; 12];
-    visit.open(&request).await.read_exact(&mut status).await.expect("a response");
+    client.open(&request).await.read_exact(&mut status).await.expect("a response");
     assert_eq!(&status, b"HTTP/1.1 404");
 }

@@ -10,8 +10,8 @@ use std::{
 
 use bramble_cluster::Digest;
 
-use super::{BlobError, BlobStore, Hasher, failed, keep};
-use crate::{compression::CHUNK_BYTES, space::SpaceWatch};
+use super::{BlobError, BlobStore, Hasher, commit, failed};
+use crate::{compression::CHUNK_BYTES, space::SpaceMonitor};
 
 /// A partly downloaded blob. It stays on disk when dropped, for [`BlobStore::resume`].
 pub(crate) struct PartialBlob {
@@ -21,7 +21,7 @@ pub(crate) struct PartialBlob {
     file: File,
     hasher: Hasher,
     offset: u64,
-    space: SpaceWatch,
+    space: SpaceMonitor,
 }
 
 impl BlobStore {
@@ -47,7 +47,7 @@ impl BlobStore {
                 }
             }
         }
-        let space = SpaceWatch::new(&path, self.limits.reserve_bytes);
+        let space = SpaceMonitor::new(&path, self.limits.reserve_bytes);
         Ok(PartialBlob {
             digest,
             destination: self.path(digest),
@@ -77,7 +77,7 @@ impl BlobStore {
     }
 
     /// Deletes a partial download.
-    pub(crate) fn forget_partial(&self, digest: Digest) -> Result<(), BlobError> {
+    pub(crate) fn remove_partial(&self, digest: Digest) -> Result<(), BlobError> {
         let path = self.root.join("partial").join(digest.hex());
         bramble_durable::if_exists(fs::remove_file(&path))
             .map(drop)
@@ -109,6 +109,6 @@ impl PartialBlob {
             fs::remove_file(&path).map_err(failed("remove", &path))?;
             return Err(BlobError::WrongDigest { expected: digest, found });
         }
-        keep(&file, &path, &destination)
+        commit(&file, &path, &destination)
     }
 }

@@ -44,16 +44,16 @@ fn a_modified_blob_is_detected() {
 fn sparse_blobs_read_back_and_use_no_space() {
     use std::os::unix::fs::MetadataExt;
     let (_directory, store) = store(Limits { document_bytes: 1 << 30, ..Limits::default() });
-    let mut whole = vec![0; 8 << 20];
-    whole[5 << 20] = 1;
+    let mut content = vec![0; 8 << 20];
+    content[5 << 20] = 1;
     let mut writer = store.writer().unwrap();
-    for chunk in whole.chunks(64 * 1024) {
+    for chunk in content.chunks(64 * 1024) {
         writer.append(chunk).unwrap();
     }
     let blob = writer.finish().unwrap();
-    assert_eq!((blob.digest(), blob.size()), (digest_of(&whole), whole.len() as u64));
-    let digest = blob.keep().unwrap();
-    assert_eq!(store.read_document(digest).unwrap(), whole);
+    assert_eq!((blob.digest(), blob.size()), (digest_of(&content), content.len() as u64));
+    let digest = blob.commit().unwrap();
+    assert_eq!(store.read_document(digest).unwrap(), content);
     assert!(fs::metadata(store.path(digest)).unwrap().blocks() * 512 < 1 << 20);
 }
 

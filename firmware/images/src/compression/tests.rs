@@ -7,7 +7,7 @@ use proptest::{
 };
 use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
-use super::{Decoded, Limits};
+use super::{Decoder, Limits};
 
 /// "hello hello hello hello from a real encoder, twice: ", by the reference encoder, with checksum.
 const REFERENCE_FRAME: &str = "28b52ffd24344d0100240268656c6c6f2066726f6d2061207265616c20656e636f6465722c2074776963653a200100f14a111bafc29d";
@@ -21,7 +21,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 
 fn decode(bytes: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut out = Vec::new();
-    Decoded::new(bytes, &Limits::default())?.read_to_end(&mut out)?;
+    Decoder::new(bytes, &Limits::default())?.read_to_end(&mut out)?;
     Ok(out)
 }
 
@@ -48,13 +48,13 @@ fn a_decompression_bomb_stops_at_the_limit() {
     let limits = Limits { expansion: 50, free_expansion: 1 << 20, ..Limits::default() };
     for bomb in [gzip(&zeros), compress_to_vec(&zeros[..], CompressionLevel::Fastest)] {
         let mut out = Vec::new();
-        let error = Decoded::new(&bomb[..], &limits).unwrap().read_to_end(&mut out).unwrap_err();
+        let error = Decoder::new(&bomb[..], &limits).unwrap().read_to_end(&mut out).unwrap_err();
         assert!(error.to_string().contains("bomb"), "{error}");
         assert!(out.len() < 2 << 20);
     }
     // The limit does not apply to uncompressed data.
     let mut out = Vec::new();
-    Decoded::new(&zeros[..], &limits).unwrap().read_to_end(&mut out).unwrap();
+    Decoder::new(&zeros[..], &limits).unwrap().read_to_end(&mut out).unwrap();
     assert_eq!(out.len(), zeros.len());
 }
 
@@ -92,9 +92,9 @@ proptest! {
         };
         bytes.extend(noise);
         let length = bytes.len();
-        for (place, value) in changes {
-            let place = 4 + place % (length - 4);
-            bytes[place] = value;
+        for (index, value) in changes {
+            let index = 4 + index % (length - 4);
+            bytes[index] = value;
         }
         let _ = decode(&bytes);
     }

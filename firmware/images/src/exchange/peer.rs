@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{FRAME_TIMEOUT, Reply, Request, receive, send};
-use crate::{BlobSource, OpenBlob, SourceError, Wanted, source::refused};
+use crate::{BlobRef, BlobSource, OpenBlob, SourceError, source::refused};
 
 /// Timeout for connecting to a node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,18 +56,18 @@ where
     F: Future<Output = io::Result<S>> + Send,
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
-    async fn open(&mut self, wanted: Wanted, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
+    async fn open(&mut self, blob_ref: BlobRef, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
         // The stream is put back only after a complete response.
         let mut stream = match self.idle.take() {
             Some(stream) => stream,
             None => {
                 let connect = (self.connect)();
-                let late = |_| refused("connection timed out");
-                timeout(CONNECT_TIMEOUT, connect).await.map_err(late)??
+                let timed_out = |_| refused("connection timed out");
+                timeout(CONNECT_TIMEOUT, connect).await.map_err(timed_out)??
             }
         };
         let mut frame = Vec::new();
-        let request = Request::Blob { digest: wanted.digest(), offset };
+        let request = Request::Blob { digest: blob_ref.digest(), offset };
         send(&mut stream, &mut frame, &request).await?;
         // The peer sends this only while its own download is in progress.
         while matches!(next(&mut stream, &mut frame).await?, Reply::Later) {}

@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub enum ServeError {
     /// The peer disconnected, timed out or violated the protocol.
     #[error("the blob transfer was interrupted")]
-    Cut(#[from] io::Error),
+    Interrupted(#[from] io::Error),
 }
 
 impl ImageStore {

@@ -16,15 +16,15 @@ fn frames_are_frozen() {
 
 #[tokio::test]
 async fn frames_round_trip_and_eof_between_frames_is_clean() {
-    let (mut here, mut there) = tokio::io::duplex(64);
+    let (mut client, mut server) = tokio::io::duplex(64);
     let mut buffer = Vec::new();
-    send(&mut here, &mut buffer, &Reply::Chunk(b"abc")).await.unwrap();
+    send(&mut client, &mut buffer, &Reply::Chunk(b"abc")).await.unwrap();
     assert_eq!(buffer[..4], [0, 0, 0, 5]);
-    drop(here);
+    drop(client);
     let timeout = std::time::Duration::from_secs(1);
-    assert!(receive(&mut there, &mut buffer, timeout).await.unwrap());
+    assert!(receive(&mut server, &mut buffer, timeout).await.unwrap());
     assert_eq!(postcard::from_bytes::<Reply>(&buffer).unwrap(), Reply::Chunk(b"abc"));
-    assert!(!receive(&mut there, &mut buffer, timeout).await.unwrap());
+    assert!(!receive(&mut server, &mut buffer, timeout).await.unwrap());
 }
 
 #[tokio::test]
@@ -32,17 +32,17 @@ async fn oversized_late_and_truncated_frames_are_rejected() {
     use tokio::io::AsyncWriteExt;
     let timeout = std::time::Duration::from_millis(50);
     let mut buffer = Vec::new();
-    let (mut here, mut there) = tokio::io::duplex(64);
+    let (mut client, mut server) = tokio::io::duplex(64);
     let length = u32::try_from(FRAME_BYTES + 1).unwrap();
-    here.write_all(&length.to_be_bytes()).await.unwrap();
-    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
+    client.write_all(&length.to_be_bytes()).await.unwrap();
+    let error = receive(&mut server, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::InvalidData);
     assert!(buffer.capacity() < FRAME_BYTES, "no buffer was allocated");
-    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
+    let error = receive(&mut server, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::TimedOut);
-    here.write_all(&[0, 0, 0, 9, 1]).await.unwrap();
-    drop(here);
-    let error = receive(&mut there, &mut buffer, timeout).await.unwrap_err();
+    client.write_all(&[0, 0, 0, 9, 1]).await.unwrap();
+    drop(client);
+    let error = receive(&mut server, &mut buffer, timeout).await.unwrap_err();
     assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
 }
 

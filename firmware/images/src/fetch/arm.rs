@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 
 use bramble_cluster::{Digest, Platform};
 
-use super::{FetchError, tally::FetchProgress, transfer::Transfer};
+use super::{FetchError, progress::FetchProgress, transfer::Transfer};
 use crate::{
-    BlobSource, ImageConfig, ImageStore, Wanted,
-    manifest::{self, Document, PlatformOf},
+    BlobRef, BlobSource, ImageConfig, ImageStore,
+    manifest::{self, Document, OciPlatform},
     store::Pins,
 };
 
@@ -22,20 +22,21 @@ impl ImageStore {
         version: u8,
         sources: Sources,
     ) -> Result<(Digest, Sources), FetchError> {
-        let tally = Arc::new(Mutex::new(FetchProgress::new(Box::new(|_| {}))));
-        let mut transfer = Transfer::new(Arc::clone(&self.inner), image, sources, tally);
-        let bytes = self.fetch_metadata(&mut transfer, Wanted::Manifest(image), None).await?;
+        let tracker = Arc::new(Mutex::new(FetchProgress::new(Box::new(|_| {}))));
+        let mut transfer = Transfer::new(Arc::clone(&self.inner), image, sources, tracker);
+        let bytes = self.fetch_metadata(&mut transfer, BlobRef::Manifest(image), None).await?;
         let invalid = |source| FetchError::Document { blob: image, source };
         let variants = match manifest::parse(&bytes, &self.inner.limits).map_err(invalid)? {
             Document::Index(manifests) => manifest::images(&manifests)
                 .filter_map(|it| Some((it.platform.clone()?, it.digest)))
                 .collect(),
             Document::Manifest(manifest) => {
-                let (wanted, size) = (Wanted::Blob(manifest.config.digest), manifest.config.size);
-                let bytes = self.fetch_metadata(&mut transfer, wanted, Some(size)).await?;
+                let (requested, size) =
+                    (BlobRef::Blob(manifest.config.digest), manifest.config.size);
+                let bytes = self.fetch_metadata(&mut transfer, requested, Some(size)).await?;
                 let config = ImageConfig::parse(&bytes).map_err(|error| invalid(error.into()))?;
                 let Platform { os, architecture } = config.platform;
-                vec![(PlatformOf { os, architecture, variant: None }, image)]
+                vec![(OciPlatform { os, architecture, variant: None }, image)]
             }
         };
         let suitable = variants.iter().filter_map(|(platform, digest)| {
@@ -44,7 +45,7 @@ impl ImageStore {
         let (_, digest) = suitable.max().ok_or_else(|| FetchError::NoPlatform {
             image,
             platform: format!("linux/arm/v{version}"),
-            given: variants.iter().map(|(platform, _)| platform.to_string()).collect(),
+            available: variants.iter().map(|(platform, _)| platform.to_string()).collect(),
         })?;
         Ok((digest, transfer.into_sources()))
     }
@@ -52,19 +53,19 @@ impl ImageStore {
     async fn fetch_metadata(
         &self,
         transfer: &mut Transfer,
-        wanted: Wanted,
+        requested: BlobRef,
         size: Option<u64>,
     ) -> Result<Vec<u8>, FetchError> {
         let store = Arc::clone(&self.inner);
         let mut pins = Pins::new(Arc::clone(&store));
-        pins.add(wanted.digest());
-        transfer.blob(wanted, size, store.limits.document_bytes).await?;
-        Ok(crate::blocking(move || store.blobs.read_document(wanted.digest())).await?)
+        pins.add(requested.digest());
+        transfer.blob(requested, size, store.limits.document_bytes).await?;
+        Ok(crate::blocking(move || store.blobs.read_document(requested.digest())).await?)
     }
 }
 
 /// An unspecified version counts as the oldest.
-fn arm_version(platform: &PlatformOf) -> Option<u8> {
+fn arm_version(platform: &OciPlatform) -> Option<u8> {
     let version = platform.variant.as_deref().unwrap_or("v0").trim_start_matches('v').parse().ok();
     version.filter(|_| platform.os == "linux" && platform.architecture == "arm")
 }

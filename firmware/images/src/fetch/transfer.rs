@@ -11,17 +11,17 @@ use futures_util::{StreamExt, stream::BoxStream};
 
 use super::{
     FetchError,
-    tally::{self, FetchProgress},
+    progress::{self, FetchProgress},
 };
 use crate::{
-    BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, registry::Backoff,
+    BlobError, BlobRef, BlobSource, LayerStep, SourceError, blobs::PartialBlob, registry::Backoff,
     source::refused, store::Inner,
 };
 
 /// The initial backoff after a round without progress. It doubles each time.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Maximum rounds over all sources for one blob.
-const ROUNDS: usize = 1_000;
+const MAX_ROUNDS: usize = 1_000;
 /// Maximum consecutive rounds without progress.
 const MAX_STALLED_ROUNDS: u32 = 3;
 /// The higher limit while a remote source is unreachable, which amounts to several seconds.
@@ -33,7 +33,7 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The result of trying one source.
 enum TransferOutcome {
     /// The blob is complete.
-    Whole,
+    Complete,
     /// The data so far, and the error that ended the transfer.
     Partial(Box<PartialBlob>, SourceError),
 }
@@ -45,7 +45,7 @@ pub(super) struct Transfer {
     sources: Vec<Box<dyn BlobSource>>,
     /// The index of the last successful source, which is tried first.
     last: usize,
-    tally: Arc<Mutex<FetchProgress>>,
+    tracker: Arc<Mutex<FetchProgress>>,
     /// Bytes received.
     bytes: u64,
 }
@@ -55,18 +55,18 @@ impl Transfer {
         store: Arc<Inner>,
         image: Digest,
         sources: Vec<Box<dyn BlobSource>>,
-        tally: Arc<Mutex<FetchProgress>>,
+        tracker: Arc<Mutex<FetchProgress>>,
     ) -> Self {
-        Self { store, image, sources, last: 0, tally, bytes: 0 }
+        Self { store, image, sources, last: 0, tracker, bytes: 0 }
     }
 
     /// Creates a concurrent transfer, if all sources support one.
-    pub(super) fn another(&self) -> Option<Self> {
-        let sources = self.sources.iter().map(|source| source.another()).collect::<Option<_>>()?;
-        let mut another =
-            Self::new(Arc::clone(&self.store), self.image, sources, Arc::clone(&self.tally));
-        another.last = self.last;
-        Some(another)
+    pub(super) fn fork(&self) -> Option<Self> {
+        let sources = self.sources.iter().map(|source| source.fork()).collect::<Option<_>>()?;
+        let mut fork =
+            Self::new(Arc::clone(&self.store), self.image, sources, Arc::clone(&self.tracker));
+        fork.last = self.last;
+        Some(fork)
     }
 
     pub(super) fn into_sources(self) -> Vec<Box<dyn BlobSource>> {
@@ -76,50 +76,53 @@ impl Transfer {
     /// Fetches one blob unless it is present.
     pub(super) async fn blob(
         &mut self,
-        wanted: Wanted,
+        blob_ref: BlobRef,
         size: Option<u64>,
         limit: u64,
     ) -> Result<(), FetchError> {
-        let blob = wanted.digest();
+        let blob = blob_ref.digest();
         // Lock layers, which images share. A manifest is small and may be locked as the image.
-        let lock = matches!(wanted, Wanted::Blob(_)).then(|| self.store.fetch_lock(blob));
-        let _alone = match &lock {
+        let lock = matches!(blob_ref, BlobRef::Blob(_)).then(|| self.store.fetch_lock(blob));
+        let _guard = match &lock {
             Some(lock) => Some(lock.lock().await),
             None => None,
         };
         let found = self.store.blobs.size(blob);
         if let Some(found) = found.filter(|found| size.is_none_or(|size| size == *found)) {
-            tally::lock(&self.tally).add(found);
+            progress::lock(&self.tracker).add(found);
             return Ok(());
         }
         let mut partial = resume(&self.store, blob, size).await?;
-        tally::lock(&self.tally).add(partial.offset());
+        progress::lock(&self.tracker).add(partial.offset());
         let first = self.last;
         let mut reasons = Vec::new();
         let mut stalled_rounds = 0;
         let mut backoff = Backoff::new(Backoff::PULL);
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             reasons.clear();
             let before = self.bytes;
-            let (mut is_cut_off, mut busy_for) = (false, None);
+            let (mut is_unreachable, mut busy_for) = (false, None);
             for step in 0..self.sources.len() {
                 self.last = (first + step) % self.sources.len();
                 let reason = loop {
                     let previous_offset = partial.offset();
-                    match self.ask(wanted, size, limit, partial).await? {
-                        TransferOutcome::Whole => return Ok(()),
+                    match self.request(blob_ref, size, limit, partial).await? {
+                        TransferOutcome::Complete => return Ok(()),
                         // The bad bytes may be from an earlier source, so retry from the start.
-                        TransferOutcome::Partial(left, _) if left.offset() < previous_offset => {
-                            partial = *left
+                        TransferOutcome::Partial(incomplete, _)
+                            if incomplete.offset() < previous_offset =>
+                        {
+                            partial = *incomplete
                         }
-                        TransferOutcome::Partial(left, reason) => {
-                            partial = *left;
+                        TransferOutcome::Partial(incomplete, reason) => {
+                            partial = *incomplete;
                             break reason;
                         }
                     }
                 };
                 let source = &self.sources[self.last];
-                is_cut_off |= source.is_remote() && matches!(reason, SourceError::Connection(_));
+                is_unreachable |=
+                    source.is_remote() && matches!(reason, SourceError::Connection(_));
                 if let SourceError::Busy { delay, .. } = &reason {
                     busy_for = busy_for.max(Some(*delay));
                 }
@@ -134,7 +137,8 @@ impl Transfer {
                 None => {}
             }
             stalled_rounds = if self.bytes > before { 0 } else { stalled_rounds + 1 };
-            let allowed = if is_cut_off { MAX_STALLED_ROUNDS_REMOTE } else { MAX_STALLED_ROUNDS };
+            let allowed =
+                if is_unreachable { MAX_STALLED_ROUNDS_REMOTE } else { MAX_STALLED_ROUNDS };
             if stalled_rounds >= allowed {
                 break;
             }
@@ -146,14 +150,14 @@ impl Transfer {
     }
 
     /// Requests the rest of a blob from one source.
-    async fn ask(
+    async fn request(
         &mut self,
-        wanted: Wanted,
+        blob_ref: BlobRef,
         size: Option<u64>,
         limit: u64,
         mut partial: PartialBlob,
     ) -> Result<TransferOutcome, BlobError> {
-        let opened = self.sources[self.last].open(wanted, partial.offset()).await;
+        let opened = self.sources[self.last].open(blob_ref, partial.offset()).await;
         let mut open = match opened {
             Ok(open) => open,
             Err(error) => return Ok(TransferOutcome::Partial(Box::new(partial), error)),
@@ -175,14 +179,14 @@ impl Transfer {
                 chunks.iter().try_for_each(|chunk| partial.append(chunk)).map(|()| partial)
             })
             .await?;
-            let came = partial.offset() - before;
-            self.bytes += came;
-            let mut tally = tally::lock(&self.tally);
-            tally.add(came);
-            if let Wanted::Blob(blob) = wanted {
-                tally.layer(blob, LayerStep::Fetching { bytes: partial.offset(), total });
+            let received = partial.offset() - before;
+            self.bytes += received;
+            let mut tracker = progress::lock(&self.tracker);
+            tracker.add(received);
+            if let BlobRef::Blob(blob) = blob_ref {
+                tracker.layer(blob, LayerStep::Fetching { bytes: partial.offset(), total });
             }
-            drop(tally);
+            drop(tracker);
             if let Some(reason) = reason {
                 let reason = reason.unwrap_or_else(|| {
                     refused(format!("did not send the announced {total} bytes"))
@@ -198,17 +202,17 @@ impl Transfer {
         drop(open);
         match crate::blocking(move || partial.finish()).await {
             Ok(()) => {
-                if let Wanted::Blob(blob) = wanted {
-                    tally::lock(&self.tally).layer(blob, LayerStep::Fetched);
+                if let BlobRef::Blob(blob) = blob_ref {
+                    progress::lock(&self.tracker).layer(blob, LayerStep::Fetched);
                 }
-                Ok(TransferOutcome::Whole)
+                Ok(TransferOutcome::Complete)
             }
             Err(BlobError::WrongDigest { .. }) => {
-                tally::lock(&self.tally).subtract(total);
+                progress::lock(&self.tracker).subtract(total);
                 self.bytes = self.bytes.saturating_sub(total);
-                let nothing = resume(&self.store, wanted.digest(), size).await?;
+                let restarted = resume(&self.store, blob_ref.digest(), size).await?;
                 let reason = refused("sent data that does not match the digest");
-                Ok(TransferOutcome::Partial(Box::new(nothing), reason))
+                Ok(TransferOutcome::Partial(Box::new(restarted), reason))
             }
             Err(error) => Err(error),
         }
@@ -249,7 +253,7 @@ async fn resume(
             return Ok(partial);
         }
         drop(partial);
-        store.blobs.forget_partial(blob)?;
+        store.blobs.remove_partial(blob)?;
         store.blobs.resume(blob)
     })
     .await

@@ -21,7 +21,7 @@ use rustix::{
 };
 
 use super::{
-    Files, FilesError, Found, Unpacking, failed,
+    Files, FilesError, ResolvedPath, UnpackOptions, failed,
     pack::Packer,
     walk::{Level, Visit, walk},
 };
@@ -31,7 +31,7 @@ use super::{
 pub struct TrackedFiles {
     files: Files,
     /// The root's name in `files` and in the archive.
-    own_name: Vec<u8>,
+    file_name: Vec<u8>,
     name: Vec<u8>,
     hasher: RandomState,
     /// Sorted.
@@ -52,8 +52,8 @@ impl Files {
     /// Applies an archive of [`TrackedFiles::pack_changes`] to the copy in `directory`, and returns
     /// warnings about metadata. Blocks.
     pub fn apply_changes(directory: &Path, archive: impl Read) -> Result<Vec<String>, FilesError> {
-        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-        Self::incremental(directory)?.unpack_with_warnings("/", archive, whole)
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
+        Self::incremental(directory)?.unpack_with_warnings("/", archive, options)
     }
 
     fn incremental(directory: &Path) -> Result<Self, FilesError> {
@@ -73,7 +73,7 @@ impl TrackedFiles {
         };
         Ok(Self {
             files: Files::incremental(directory)?,
-            own_name: own_name.to_vec(),
+            file_name: own_name.to_vec(),
             name: name.into(),
             hasher: RandomState::new(),
             scanned: Vec::new(),
@@ -91,7 +91,7 @@ impl TrackedFiles {
                 && let btree_map::Entry::Vacant(vacant) = file_systems.entry(st_dev)
             {
                 let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-                match openat(visit.parent, visit.own_name, flags, Mode::empty()) {
+                match openat(visit.parent, visit.file_name, flags, Mode::empty()) {
                     Err(Errno::NOENT) => return Ok(()),
                     opened => vacant.insert(opened.map_err(|errno| visit.failed(errno))?),
                 };
@@ -130,7 +130,7 @@ impl TrackedFiles {
             if !visit.kind().is_file() || visit.stat.st_ctime < since {
                 return Ok(());
             }
-            match utimensat(visit.parent, visit.own_name, &times, AtFlags::SYMLINK_NOFOLLOW) {
+            match utimensat(visit.parent, visit.file_name, &times, AtFlags::SYMLINK_NOFOLLOW) {
                 // A read-only or append-only file has no writable mapping.
                 Ok(()) | Err(Errno::ROFS | Errno::PERM | Errno::NOENT) => Ok(()),
                 Err(errno) => Err(visit.failed(errno)),
@@ -169,10 +169,15 @@ impl TrackedFiles {
         walk(&self.root().map_err(|error| failed("/", error))?, &self.files, &mut visitor)
     }
 
-    fn root(&self) -> io::Result<Found> {
+    fn root(&self) -> io::Result<ResolvedPath> {
         let directory = self.files.root.try_clone()?;
-        let stat = statat(&directory, &self.own_name[..], AtFlags::SYMLINK_NOFOLLOW)?;
-        Ok(Found { directory, own_name: self.own_name.clone(), name: self.name.clone(), stat })
+        let stat = statat(&directory, &self.file_name[..], AtFlags::SYMLINK_NOFOLLOW)?;
+        Ok(ResolvedPath {
+            directory,
+            file_name: self.file_name.clone(),
+            name: self.name.clone(),
+            stat,
+        })
     }
 
     /// Programs differ in how many replacement characters they print for invalid UTF-8.

@@ -14,7 +14,7 @@ use rustix::{
 use tar::{EntryType, Header};
 
 use super::{
-    Files, FilesError, Found, failed, modified,
+    Files, FilesError, ResolvedPath, failed, modified,
     walk::{Level, Visit, walk},
 };
 use crate::{
@@ -33,16 +33,20 @@ pub(super) struct Packer<'a, W> {
     archive: TarWriter<W>,
     files: &'a Files,
     /// The archived files that have further hard links, keyed by device and inode.
-    pub(super) linked: BTreeMap<(u64, u64), Linked>,
+    pub(super) linked: BTreeMap<(u64, u64), HardLink>,
 }
 
-pub(super) struct Linked {
+pub(super) struct HardLink {
     first_name: Vec<u8>,
     written_names: u128,
 }
 
 /// Archives a resolved path recursively.
-pub(super) fn pack(found: &Found, files: &Files, archive: impl Write) -> Result<(), FilesError> {
+pub(super) fn pack(
+    found: &ResolvedPath,
+    files: &Files,
+    archive: impl Write,
+) -> Result<(), FilesError> {
     let mut packer = Packer::new(files, archive);
     walk(found, files, &mut |visit| packer.write(visit))?;
     packer.finish()
@@ -118,7 +122,7 @@ impl<'a, W: Write> Packer<'a, W> {
             }
             if self.linked.len() < LINKED_FILES {
                 let first_name = visit.name.to_vec();
-                self.linked.insert(identity, Linked { first_name, written_names: 1 });
+                self.linked.insert(identity, HardLink { first_name, written_names: 1 });
             }
         }
         self.extensions(&file, &stat, visit.name)?;
@@ -162,7 +166,7 @@ impl<'a, W: Write> Packer<'a, W> {
 /// Opens an entry, unless it has vanished or changed its type.
 fn open(visit: &Visit<'_>, flags: OFlags) -> Result<Option<(OwnedFd, Stat)>, FilesError> {
     let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = match openat(visit.parent, visit.own_name, flags, Mode::empty()) {
+    let file = match openat(visit.parent, visit.file_name, flags, Mode::empty()) {
         Err(Errno::NOENT | Errno::LOOP | Errno::NXIO) => return Ok(None),
         result => result.map_err(|errno| visit.failed(errno))?,
     };

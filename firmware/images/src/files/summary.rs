@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{FileType, readlinkat};
 
-use super::{Files, FilesError, Found, modified, walk::walk};
+use super::{Files, FilesError, ResolvedPath, modified, walk::walk};
 
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
@@ -30,7 +30,7 @@ pub struct TreeSummary {
 impl Files {
     /// Summarizes a file or directory tree. Its own name does not count. Blocks.
     pub fn summarize(&self, path: &str) -> Result<TreeSummary, FilesError> {
-        let found = Found { name: b".".to_vec(), ..self.find(path)? };
+        let found = ResolvedPath { name: b".".to_vec(), ..self.find(path)? };
         let (mut summary, mut linked) = (TreeSummary::default(), BTreeSet::new());
         walk(&found, self, &mut |visit| {
             let (stat, kind) = (visit.stat, visit.kind());
@@ -41,7 +41,7 @@ impl Files {
             entry.update(format!("\0{size} {} {} ", stat.st_uid, stat.st_gid).as_bytes());
             if kind == FileType::Symlink {
                 // A link that has vanished gets an empty target, which no copy matches.
-                let target = readlinkat(visit.parent, visit.own_name, Vec::new());
+                let target = readlinkat(visit.parent, visit.file_name, Vec::new());
                 entry.update(target.unwrap_or_default().as_bytes());
             } else {
                 entry.update(&stat.st_mode.to_le_bytes());
@@ -54,7 +54,7 @@ impl Files {
             add(&mut summary.version, entry);
             summary.files += u64::from(!kind.is_dir());
             summary.has_special_files |=
-                !(is_file || kind.is_dir()) || str::from_utf8(visit.own_name).is_err();
+                !(is_file || kind.is_dir()) || str::from_utf8(visit.file_name).is_err();
             if !is_file || stat.st_nlink == 1 || linked.insert((stat.st_dev, stat.st_ino)) {
                 summary.bytes += size;
                 summary.allocated += u64::try_from(stat.st_blocks).unwrap_or(0) * BLOCK_BYTES;
@@ -65,7 +65,7 @@ impl Files {
     }
 }
 
-fn add(sum: &mut u128, entry: Context) {
+fn add(checksum: &mut u128, entry: Context) {
     let start = entry.finish().as_ref().first_chunk().copied().unwrap_or_default();
-    *sum = sum.wrapping_add(u128::from_le_bytes(start));
+    *checksum = checksum.wrapping_add(u128::from_le_bytes(start));
 }

@@ -8,7 +8,7 @@ use std::{
 use rustix::fs::{Mode, OFlags};
 use tar::{EntryType, Header};
 
-use super::{Files, FilesError, Unpacking};
+use super::{Files, FilesError, UnpackOptions};
 use crate::{Compression, Compressor, tar_writer::TarWriter};
 
 /// A container root, beside a file that must stay unreachable.
@@ -35,7 +35,7 @@ impl Fixture {
     }
 
     fn unpack(&self, into: &str, archive: &[u8]) -> Result<(), String> {
-        let unpacked = self.files().unpack(into, archive, Unpacking::default());
+        let unpacked = self.files().unpack(into, archive, UnpackOptions::default());
         unpacked.map_err(|error| error.to_string())
     }
 }
@@ -73,15 +73,15 @@ fn names(archive: &[u8]) -> Vec<String> {
 
 #[test]
 fn archives_round_trip() {
-    let scene = Fixture::new();
-    let root = scene.root();
+    let fixture = Fixture::new();
+    let root = fixture.root();
     symlink("deep/file", root.join("data/link")).unwrap();
     fs::hard_link(root.join("data/deep/file"), root.join("data/twin")).unwrap();
     fs::set_permissions(root.join("data/deep"), fs::Permissions::from_mode(0o1750)).unwrap();
     let mut packed = Vec::new();
-    scene.files().pack("/data", &mut packed).unwrap();
+    fixture.files().pack("/data", &mut packed).unwrap();
     fs::create_dir(root.join("copy")).unwrap();
-    scene.unpack("/copy", &packed).unwrap();
+    fixture.unpack("/copy", &packed).unwrap();
     let copy = root.join("copy/data");
     assert_eq!(fs::read_link(copy.join("link")).unwrap(), Path::new("deep/file"));
     assert_eq!(fs::read_to_string(copy.join("twin")).unwrap(), "inside");
@@ -93,10 +93,10 @@ fn archives_round_trip() {
 
 #[test]
 fn entry_names_start_with_the_last_path_component() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let pack = |path| {
         let mut packed = Vec::new();
-        scene.files().pack(path, &mut packed).unwrap();
+        fixture.files().pack(path, &mut packed).unwrap();
         names(&packed)
     };
     assert_eq!(pack("/data/deep/file"), ["file"]);
@@ -104,75 +104,79 @@ fn entry_names_start_with_the_last_path_component() {
     assert_eq!(pack("/data/deep/."), ["./", "./file"]);
     assert_eq!(pack("/"), ["/", "/data/", "/data/deep/", "/data/deep/file"]);
     let mut packed = Vec::new();
-    Files::below(&scene.root()).unwrap().pack_all(&mut packed).unwrap();
+    Files::below(&fixture.root()).unwrap().pack_all(&mut packed).unwrap();
     assert_eq!(names(&packed), ["data/", "data/deep/", "data/deep/file"]);
 }
 
 #[test]
 fn stat_resolves_link_targets_inside_the_root() {
-    let scene = Fixture::new();
-    symlink("/data/deep", scene.root().join("link")).unwrap();
-    symlink("../../secret", scene.root().join("out")).unwrap();
-    let files = scene.files();
-    let link = files.look("/link").unwrap();
+    let fixture = Fixture::new();
+    symlink("/data/deep", fixture.root().join("link")).unwrap();
+    symlink("../../secret", fixture.root().join("out")).unwrap();
+    let files = fixture.files();
+    let link = files.stat_path("/link").unwrap();
     assert_eq!((link.name.as_str(), link.link_target.as_str()), ("link", "/data/deep"));
     assert_eq!(link.mode & 0o170_000, 0o120_000);
-    assert_eq!(files.look("/link/").unwrap().mode & 0o170_000, 0o040_000);
-    assert_eq!(files.look("/out").unwrap().link_target, "../../secret", "the path does not exist");
-    assert_eq!(files.look("/link/file").unwrap().size, 6);
-    assert!(matches!(files.look("/secret"), Err(FilesError::Missing { .. })));
-    assert!(files.look("/../secret").is_err());
+    assert_eq!(files.stat_path("/link/").unwrap().mode & 0o170_000, 0o040_000);
+    assert_eq!(
+        files.stat_path("/out").unwrap().link_target,
+        "../../secret",
+        "the path does not exist"
+    );
+    assert_eq!(files.stat_path("/link/file").unwrap().size, 6);
+    assert!(matches!(files.stat_path("/secret"), Err(FilesError::Missing { .. })));
+    assert!(files.stat_path("/../secret").is_err());
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_archive_escapes_its_root() {
-    let scene = Fixture::new();
-    let outside = scene.directory.path().join("secret");
+    let fixture = Fixture::new();
+    let outside = fixture.directory.path().join("secret");
     let absolute = outside.to_str().unwrap().to_owned();
     let up = "../".repeat(40) + &absolute;
     for (link, through) in [(absolute.as_str(), "link"), (up.as_str(), "link")] {
         let entries =
             [(EntryType::Symlink, "link", link), (EntryType::Regular, through, "overwritten")];
-        scene.unpack("/data", &archive(&entries)).unwrap();
+        fixture.unpack("/data", &archive(&entries)).unwrap();
     }
-    let directory = scene.directory.path().to_str().unwrap();
+    let directory = fixture.directory.path().to_str().unwrap();
     let entries =
         [(EntryType::Symlink, "up", directory), (EntryType::Regular, "up/secret", "overwritten")];
     // The link points to a directory that the container does not have.
-    let _ = scene.unpack("/data", &archive(&entries));
+    let _ = fixture.unpack("/data", &archive(&entries));
     let linked = archive(&[(EntryType::Link, "twin", &absolute)]);
-    assert!(scene.unpack("/data", &linked).is_err());
+    assert!(fixture.unpack("/data", &linked).is_err());
     let above = archive(&[(EntryType::Regular, "../../secret", "overwritten")]);
-    assert_eq!(scene.unpack("/data", &above), Err("`../../secret` escapes the layer".to_owned()));
+    assert_eq!(fixture.unpack("/data", &above), Err("`../../secret` escapes the layer".to_owned()));
     let device = archive(&[(EntryType::Char, "disk", "")]);
-    assert!(scene.unpack("/data", &device).unwrap_err().contains("is a device"));
+    assert!(fixture.unpack("/data", &device).unwrap_err().contains("is a device"));
     assert_eq!(fs::read_to_string(outside).unwrap(), "outside");
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn links_resolve_as_inside_the_container() {
-    let scene = Fixture::new();
-    symlink("/data/deep", scene.root().join("link")).unwrap();
-    scene.unpack("/link", &archive(&[(EntryType::Regular, "new", "text")])).unwrap();
-    let new = scene.root().join("data/deep/new");
+    let fixture = Fixture::new();
+    symlink("/data/deep", fixture.root().join("link")).unwrap();
+    fixture.unpack("/link", &archive(&[(EntryType::Regular, "new", "text")])).unwrap();
+    let new = fixture.root().join("data/deep/new");
     assert_eq!(fs::read_to_string(&new).unwrap(), "text");
     let found = fs::metadata(&new).unwrap();
     assert_eq!((found.uid(), found.gid(), found.mode() & 0o777), (7, 8, 0o640));
-    let options = Unpacking { owner: Some((3, 4)), ..Unpacking::default() };
+    let options = UnpackOptions { owner: Some((3, 4)), ..UnpackOptions::default() };
     let again = archive(&[(EntryType::Regular, "new", "text")]);
-    scene.files().unpack("/link/", &again[..], options).unwrap();
+    fixture.files().unpack("/link/", &again[..], options).unwrap();
     assert_eq!(fs::metadata(&new).unwrap().uid(), 3);
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn file_type_changes_can_be_forbidden() {
-    let scene = Fixture::new();
-    let options = Unpacking { keeps_kinds: true, ..Unpacking::default() };
+    let fixture = Fixture::new();
+    let options = UnpackOptions { keeps_file_types: true, ..UnpackOptions::default() };
     let unpack = |entries: &[_], options| {
-        let unpacked = scene.files().unpack("/data", &archive(entries)[..], options);
+        let unpacked = fixture.files().unpack("/data", &archive(entries)[..], options);
         unpacked.map_err(|error| error.to_string())
     };
     let file = [(EntryType::Regular, "deep", "")];
@@ -180,26 +184,26 @@ fn file_type_changes_can_be_forbidden() {
     assert_eq!(unpack(&file, options), Err(refused.to_owned()));
     let directory = [(EntryType::Directory, "deep/file", "")];
     assert!(unpack(&directory, options).is_err());
-    assert_eq!(unpack(&file, Unpacking::default()), Ok(()));
-    assert!(scene.root().join("data/deep").is_file());
+    assert_eq!(unpack(&file, UnpackOptions::default()), Ok(()));
+    assert!(fixture.root().join("data/deep").is_file());
     assert!(matches!(
-        scene.files().unpack("/data/deep", &b""[..], options),
+        fixture.files().unpack("/data/deep", &b""[..], options),
         Err(FilesError::NotDirectory { .. } | FilesError::Missing { .. })
     ));
 }
 
 #[test]
 fn unpacking_corrupt_or_endless_archives_terminates() {
-    let scene = Fixture::new();
-    let whole = archive(&[(EntryType::Regular, "file", "text")]);
+    let fixture = Fixture::new();
+    let complete = archive(&[(EntryType::Regular, "file", "text")]);
     for end in [100, 512, 700] {
-        assert!(end == 0 || scene.unpack("/data", &whole[..end]).is_err(), "{end}");
+        assert!(end == 0 || fixture.unpack("/data", &complete[..end]).is_err(), "{end}");
     }
     let noise: Vec<u8> = (0..2_048_u32).map(|number| (number * 31 % 251) as u8).collect();
-    assert!(scene.unpack("/data", &noise).is_err());
+    assert!(fixture.unpack("/data", &noise).is_err());
     let mut packed = Vec::new();
-    fs::write(scene.root().join("data/file"), vec![7; 100_000]).unwrap();
-    scene.files().pack("/data/file", &mut packed).unwrap();
+    fs::write(fixture.root().join("data/file"), vec![7; 100_000]).unwrap();
+    fixture.files().pack("/data/file", &mut packed).unwrap();
     let mut content = Vec::new();
     let mut archive = tar::Archive::new(&packed[..]);
     archive.entries().unwrap().next().unwrap().unwrap().read_to_end(&mut content).unwrap();
@@ -208,27 +212,27 @@ fn unpacking_corrupt_or_endless_archives_terminates() {
 
 #[test]
 fn the_archive_root_can_be_renamed() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let mut archive = Vec::new();
-    scene.files().pack_as("/data/deep", "new", &mut archive).unwrap();
+    fixture.files().pack_as("/data/deep", "new", &mut archive).unwrap();
     assert_eq!(names(&archive), ["new/", "new/file"]);
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_whole_directory_is_restored_with_its_owner_and_permissions() {
-    let scene = Fixture::new();
-    let data = scene.root().join("data");
+    let fixture = Fixture::new();
+    let data = fixture.root().join("data");
     fs::set_permissions(&data, fs::Permissions::from_mode(0o700)).unwrap();
     std::os::unix::fs::chown(&data, Some(7), Some(8)).unwrap();
     for compression in ["", "gzip", "zstd"] {
         let compression: Compression = compression.parse().unwrap();
         let mut archive = Compressor::new(Vec::new(), compression);
-        scene.files().pack("/data/.", &mut archive).unwrap();
+        fixture.files().pack("/data/.", &mut archive).unwrap();
         let archive = archive.finish().unwrap();
         let other = tempfile::tempdir().unwrap();
         fs::create_dir(other.path().join("new")).unwrap();
-        let options = Unpacking { is_whole: true, ..Unpacking::default() };
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
         let files = Files::of_volume(other.path()).unwrap();
         files.unpack("/new", &*archive, options).unwrap();
         let stat = fs::metadata(other.path().join("new")).unwrap();
@@ -243,15 +247,15 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 
     // `u::rwx,u:7:r--,g::r--,m::r--,o::---`, as the kernel keeps it.
-    let entry = |tag: u16, rights: u16, id: u32| {
-        [&tag.to_le_bytes()[..], &rights.to_le_bytes(), &id.to_le_bytes()].concat()
+    let entry = |tag: u16, permissions: u16, id: u32| {
+        [&tag.to_le_bytes()[..], &permissions.to_le_bytes(), &id.to_le_bytes()].concat()
     };
-    let nobody = u32::MAX;
-    let entries = [(1, 7, nobody), (2, 4, 7), (4, 4, nobody), (16, 4, nobody), (32, 0, nobody)];
-    let entries = entries.map(|(tag, rights, id)| entry(tag, rights, id)).concat();
+    let no_id = u32::MAX;
+    let entries = [(1, 7, no_id), (2, 4, 7), (4, 4, no_id), (16, 4, no_id), (32, 0, no_id)];
+    let entries = entries.map(|(tag, permissions, id)| entry(tag, permissions, id)).concat();
     let list = [&2_u32.to_le_bytes()[..], &entries].concat();
     // `cap_net_raw=ep`.
-    let right =
+    let capability =
         [&0x0200_0001_u32.to_le_bytes()[..], &(1_u32 << 13).to_le_bytes(), &[0; 12]].concat();
     let directory = tempfile::tempdir().unwrap();
     let (data, new) = (directory.path().join("data"), directory.path().join("new"));
@@ -262,7 +266,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
         ("", "user.whole", &b"1"[..]),
         ("deep", "system.posix_acl_default", &list),
         ("deep/file", "system.posix_acl_access", &list),
-        ("deep/file", "security.capability", &right),
+        ("deep/file", "security.capability", &capability),
         ("deep/file", "user.two", &[0, 10, 61]),
         ("deep/file", "trusted.other", b"yes"),
         ("", "trusted.bramble.restored-from", b"no"),
@@ -273,7 +277,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     let files = Files::of_volume(directory.path()).unwrap();
     let mut archive = Vec::new();
     files.pack("/data/.", &mut archive).unwrap();
-    let options = Unpacking { is_whole: true, ..Unpacking::default() };
+    let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
     files.unpack("/new", &archive[..], options).unwrap();
     for (path, name, value) in set {
         let mut found = [0; 100];
@@ -291,16 +295,16 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
 fn unpack_whole(archive: &[u8]) -> Result<tempfile::TempDir, FilesError> {
     let target = tempfile::tempdir().unwrap();
     fs::create_dir(target.path().join("new")).unwrap();
-    let options = Unpacking { is_whole: true, ..Unpacking::default() };
+    let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
     Files::of_volume(target.path())?.unpack("/new", archive, options).map(|()| target)
 }
 
 #[test]
 fn a_volume_archive_that_is_truncated_at_any_offset_is_refused() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
         let mut archive = Compressor::new(Vec::new(), compression);
-        scene.files().pack("/data/.", &mut archive).unwrap();
+        fixture.files().pack("/data/.", &mut archive).unwrap();
         let mut archive = archive.finish().unwrap();
         unpack_whole(&archive).unwrap();
         for length in 0..archive.len() {

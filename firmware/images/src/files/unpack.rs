@@ -14,8 +14,8 @@ use crate::{
     Limits, OverLimit, TarError,
     attributes::{self, ACL, Attribute},
     blobs::write_sparse,
-    compression::{CHUNK_BYTES, Decoded},
-    space::SpaceWatch,
+    compression::{CHUNK_BYTES, Decoder},
+    space::SpaceMonitor,
     tar_stream::{Entry, EntryKind, TarReader},
     unpack::{DIRECTORY_PATHS_BYTES, Location, Tree, WriteEntryError, fill, readable},
 };
@@ -25,20 +25,20 @@ const WARNINGS_MAX: usize = 10;
 
 /// How an archive is unpacked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Unpacking {
+pub struct UnpackOptions {
     /// Whether replacing a directory with a non-directory, or the reverse, is forbidden.
-    pub keeps_kinds: bool,
+    pub keeps_file_types: bool,
     /// The UID and GID for all entries; `None` keeps the archive's.
     pub owner: Option<(u32, u32)>,
     /// Whether the archive is a whole volume. It must then be complete,
     /// and sets the owner and mode of the directory itself.
-    pub is_whole: bool,
+    pub is_full_volume: bool,
 }
 
 struct Unpacker<'a> {
     tree: Tree,
     directory: &'a Location,
-    options: Unpacking,
+    options: UnpackOptions,
     files: &'a Files,
     /// For a volume, the attributes of the current entry. They bypass the tree's filter for images.
     attributes: Vec<Attribute>,
@@ -57,13 +57,14 @@ pub(super) fn unpack(
     root: OwnedFd,
     directory: &Location,
     archive: impl Read,
-    options: Unpacking,
+    options: UnpackOptions,
     files: &Files,
 ) -> Result<Vec<String>, FilesError> {
     let limits = &files.limits;
-    let shown = readable(directory.as_bytes());
-    let tree = Tree::of_container(root, limits.depth).map_err(|error| failed(&shown, error))?;
-    let decoded = Decoded::new(archive, limits).map_err(TarError::Read)?;
+    let display_path = readable(directory.as_bytes());
+    let tree =
+        Tree::of_container(root, limits.depth).map_err(|error| failed(&display_path, error))?;
+    let decoded = Decoder::new(archive, limits).map_err(TarError::Read)?;
     let mut archive = TarReader::new(decoded, limits.layer_entries, limits);
     archive.is_incremental = files.is_incremental;
     let mut unpacker = Unpacker {
@@ -90,7 +91,7 @@ pub(super) fn unpack(
         }
         unpacker.apply(&entry, &mut archive)?;
     }
-    if options.is_whole {
+    if options.is_full_volume {
         archive.expect_end()?;
     }
     let Unpacker { mut tree, directory_times, mut warnings, warning_count, .. } = unpacker;
@@ -113,13 +114,13 @@ impl Unpacker<'_> {
         archive: &mut TarReader<R>,
     ) -> Result<(), FilesError> {
         let refused = |reason: String| WriteEntryError::Refused(reason);
-        let place = |path: &[u8], limits: &Limits| {
+        let parse_path = |path: &[u8], limits: &Limits| {
             Location::parse(path, limits.depth).map_err(|error| refused(error.to_string()))
         };
-        let result = match place(&entry.path, &self.files.limits) {
+        let result = match parse_path(&entry.path, &self.files.limits) {
             // The target directory already exists.
             Ok(location) if location.name().is_none() => match entry.kind {
-                EntryKind::Directory if self.options.is_whole => {
+                EntryKind::Directory if self.options.is_full_volume => {
                     self.write(entry, location.below(self.directory), archive)
                 }
                 EntryKind::Directory => Ok(()),
@@ -144,7 +145,7 @@ impl Unpacker<'_> {
         archive: &mut TarReader<R>,
     ) -> Result<(), WriteEntryError> {
         let is_directory = entry.kind == EntryKind::Directory;
-        if self.options.keeps_kinds
+        if self.options.keeps_file_types
             && let Some(was_directory) = self.tree.has_directory(&location)?
             && was_directory != is_directory
         {
@@ -213,7 +214,7 @@ impl Unpacker<'_> {
 
     fn set_attributes(&mut self, file: &OwnedFd, entry: &Entry) -> io::Result<()> {
         self.has_acls |= self.attributes.iter().any(|(name, _)| name.starts_with(ACL));
-        let replaces_acls = self.has_acls || self.options.is_whole;
+        let replaces_acls = self.has_acls || self.options.is_full_volume;
         let is_stale =
             |name: &[u8]| self.files.is_incremental || (replaces_acls && name.starts_with(ACL));
         let refused = attributes::replace(file.as_fd(), is_stale, &self.attributes)?;
@@ -235,7 +236,7 @@ impl Unpacker<'_> {
         file: &mut File,
         archive: &mut TarReader<R>,
     ) -> Result<(), WriteEntryError> {
-        let mut space = SpaceWatch::new(Path::new(""), 0);
+        let mut space = SpaceMonitor::new(Path::new(""), 0);
         loop {
             let count = fill(archive, &mut self.chunk)?;
             if count == 0 {
@@ -260,15 +261,16 @@ impl Unpacker<'_> {
     }
 
     fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), WriteEntryError> {
-        if self.options.is_whole && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES
+        if self.options.is_full_volume
+            && self.directory_bytes + location.bytes() > DIRECTORY_PATHS_BYTES
         {
             self.finish_other_directories(&location)?;
         }
         self.directory_bytes += location.bytes();
         if self.directory_bytes > DIRECTORY_PATHS_BYTES {
             let what = "total length of directory paths in bytes";
-            let over = OverLimit { what, limit: DIRECTORY_PATHS_BYTES as u64 };
-            return Err(WriteEntryError::Refused(format!("cannot be extracted: {over}")));
+            let exceeded = OverLimit { what, limit: DIRECTORY_PATHS_BYTES as u64 };
+            return Err(WriteEntryError::Refused(format!("cannot be extracted: {exceeded}")));
         }
         self.directory_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())

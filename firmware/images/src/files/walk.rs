@@ -10,7 +10,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{Files, FilesError, Found, failed};
+use super::{Files, FilesError, ResolvedPath, failed};
 use crate::{Limits, directory::open_directory, unpack::readable};
 
 /// File systems that store nothing: proc, sysfs, cgroups, debugging.
@@ -42,7 +42,7 @@ pub(super) struct Visit<'a> {
     /// The entry itself, if it is a directory.
     pub(super) directory: Option<&'a Level>,
     pub(super) parent: BorrowedFd<'a>,
-    pub(super) own_name: &'a [u8],
+    pub(super) file_name: &'a [u8],
     /// Its name in the archive.
     pub(super) name: &'a [u8],
     pub(super) stat: &'a Stat,
@@ -52,13 +52,13 @@ type Visitor<'a> = dyn FnMut(&Visit<'_>) -> Result<(), FilesError> + 'a;
 
 /// Visits `found` and everything in it but sockets, each directory before its entries.
 pub(super) fn walk(
-    found: &Found,
+    found: &ResolvedPath,
     files: &Files,
     visitor: &mut Visitor<'_>,
 ) -> Result<(), FilesError> {
-    let Found { directory, own_name, name, stat } = found;
+    let ResolvedPath { directory, file_name, name, stat } = found;
     let (parent, limits) = (directory.as_fd(), &files.limits);
-    let root = Visit { ancestors: &[], directory: None, parent, own_name, name, stat };
+    let root = Visit { ancestors: &[], directory: None, parent, file_name, name, stat };
     let (mut levels, mut name) = (Vec::from_iter(root.enter(limits, visitor)?), name.clone());
     while let Some(level) = levels.last_mut() {
         name.truncate(level.name_bytes);
@@ -67,17 +67,17 @@ pub(super) fn walk(
             continue;
         };
         let entry = entry.map_err(|errno| failed(&readable(&name), errno.into()))?;
-        let own_name = entry.file_name().to_bytes();
-        if matches!(own_name, b"." | b"..")
+        let file_name = entry.file_name().to_bytes();
+        if matches!(file_name, b"." | b"..")
             || (files.hides_checkpoints
-                && own_name.starts_with(Files::CHECKPOINT_PREFIX.as_bytes()))
+                && file_name.starts_with(Files::CHECKPOINT_PREFIX.as_bytes()))
         {
             continue;
         }
         if !name.is_empty() && !name.ends_with(b"/") {
             name.push(b'/');
         }
-        name.extend_from_slice(own_name);
+        name.extend_from_slice(file_name);
         let fail = |errno: Errno| failed(&readable(&name), errno.into());
         let level = &levels[levels.len() - 1];
         let parent = level.entries.fd().map_err(fail)?;
@@ -86,7 +86,7 @@ pub(super) fn walk(
             result => result.map_err(fail)?,
         };
         let visit =
-            Visit { ancestors: &levels, directory: None, parent, own_name, name: &name, stat };
+            Visit { ancestors: &levels, directory: None, parent, file_name, name: &name, stat };
         let below = visit.enter(limits, visitor)?.filter(|_| !files.emptied.contains(&name));
         let below = below.filter(|below| stat.st_dev == level.stat.st_dev || below.stores_files());
         if below.is_some() && levels.len() >= limits.depth {
@@ -132,7 +132,7 @@ impl Visit<'_> {
             FileType::Socket | FileType::Unknown => return Ok(None),
             _ => return visitor(&self).map(|()| None),
         }
-        let entries = match open_directory(self.parent, self.own_name).and_then(Dir::new) {
+        let entries = match open_directory(self.parent, self.file_name).and_then(Dir::new) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
             result => result.map_err(|errno| self.failed(errno))?,
         };

@@ -59,10 +59,10 @@ fn parameters(mut text: &str) -> Vec<(String, String)> {
         if let Some(quoted) = rest.strip_prefix('"') {
             let mut characters = quoted.char_indices();
             let mut end = quoted.len();
-            while let Some((place, character)) = characters.next() {
+            while let Some((index, character)) = characters.next() {
                 match character {
                     '"' => {
-                        end = place + 1;
+                        end = index + 1;
                         break;
                     }
                     '\\' => value.extend(characters.next().map(|(_, escaped)| escaped)),

@@ -62,7 +62,7 @@ impl Registries {
         loop {
             let result = session.resolve(name).await;
             // Server errors are not retried: callers fall back to the cluster's copy or pull later.
-            if let Err(error @ RegistryError::TooMany { .. }) = &result
+            if let Err(error @ RegistryError::RateLimited { .. }) = &result
                 && let Some(delay) = error.retry_delay()
                 && backoff.wait(delay).await
             {
@@ -94,30 +94,30 @@ impl Session {
             return Ok(digest);
         }
         let reference = name.tag().unwrap_or_default();
-        let answer = match self.send(manifest_call(Method::HEAD, reference)).await {
+        let response = match self.send(manifest_call(Method::HEAD, reference)).await {
             Err(error) if error.retry_delay().is_some_and(|delay| !delay.is_zero()) => {
                 return Err(error);
             }
-            answer => answer,
+            response => response,
         };
         // A registry may omit the header or not support HEAD.
-        let known = answer.ok().and_then(|it| it.header("docker-content-digest")?.parse().ok());
+        let known = response.ok().and_then(|it| it.header("docker-content-digest")?.parse().ok());
         if let Some(digest) = known {
             return Ok(digest);
         }
-        let answer = self.send(manifest_call(Method::GET, reference)).await?;
-        Ok(digest_of(&answer.bytes(MANIFEST_BYTES).await?))
+        let response = self.send(manifest_call(Method::GET, reference)).await?;
+        Ok(digest_of(&response.bytes(MANIFEST_BYTES).await?))
     }
 
     /// Resolves a name to its digest and platforms.
     pub async fn resolve(&mut self, name: &ImageName) -> Result<Resolved, RegistryError> {
         let digest = name.digest().map(|digest| digest.to_string());
         let reference = digest.as_deref().or_else(|| name.tag()).unwrap_or_default();
-        let answer = self.send(manifest_call(Method::GET, reference)).await?;
-        let media_type = answer.header(header::CONTENT_TYPE).unwrap_or_default().to_owned();
-        let bytes = answer.bytes(MANIFEST_BYTES).await?;
+        let response = self.send(manifest_call(Method::GET, reference)).await?;
+        let media_type = response.header(header::CONTENT_TYPE).unwrap_or_default().to_owned();
+        let bytes = response.bytes(MANIFEST_BYTES).await?;
         let digest = digest_of(&bytes);
-        if name.digest().is_some_and(|wanted| wanted != digest) {
+        if name.digest().is_some_and(|requested| requested != digest) {
             return Err(self.protocol_error("returned a manifest that does not match the digest"));
         }
         let document = manifest::parse(&bytes, &Limits::default());
@@ -145,9 +145,9 @@ impl Session {
         let mut tags: Vec<String> = Vec::new();
         let mut page = Some("tags/list".to_owned());
         while let Some(target) = page.take() {
-            let answer = self.send(Call::new(Method::GET, target)).await?;
-            let next = answer.header(header::LINK).and_then(next_page);
-            let bytes = answer.bytes(TAGS_BYTES).await?;
+            let response = self.send(Call::new(Method::GET, target)).await?;
+            let next = response.header(header::LINK).and_then(next_page);
+            let bytes = response.bytes(TAGS_BYTES).await?;
             let listed: RawTags = serde_json::from_slice(&bytes).map_err(|error| {
                 self.protocol_error(format!("returned an invalid tag list: {error}"))
             })?;

@@ -25,9 +25,9 @@ use super::{
 };
 
 /// Maximum redirects per request.
-const REDIRECTIONS: usize = 5;
+const MAX_REDIRECTS: usize = 5;
 /// Maximum size of an error response.
-const REFUSAL_BYTES: usize = 64 << 10;
+const ERROR_BYTES: usize = 64 << 10;
 /// Idle timeout while reading a response.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -42,7 +42,7 @@ pub struct Session {
     /// The endpoint, or `None` if the host is invalid.
     origin: Option<Origin>,
     /// Whether the scheme has been determined.
-    is_settled: bool,
+    is_scheme_known: bool,
     credentials: Option<Credentials>,
     /// Token scopes, such as `repository:library/nginx:pull`.
     scopes: Vec<String>,
@@ -119,12 +119,12 @@ impl Call {
 
 /// A registry's response.
 #[derive(Debug)]
-pub struct Answer {
+pub struct RegistryResponse {
     registry: String,
     response: Response<Incoming>,
 }
 
-impl Answer {
+impl RegistryResponse {
     /// Wraps a response from any server.
     pub(super) fn new(registry: String, response: Response<Incoming>) -> Self {
         Self { registry, response }
@@ -192,20 +192,20 @@ impl Session {
             registry: registry.to_owned(),
             repository: repository.to_owned(),
             origin,
-            is_settled: false,
+            is_scheme_known: false,
             credentials,
             scopes: Vec::new(),
             authorization: None,
             connected: Vec::new(),
         };
         if !repository.is_empty() {
-            session.also(repository, access);
+            session.add_scope(repository, access);
         }
         session
     }
 
     /// Adds another repository to the token's scope, for cross-repository blob mounts.
-    pub fn also(&mut self, repository: &str, access: Access) {
+    pub fn add_scope(&mut self, repository: &str, access: Access) {
         let actions = match access {
             Access::Pull => "pull",
             Access::Push => "pull,push",
@@ -216,13 +216,13 @@ impl Session {
 
     /// Copies the session with separate connections, for concurrent requests.
     #[must_use]
-    pub fn another(&self) -> Self {
+    pub fn fork(&self) -> Self {
         Self {
             registries: self.registries.clone(),
             registry: self.registry.clone(),
             repository: self.repository.clone(),
             origin: self.origin.clone(),
-            is_settled: self.is_settled,
+            is_scheme_known: self.is_scheme_known,
             credentials: self.credentials.clone(),
             scopes: self.scopes.clone(),
             authorization: self.authorization.clone(),
@@ -238,23 +238,23 @@ impl Session {
 
     /// Checks that the registry accepts the credentials.
     pub async fn check_log_in(&mut self) -> Result<(), RegistryError> {
-        let answer = self.send(Call::new(Method::GET, "/v2/")).await?;
-        answer.bytes(REFUSAL_BYTES).await.map(|_| ())
+        let reply = self.send(Call::new(Method::GET, "/v2/")).await?;
+        reply.bytes(ERROR_BYTES).await.map(|_| ())
     }
 
     /// Sends a request, authenticating if necessary. An error status is returned as an error.
-    pub async fn send(&mut self, call: Call) -> Result<Answer, RegistryError> {
-        let origin = self.settle().await?;
+    pub async fn send(&mut self, call: Call) -> Result<RegistryResponse, RegistryError> {
+        let origin = self.resolve_origin().await?;
         let Call { method, target, headers, mut content, allowed } = call;
         let mut uri = self.locate(&origin, &target)?;
-        let (mut was_asked, mut redirections) = (false, 0);
+        let (mut was_challenged, mut redirects) = (false, 0);
         // An anonymous token for the server that the last redirect led to.
         let mut redirect_token: Option<HeaderValue> = None;
         loop {
             let server = Origin::of(&uri)
                 .ok_or_else(|| self.protocol_error("returned a URL without a host"))?;
             let is_registry = server == origin;
-            let can_repeat = !matches!(content, Content::Stream { .. });
+            let can_retry = !matches!(content, Content::Stream { .. });
             let mut request = Request::new(());
             *request.method_mut() = method.clone();
             *request.headers_mut() = headers.clone();
@@ -266,12 +266,12 @@ impl Session {
             let response = self.exchange(&server, &request, &mut content).await?;
             let status = response.status();
             if status.is_success() || Some(status) == allowed {
-                return Ok(Answer { registry: self.registry.clone(), response });
+                return Ok(RegistryResponse { registry: self.registry.clone(), response });
             }
             let is_read = [Method::GET, Method::HEAD].contains(&method);
-            if status.is_redirection() && is_read && redirections < REDIRECTIONS {
-                redirections += 1;
-                (was_asked, redirect_token) = (false, None);
+            if status.is_redirection() && is_read && redirects < MAX_REDIRECTS {
+                redirects += 1;
+                (was_challenged, redirect_token) = (false, None);
                 uri = self.follow(&uri, response.headers())?;
                 continue;
             }
@@ -279,16 +279,16 @@ impl Session {
             let challenge = challenge::parse(&headers).filter(|_| {
                 status == StatusCode::UNAUTHORIZED
                     && (is_registry || is_read)
-                    && !was_asked
-                    && can_repeat
+                    && !was_challenged
+                    && can_retry
             });
-            let answer = Answer { registry: self.registry.clone(), response };
+            let reply = RegistryResponse { registry: self.registry.clone(), response };
             // Drain the body, so that the connection can be reused.
-            let body = answer.bytes(REFUSAL_BYTES).await.unwrap_or_default();
+            let body = reply.bytes(ERROR_BYTES).await.unwrap_or_default();
             let Some(challenge) = challenge else {
                 return Err(RegistryError::read(&self.registry, status, &headers, &body));
             };
-            was_asked = true;
+            was_challenged = true;
             let value = if is_registry {
                 let (scopes, credentials) = (self.scopes.clone(), self.credentials.clone());
                 self.authorization = self.log_in(&origin, challenge, &scopes, credentials).await?;
@@ -306,7 +306,7 @@ impl Session {
 
     /// Whether `origin` must not refer this session to an unencrypted server.
     fn requires_tls(&self, origin: &Origin) -> bool {
-        origin.is_secure && !self.registries.may_be_plain(&self.registry)
+        origin.is_secure && !self.registries.allows_http(&self.registry)
     }
 
     /// Resolves a request target to a URL.
@@ -352,8 +352,9 @@ impl Session {
                 None => return Ok(None),
             },
             Challenge::Bearer { realm, service } => {
-                let ask = token::request(&realm, service.as_deref(), scopes, credentials.as_ref());
-                let (request, form) = ask.ok_or_else(|| {
+                let token_request =
+                    token::request(&realm, service.as_deref(), scopes, credentials.as_ref());
+                let (request, form) = token_request.ok_or_else(|| {
                     self.protocol_error(format!("returned the invalid token realm `{realm}`"))
                 })?;
                 let server = Origin::of(request.uri());
@@ -365,8 +366,8 @@ impl Session {
                 })?;
                 let response = self.exchange(&server, &request, &mut Content::Bytes(form)).await?;
                 let (status, headers) = (response.status(), response.headers().clone());
-                let answer = Answer { registry: self.registry.clone(), response };
-                let body = answer.bytes(token::RESPONSE_BYTES).await?;
+                let reply = RegistryResponse { registry: self.registry.clone(), response };
+                let body = reply.bytes(token::RESPONSE_BYTES).await?;
                 if !status.is_success() {
                     return Err(RegistryError::read(&self.registry, status, &headers, &body));
                 }
@@ -385,14 +386,14 @@ impl Session {
         content: &mut Content,
     ) -> Result<Response<Incoming>, RegistryError> {
         loop {
-            let can_repeat = !matches!(content, Content::Stream { .. });
+            let can_retry = !matches!(content, Content::Stream { .. });
             let was_idle = self.connected.extract_if(.., |other| other == server).count() > 0;
             match self.client.send(write(head, content)).await {
                 Ok(response) => {
                     self.connected.push(server.clone());
                     return Ok(response);
                 }
-                Err(SendError { was_connected: true, .. }) if was_idle && can_repeat => {}
+                Err(SendError { was_connected: true, .. }) if was_idle && can_retry => {}
                 Err(SendError { source, .. }) => {
                     let registry = match self.origin.as_ref() {
                         Some(origin) if origin == server => self.registry.clone(),

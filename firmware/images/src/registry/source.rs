@@ -9,8 +9,8 @@ use hyper::{
     header::{self, HeaderName},
 };
 
-use super::{Answer, Call, RegistryError, Session};
-use crate::{BlobSource, OpenBlob, SourceError, Wanted, manifest::media, source::refused};
+use super::{Call, RegistryError, RegistryResponse, Session};
+use crate::{BlobRef, BlobSource, OpenBlob, SourceError, manifest::media, source::refused};
 
 /// Maximum manifest download size. The store's own limit is lower.
 pub(super) const MANIFEST_BYTES: usize = 8 << 20;
@@ -40,19 +40,19 @@ pub(super) fn manifest_call(method: Method, reference: &str) -> Call {
 
 #[async_trait]
 impl BlobSource for RegistrySource {
-    async fn open(&mut self, wanted: Wanted, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
-        let digest = match wanted {
-            Wanted::Manifest(digest) => {
+    async fn open(&mut self, blob_ref: BlobRef, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
+        let digest = match blob_ref {
+            BlobRef::Manifest(digest) => {
                 let call = manifest_call(Method::GET, &digest.to_string());
-                let answer = self.0.send(call).await.map_err(failed)?;
-                let mut bytes = answer.bytes(MANIFEST_BYTES).await.map_err(failed)?;
+                let response = self.0.send(call).await.map_err(failed)?;
+                let mut bytes = response.bytes(MANIFEST_BYTES).await.map_err(failed)?;
                 let size = bytes.len() as u64;
                 let start = usize::try_from(offset).ok().filter(|start| *start <= bytes.len());
                 let rest = bytes.split_off(start.ok_or_else(|| ends_before(offset))?);
                 let chunks = stream::iter((!rest.is_empty()).then_some(Ok(rest)));
                 return Ok(OpenBlob { size: Some(size), chunks: chunks.boxed() });
             }
-            Wanted::Blob(digest) => digest,
+            BlobRef::Blob(digest) => digest,
         };
         let mut call = Call::new(Method::GET, format!("blobs/{digest}"));
         if offset > 0 {
@@ -60,32 +60,32 @@ impl BlobSource for RegistrySource {
                 .header(header::RANGE, &format!("bytes={offset}-"))
                 .allowing(StatusCode::RANGE_NOT_SATISFIABLE);
         }
-        let answer = self.0.send(call).await.map_err(failed)?;
-        let length = || number(&answer, header::CONTENT_LENGTH, 0);
-        let (size, begin) = match answer.status() {
+        let response = self.0.send(call).await.map_err(failed)?;
+        let length = || number(&response, header::CONTENT_LENGTH, 0);
+        let (size, range_start) = match response.status() {
             StatusCode::RANGE_NOT_SATISFIABLE => {
-                let size = number(&answer, header::CONTENT_RANGE, 1);
+                let size = number(&response, header::CONTENT_RANGE, 1);
                 // The download is already complete, which the registry reports as an error.
                 let size = size.filter(|size| *size == offset);
                 let size = size.ok_or_else(|| ends_before(offset))?;
                 return Ok(OpenBlob { size: Some(size), chunks: stream::empty().boxed() });
             }
             StatusCode::PARTIAL_CONTENT => {
-                let begin = answer.header(header::CONTENT_RANGE);
-                let begin =
-                    begin.and_then(|it| it.strip_prefix("bytes ")?.split('-').next()?.parse().ok());
-                (number(&answer, header::CONTENT_RANGE, 1), begin)
+                let range_start = response.header(header::CONTENT_RANGE);
+                let range_start = range_start
+                    .and_then(|it| it.strip_prefix("bytes ")?.split('-').next()?.parse().ok());
+                (number(&response, header::CONTENT_RANGE, 1), range_start)
             }
             _ => (length(), Some(0)),
         };
         // Some registries ignore the range and start at the beginning.
-        let skipped = begin.and_then(|begin: u64| offset.checked_sub(begin));
+        let skipped = range_start.and_then(|range_start: u64| offset.checked_sub(range_start));
         let mut skipped =
             skipped.ok_or_else(|| refused("returned a different range than requested"))?;
         if size.is_some_and(|size| offset > size) {
             return Err(ends_before(offset));
         }
-        let chunks = answer.chunks().map_err(SourceError::Connection).map_ok(move |mut chunk| {
+        let chunks = response.chunks().map_err(SourceError::Connection).map_ok(move |mut chunk| {
             let skip = usize::try_from(skipped).map_or(chunk.len(), |skip| skip.min(chunk.len()));
             skipped -= skip as u64;
             chunk.split_off(skip)
@@ -93,8 +93,8 @@ impl BlobSource for RegistrySource {
         Ok(OpenBlob { size, chunks: chunks.boxed() })
     }
 
-    fn another(&self) -> Option<Box<dyn BlobSource>> {
-        Some(Box::new(Self(self.0.another())))
+    fn fork(&self) -> Option<Box<dyn BlobSource>> {
+        Some(Box::new(Self(self.0.fork())))
     }
 
     fn is_remote(&self) -> bool {
@@ -103,8 +103,8 @@ impl BlobSource for RegistrySource {
 }
 
 /// Parses the slash-separated field `part` of a header as a number.
-fn number(answer: &Answer, name: HeaderName, part: usize) -> Option<u64> {
-    answer.header(name)?.split('/').nth(part)?.trim().parse().ok()
+fn number(response: &RegistryResponse, name: HeaderName, part: usize) -> Option<u64> {
+    response.header(name)?.split('/').nth(part)?.trim().parse().ok()
 }
 
 fn failed(error: RegistryError) -> SourceError {

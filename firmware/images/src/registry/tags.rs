@@ -33,9 +33,10 @@ impl Registries {
         };
         let (mut query, mut tags) = ("n=1000".to_owned(), Vec::new());
         for _ in 0..PAGES {
-            let answer = session.send(Call::new(Method::GET, format!("tags/list?{query}"))).await?;
-            let next = answer.header(LINK).and_then(next_query).map(str::to_owned);
-            let page: Page = serde_json::from_slice(&answer.bytes(PAGE_BYTES).await?)
+            let response =
+                session.send(Call::new(Method::GET, format!("tags/list?{query}"))).await?;
+            let next = response.header(LINK).and_then(next_query).map(str::to_owned);
+            let page: Page = serde_json::from_slice(&response.bytes(PAGE_BYTES).await?)
                 .map_err(|_| refuse("returned an invalid tag list"))?;
             tags.extend(
                 page.tags

@@ -11,7 +11,7 @@ fn registries() -> Registries {
 #[test]
 fn only_insecure_and_loopback_registries_may_skip_tls() {
     let registries = registries();
-    for (host, may_be) in [
+    for (host, expected) in [
         ("localhost", true),
         ("localhost:5000", true),
         ("127.1.2.3:5000", true),
@@ -23,7 +23,7 @@ fn only_insecure_and_loopback_registries_may_skip_tls() {
         ("ghcr.io", false),
         ("localhost.example.org", false),
     ] {
-        assert_eq!(registries.may_be_plain(host), may_be, "{host}");
+        assert_eq!(registries.allows_http(host), expected, "{host}");
     }
 }
 
@@ -32,11 +32,13 @@ fn docker_hub_mirrors_come_first_and_get_no_credentials() {
     let registries = registries();
     let user = Credentials { username: "me".to_owned(), ..Credentials::default() };
     let sessions = registries.sessions(&"nginx".parse().unwrap(), Some(user.clone()));
-    let shown: Vec<_> = sessions.iter().map(|session| format!("{session:?}")).collect();
+    let displayed: Vec<_> = sessions.iter().map(|session| format!("{session:?}")).collect();
     let names: Vec<_> = sessions.iter().map(|session| session.registry()).collect();
     assert_eq!(names, ["mirror.home", "10.0.0.1:5000", "docker.io"]);
-    assert!(shown[..2].iter().all(|session| session.contains("credentials: None")));
-    assert!(shown[2].contains("registry-1.docker.io") && shown[2].contains("Credentials(..)"));
+    assert!(displayed[..2].iter().all(|session| session.contains("credentials: None")));
+    assert!(
+        displayed[2].contains("registry-1.docker.io") && displayed[2].contains("Credentials(..)")
+    );
     let others = registries.sessions(&"ghcr.io/a/b".parse().unwrap(), Some(user));
     assert_eq!(others.len(), 1);
 }

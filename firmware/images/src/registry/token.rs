@@ -58,8 +58,8 @@ struct RawToken {
 }
 
 /// Converts a token response to an `Authorization` header.
-pub(super) fn read(answer: &[u8]) -> Option<HeaderValue> {
-    let RawToken { token, access_token } = serde_json::from_slice(answer).ok()?;
+pub(super) fn read(response: &[u8]) -> Option<HeaderValue> {
+    let RawToken { token, access_token } = serde_json::from_slice(response).ok()?;
     let token = token.or(access_token).filter(|token| !token.is_empty())?;
     let is_plain = token.bytes().all(|byte| byte.is_ascii_graphic());
     is_plain.then(|| secret(&format!("Bearer {token}")))

@@ -46,7 +46,7 @@ impl Inner {
     }
 
     fn change_pulled(&self, change: impl FnOnce(&mut Tags)) -> Result<(), IndexError> {
-        let _exclusive = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _exclusive = self.index_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.read_pulled();
         let mut tags = before.clone();
         change(&mut tags);

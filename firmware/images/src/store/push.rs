@@ -12,7 +12,7 @@ use crate::{
     BlobError, ContentDigest, DocumentError, IndexError, LoadError, OverLimit,
     blobs::digest_of,
     clock,
-    content_digest::LongHasher,
+    content_digest::Sha512Hasher,
     import::Import,
     manifest::INDEX_DEPTH,
     outline::{Outline, Part},
@@ -26,7 +26,7 @@ pub struct PushedManifest {
     /// The digest of the manifest that it refers to.
     pub subject: Option<String>,
     /// Why no node can run it, if it is an image.
-    pub flaw: Option<String>,
+    pub load_error: Option<String>,
 }
 
 /// A manifest was rejected and not stored.
@@ -64,7 +64,7 @@ pub enum PushManifestError {
 }
 
 /// Collects a manifest's references.
-struct Parts<'a> {
+struct References<'a> {
     store: &'a Inner,
     pins: &'a mut Pins,
     found: BTreeMap<Digest, u64>,
@@ -73,18 +73,18 @@ struct Parts<'a> {
     is_image: bool,
 }
 
-impl Parts<'_> {
+impl References<'_> {
     fn collect(&mut self, outline: &Outline, depth: usize) -> Result<(), PushManifestError> {
         self.is_image |= outline.is_image();
         for blob in outline.blobs() {
-            self.take(blob)?;
+            self.add_reference(blob)?;
         }
         if depth >= INDEX_DEPTH && !outline.manifests().is_empty() {
             let what = "index nesting depth";
             return Err(OverLimit { what, limit: INDEX_DEPTH as u64 }.into());
         }
         for manifest in outline.manifests() {
-            let is_new = self.take(manifest)?;
+            let is_new = self.add_reference(manifest)?;
             if let Some(digest) = is_new {
                 let bytes = self.store.blobs.read_document(digest)?;
                 let outline = Outline::parse(&bytes, &self.store.limits)?;
@@ -95,9 +95,9 @@ impl Parts<'_> {
     }
 
     /// Records a reference. Returns its store digest if it is present and not yet recorded.
-    fn take(&mut self, part: &Part) -> Result<Option<Digest>, PushManifestError> {
+    fn add_reference(&mut self, part: &Part) -> Result<Option<Digest>, PushManifestError> {
         let digest = part.digest()?;
-        let known = self.store.known(&digest);
+        let known = self.store.store_digest(&digest);
         if let Some(known) = known {
             self.pins.add(known);
         }
@@ -116,9 +116,9 @@ impl Parts<'_> {
 }
 
 /// The destination of a push.
-pub(super) struct Place {
+pub(super) struct Destination {
     /// The fully qualified repository.
-    pub(super) member: String,
+    pub(super) full_name: String,
     pub(super) tags: BTreeSet<ImageName>,
 }
 
@@ -127,42 +127,43 @@ impl Inner {
     pub(super) fn push(
         self: &Arc<Self>,
         pins: &mut Pins,
-        place: Place,
+        destination: Destination,
         expected: Option<ContentDigest>,
         bytes: &[u8],
     ) -> Result<PushedManifest, PushManifestError> {
         let outline = Outline::parse(bytes, &self.limits)?;
         let root = digest_of(bytes);
-        let digest = self.check_announced(root, expected, bytes)?;
+        let digest = self.verify_digest(root, expected, bytes)?;
         pins.add(root);
         let found = BTreeMap::from([(root, bytes.len() as u64)]);
-        let mut parts = Parts { store: self, pins, found, missing: Vec::new(), is_image: false };
+        let mut parts =
+            References { store: self, pins, found, missing: Vec::new(), is_image: false };
         parts.collect(&outline, 0)?;
-        let Parts { pins, found, missing, is_image, .. } = parts;
+        let References { pins, found, missing, is_image, .. } = parts;
         if !missing.is_empty() {
             return Err(PushManifestError::Missing { blobs: missing });
         }
         self.blobs.write(bytes)?;
-        let mut flaw = None;
+        let mut load_error = None;
         // An untagged manifest may belong to an index and be for another platform.
-        let is_listed = self.image(root).is_some() || (is_image && !place.tags.is_empty());
+        let is_listed = self.image(root).is_some() || (is_image && !destination.tags.is_empty());
         let is_listed = is_listed
-            && match self.list_image(root, &place, &found, pins) {
+            && match self.list_image(root, &destination, &found, pins) {
                 Ok(()) => true,
                 Err(LoadError::Blob(error @ BlobError::DiskFull(_))) => return Err(error.into()),
                 Err(LoadError::Index(error)) => return Err(error.into()),
                 Err(error) => {
-                    flaw = Some(chain(&error));
+                    load_error = Some(chain(&error));
                     false
                 }
             };
-        self.note_artifact(root, &place, &found, &digest, is_listed)?;
-        self.state().loose.retain(|digest| !found.contains_key(digest));
-        Ok(PushedManifest { digest, subject: outline.subject().map(str::to_owned), flaw })
+        self.record_artifact(root, &destination, &found, &digest, is_listed)?;
+        self.state().unreferenced.retain(|digest| !found.contains_key(digest));
+        Ok(PushedManifest { digest, subject: outline.subject().map(str::to_owned), load_error })
     }
 
     /// Verifies the declared digest, and returns the digest under which the manifest is served.
-    fn check_announced(
+    fn verify_digest(
         &self,
         root: Digest,
         expected: Option<ContentDigest>,
@@ -170,9 +171,9 @@ impl Inner {
     ) -> Result<ContentDigest, PushManifestError> {
         let Some(expected) = expected else { return Ok(self.client_digest(root)) };
         let found = match &expected {
-            ContentDigest::Short(_) => root.into(),
-            ContentDigest::Long(_) => {
-                let mut hasher = LongHasher::new();
+            ContentDigest::Sha256(_) => root.into(),
+            ContentDigest::Sha512(_) => {
+                let mut hasher = Sha512Hasher::new();
                 hasher.update(bytes);
                 hasher.finish()
             }
@@ -187,43 +188,43 @@ impl Inner {
     fn list_image(
         self: &Arc<Self>,
         root: Digest,
-        place: &Place,
+        destination: &Destination,
         found: &BTreeMap<Digest, u64>,
         pins: &mut Pins,
     ) -> Result<(), LoadError> {
-        if !place.tags.is_empty() {
+        if !destination.tags.is_empty() {
             let mut provide = |digest: Digest| match self.blobs.size(digest) {
                 Some(_) => Ok(()),
                 None => Err(LoadError::Missing { path: digest.to_string() }),
             };
             let now = clock::now();
-            Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &place.tags, now)?;
+            Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &destination.tags, now)?;
         }
         self.change(|images, _| {
             if let Some(image) = images.get_mut(&root) {
                 // The registry must also keep attestations and other platforms.
                 image.blobs.extend(found);
-                image.names.insert(place.member.clone());
+                image.names.insert(destination.full_name.clone());
             }
             Ok(())
         })
     }
 
     /// Records a non-runnable artifact, and moves the tags to the latest push.
-    fn note_artifact(
+    fn record_artifact(
         &self,
         root: Digest,
-        place: &Place,
+        destination: &Destination,
         found: &BTreeMap<Digest, u64>,
         digest: &ContentDigest,
         is_listed: bool,
     ) -> Result<(), PushManifestError> {
-        let tags: BTreeSet<String> = place.tags.iter().map(ImageName::full).collect();
+        let tags: BTreeSet<String> = destination.tags.iter().map(ImageName::full).collect();
         self.change_pushed(|pushed| {
             for artifact in pushed.artifacts.values_mut() {
                 artifact.names.retain(|name| !is_tagged(name) || !tags.contains(name));
             }
-            if let ContentDigest::Long(text) = digest {
+            if let ContentDigest::Sha512(text) = digest {
                 pushed.long_digests.insert(text.clone(), root);
             }
             if is_listed {
@@ -231,7 +232,7 @@ impl Inner {
                 return Ok(());
             }
             let artifact = pushed.artifacts.entry(root).or_default();
-            artifact.names.extend(tags.iter().cloned().chain([place.member.clone()]));
+            artifact.names.extend(tags.iter().cloned().chain([destination.full_name.clone()]));
             artifact.blobs.clone_from(found);
             artifact.named_at = clock::now();
             if pushed.artifacts.len() > limits::IMAGES {

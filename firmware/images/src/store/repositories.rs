@@ -15,7 +15,7 @@ use bramble_cluster::{Digest, ImageName, Timestamp};
 
 use super::{
     ImageStore, Inner, is_tagged,
-    push::{Place, PushManifestError, PushedManifest},
+    push::{Destination, PushManifestError, PushedManifest},
 };
 use crate::{
     BlobError, ContentDigest, IndexError, Referrer,
@@ -38,14 +38,14 @@ pub struct FoundManifest {
 
 /// A deletion from the registry failed.
 #[derive(Debug, thiserror::Error)]
-pub enum UnlistError {
+pub enum DeleteError {
     /// Another manifest references the content.
-    #[error("{digest} is referenced by {whole}: delete that first")]
-    IsPart {
+    #[error("{digest} is referenced by {parent}: delete that first")]
+    Referenced {
         /// The content to delete.
         digest: ContentDigest,
         /// The manifest that references it.
-        whole: Digest,
+        parent: Digest,
     },
     /// The index could not be written.
     #[error(transparent)]
@@ -83,11 +83,11 @@ impl ImageStore {
     ) -> Result<PushedManifest, PushManifestError> {
         let own = |tag: &String| ImageName::own(repository, tag);
         let tags = tags.iter().map(own).collect::<Result<BTreeSet<_>, _>>()?;
-        let member = ImageName::own(repository, "latest")?.repository().to_owned();
+        let full_name = ImageName::own(repository, "latest")?.repository().to_owned();
         let store = self.clone();
         crate::blocking(move || {
-            let place = Place { member, tags };
-            store.collect_after(|pins| store.inner.push(pins, place, expected, &bytes))
+            let destination = Destination { full_name, tags };
+            store.collect_after(|pins| store.inner.push(pins, destination, expected, &bytes))
         })
         .await
     }
@@ -115,7 +115,7 @@ impl ImageStore {
 
     /// The tags of a repository.
     pub fn tags(&self, repository: &str) -> BTreeSet<String> {
-        let repositories = spellings(repository);
+        let repositories = qualified_names(repository);
         let names = self.inner.roots().into_iter().flat_map(|root| root.names);
         let tag = |name: String| {
             let (own, tag) = name.rsplit_once(':').filter(|_| is_tagged(&name))?;
@@ -127,15 +127,15 @@ impl ImageStore {
     /// The manifests in a repository that refer to `subject`.
     pub async fn referrers(&self, repository: &str, subject: &str) -> Vec<Referrer> {
         let (inner, subject) = (Arc::clone(&self.inner), subject.to_owned());
-        let repositories = spellings(repository);
+        let repositories = qualified_names(repository);
         crate::blocking(move || {
             let roots = inner.roots().into_iter().filter(|root| root.is_in(&repositories));
             let referrer = |root: Root| {
                 let bytes = inner.blobs.read_document(root.digest).ok()?;
                 let outline = Outline::parse(&bytes, &inner.limits).ok()?;
-                let is_about = outline.subject() == Some(subject.as_str());
+                let is_referrer = outline.subject() == Some(subject.as_str());
                 let digest = inner.client_digest(root.digest);
-                is_about.then(|| outline.referrer(&digest, bytes.len() as u64))
+                is_referrer.then(|| outline.referrer(&digest, bytes.len() as u64))
             };
             roots.filter_map(referrer).collect()
         })
@@ -151,7 +151,7 @@ impl ImageStore {
         let (inner, digest) = (Arc::clone(&self.inner), digest.clone());
         crate::blocking(move || {
             let digest = inner
-                .known(&digest)
+                .store_digest(&digest)
                 .ok_or_else(|| BlobError::Missing { digest: Digest::default() })?;
             let (mut file, size) = inner.blobs.open_blob(digest, None)?;
             file.seek(SeekFrom::Start(offset)).map_err(|source| {
@@ -164,37 +164,37 @@ impl ImageStore {
     }
 
     /// Retains a blob for an upcoming manifest push. Returns whether the blob exists.
-    pub fn hold_blob(&self, digest: &ContentDigest) -> bool {
-        let known = self.inner.known(digest);
+    pub fn retain_blob(&self, digest: &ContentDigest) -> bool {
+        let known = self.inner.store_digest(digest);
         let known = known.filter(|digest| self.inner.blobs.size(*digest).is_some());
         known.is_some_and(|digest| {
-            self.inner.state().loose.insert(digest);
+            self.inner.state().unreferenced.insert(digest);
             true
         })
     }
 
     /// Deletes an unreferenced blob. Returns `false` if it does not exist.
-    pub async fn forget_blob(&self, digest: &ContentDigest) -> Result<bool, UnlistError> {
+    pub async fn delete_blob(&self, digest: &ContentDigest) -> Result<bool, DeleteError> {
         let (inner, digest) = (Arc::clone(&self.inner), digest.clone());
         crate::blocking(move || {
-            let Some(known) = inner.known(&digest) else { return Ok(false) };
+            let Some(known) = inner.store_digest(&digest) else { return Ok(false) };
             let user = inner.roots().into_iter().find(|root| root.blobs.contains_key(&known));
-            if let Some(Root { digest: whole, .. }) = user {
-                return Err(UnlistError::IsPart { digest, whole });
+            if let Some(Root { digest: parent, .. }) = user {
+                return Err(DeleteError::Referenced { digest, parent });
             }
-            let was_here = inner.blobs.size(known).is_some();
-            inner.state().loose.remove(&known);
+            let existed = inner.blobs.size(known).is_some();
+            inner.state().unreferenced.remove(&known);
             inner.collect_garbage();
-            Ok(was_here)
+            Ok(existed)
         })
         .await
     }
 
     /// Deletes all uploaded blobs that no manifest references.
-    pub async fn forget_loose_blobs(&self) {
+    pub async fn delete_unreferenced_blobs(&self) {
         let inner = Arc::clone(&self.inner);
         crate::blocking(move || {
-            inner.state().loose.clear();
+            inner.state().unreferenced.clear();
             inner.collect_garbage();
         })
         .await;
@@ -202,19 +202,23 @@ impl ImageStore {
 
     /// Deletes a tag, or by digest a manifest and all its tags, from a repository. Returns `false`
     /// if it does not exist. Images that have other names or containers are kept.
-    pub async fn unlist(&self, repository: &str, reference: &str) -> Result<bool, UnlistError> {
+    pub async fn delete_manifest(
+        &self,
+        repository: &str,
+        reference: &str,
+    ) -> Result<bool, DeleteError> {
         let Ok(name) = ImageName::own(repository, "latest") else { return Ok(false) };
-        let (inner, member) = (Arc::clone(&self.inner), name.repository().to_owned());
+        let (inner, full_name) = (Arc::clone(&self.inner), name.repository().to_owned());
         let reference = reference.to_owned();
         crate::blocking(move || {
-            let was_there = match reference.parse::<ContentDigest>() {
-                Ok(digest) => inner.unlist_manifest(&member, &digest)?,
+            let existed = match reference.parse::<ContentDigest>() {
+                Ok(digest) => inner.remove_manifest(&full_name, &digest)?,
                 Err(_) => {
-                    inner.unlist_names(None, |name| *name == format!("{member}:{reference}"))?
+                    inner.remove_names(None, |name| *name == format!("{full_name}:{reference}"))?
                 }
             };
             inner.collect_garbage();
-            Ok(was_there)
+            Ok(existed)
         })
         .await
     }
@@ -222,7 +226,7 @@ impl ImageStore {
 
 /// The qualified names that a repository path can mean: one in the cluster registry, or an external
 /// one (`library/nginx`, `ghcr.io/a/b`).
-fn spellings(repository: &str) -> Vec<String> {
+fn qualified_names(repository: &str) -> Vec<String> {
     let own = ImageName::own(repository, "latest");
     let other = repository.parse::<ImageName>();
     [own, other].into_iter().flatten().map(|name| name.repository().to_owned()).collect()
@@ -250,14 +254,14 @@ impl Inner {
         repository: &str,
         reference: &str,
     ) -> Result<Option<FoundManifest>, BlobError> {
-        let repositories = spellings(repository);
+        let repositories = qualified_names(repository);
         let roots = self.roots();
         let found = match reference.parse::<ContentDigest>() {
             Ok(digest) => {
-                let Some(known) = self.known(&digest) else { return Ok(None) };
-                let has_it =
+                let Some(known) = self.store_digest(&digest) else { return Ok(None) };
+                let has_blob =
                     |root: &&Root| root.blobs.contains_key(&known) && root.is_in(&repositories);
-                roots.iter().find(has_it).map(|root| (known, digest, root.named_at))
+                roots.iter().find(has_blob).map(|root| (known, digest, root.named_at))
             }
             Err(_) => repositories.iter().find_map(|repository| {
                 let name = format!("{repository}:{reference}");
@@ -277,20 +281,26 @@ impl Inner {
         Ok(Some(FoundManifest { digest, media_type, bytes, named_at }))
     }
 
-    fn unlist_manifest(&self, member: &str, digest: &ContentDigest) -> Result<bool, UnlistError> {
-        let Some(known) = self.known(digest) else { return Ok(false) };
-        let is_ours = |name: &String| {
-            name.strip_prefix(member).is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
+    fn remove_manifest(
+        &self,
+        full_name: &str,
+        digest: &ContentDigest,
+    ) -> Result<bool, DeleteError> {
+        let Some(known) = self.store_digest(digest) else { return Ok(false) };
+        let is_in_repository = |name: &String| {
+            name.strip_prefix(full_name)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
         };
-        if self.unlist_names(Some(known), is_ours)? {
+        if self.remove_names(Some(known), is_in_repository)? {
             return Ok(true);
         }
         let mut roots = self.roots().into_iter();
-        let whole =
-            roots.find(|root| root.blobs.contains_key(&known) && root.names.iter().any(is_ours));
-        match whole {
-            Some(Root { digest: whole, .. }) => {
-                Err(UnlistError::IsPart { digest: digest.clone(), whole })
+        let parent = roots.find(|root| {
+            root.blobs.contains_key(&known) && root.names.iter().any(is_in_repository)
+        });
+        match parent {
+            Some(Root { digest: parent, .. }) => {
+                Err(DeleteError::Referenced { digest: digest.clone(), parent })
             }
             None => Ok(false),
         }
@@ -298,19 +308,19 @@ impl Inner {
 
     /// Removes matching names from one manifest or from all, and deletes those left unnamed.
     /// Returns whether any matched.
-    fn unlist_names(
+    fn remove_names(
         &self,
-        of: Option<Digest>,
-        is_meant: impl Fn(&String) -> bool,
+        manifest: Option<Digest>,
+        is_selected: impl Fn(&String) -> bool,
     ) -> Result<bool, IndexError> {
-        let is_it = |digest: &Digest| of.is_none_or(|of| of == *digest);
-        let mut was_there = false;
+        let is_match = |digest: &Digest| manifest.is_none_or(|manifest| manifest == *digest);
+        let mut existed = false;
         self.change_and_collect(|images, containers| {
             images.retain(|digest, image| {
                 let before = image.names.len();
-                image.names.retain(|name| !is_it(digest) || !is_meant(name));
+                image.names.retain(|name| !is_match(digest) || !is_selected(name));
                 let is_changed = image.names.len() != before;
-                was_there |= is_changed;
+                existed |= is_changed;
                 let is_used = containers.values().any(|(used, _)| used == digest);
                 !is_changed || !image.names.is_empty() || is_used
             });
@@ -319,27 +329,27 @@ impl Inner {
         self.change_pushed(|pushed| {
             pushed.artifacts.retain(|digest, artifact| {
                 let before = artifact.names.len();
-                artifact.names.retain(|name| !is_it(digest) || !is_meant(name));
-                was_there |= artifact.names.len() != before;
+                artifact.names.retain(|name| !is_match(digest) || !is_selected(name));
+                existed |= artifact.names.len() != before;
                 !artifact.names.is_empty()
             });
             Ok::<_, IndexError>(())
         })?;
-        Ok(was_there)
+        Ok(existed)
     }
 
     /// Updates the artifact index, on disk first and then in memory. Blocks.
     pub(crate) fn change_pushed<E: From<IndexError>>(
         &self,
-        act: impl FnOnce(&mut Pushed) -> Result<(), E>,
+        action: impl FnOnce(&mut Pushed) -> Result<(), E>,
     ) -> Result<(), E> {
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.index_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.state().pushed.clone();
         let mut pushed = before.clone();
-        act(&mut pushed)?;
-        let loose = self.state().loose.clone();
-        let is_here = |digest| self.blobs.size(digest).is_some() || loose.contains(&digest);
-        pushed.long_digests.retain(|_, digest| is_here(*digest));
+        action(&mut pushed)?;
+        let loose = self.state().unreferenced.clone();
+        let is_present = |digest| self.blobs.size(digest).is_some() || loose.contains(&digest);
+        pushed.long_digests.retain(|_, digest| is_present(*digest));
         if pushed != before {
             pushed.write(&self.directory.join("pushed"))?;
             self.state().pushed = pushed;
@@ -348,19 +358,19 @@ impl Inner {
     }
 
     /// Retains a newly uploaded blob and records the client's digest for it.
-    pub(crate) fn hold_loose(&self, digest: Digest, spoken: &ContentDigest) {
+    pub(crate) fn retain_unreferenced(&self, digest: Digest, client_digest: &ContentDigest) {
         let mut state = self.state();
-        state.loose.insert(digest);
-        if let ContentDigest::Long(text) = spoken {
+        state.unreferenced.insert(digest);
+        if let ContentDigest::Sha512(text) = client_digest {
             state.pushed.long_digests.insert(text.clone(), digest);
         }
     }
 
     /// Translates a client's digest to the store's.
-    pub(super) fn known(&self, digest: &ContentDigest) -> Option<Digest> {
+    pub(super) fn store_digest(&self, digest: &ContentDigest) -> Option<Digest> {
         match digest {
-            ContentDigest::Short(digest) => Some(*digest),
-            ContentDigest::Long(text) => self.state().pushed.long_digests.get(text).copied(),
+            ContentDigest::Sha256(digest) => Some(*digest),
+            ContentDigest::Sha512(text) => self.state().pushed.long_digests.get(text).copied(),
         }
     }
 
@@ -369,6 +379,6 @@ impl Inner {
         let state = self.state();
         let mut long = state.pushed.long_digests.iter();
         let long = long.find(|(_, known)| **known == digest);
-        long.map_or_else(|| digest.into(), |(text, _)| ContentDigest::Long(text.clone()))
+        long.map_or_else(|| digest.into(), |(text, _)| ContentDigest::Sha512(text.clone()))
     }
 }

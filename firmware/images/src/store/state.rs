@@ -20,7 +20,7 @@ pub(crate) struct State {
     /// Reference counts of blobs and layers that are about to belong to an image.
     pins: BTreeMap<Digest, usize>,
     /// The pinned blobs being fetched from outside the LAN, which other nodes can wait for.
-    coming: BTreeMap<Digest, usize>,
+    downloading: BTreeMap<Digest, usize>,
     /// The image and layers of each container.
     containers: Containers,
     /// The blobs and layers that the build cache keeps.
@@ -32,7 +32,7 @@ pub(crate) struct State {
     /// The non-runnable artifacts.
     pub(super) pushed: Pushed,
     /// Uploaded or mounted blobs that await a manifest.
-    pub(super) loose: BTreeSet<Digest>,
+    pub(super) unreferenced: BTreeSet<Digest>,
 }
 
 impl Inner {
@@ -45,15 +45,15 @@ impl Inner {
     /// Blocks.
     pub(crate) fn change<T, E: From<IndexError>>(
         &self,
-        act: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
+        action: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
     ) -> Result<T, E> {
-        let _alone = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.index_lock.lock().unwrap_or_else(PoisonError::into_inner);
         let (before, containers) = {
             let state = self.state();
             (state.images.clone(), state.containers.clone())
         };
         let mut images = before.clone();
-        let result = act(&mut images, &containers)?;
+        let result = action(&mut images, &containers)?;
         if images != before {
             index::write(&self.directory.join("index"), &images)?;
             self.state().images = images;
@@ -65,14 +65,14 @@ impl Inner {
     /// Updates the index, then collects unused data, including cached build steps. Blocks.
     pub(crate) fn change_and_collect<T, E: From<IndexError>>(
         &self,
-        act: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
+        action: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
     ) -> Result<T, E> {
         let mut layers = BTreeSet::new();
         let result = self.change(|images, containers| {
             layers = images.values().flat_map(|image| image.layers.clone()).collect();
-            act(images, containers)
+            action(images, containers)
         })?;
-        self.forget_steps_without(&layers);
+        self.remove_steps_without(&layers);
         self.collect_garbage();
         Ok(result)
     }
@@ -92,9 +92,9 @@ impl Inner {
             } else {
                 take_names(images, &image.names);
             }
-            if let Some(former) = images.get(&image.digest) {
-                image.names.extend(former.names.iter().cloned());
-                image.named_at = image.named_at.max(former.named_at);
+            if let Some(previous) = images.get(&image.digest) {
+                image.names.extend(previous.names.iter().cloned());
+                image.named_at = image.named_at.max(previous.named_at);
             }
             images.insert(image.digest, image.clone());
             Ok(image)
@@ -146,8 +146,8 @@ impl Inner {
 
     /// Whether a blob is still being downloaded.
     pub(crate) fn is_downloading(&self, digest: Digest) -> bool {
-        let is_coming = self.state().coming.contains_key(&digest);
-        is_coming && self.blobs.size(digest).is_none()
+        let is_pending = self.state().downloading.contains_key(&digest);
+        is_pending && self.blobs.size(digest).is_none()
     }
 
     /// The containers that have a record.
@@ -241,7 +241,7 @@ impl State {
         }
         needed.extend(self.steps.values().flatten());
         needed.extend(self.pushed.artifacts.values().flat_map(|artifact| artifact.blobs.keys()));
-        needed.extend(&self.loose);
+        needed.extend(&self.unreferenced);
         needed
     }
 }
@@ -251,25 +251,25 @@ impl State {
 pub(crate) struct Pins {
     store: Arc<Inner>,
     digests: Vec<Digest>,
-    is_far: bool,
+    is_remote: bool,
 }
 
 impl Pins {
     pub(crate) const fn new(store: Arc<Inner>) -> Self {
-        Self { store, digests: Vec::new(), is_far: false }
+        Self { store, digests: Vec::new(), is_remote: false }
     }
 
     /// Pins for a download from outside the LAN, which other nodes can wait for.
     pub(crate) const fn for_remote(store: Arc<Inner>) -> Self {
-        Self { store, digests: Vec::new(), is_far: true }
+        Self { store, digests: Vec::new(), is_remote: true }
     }
 
     pub(crate) fn add(&mut self, digest: Digest) {
         self.digests.push(digest);
         let mut state = self.store.state();
         *state.pins.entry(digest).or_default() += 1;
-        if self.is_far {
-            *state.coming.entry(digest).or_default() += 1;
+        if self.is_remote {
+            *state.downloading.entry(digest).or_default() += 1;
         }
     }
 }
@@ -279,8 +279,8 @@ impl Drop for Pins {
         let mut state = self.store.state();
         for digest in &self.digests {
             count_down(&mut state.pins, digest);
-            if self.is_far {
-                count_down(&mut state.coming, digest);
+            if self.is_remote {
+                count_down(&mut state.downloading, digest);
             }
         }
     }

@@ -109,10 +109,10 @@ fn legacy_entry_types_are_recognized_and_links_have_no_data() {
 #[test]
 fn damaged_archives_are_refused_with_a_reason() {
     let whole = entry_bytes(b'0', "file", &[1; 1_000]);
-    let mut wrong_sum = whole.clone();
-    wrong_sum[0] ^= 1;
+    let mut bad_checksum = whole.clone();
+    bad_checksum[0] ^= 1;
     for (bytes, reason) in [
-        (wrong_sum, "checksum"),
+        (bad_checksum, "checksum"),
         (whole[..100].to_vec(), "truncated header"),
         (entry_bytes(b'S', "sparse", b""), "unknown entry type"),
         (entry_bytes(b'z', "what", b""), "unknown entry type"),
@@ -125,8 +125,10 @@ fn damaged_archives_are_refused_with_a_reason() {
         let error = read_all(bytes).unwrap_err();
         assert!(error.to_string().contains(reason), "{error}, not {reason}");
     }
-    let cut = read_all(whole[..1_000].to_vec()).unwrap_err();
-    assert!(matches!(cut, TarError::Read(error) if error.to_string().contains("size is wrong")));
+    let truncated = read_all(whole[..1_000].to_vec()).unwrap_err();
+    assert!(
+        matches!(truncated, TarError::Read(error) if error.to_string().contains("size is wrong"))
+    );
     let mut archive = reader(whole[..1_000].to_vec(), &Limits::default());
     archive.next_entry().unwrap();
     assert!(archive.next_entry().unwrap_err().to_string().contains("middle of an entry"));
@@ -147,8 +149,8 @@ fn oversized_names_and_attributes_are_rejected_before_reading() {
         entry_bytes(b'0', "file", b""),
     ];
     assert!(matches!(reader(long.concat(), &limits).next_entry(), Err(TarError::OverLimit(_))));
-    let crowd = entry_bytes(b'0', "file", b"").repeat(1_001);
-    assert!(read_all(crowd).unwrap_err().to_string().contains("limit of 1000"));
+    let many_entries = entry_bytes(b'0', "file", b"").repeat(1_001);
+    assert!(read_all(many_entries).unwrap_err().to_string().contains("limit of 1000"));
 }
 
 proptest! {
@@ -166,8 +168,8 @@ proptest! {
         bytes.extend(entry_bytes(b'L', "././@LongLink", b"some/name\0"));
         bytes.extend(entry_bytes(b'0', "file", &[7; 600]));
         let length = bytes.len();
-        for (place, value) in changes {
-            bytes[place % length] = value;
+        for (index, value) in changes {
+            bytes[index % length] = value;
         }
         // Fix the checksums of mutated headers, to test the parsing after that check.
         for block in bytes.chunks_mut(512) {

@@ -7,15 +7,15 @@ const NAME_BYTES: usize = 255;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
     #[error("escapes the layer")]
-    Leaves,
+    Escapes,
     #[error("has a name of more than {NAME_BYTES} bytes")]
     LongName,
     #[error("is deeper than {0} directories")]
-    Deep(usize),
+    TooDeep(usize),
     #[error("has a name with a NUL byte")]
-    Zero,
+    NulByte,
     #[error("is not a valid name")]
-    NoName,
+    InvalidName,
 }
 
 /// A slash-separated path in a layer, without `.` or `..`. Empty for the root.
@@ -29,14 +29,14 @@ impl Location {
         for name in path.split(|byte| *byte == b'/') {
             match name {
                 b"" | b"." => {}
-                b".." => drop(names.pop().ok_or(PathError::Leaves)?),
+                b".." => drop(names.pop().ok_or(PathError::Escapes)?),
                 _ if name.len() > NAME_BYTES => return Err(PathError::LongName),
-                _ if name.contains(&0) => return Err(PathError::Zero),
+                _ if name.contains(&0) => return Err(PathError::NulByte),
                 _ => names.push(name),
             }
         }
         if names.len() > depth {
-            return Err(PathError::Deep(depth));
+            return Err(PathError::TooDeep(depth));
         }
         Ok(Self(names.join(&b'/')))
     }
@@ -65,7 +65,7 @@ impl Location {
     /// Another name in the same directory.
     pub(crate) fn sibling(&self, name: &[u8]) -> Result<Self, PathError> {
         if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
-            return Err(PathError::NoName);
+            return Err(PathError::InvalidName);
         }
         let mut path = self.parent().0;
         if !path.is_empty() {
@@ -120,12 +120,12 @@ mod tests {
 
     #[test]
     fn escaping_and_oversized_paths_are_rejected() {
-        assert_eq!(parse(".."), Err(PathError::Leaves));
-        assert_eq!(parse("a/../../b"), Err(PathError::Leaves));
-        assert_eq!(parse("/../etc"), Err(PathError::Leaves));
-        assert_eq!(parse("a/b/c/d/e"), Err(PathError::Deep(4)));
+        assert_eq!(parse(".."), Err(PathError::Escapes));
+        assert_eq!(parse("a/../../b"), Err(PathError::Escapes));
+        assert_eq!(parse("/../etc"), Err(PathError::Escapes));
+        assert_eq!(parse("a/b/c/d/e"), Err(PathError::TooDeep(4)));
         assert_eq!(parse(&"n".repeat(256)), Err(PathError::LongName));
-        assert_eq!(parse("a\0b"), Err(PathError::Zero));
+        assert_eq!(parse("a\0b"), Err(PathError::NulByte));
     }
 
     #[test]
@@ -135,9 +135,9 @@ mod tests {
         assert_eq!(location.parent().as_bytes(), b"a/b");
         assert_eq!(location.sibling(b"d").unwrap().as_bytes(), b"a/b/d");
         assert_eq!(location.below(&location.parent()).as_bytes(), b"a/b/a/b/c");
-        assert_eq!(location.sibling(b".."), Err(PathError::NoName));
-        let ladder: Vec<_> = location.prefixes().map(|it| it.as_bytes().to_vec()).collect();
-        assert_eq!(ladder, [&b"a"[..], b"a/b", b"a/b/c"]);
+        assert_eq!(location.sibling(b".."), Err(PathError::InvalidName));
+        let prefixes: Vec<_> = location.prefixes().map(|it| it.as_bytes().to_vec()).collect();
+        assert_eq!(prefixes, [&b"a"[..], b"a/b", b"a/b/c"]);
         let root = Location::parse(b"/", 4).unwrap();
         assert_eq!((root.name(), root.prefixes().count()), (None, 0));
         assert_eq!((root.below(&location), location.below(&root)), (location.clone(), location));

@@ -60,11 +60,11 @@ proptest! {
     }
 
     #[test]
-    fn any_corruption_of_a_layer_is_detected(place in any::<usize>(), bit in 0..8_u32) {
+    fn any_corruption_of_a_layer_is_detected(index in any::<usize>(), bit in 0..8_u32) {
         let mut archive = layer(&[("folder/file", &[7; 2_000]), ("other", b"abc")]);
         let digest = digest_of(&archive);
-        let place = place % archive.len();
-        archive[place] ^= 1 << bit;
+        let index = index % archive.len();
+        archive[index] ^= 1 << bit;
         let limits = Limits::default();
         let unpacker = Unpacker::new(digest, None, &limits, u64::MAX).unwrap();
         prop_assert!(unpacker.unpack(&archive[..]).is_err());

@@ -55,7 +55,7 @@ impl From<io::Error> for WriteEntryError {
 
 /// The previous occupant of a new entry's path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Former {
+enum PreviousEntry {
     Nothing,
     Whiteout,
     Directory,
@@ -85,10 +85,10 @@ impl Tree {
     /// Opens the empty directory `into`, and creates a sibling for replaced entries.
     pub(crate) fn open(into: &Path, depth: usize) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let beside = into.with_file_name(DISCARD);
-        std::fs::create_dir(&beside)?;
+        let sibling = into.with_file_name(DISCARD);
+        std::fs::create_dir(&sibling)?;
         let root = rustix::fs::open(into, flags, Mode::empty())?;
-        let discard = rustix::fs::open(&beside, flags, Mode::empty())?;
+        let discard = rustix::fs::open(&sibling, flags, Mode::empty())?;
         let root_depth = depth_of(&root)?;
         Ok(Self {
             root,
@@ -125,20 +125,20 @@ impl Tree {
             return set_attributes(&self.root, entry);
         };
         let parent = self.parent_of(location)?;
-        let former = self.clear(&parent, name, true)?;
-        if former != Former::Directory {
+        let previous = self.clear(&parent, name, true)?;
+        if previous != PreviousEntry::Directory {
             mkdirat(&*parent, name, DIRECTORY_MODE)?;
         }
         let directory = open_directory(&parent, name)?;
-        if former == Former::Whiteout {
-            hide_all(&directory)?;
+        if previous == PreviousEntry::Whiteout {
+            set_opaque(&directory)?;
         }
         set_attributes(&directory, entry)
     }
 
     /// Creates an empty file for writing.
     pub(crate) fn file(&mut self, location: &Location) -> Result<File, WriteEntryError> {
-        let (parent, name) = self.place(location)?;
+        let (parent, name) = self.prepare_path(location)?;
         let flags =
             OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         Ok(File::from(openat(&*parent, name, flags, Mode::RUSR | Mode::WUSR)?))
@@ -161,7 +161,7 @@ impl Tree {
         if entry.link.is_empty() || entry.link.contains(&0) {
             return Err(WriteEntryError::Refused("has an empty link target".to_owned()));
         }
-        let (parent, name) = self.place(location)?;
+        let (parent, name) = self.prepare_path(location)?;
         symlinkat(entry.link.as_slice(), &*parent, name)?;
         set_owner(&parent, name, entry)?;
         set_time(&parent, name, entry.seconds, entry.nanoseconds)
@@ -185,7 +185,7 @@ impl Tree {
         if location == target {
             return Ok(());
         }
-        let (parent, name) = self.place(location)?;
+        let (parent, name) = self.prepare_path(location)?;
         match linkat(&*target_parent, target_name, &*parent, name, AtFlags::empty()) {
             // Clearing the link's path removed its target.
             Err(Errno::NOENT) => Err(missing()),
@@ -204,7 +204,7 @@ impl Tree {
             EntryKind::BlockDevice => (FileType::BlockDevice, entry.device),
             _ => (FileType::Fifo, (0, 0)),
         };
-        let (parent, name) = self.place(location)?;
+        let (parent, name) = self.prepare_path(location)?;
         let number = makedev(device.0, device.1);
         mknodat(&*parent, name, kind, Mode::RUSR | Mode::WUSR, number)?;
         set_owner(&parent, name, entry)?;
@@ -214,11 +214,11 @@ impl Tree {
     }
 
     /// Whites out a name in the lower layers. An entry of this layer with that name is kept.
-    pub(super) fn hide(&mut self, location: &Location) -> Result<(), WriteEntryError> {
+    pub(super) fn whiteout(&mut self, location: &Location) -> Result<(), WriteEntryError> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
-        match look(&parent, name)? {
-            Some(stat) if is_directory(&stat) => Ok(hide_all(&open_directory(&parent, name)?)?),
+        match stat_entry(&parent, name)? {
+            Some(stat) if is_directory(&stat) => Ok(set_opaque(&open_directory(&parent, name)?)?),
             Some(_) => Ok(()),
             None => {
                 let kind = FileType::CharacterDevice;
@@ -228,9 +228,9 @@ impl Tree {
     }
 
     /// Makes a directory opaque.
-    pub(super) fn hide_directory(&mut self, location: &Location) -> Result<(), WriteEntryError> {
+    pub(super) fn make_opaque(&mut self, location: &Location) -> Result<(), WriteEntryError> {
         let directory = self.directory_at(location)?;
-        Ok(hide_all(&open_directory(&directory, b".")?)?)
+        Ok(set_opaque(&open_directory(&directory, b".")?)?)
     }
 
     /// Sets a directory's time, if it is still there.
@@ -278,7 +278,7 @@ impl Tree {
     }
 
     /// Clears `location` and returns its parent directory and name.
-    fn place<'a>(
+    fn prepare_path<'a>(
         &mut self,
         location: &'a Location,
     ) -> Result<(Rc<OwnedFd>, &'a [u8]), WriteEntryError> {
@@ -294,11 +294,11 @@ impl Tree {
         parent: &OwnedFd,
         name: &[u8],
         is_for_directory: bool,
-    ) -> Result<Former, WriteEntryError> {
-        let Some(stat) = look(parent, name)? else { return Ok(Former::Nothing) };
+    ) -> Result<PreviousEntry, WriteEntryError> {
+        let Some(stat) = stat_entry(parent, name)? else { return Ok(PreviousEntry::Nothing) };
         if is_directory(&stat) {
             if is_for_directory {
-                return Ok(Former::Directory);
+                return Ok(PreviousEntry::Directory);
             }
             match &self.discard {
                 Some(discard) => renameat(parent, name, discard, self.discarded.to_string())?,
@@ -306,11 +306,11 @@ impl Tree {
             }
             self.discarded += 1;
             self.last = None;
-            return Ok(Former::Nothing);
+            return Ok(PreviousEntry::Nothing);
         }
         unlinkat(parent, name, AtFlags::empty())?;
         self.last = None;
-        Ok(if self.is_hidden(&stat) { Former::Whiteout } else { Former::Nothing })
+        Ok(if self.is_hidden(&stat) { PreviousEntry::Whiteout } else { PreviousEntry::Nothing })
     }
 
     fn parent_of(&mut self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
@@ -329,7 +329,7 @@ impl Tree {
     ) -> Result<Option<bool>, WriteEntryError> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
-        Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
+        Ok(stat_entry(&parent, name)?.map(|stat| is_directory(&stat)))
     }
 
     /// Opens the directory at `location`, creating it and its parents if necessary.
@@ -369,11 +369,12 @@ impl Tree {
         &self,
         path: &[u8],
         flags: OFlags,
-        more: ResolveFlags,
+        extra_flags: ResolveFlags,
     ) -> rustix::io::Result<OwnedFd> {
         // Nothing is mounted in a layer.
-        let more = if self.discard.is_some() { more | ResolveFlags::NO_XDEV } else { more };
-        open_in(&self.root, path, flags, more)
+        let extra_flags =
+            if self.discard.is_some() { extra_flags | ResolveFlags::NO_XDEV } else { extra_flags };
+        open_in(&self.root, path, flags, extra_flags)
     }
 
     fn make_directories(&mut self, location: &Location) -> Result<Rc<OwnedFd>, WriteEntryError> {
@@ -399,12 +400,12 @@ impl Tree {
 
     /// Creates an implicit parent directory. If it replaces a whiteout, it is made opaque.
     fn make_directory(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), WriteEntryError> {
-        match look(parent, name)? {
+        match stat_entry(parent, name)? {
             None => mkdirat(parent, name, DIRECTORY_MODE)?,
             Some(stat) if self.is_hidden(&stat) => {
                 unlinkat(parent, name, AtFlags::empty())?;
                 mkdirat(parent, name, DIRECTORY_MODE)?;
-                hide_all(&open_directory(parent, name)?)?;
+                set_opaque(&open_directory(parent, name)?)?;
             }
             Some(_) => {
                 return Err(WriteEntryError::Refused(
@@ -420,14 +421,14 @@ fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-fn look(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, WriteEntryError> {
+fn stat_entry(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, WriteEntryError> {
     match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => Ok(None),
         result => Ok(Some(result?)),
     }
 }
 
-fn hide_all(directory: &OwnedFd) -> rustix::io::Result<()> {
+fn set_opaque(directory: &OwnedFd) -> rustix::io::Result<()> {
     fsetxattr(directory, OPAQUE, b"y", XattrFlags::empty())
 }
 
@@ -477,7 +478,7 @@ fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), WriteEntryError>
     fchown(&file, owner, group)?;
     fchmod(&file, mode_of(entry))?;
     for (name, value) in &entry.attributes {
-        if !attributes::is_own(name) {
+        if !attributes::is_allowed(name) {
             continue;
         }
         if name.len() > ATTRIBUTE_NAME_BYTES || name.contains(&0) {

@@ -52,7 +52,7 @@ impl Tar {
     }
 
     /// A file whose declared size differs from its data.
-    pub(crate) fn lying_file(mut self, path: &str, announced: u64, data: &[u8]) -> Self {
+    pub(crate) fn file_with_size(mut self, path: &str, announced: u64, data: &[u8]) -> Self {
         self.header(b'0', path, "", announced, 0o644, (0, 0));
         self.data(data);
         self
@@ -100,8 +100,8 @@ impl Tar {
         device: (u64, u64),
     ) {
         let mut block = [0u8; 512];
-        let mut put = |at: usize, room: usize, bytes: &[u8]| {
-            let length = bytes.len().min(room);
+        let mut put = |at: usize, capacity: usize, bytes: &[u8]| {
+            let length = bytes.len().min(capacity);
             block[at..at + length].copy_from_slice(&bytes[..length]);
         };
         put(0, 100, path.as_bytes());
@@ -120,8 +120,8 @@ impl Tar {
         put(257, 8, b"ustar\x0000");
         put(329, 8, format!("{:07o}", device.0).as_bytes());
         put(337, 8, format!("{:07o}", device.1).as_bytes());
-        let sum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
-        block[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+        let checksum: u32 = block.iter().map(|byte| u32::from(*byte)).sum();
+        block[148..156].copy_from_slice(format!("{checksum:06o}\0 ").as_bytes());
         self.0.extend(block);
     }
 }
@@ -142,7 +142,7 @@ pub(crate) fn zstd(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// A layer compression function.
-pub(crate) type Packing = fn(&[u8]) -> Vec<u8>;
+pub(crate) type Compress = fn(&[u8]) -> Vec<u8>;
 
 pub(crate) fn plain(bytes: &[u8]) -> Vec<u8> {
     bytes.to_vec()
@@ -159,11 +159,11 @@ pub(crate) struct Parts {
 }
 
 /// Builds an image from layer archives.
-pub(crate) fn image(layers: &[Vec<u8>], packing: Packing) -> Parts {
-    image_for(layers, packing, bramble_images::native_platform().architecture.as_str())
+pub(crate) fn image(layers: &[Vec<u8>], compress: Compress) -> Parts {
+    image_for(layers, compress, bramble_images::native_platform().architecture.as_str())
 }
 
-pub(crate) fn image_for(layers: &[Vec<u8>], packing: Packing, architecture: &str) -> Parts {
+pub(crate) fn image_for(layers: &[Vec<u8>], compress: Compress, architecture: &str) -> Parts {
     let ids: Vec<_> = layers.iter().map(|layer| format!("sha256:{}", hex_of(layer))).collect();
     let config = json!({
         "architecture": architecture, "os": "linux", "created": "2026-01-01T00:00:00Z",
@@ -171,7 +171,7 @@ pub(crate) fn image_for(layers: &[Vec<u8>], packing: Packing, architecture: &str
         "rootfs": {"type": "layers", "diff_ids": ids},
     });
     let config = serde_json::to_vec(&config).unwrap();
-    let packed: Vec<_> = layers.iter().map(|layer| packing(layer)).collect();
+    let packed: Vec<_> = layers.iter().map(|layer| compress(layer)).collect();
     let describe = |bytes: &Vec<u8>| {
         json!({"mediaType": "application/octet-stream",
                "digest": format!("sha256:{}", hex_of(bytes)), "size": bytes.len()})

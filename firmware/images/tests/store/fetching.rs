@@ -17,8 +17,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain},
+    fixture::Fixture,
     nodes::{named, node, serve},
-    scene::Fixture,
 };
 
 fn names() -> BTreeSet<ImageName> {
@@ -36,11 +36,11 @@ fn noise(length: usize) -> Vec<u8> {
 
 /// A store that holds an image of some hundred kilobytes.
 pub(crate) fn holder() -> (Fixture, StoredImage) {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let layers =
         [Tar::new().file("large", &noise(600_000)).end(), Tar::new().file("small", b"x").end()];
-    let image = scene.load(&oci(&image(&layers, plain), Some("app:1"))).unwrap().remove(0);
-    (scene, image)
+    let image = fixture.load(&oci(&image(&layers, plain), Some("app:1"))).unwrap().remove(0);
+    (fixture, image)
 }
 
 /// Fetches with the nth stream interrupted after `cuts[n]` bytes. Also returns the numbers of bytes
@@ -60,9 +60,9 @@ async fn fetch_with_cuts(
 async fn a_fetch_reports_progress_and_names_the_image() {
     let (from, image) = holder();
     let to = Fixture::new();
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let tell = Arc::clone(&told);
-    let progress = move |progress| tell.lock().unwrap().push(progress);
+    let events = Arc::new(Mutex::new(Vec::new()));
+    let recorder = Arc::clone(&events);
+    let progress = move |progress| recorder.lock().unwrap().push(progress);
     let sources = vec![node(&from.store, &[]).0];
     let fetched = to.store.fetch(image.digest, names(), sources, progress).await.unwrap();
     assert_eq!(fetched.blobs, image.blobs);
@@ -70,14 +70,14 @@ async fn a_fetch_reports_progress_and_names_the_image() {
     assert_eq!(fetched.named_at.as_millis(), 0, "no user named the image on this node");
     let large = to.layer(image.layers[0]).join("large");
     assert_eq!(fs::read(large).unwrap(), noise(600_000));
-    let told = told.lock().unwrap().clone();
-    let last = told.iter().rev().find_map(|progress| match progress {
+    let events = events.lock().unwrap().clone();
+    let last = events.iter().rev().find_map(|progress| match progress {
         Progress::Fetching { bytes, total } => Some((*bytes, *total)),
         _ => None,
     });
     let (bytes, total) = last.unwrap();
     assert_eq!(bytes, total);
-    assert!(told.contains(&Progress::Unpacking { layer: 2, layers: 2 }));
+    assert!(events.contains(&Progress::Unpacking { layer: 2, layers: 2 }));
     // A stored image needs no source.
     to.store.fetch(image.digest, names(), vec![], |_| {}).await.unwrap();
 }
@@ -113,13 +113,13 @@ async fn a_transfer_resumes_after_an_interruption_at_any_point() {
     assert!(boundaries.len() > 20, "{boundaries:?}");
     for cut in boundaries {
         let to = Fixture::new();
-        let (result, passed, streams) =
+        let (result, transferred, streams) =
             fetch_with_cuts(&from.store, &to.store, image.digest, &[cut]).await;
         let text = |error| format!("cut at {cut}: {}", chain(&error));
         assert_eq!(result.map_err(text).unwrap().blobs, image.blobs);
         assert_eq!(streams, 2, "cut at {cut}");
         // Only the interrupted frame was transferred twice.
-        assert!(passed <= whole + 128 * 1024 + 200, "cut at {cut}: {passed} of {whole}");
+        assert!(transferred <= whole + 128 * 1024 + 200, "cut at {cut}: {transferred} of {whole}");
         assert_eq!(fs::read_dir(to.images().join("partial")).unwrap().count(), 0);
     }
 }
@@ -142,20 +142,20 @@ async fn a_failed_fetch_resumes_after_a_restart() {
 
 /// A peer that answers every request with the same frames.
 fn faulty_peer(frames: Vec<Vec<u8>>) -> DuplexStream {
-    let (here, mut there) = duplex(1 << 20);
+    let (client, mut server) = duplex(1 << 20);
     tokio::spawn(async move {
         let mut request = [0; 200];
-        while there.read(&mut request).await.is_ok_and(|count| count > 0) {
+        while server.read(&mut request).await.is_ok_and(|count| count > 0) {
             for frame in &frames {
                 let length = u32::try_from(frame.len()).unwrap().to_be_bytes();
-                if there.write_all(&[&length[..], frame].concat()).await.is_err() {
+                if server.write_all(&[&length[..], frame].concat()).await.is_err() {
                     return;
                 }
             }
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     });
-    here
+    client
 }
 
 #[tokio::test]
@@ -165,7 +165,7 @@ async fn misbehaving_peers_are_skipped() {
     let chunk = |bytes: &[u8]| postcard::to_stdvec(&(1u8, bytes)).unwrap();
     let (end, missing) = (vec![2], vec![3]);
     let failed = postcard::to_stdvec(&(4u8, "broken card")).unwrap();
-    let lies = [
+    let cases = [
         (vec![begin(5), chunk(b"other"), end.clone()], "does not match the digest"),
         (vec![begin(u64::MAX), chunk(b"other")], "unexpected blob size"),
         (vec![begin(3), chunk(b"more than three")], "the announced 3 bytes"),
@@ -177,7 +177,7 @@ async fn misbehaving_peers_are_skipped() {
         (vec![vec![99, 1, 2]], "invalid message"),
         (vec![vec![0; 300_000]], "a frame of 300000 bytes"),
     ];
-    for (frames, reason) in lies {
+    for (frames, reason) in cases {
         let to = Fixture::new();
         let before = to.fingerprint();
         let bad = || {
@@ -185,14 +185,14 @@ async fn misbehaving_peers_are_skipped() {
             let gone = || Err::<DuplexStream, _>(io::Error::other("no route"));
             vec![named("gone", gone), named("liar", move || Ok(faulty_peer(frames.clone())))]
         };
-        let alone = to.store.fetch(image.digest, names(), bad(), |_| {}).await;
-        let error = chain(&alone.unwrap_err());
+        let result = to.store.fetch(image.digest, names(), bad(), |_| {}).await;
+        let error = chain(&result.unwrap_err());
         assert!(error.contains(reason) && error.contains("gone: no route"), "{error}");
         assert!(to.store.list().is_empty(), "invalid data was accepted");
         assert!(to.fingerprint().len() <= before.len() + 1, "at most a partial download stays");
         let mut sources = bad();
-        let honest = from.store.clone();
-        sources.push(named("honest", move || Ok(serve(&honest))));
+        let good_store = from.store.clone();
+        sources.push(named("honest", move || Ok(serve(&good_store))));
         let fetched = to.store.fetch(image.digest, names(), sources, |_| {}).await;
         assert_eq!(fetched.unwrap().blobs, image.blobs);
     }
@@ -202,28 +202,28 @@ async fn misbehaving_peers_are_skipped() {
 async fn the_server_survives_invalid_requests() {
     let (from, _) = holder();
     for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0, 0, 0, 1, 9], &[0xff; 100], &[0, 0, 0, 0]] {
-        let (mut here, there) = duplex(1 << 16);
+        let (mut client, server) = duplex(1 << 16);
         let store = from.store.clone();
-        let served = tokio::spawn(async move { store.serve(there).await });
-        here.write_all(bytes).await.unwrap();
-        here.shutdown().await.unwrap();
+        let served = tokio::spawn(async move { store.serve(server).await });
+        client.write_all(bytes).await.unwrap();
+        client.shutdown().await.unwrap();
         assert!(served.await.unwrap().is_err());
     }
     // An offset beyond the end and a missing blob, on one stream.
-    let (mut here, there) = duplex(1 << 16);
+    let (mut client, server) = duplex(1 << 16);
     let store = from.store.clone();
-    let served = tokio::spawn(async move { store.serve(there).await });
+    let served = tokio::spawn(async move { store.serve(server).await });
     let manifest = from.store.list()[0].manifest;
-    for (digest, offset, answer) in [(manifest, u64::MAX, 4), (Digest::default(), 0, 3)] {
+    for (digest, offset, response) in [(manifest, u64::MAX, 4), (Digest::default(), 0, 3)] {
         let request = postcard::to_stdvec(&(0u8, digest, offset)).unwrap();
         let length = u32::try_from(request.len()).unwrap().to_be_bytes();
-        here.write_all(&[&length[..], &request].concat()).await.unwrap();
-        let length = here.read_u32().await.unwrap();
+        client.write_all(&[&length[..], &request].concat()).await.unwrap();
+        let length = client.read_u32().await.unwrap();
         let mut reply = vec![0; length as usize];
-        here.read_exact(&mut reply).await.unwrap();
-        assert_eq!(reply[0], answer);
+        client.read_exact(&mut reply).await.unwrap();
+        assert_eq!(reply[0], response);
     }
-    drop(here);
+    drop(client);
     served.await.unwrap().unwrap();
 }
 
@@ -231,16 +231,16 @@ async fn the_server_survives_invalid_requests() {
 async fn only_the_native_platform_is_fetched() {
     let native = bramble_images::native_platform().architecture;
     let layer = |text: &str| vec![Tar::new().file("file", text.as_bytes()).end()];
-    let mine = image_for(&layer("mine"), gzip, &native);
+    let native_image = image_for(&layer("mine"), gzip, &native);
     let other = image_for(&layer("other"), gzip, "riscv64");
-    let platforms = [("riscv64", &other), (native.as_str(), &mine)].map(|(name, parts)| {
+    let platforms = [("riscv64", &other), (native.as_str(), &native_image)].map(|(name, parts)| {
         let mut one = descriptor(parts, None);
         one["platform"] = json!({"os": "linux", "architecture": name});
         one
     });
     let index = json!({"schemaVersion": 2, "manifests": platforms}).to_string().into_bytes();
     let root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
-    let mut blobs = mine.blobs.clone();
+    let mut blobs = native_image.blobs.clone();
     blobs.extend(other.blobs.clone());
     blobs.insert(hex_of(&index), index);
     let (from, to) = (Fixture::new(), Fixture::new());
@@ -249,7 +249,7 @@ async fn only_the_native_platform_is_fetched() {
     let (fetched, _, _) = fetch_with_cuts(&from.store, &to.store, image.digest, &[]).await;
     let fetched = fetched.unwrap();
     assert_eq!((fetched.digest, fetched.manifest), (image.digest, image.manifest));
-    assert_eq!(fetched.blobs.len(), mine.blobs.len() + 1);
+    assert_eq!(fetched.blobs.len(), native_image.blobs.len() + 1);
 }
 
 #[tokio::test]

@@ -13,8 +13,8 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
+    fixture::{Fixture, open},
     nodes::node,
-    scene::{Fixture, open},
 };
 
 /// A file system of 8 MiB.
@@ -68,7 +68,7 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
         let before = disk.free();
         let small = image(&[Tar::new().file("small", &noise(100_000)).end()], gzip);
-        let crowd: Vec<u8> =
+        let many_entries: Vec<u8> =
             (0..500).fold(Tar::new(), |tar, n| tar.directory(&n.to_string())).end();
         for archive in [
             // Too large to spool.
@@ -77,7 +77,7 @@ fn a_full_disk_is_reported_and_cleaned_up() {
             oci(&image(&[Tar::new().file("a", &noise(5 << 20)).end()], plain), None),
             oci(&image(&[Tar::new().file("a", &[7; 9 << 20]).end()], gzip), None),
             // Enough bytes, but too few inodes.
-            oci(&image(std::slice::from_ref(&crowd), gzip), None),
+            oci(&image(std::slice::from_ref(&many_entries), gzip), None),
         ] {
             let error = store.load_from(&archive[..], None, |_| {}).unwrap_err();
             assert!(chain(&error).contains("disk is full"), "{}", chain(&error));
@@ -94,7 +94,7 @@ fn a_store_opens_without_space_for_a_new_directory() {
     let disk = SmallDisk::new();
     drop(open(disk.path(), Limits::default()));
     // Deleting an open directory frees nothing, as on ext4 before a journal commit.
-    let _held =
+    let _guard =
         ["incoming", "making", "unpacking"].map(|it| File::open(disk.path().join(it)).unwrap());
     assert!((0..400).any(|number| fs::create_dir(disk.path().join(number.to_string())).is_err()));
     assert!(open(disk.path(), Limits::default()).list().is_empty());
@@ -125,8 +125,8 @@ async fn a_services_rollback_image_is_not_evicted() {
     }
     store.set_services(BTreeSet::from([before]));
     assert!(fetch(next).await.unwrap_err().is_disk_full());
-    assert_eq!(store.make_room(true).await, 1);
-    assert_eq!(store.make_room(true).await, 0);
+    assert_eq!(store.evict_unused(true).await, 1);
+    assert_eq!(store.evict_unused(true).await, 0);
     fetch(next).await.unwrap();
     assert!(store.find(before).is_some() && store.find(other).is_none());
 }

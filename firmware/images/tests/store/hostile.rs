@@ -19,54 +19,57 @@ use serde_json::json;
 
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image, oci, oci_of, plain, saved, zstd},
-    scene::{Fixture, fingerprint},
+    fixture::{Fixture, fingerprint},
 };
 
 /// Asserts that a layer is rejected and nothing changes.
-fn refused(layer: impl Fn(&str) -> Vec<u8>, reason: &str) {
-    let scene = Fixture::new();
-    let outside = scene.outside().display().to_string();
+fn assert_rejected(layer: impl Fn(&str) -> Vec<u8>, reason: &str) {
+    let fixture = Fixture::new();
+    let outside = fixture.outside().display().to_string();
     let parts = image(&[layer(&outside)], gzip);
-    refused_archive(&scene, &oci(&parts, Some("evil")), reason);
-    refused_archive(&scene, &saved(&image(&[layer(&outside)], plain), "evil"), reason);
+    assert_archive_rejected(&fixture, &oci(&parts, Some("evil")), reason);
+    assert_archive_rejected(&fixture, &saved(&image(&[layer(&outside)], plain), "evil"), reason);
 }
 
-fn refused_archive(scene: &Fixture, archive: &[u8], reason: &str) {
-    let before = scene.fingerprint();
-    let error = scene.load(archive).expect_err(reason);
+fn assert_archive_rejected(fixture: &Fixture, archive: &[u8], reason: &str) {
+    let before = fixture.fingerprint();
+    let error = fixture.load(archive).expect_err(reason);
     assert!(chain(&error).contains(reason), "{} is not {reason}", chain(&error));
-    assert!(scene.fingerprint() == before, "{reason}: something changed");
-    assert!(scene.store.list().is_empty());
+    assert!(fixture.fingerprint() == before, "{reason}: something changed");
+    assert!(fixture.store.list().is_empty());
 }
 
 /// Loads an unusual layer, asserts that nothing outside changed, and returns its directory.
-fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Fixture, PathBuf) {
-    let scene = Fixture::new();
-    let outside = scene.outside();
+fn load_confined(layer: impl Fn(&str) -> Vec<u8>) -> (Fixture, PathBuf) {
+    let fixture = Fixture::new();
+    let outside = fixture.outside();
     let before = fingerprint(&outside);
     let parts = image(&[layer(&outside.display().to_string())], gzip);
-    let images = scene.load(&oci(&parts, Some("strange"))).unwrap_or_else(|error| {
+    let images = fixture.load(&oci(&parts, Some("strange"))).unwrap_or_else(|error| {
         panic!("{}", chain(&error));
     });
     assert!(fingerprint(&outside) == before, "something outside changed");
-    let directory = scene.layer(images[0].layers[0]);
-    (scene, directory)
+    let directory = fixture.layer(images[0].layers[0]);
+    (fixture, directory)
 }
 
 #[test]
 fn paths_that_leave_the_layer_are_refused() {
-    refused(|_| Tar::new().file("../evil", b"x").end(), "escapes the layer");
-    refused(|_| Tar::new().file("a/../../evil", b"x").end(), "escapes the layer");
-    refused(|_| Tar::new().file("/../evil", b"x").end(), "escapes the layer");
-    refused(|_| Tar::new().directory("..").end(), "escapes the layer");
-    refused(|_| Tar::new().symlink("../evil", "/etc").end(), "escapes the layer");
-    refused(|_| Tar::new().hard_link("evil", "../../outside/secret").end(), "escapes the layer");
-    refused(|_| Tar::new().file("a/../../.wh.secret", b"").end(), "escapes the layer");
+    assert_rejected(|_| Tar::new().file("../evil", b"x").end(), "escapes the layer");
+    assert_rejected(|_| Tar::new().file("a/../../evil", b"x").end(), "escapes the layer");
+    assert_rejected(|_| Tar::new().file("/../evil", b"x").end(), "escapes the layer");
+    assert_rejected(|_| Tar::new().directory("..").end(), "escapes the layer");
+    assert_rejected(|_| Tar::new().symlink("../evil", "/etc").end(), "escapes the layer");
+    assert_rejected(
+        |_| Tar::new().hard_link("evil", "../../outside/secret").end(),
+        "escapes the layer",
+    );
+    assert_rejected(|_| Tar::new().file("a/../../.wh.secret", b"").end(), "escapes the layer");
 }
 
 #[test]
 fn absolute_paths_are_relative_to_the_layer() {
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         Tar::new().file("/etc/evil", b"x").file(&format!("{outside}/secret"), b"x").end()
     });
     assert!(directory.join("etc/evil").is_file());
@@ -77,12 +80,12 @@ fn writing_through_a_link_stays_inside_or_fails() {
     // The target exists outside and not inside.
     let through =
         |outside: &str| Tar::new().symlink("link", outside).file("link/secret", b"x").end();
-    refused(through, "not a directory");
+    assert_rejected(through, "not a directory");
     let relative =
         |_: &str| Tar::new().symlink("link", "../../../../outside").file("link/secret", b"x").end();
-    refused(relative, "not a directory");
+    assert_rejected(relative, "not a directory");
     // The target exists inside the layer, where the link is resolved.
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         Tar::new()
             .directory(&outside[1..])
             .symlink("link", outside)
@@ -93,19 +96,22 @@ fn writing_through_a_link_stays_inside_or_fails() {
     });
     assert_eq!(fs::read(directory.join("top")).unwrap(), b"x");
     // A file replaces a symlink at its path, not the symlink's target.
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         let secret = format!("{outside}/secret");
         Tar::new().symlink("link", &secret).file("link", b"mine").end()
     });
     assert!(fs::symlink_metadata(directory.join("link")).unwrap().is_file());
     // A symlink loop, and an empty target.
-    refused(|_| Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").end(), "a/x");
-    refused(|_| Tar::new().symlink("a", "").end(), "empty link target");
+    assert_rejected(
+        |_| Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").end(),
+        "a/x",
+    );
+    assert_rejected(|_| Tar::new().symlink("a", "").end(), "empty link target");
 }
 
 #[test]
 fn a_directory_replaces_a_symlink_without_following_it() {
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         Tar::new()
             .symlink("link", &format!("{outside}/folder"))
             .mode(b'5', "link", 0o777, b"")
@@ -119,33 +125,43 @@ fn a_directory_replaces_a_symlink_without_following_it() {
 #[test]
 fn hard_links_reach_nothing_outside() {
     let missing = "hard link to a file that is not in the layer";
-    refused(|outside| Tar::new().hard_link("a", &format!("{outside}/secret")).end(), missing);
-    refused(|_| Tar::new().hard_link("a", "/etc/passwd").end(), missing);
-    refused(|outside| Tar::new().symlink("l", outside).hard_link("a", "l/secret").end(), missing);
-    refused(|_| Tar::new().directory("d").hard_link("a", "d").end(), "hard link to a directory");
-    refused(|_| Tar::new().hard_link("a", "/").end(), missing);
+    assert_rejected(
+        |outside| Tar::new().hard_link("a", &format!("{outside}/secret")).end(),
+        missing,
+    );
+    assert_rejected(|_| Tar::new().hard_link("a", "/etc/passwd").end(), missing);
+    assert_rejected(
+        |outside| Tar::new().symlink("l", outside).hard_link("a", "l/secret").end(),
+        missing,
+    );
+    assert_rejected(
+        |_| Tar::new().directory("d").hard_link("a", "d").end(),
+        "hard link to a directory",
+    );
+    assert_rejected(|_| Tar::new().hard_link("a", "/").end(), missing);
     // The link replaces its target's parent directory.
     let (_scene, directory) =
-        harmless(|_| Tar::new().directory("d").file("d/f", b"").hard_link("d", "d/f").end());
+        load_confined(|_| Tar::new().directory("d").file("d/f", b"").hard_link("d", "d/f").end());
     assert!(directory.join("d").is_file());
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         let secret = format!("{outside}/secret");
         // A hard link to a symlink does not follow it.
         Tar::new().symlink("link", &secret).hard_link("second", "link").file("second", b"x").end()
     });
     assert_eq!(fs::read(directory.join("second")).unwrap(), b"x");
-    let (_scene, directory) =
-        harmless(|_| Tar::new().file("a", b"x").hard_link("b", "/a").hard_link("a", "a").end());
+    let (_scene, directory) = load_confined(|_| {
+        Tar::new().file("a", b"x").hard_link("b", "/a").hard_link("a", "a").end()
+    });
     assert_eq!(fs::metadata(directory.join("b")).unwrap().nlink(), 2);
 }
 
 #[test]
 fn whiteouts_with_invalid_names_are_rejected() {
     for name in [".wh.", ".wh..", ".wh...", "a/.wh.."] {
-        refused(|_| Tar::new().file(name, b"").end(), "whiteout with an invalid name");
+        assert_rejected(|_| Tar::new().file(name, b"").end(), "whiteout with an invalid name");
     }
-    refused(|_| Tar::new().file("../.wh.outside", b"").end(), "escapes the layer");
-    let (_scene, directory) = harmless(|outside| {
+    assert_rejected(|_| Tar::new().file("../.wh.outside", b"").end(), "escapes the layer");
+    let (_scene, directory) = load_confined(|outside| {
         Tar::new()
             .symlink("link", "/")
             .file("link/.wh.hidden", b"")
@@ -160,13 +176,16 @@ fn whiteouts_with_invalid_names_are_rejected() {
 
 #[test]
 fn wrong_sizes_are_detected() {
-    refused(|_| Tar::new().lying_file("a", 1 << 30, b"short").end(), "size is wrong");
-    refused(|_| Tar::new().lying_file("a", 1 << 40, b"short").end(), "limit");
-    refused(|_| Tar::new().lying_file("a", u64::MAX, b"short").end(), "limit");
-    refused(|_| Tar::new().lying_file("a", 0, &[1; 600]).end(), "checksum");
-    refused(|_| Tar::new().pax(&[("size", b"18446744073709551615")]).file("a", b"").end(), "limit");
-    refused(|_| Tar::new().pax(&[("size", b"-1")]).file("a", b"").end(), "pax");
-    let scene = Fixture::new();
+    assert_rejected(|_| Tar::new().file_with_size("a", 1 << 30, b"short").end(), "size is wrong");
+    assert_rejected(|_| Tar::new().file_with_size("a", 1 << 40, b"short").end(), "limit");
+    assert_rejected(|_| Tar::new().file_with_size("a", u64::MAX, b"short").end(), "limit");
+    assert_rejected(|_| Tar::new().file_with_size("a", 0, &[1; 600]).end(), "checksum");
+    assert_rejected(
+        |_| Tar::new().pax(&[("size", b"18446744073709551615")]).file("a", b"").end(),
+        "limit",
+    );
+    assert_rejected(|_| Tar::new().pax(&[("size", b"-1")]).file("a", b"").end(), "pax");
+    let fixture = Fixture::new();
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     for wrong in [0, 1, u64::MAX] {
         let mut root = descriptor(&parts, None);
@@ -175,17 +194,21 @@ fn wrong_sizes_are_detected() {
         let outer = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
         let mut blobs = parts.blobs.clone();
         blobs.insert(hex_of(&index), index);
-        refused_archive(&scene, &oci_of(&blobs, &[outer]).end(), "bytes instead of");
+        assert_archive_rejected(&fixture, &oci_of(&blobs, &[outer]).end(), "bytes instead of");
     }
     // The outer archive is truncated or has a wrong size.
     let archive = oci(&parts, None);
-    refused_archive(&scene, &archive[..700], "cannot load the archive");
-    refused_archive(&scene, &Tar::new().lying_file("index.json", 1 << 40, b"{}").end(), "limit");
+    assert_archive_rejected(&fixture, &archive[..700], "cannot load the archive");
+    assert_archive_rejected(
+        &fixture,
+        &Tar::new().file_with_size("index.json", 1 << 40, b"{}").end(),
+        "limit",
+    );
 }
 
 #[test]
 fn digest_mismatches_are_rejected() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     // Corrupt the layer, the configuration and the manifest in turn.
     for hex in [&parts.layers[0], &parts.config, &parts.manifest] {
@@ -199,7 +222,7 @@ fn digest_mismatches_are_rejected() {
         }
         let index = json!({"schemaVersion": 2, "manifests": [descriptor(&parts, None)]});
         let archive = tar.file("index.json", index.to_string().as_bytes()).end();
-        refused_archive(&scene, &archive, "does not match its digest");
+        assert_archive_rejected(&fixture, &archive, "does not match its digest");
     }
     // The layer does not match the configuration's diff ID.
     let other = image(&[Tar::new().file("a", b"y").end()], gzip);
@@ -212,16 +235,16 @@ fn digest_mismatches_are_rejected() {
     let root = json!({"digest": format!("sha256:{}", hex_of(&manifest)), "size": manifest.len()});
     let blobs = [config, layer.clone(), manifest];
     let blobs = blobs.into_iter().map(|bytes| (hex_of(&bytes), bytes)).collect();
-    refused_archive(&scene, &oci_of(&blobs, &[root]).end(), "does not match its digest");
+    assert_archive_rejected(&fixture, &oci_of(&blobs, &[root]).end(), "does not match its digest");
 }
 
 #[test]
 fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
     const SIZE: u64 = 10 << 30;
-    let scene = Fixture::new();
-    let before = scene.fingerprint();
+    let fixture = Fixture::new();
+    let before = fixture.fingerprint();
     // The bomb is ten megabytes when compressed once, and a few kilobytes when compressed twice.
-    let tar = Tar::new().lying_file("zeros", SIZE, b"");
+    let tar = Tar::new().file_with_size("zeros", SIZE, b"");
     let mut layer = flate2::read::GzEncoder::new(
         io::Cursor::new(tar.0).chain(io::repeat(0).take(SIZE + 1024)),
         // Level 1 uses fixed Huffman codes, which compress too little to make a bomb.
@@ -244,18 +267,18 @@ fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
     let archives = [oci(&parts, None), gzip(&oci(&parts, None)), bomb];
     for archive in archives {
         let started = Instant::now();
-        let error = scene.load(&archive).unwrap_err();
+        let error = fixture.load(&archive).unwrap_err();
         let took = started.elapsed();
         let text = chain(&error);
         assert!(text.contains("limit") || text.contains("bomb"), "{text}");
         assert!(took < Duration::from_secs(60), "{took:?}");
-        assert!(scene.fingerprint() == before, "files were left behind");
+        assert!(fixture.fingerprint() == before, "files were left behind");
     }
 }
 
 #[test]
 fn every_exceeded_limit_is_reported() {
-    let scene = Fixture::with(Limits {
+    let fixture = Fixture::with(Limits {
         layer_entries: 50,
         archive_entries: 60,
         archive_bytes: 1 << 20,
@@ -264,29 +287,53 @@ fn every_exceeded_limit_is_reported() {
         depth: 20,
         ..Limits::default()
     });
-    let of = |layer: Vec<u8>, packing| oci(&image(&[layer], packing), None);
-    let mut crowd = Tar::new();
+    let of = |layer: Vec<u8>, compress| oci(&image(&[layer], compress), None);
+    let mut many_entries = Tar::new();
     for number in 0..51 {
-        crowd = crowd.file(&number.to_string(), b"");
+        many_entries = many_entries.file(&number.to_string(), b"");
     }
-    refused_archive(&scene, &of(crowd.clone().end(), gzip), "entries in an archive");
-    refused_archive(&scene, &crowd.clone().file("a", b"").0.repeat(2), "entries in an archive");
+    assert_archive_rejected(
+        &fixture,
+        &of(many_entries.clone().end(), gzip),
+        "entries in an archive",
+    );
+    assert_archive_rejected(
+        &fixture,
+        &many_entries.clone().file("a", b"").0.repeat(2),
+        "entries in an archive",
+    );
     let large = Tar::new().file("large", &[1; 2 << 20]).end();
-    refused_archive(&scene, &of(large.clone(), plain), "archive size");
-    refused_archive(&scene, &of(large.clone(), gzip), "unpacked image size");
+    assert_archive_rejected(&fixture, &of(large.clone(), plain), "archive size");
+    assert_archive_rejected(&fixture, &of(large.clone(), gzip), "unpacked image size");
     let half = |byte| Tar::new().file("half", &[byte; 700 << 10]).end();
     let halves = image(&[half(1), half(2)], zstd);
-    refused_archive(&scene, &oci(&halves, None), "unpacked image size");
+    assert_archive_rejected(&fixture, &oci(&halves, None), "unpacked image size");
     let layer = Tar::new().file("a", b"").end();
-    refused_archive(&scene, &oci(&image(&vec![layer; 6], gzip), None), "layers in an image");
+    assert_archive_rejected(
+        &fixture,
+        &oci(&image(&vec![layer; 6], gzip), None),
+        "layers in an image",
+    );
     let deep = "d/".repeat(21);
-    refused_archive(&scene, &of(Tar::new().directory(&deep).end(), gzip), "deeper than 20");
+    assert_archive_rejected(
+        &fixture,
+        &of(Tar::new().directory(&deep).end(), gzip),
+        "deeper than 20",
+    );
     let long = "n".repeat(300);
-    refused_archive(&scene, &of(Tar::new().file(&long, b"").end(), gzip), "more than 255");
+    assert_archive_rejected(
+        &fixture,
+        &of(Tar::new().file(&long, b"").end(), gzip),
+        "more than 255",
+    );
     let endless = format!("{}x", "./".repeat(3_000));
-    refused_archive(&scene, &of(Tar::new().file(&endless, b"").end(), gzip), "path in bytes");
+    assert_archive_rejected(
+        &fixture,
+        &of(Tar::new().file(&endless, b"").end(), gzip),
+        "path in bytes",
+    );
     let directories = Tar::new().directory("a").0.repeat(49);
-    assert!(scene.load(&of(Tar(directories).end(), gzip)).is_ok(), "all below the limits");
+    assert!(fixture.load(&of(Tar(directories).end(), gzip)).is_ok(), "all below the limits");
 }
 
 #[test]
@@ -301,12 +348,12 @@ fn depth_through_symlinks_is_bounded() {
         prefix = format!("link{number}/");
     }
     let archive = tar.end();
-    refused(move |_| archive.clone(), "too deeply after resolving symbolic links");
+    assert_rejected(move |_| archive.clone(), "too deeply after resolving symbolic links");
 }
 
 #[test]
 fn a_later_entry_replaces_an_earlier_one() {
-    let (_scene, directory) = harmless(|outside| {
+    let (_scene, directory) = load_confined(|outside| {
         Tar::new()
             .file("a", b"first")
             .file("a", b"second")
@@ -331,7 +378,7 @@ fn a_later_entry_replaces_an_earlier_one() {
 
 #[test]
 fn invalid_outer_archive_entries_are_rejected() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     for (tar, reason) in [
         (Tar::new(), "contains no image"),
         (Tar::new().file("repositories", b"{}"), "contains no image"),
@@ -350,13 +397,17 @@ fn invalid_outer_archive_entries_are_rejected() {
             "missing",
         ),
     ] {
-        refused_archive(&scene, &tar.end(), reason);
+        assert_archive_rejected(&fixture, &tar.end(), reason);
     }
-    refused_archive(&scene, b"not an archive at all".repeat(100).as_slice(), "checksum");
+    assert_archive_rejected(&fixture, b"not an archive at all".repeat(100).as_slice(), "checksum");
     let deep = [b"[".repeat(1 << 20), b"]".repeat(1 << 20)].concat();
-    refused_archive(&scene, &Tar::new().file("manifest.json", &deep).end(), "not valid");
+    assert_archive_rejected(&fixture, &Tar::new().file("manifest.json", &deep).end(), "not valid");
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
-    refused_archive(&scene, &oci(&parts, Some("../Evil Name")), "invalid image reference");
+    assert_archive_rejected(
+        &fixture,
+        &oci(&parts, Some("../Evil Name")),
+        "invalid image reference",
+    );
     // Indexes nested beyond the depth limit.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);
@@ -365,7 +416,7 @@ fn invalid_outer_archive_entries_are_rejected() {
         root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
         blobs.insert(hex_of(&index), index);
     }
-    refused_archive(&scene, &oci_of(&blobs, &[root]).end(), "index nesting depth");
+    assert_archive_rejected(&fixture, &oci_of(&blobs, &[root]).end(), "index nesting depth");
     // Three levels of 200 identical references would expand to eight million manifests.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);
@@ -375,15 +426,15 @@ fn invalid_outer_archive_entries_are_rejected() {
         root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
         blobs.insert(hex_of(&index), index);
     }
-    let images = scene.load(&oci_of(&blobs, &[root]).end()).expect("the unusual image loads");
+    let images = fixture.load(&oci_of(&blobs, &[root]).end()).expect("the unusual image loads");
     assert_eq!(images[0].blobs.len(), parts.blobs.len() + 3);
 }
 
 #[test]
 fn owners_attributes_and_devices_are_bounded() {
-    refused(|_| Tar::new().pax(&[("uid", b"4294967295")]).file("a", b"").end(), "owner");
-    refused(|_| Tar::new().pax(&[("gid", b"99999999999")]).file("a", b"").end(), "owner");
-    refused(
+    assert_rejected(|_| Tar::new().pax(&[("uid", b"4294967295")]).file("a", b"").end(), "owner");
+    assert_rejected(|_| Tar::new().pax(&[("gid", b"99999999999")]).file("a", b"").end(), "owner");
+    assert_rejected(
         |_| {
             Tar::new()
                 .pax(&[("SCHILY.xattr.security.capability", b"nonsense")])
@@ -392,7 +443,7 @@ fn owners_attributes_and_devices_are_bounded() {
         },
         "bad extended attribute",
     );
-    let (_scene, directory) = harmless(|_| {
+    let (_scene, directory) = load_confined(|_| {
         Tar::new()
             .pax(&[
                 ("SCHILY.xattr.trusted.overlay.opaque", b"y"),
@@ -418,8 +469,8 @@ fn owners_attributes_and_devices_are_bounded() {
 
 #[test]
 fn corrupt_archives_neither_panic_nor_escape() {
-    let scene = Fixture::new();
-    let before = fingerprint(&scene.outside());
+    let fixture = Fixture::new();
+    let before = fingerprint(&fixture.outside());
     let layer = Tar::new()
         .directory("folder")
         .file("folder/file", b"content")
@@ -435,11 +486,11 @@ fn corrupt_archives_neither_panic_nor_escape() {
     runner
         .run(&strategy, |changes| {
             let mut archive = archive.clone();
-            for (place, value) in changes {
-                archive[place] = value;
+            for (index, value) in changes {
+                archive[index] = value;
             }
-            let _ = scene.load(&archive);
-            prop_assert_eq!(fingerprint(&scene.outside()) == before, true);
+            let _ = fixture.load(&archive);
+            prop_assert_eq!(fingerprint(&fixture.outside()) == before, true);
             Ok(())
         })
         .unwrap();
@@ -453,8 +504,8 @@ proptest! {
     fn no_sequence_of_entries_reaches_outside(
         entries in vec((0..8_u8, 0..NAMES.len(), 0..NAMES.len()), 1..40),
     ) {
-        let scene = Fixture::new();
-        let outside = scene.outside();
+        let fixture = Fixture::new();
+        let outside = fixture.outside();
         let before = fingerprint(&outside);
         let name = |index: usize| NAMES[index].replace("OUTSIDE", &outside.display().to_string());
         let mut tar = Tar::new();
@@ -469,11 +520,11 @@ proptest! {
                 _ => tar.file(&format!("{path}/.wh..wh..opq"), b""),
             };
         }
-        let loaded = scene.load(&oci(&image(&[tar.end()], plain), None));
+        let loaded = fixture.load(&oci(&image(&[tar.end()], plain), None));
         prop_assert_eq!(fingerprint(&outside) == before, true);
         if loaded.is_err() {
             for directory in ["blobs/sha256", "layers", "incoming", "unpacking", "trash"] {
-                let count = fs::read_dir(scene.images().join(directory)).unwrap().count();
+                let count = fs::read_dir(fixture.images().join(directory)).unwrap().count();
                 prop_assert_eq!(count, 0);
             }
         }

@@ -12,10 +12,10 @@ use serde_json::json;
 
 use crate::{
     archives::{
-        Packing, Parts, Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain, saved,
-        saved_oci, zstd,
+        Compress, Parts, Tar, descriptor, gzip, hex_of, image, image_for, oci, oci_of, plain,
+        saved, saved_oci, zstd,
     },
-    scene::Fixture,
+    fixture::Fixture,
 };
 
 const NAME: &str = "docker.io/library/whoami:1";
@@ -35,15 +35,15 @@ fn digest(hex: &str) -> Digest {
 
 #[test]
 fn every_format_and_compression_gives_the_same_image() {
-    let packings: [Packing; 3] = [plain, gzip, zstd];
-    for packing in packings {
-        let parts = image(&layers(), packing);
+    let compressors: [Compress; 3] = [plain, gzip, zstd];
+    for compress in compressors {
+        let parts = image(&layers(), compress);
         let kinds =
             [saved(&parts, "whoami:1"), saved_oci(&parts, "whoami:1"), oci(&parts, Some(NAME))];
         for (kind, archive) in kinds.iter().enumerate() {
-            for outer in packings {
-                let scene = Fixture::new();
-                let images = scene.load(&outer(archive)).unwrap_or_else(|error| {
+            for outer in compressors {
+                let fixture = Fixture::new();
+                let images = fixture.load(&outer(archive)).unwrap_or_else(|error| {
                     panic!("archive {kind}: {}", chain(&error));
                 });
                 assert_eq!(images.len(), 1);
@@ -54,7 +54,7 @@ fn every_format_and_compression_gives_the_same_image() {
                 if kind > 0 {
                     assert_eq!(images[0].digest, digest(&parts.manifest));
                 }
-                let file = scene.layer(images[0].layers[0]).join("whoami");
+                let file = fixture.layer(images[0].layers[0]).join("whoami");
                 assert_eq!(fs::read(file).unwrap(), [7; 100_000]);
             }
         }
@@ -65,37 +65,37 @@ fn every_format_and_compression_gives_the_same_image() {
 fn a_generated_manifest_is_deterministic() {
     let archive = saved(&image(&layers(), plain), "whoami:1");
     let digests =
-        [Fixture::new(), Fixture::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
+        [Fixture::new(), Fixture::new()].map(|fixture| fixture.load(&archive).unwrap()[0].digest);
     assert_eq!(digests[0], digests[1]);
 }
 
 #[tokio::test]
 async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let archive = oci(&image(&layers(), gzip), Some(NAME));
     let length = archive.len() as u64;
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let tell = Arc::clone(&told);
+    let events = Arc::new(Mutex::new(Vec::new()));
+    let recorder = Arc::clone(&events);
     let stream = std::io::Cursor::new(archive);
-    let mut changes = scene.store.changes();
-    let images = scene
+    let mut changes = fixture.store.changes();
+    let images = fixture
         .store
-        .load(stream, Some(length), move |progress| tell.lock().unwrap().push(progress))
+        .load(stream, Some(length), move |progress| recorder.lock().unwrap().push(progress))
         .await
         .unwrap();
     assert!(changes.has_changed().unwrap());
     changes.mark_unchanged();
-    let told = told.lock().unwrap().clone();
-    assert!(told.contains(&Progress::Reading { bytes: length, total: Some(length) }));
-    assert!(told.contains(&Progress::Unpacking { layer: 3, layers: 3 }));
-    let config = scene.store.config(images[0].digest).await.unwrap();
+    let events = events.lock().unwrap().clone();
+    assert!(events.contains(&Progress::Reading { bytes: length, total: Some(length) }));
+    assert!(events.contains(&Progress::Unpacking { layer: 3, layers: 3 }));
+    let config = fixture.store.config(images[0].digest).await.unwrap();
     assert_eq!(config.entrypoint, ["/whoami"]);
-    assert!(scene.store.config(Digest::default()).await.is_err());
+    assert!(fixture.store.config(Digest::default()).await.is_err());
 }
 
 #[test]
 fn a_directory_can_be_sent_as_an_archive() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let parts = image(&layers(), gzip);
     let directory = tempfile::tempdir().unwrap();
     fs::create_dir_all(directory.path().join("blobs/sha256")).unwrap();
@@ -107,7 +107,7 @@ fn a_directory_can_be_sent_as_an_archive() {
     let load = || {
         let mut archive = Vec::new();
         archive_directory(directory.path(), &mut archive).unwrap();
-        scene.load(&archive)
+        fixture.load(&archive)
     };
     assert_eq!(load().unwrap()[0].digest, digest(&parts.manifest));
     fs::remove_file(directory.path().join("index.json")).unwrap();
@@ -137,74 +137,77 @@ fn index_of(images: &[(&str, &Parts)]) -> (Vec<u8>, serde_json::Value) {
 #[test]
 fn the_native_platform_is_selected_and_others_may_be_missing() {
     let native = bramble_images::native_platform().architecture;
-    let mine = image_for(&layers(), gzip, &native);
+    let native_image = image_for(&layers(), gzip, &native);
     let other = image_for(&[Tar::new().file("other", b"x").end()], gzip, "riscv64");
-    let (index, root) = index_of(&[("riscv64", &other), (&native, &mine)]);
+    let (index, root) = index_of(&[("riscv64", &other), (&native, &native_image)]);
     // All platforms are present.
-    let mut blobs = mine.blobs.clone();
+    let mut blobs = native_image.blobs.clone();
     blobs.extend(other.blobs.clone());
     blobs.insert(hex_of(&index), index.clone());
-    let scene = Fixture::new();
-    let images = scene.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
+    let fixture = Fixture::new();
+    let images = fixture.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
     assert_eq!((images.len(), images[0].digest), (1, digest(&hex_of(&index))));
-    assert_eq!(images[0].manifest, digest(&mine.manifest));
+    assert_eq!(images[0].manifest, digest(&native_image.manifest));
     assert_eq!(images[0].blobs.len(), blobs.len());
     // Only the native platform is present, as after a pull. Then add part of another.
-    let mut blobs = mine.blobs.clone();
+    let mut blobs = native_image.blobs.clone();
     blobs.insert(hex_of(&index), index.clone());
     for _ in 0..2 {
-        let scene = Fixture::new();
-        let images = scene.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
-        assert_eq!(images[0].manifest, digest(&mine.manifest));
-        assert_eq!(images[0].blobs.len(), mine.blobs.len() + 1);
-        let kept = fs::read_dir(scene.images().join("blobs/sha256")).unwrap().count();
+        let fixture = Fixture::new();
+        let images = fixture.load(&oci_of(&blobs, std::slice::from_ref(&root)).end()).unwrap();
+        assert_eq!(images[0].manifest, digest(&native_image.manifest));
+        assert_eq!(images[0].blobs.len(), native_image.blobs.len() + 1);
+        let kept = fs::read_dir(fixture.images().join("blobs/sha256")).unwrap().count();
         assert!(kept <= blobs.len());
         blobs.insert(other.manifest.clone(), other.blobs[&other.manifest].clone());
     }
     // No platform is present.
     blobs.retain(|hex, _| *hex == hex_of(&index));
-    let scene = Fixture::new();
-    let before = scene.fingerprint();
-    let error = scene.load(&oci_of(&blobs, &[root]).end()).unwrap_err();
+    let fixture = Fixture::new();
+    let before = fixture.fingerprint();
+    let error = fixture.load(&oci_of(&blobs, &[root]).end()).unwrap_err();
     assert!(chain(&error).contains("multi-platform"), "{}", chain(&error));
-    assert_eq!(scene.fingerprint(), before);
+    assert_eq!(fixture.fingerprint(), before);
 }
 
 #[tokio::test]
 async fn images_share_common_layers() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let base = layers().remove(0);
     let one = image(std::slice::from_ref(&base), gzip);
     let two = image(&[base, Tar::new().file("two", b"2").end()], gzip);
     let mut blobs = one.blobs.clone();
     blobs.extend(two.blobs.clone());
     let archive = oci_of(&blobs, &[descriptor(&one, Some("one")), descriptor(&two, Some("two:2"))]);
-    let mut images = scene.load(&archive.end()).unwrap();
+    let mut images = fixture.load(&archive.end()).unwrap();
     images.sort_by_key(|image| image.layers.len());
-    assert_eq!(scene.store.images().len(), 2);
-    let shared = scene.layer(images[0].layers[0]);
+    assert_eq!(fixture.store.images().len(), 2);
+    let shared = fixture.layer(images[0].layers[0]);
     assert!(shared.exists());
-    scene.remove("one").await;
+    fixture.remove("one").await;
     assert!(shared.exists(), "the other image needs it");
-    assert_eq!(fs::read_dir(scene.images().join("blobs/sha256")).unwrap().count(), two.blobs.len());
-    scene.remove("two:2").await;
+    assert_eq!(
+        fs::read_dir(fixture.images().join("blobs/sha256")).unwrap().count(),
+        two.blobs.len()
+    );
+    fixture.remove("two:2").await;
     for directory in ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"] {
-        let count = fs::read_dir(scene.images().join(directory)).unwrap().count();
+        let count = fs::read_dir(fixture.images().join(directory)).unwrap().count();
         assert_eq!(count, 0, "{directory}");
     }
 }
 
 #[tokio::test]
 async fn a_tag_moves_to_the_latest_image() {
-    let mut scene = Fixture::new();
-    let first = scene.load(&oci(&image(&layers(), plain), Some(NAME))).unwrap().remove(0);
+    let mut fixture = Fixture::new();
+    let first = fixture.load(&oci(&image(&layers(), plain), Some(NAME))).unwrap().remove(0);
     let other = image(&[Tar::new().file("x", b"y").end()], plain);
-    let second = scene.load(&oci(&other, Some(NAME))).unwrap().remove(0);
-    scene.reopen();
-    assert_eq!(scene.store.resolve("whoami:1").unwrap().digest, second.digest);
-    assert!(scene.store.find(first.digest).unwrap().names.is_empty());
-    scene.store.tag(first.digest, "me/app".parse().unwrap()).await.unwrap();
-    scene.store.tag(first.digest, "me/app:2".parse().unwrap()).await.unwrap();
+    let second = fixture.load(&oci(&other, Some(NAME))).unwrap().remove(0);
+    fixture.reopen();
+    assert_eq!(fixture.store.resolve("whoami:1").unwrap().digest, second.digest);
+    assert!(fixture.store.find(first.digest).unwrap().names.is_empty());
+    fixture.store.tag(first.digest, "me/app".parse().unwrap()).await.unwrap();
+    fixture.store.tag(first.digest, "me/app:2".parse().unwrap()).await.unwrap();
     for name in [
         "me/app",
         "docker.io/me/app:2",
@@ -213,23 +216,23 @@ async fn a_tag_moves_to_the_latest_image() {
         &first.id.hex(),
         &first.id.hex()[..12],
     ] {
-        assert_eq!(scene.store.resolve(name).unwrap().digest, first.digest, "{name}");
+        assert_eq!(fixture.store.resolve(name).unwrap().digest, first.digest, "{name}");
     }
     for name in ["", "nothing", "whoami:2", "abc", "sha256:", "../../etc", &"f".repeat(64)] {
-        let error = scene.store.resolve(name).unwrap_err();
+        let error = fixture.store.resolve(name).unwrap_err();
         assert!(error.to_string().contains("no such image"), "{error}");
     }
     let untagged = ["docker.io/me/app:2".to_owned()].into();
-    scene.store.give_up(first.digest, &untagged, false).await.unwrap();
-    assert!(scene.store.resolve("me/app:2").is_err());
-    scene.remove("me/app").await;
-    assert!(scene.store.find(first.digest).is_none());
-    assert!(scene.store.resolve("me/app").is_err());
+    fixture.store.untag_or_remove(first.digest, &untagged, false).await.unwrap();
+    assert!(fixture.store.resolve("me/app:2").is_err());
+    fixture.remove("me/app").await;
+    assert!(fixture.store.find(first.digest).is_none());
+    assert!(fixture.store.resolve("me/app").is_err());
 }
 
 #[tokio::test]
 async fn a_built_image_is_reproducible_and_loadable() {
-    let there = Fixture::new();
+    let fixture = Fixture::new();
     let builder = ImageBuilder::new()
         .file("/whoami", FileContent::Copy("/proc/self/exe".into()), 0o755)
         .entrypoint(["/whoami"])
@@ -238,19 +241,19 @@ async fn a_built_image_is_reproducible_and_loadable() {
     let mut archive = Vec::new();
     let built = builder.write_archive(&name, &mut archive).unwrap();
     assert_eq!(builder.write_archive(&name, Vec::new()).unwrap(), built);
-    let loaded = there.load(&archive).unwrap().remove(0);
+    let loaded = fixture.load(&archive).unwrap().remove(0);
     assert_eq!((loaded.digest, &loaded.names), (built, &[name.full()].into()));
-    let binary = there.layer(loaded.layers[0]).join("whoami");
+    let binary = fixture.layer(loaded.layers[0]).join("whoami");
     assert_eq!(fs::read(binary).unwrap(), fs::read("/proc/self/exe").unwrap());
-    let config = there.store.config(loaded.digest).await.unwrap();
+    let config = fixture.store.config(loaded.digest).await.unwrap();
     assert!(config.exposed_ports.contains("80/tcp"));
 }
 
 #[test]
 fn a_crash_half_way_leaves_nothing_behind() {
-    let mut scene = Fixture::new();
-    let images = scene.images();
-    let image = scene.load(&oci(&image(&layers(), gzip), Some(NAME))).unwrap().remove(0);
+    let mut fixture = Fixture::new();
+    let images = fixture.images();
+    let image = fixture.load(&oci(&image(&layers(), gzip), Some(NAME))).unwrap().remove(0);
     for path in ["incoming/3", "blobs/sha256/not-a-blob", "index.new"] {
         fs::write(images.join(path), "x").unwrap();
     }
@@ -259,11 +262,11 @@ fn a_crash_half_way_leaves_nothing_behind() {
     for path in ["unpacking/x/tree/a", "trash/4/tree/b", &format!("layers/{}", orphan.hex())] {
         fs::create_dir_all(images.join(path)).unwrap();
     }
-    scene.reopen();
-    assert_eq!(scene.store.list(), [image]);
+    fixture.reopen();
+    assert_eq!(fixture.store.list(), [image]);
     for directory in ["incoming", "unpacking", "trash"] {
         assert_eq!(fs::read_dir(images.join(directory)).unwrap().count(), 0, "{directory}");
     }
-    assert!(!scene.layer(orphan).exists());
+    assert!(!fixture.layer(orphan).exists());
     assert!(!images.join("blobs/sha256").join(orphan.hex()).exists());
 }

@@ -3,15 +3,17 @@
 #[cfg(test)]
 mod archives;
 #[cfg(test)]
+mod commits;
+#[cfg(test)]
 mod fetching;
+#[cfg(test)]
+mod fixture;
 #[cfg(test)]
 mod full_disk;
 #[cfg(test)]
 mod hostile;
 #[cfg(test)]
 mod loading;
-#[cfg(test)]
-mod making;
 #[cfg(test)]
 mod nodes;
 #[cfg(test)]
@@ -23,7 +25,5 @@ mod pulling;
 mod registry;
 #[cfg(test)]
 mod rootfs;
-#[cfg(test)]
-mod scene;
 #[cfg(test)]
 mod sources;

@@ -15,12 +15,12 @@ use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
 /// A stream to a store that serves it.
 pub(crate) fn serve(store: &ImageStore) -> DuplexStream {
-    let (here, there) = duplex(1 << 20);
+    let (client, server) = duplex(1 << 20);
     let store = store.clone();
     tokio::spawn(async move {
-        let _ = store.serve(there).await;
+        let _ = store.serve(server).await;
     });
-    here
+    client
 }
 
 /// Counts the streams and bytes from a node.
@@ -47,7 +47,7 @@ pub(crate) fn node(store: &ImageStore, cuts: &[u64]) -> (Box<dyn BlobSource>, Ar
     let source = named("holder", move || {
         let number = counted.streams.fetch_add(1, Ordering::Relaxed);
         let left = cuts.get(number).copied().unwrap_or(u64::MAX);
-        Ok(Cut { inner: serve(&store), left, passed: Arc::clone(&counted.bytes) })
+        Ok(TruncatedStream { inner: serve(&store), left, transferred: Arc::clone(&counted.bytes) })
     });
     (source, traffic)
 }
@@ -61,13 +61,13 @@ pub(crate) fn named<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 }
 
 /// A stream that counts received bytes and ends after a limit.
-struct Cut {
+struct TruncatedStream {
     inner: DuplexStream,
     left: u64,
-    passed: Arc<AtomicU64>,
+    transferred: Arc<AtomicU64>,
 }
 
-impl AsyncRead for Cut {
+impl AsyncRead for TruncatedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -76,18 +76,18 @@ impl AsyncRead for Cut {
         if self.left == 0 {
             return Poll::Ready(Ok(()));
         }
-        let room = buffer.remaining().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-        let mut part = vec![0; room];
+        let capacity = buffer.remaining().min(usize::try_from(self.left).unwrap_or(usize::MAX));
+        let mut part = vec![0; capacity];
         let mut part = ReadBuf::new(&mut part);
         std::task::ready!(Pin::new(&mut self.inner).poll_read(context, &mut part))?;
         buffer.put_slice(part.filled());
         self.left -= part.filled().len() as u64;
-        self.passed.fetch_add(part.filled().len() as u64, Ordering::Relaxed);
+        self.transferred.fetch_add(part.filled().len() as u64, Ordering::Relaxed);
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Cut {
+impl AsyncWrite for TruncatedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

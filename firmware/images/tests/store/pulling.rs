@@ -13,8 +13,8 @@ use serde_json::json;
 use crate::{
     archives::{Tar, descriptor, gzip, hex_of, image_for, oci_of},
     fetching::holder,
+    fixture::Fixture,
     registry::{Fault, Registry, pull},
-    scene::Fixture,
 };
 
 fn user(password: &str) -> Option<Credentials> {
@@ -28,22 +28,22 @@ async fn an_image_is_pulled_once_and_named() {
     let to = Fixture::new();
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let pulled = pull(&to.store, &registry, None).await.unwrap();
-    assert!(pulled.is_news);
+    assert!(pulled.is_new);
     assert_eq!(pulled.image.blobs, image.blobs);
     assert!(pulled.image.names.contains(&registry.name().full()));
     assert!(pulled.image.named_at.as_millis() > 0, "a user named the image");
-    registry.asked.lock().unwrap().clear();
+    registry.requests.lock().unwrap().clear();
     let pulled = pull(&to.store, &registry, None).await.unwrap();
-    assert!(!pulled.is_news);
-    let asked = registry.asked.lock().unwrap().clone();
-    assert!(asked.iter().all(|it| !it.contains("/blobs/")), "{asked:?}");
+    assert!(!pulled.is_new);
+    let requests = registry.requests.lock().unwrap().clone();
+    assert!(requests.iter().all(|it| !it.contains("/blobs/")), "{requests:?}");
 }
 
 #[tokio::test]
 async fn a_private_registry_needs_valid_credentials() {
     let (from, image) = holder();
     let to = Fixture::new();
-    let registry = Registry::start(&from.images(), &image, &[Fault::Locked], &[]).await;
+    let registry = Registry::start(&from.images(), &image, &[Fault::Private], &[]).await;
     let error = chain(&pull(&to.store, &registry, user("wrong")).await.unwrap_err());
     assert!(error.ends_with("unauthorized: incorrect username or password"), "{error}");
     let error = chain(&pull(&to.store, &registry, None).await.unwrap_err());
@@ -57,12 +57,12 @@ async fn a_redirect_target_receives_no_token() {
     let (from, image) = holder();
     let to = Fixture::new();
     let store = Registry::start(&from.images(), &image, &[], &[]).await;
-    let faults = [Fault::Locked, Fault::Elsewhere(store.address().port())];
+    let faults = [Fault::Private, Fault::Redirect(store.address().port())];
     let registry = Registry::start(&from.images(), &image, &faults, &[]).await;
     pull(&to.store, &registry, user("secret")).await.unwrap();
-    let asked = store.asked.lock().unwrap().clone();
-    assert!(asked.iter().any(|it| it.contains("/blobs/")), "{asked:?}");
-    assert!(!asked.iter().any(|it| it.contains("authorization")), "{asked:?}");
+    let requests = store.requests.lock().unwrap().clone();
+    assert!(requests.iter().any(|it| it.contains("/blobs/")), "{requests:?}");
+    assert!(!requests.iter().any(|it| it.contains("authorization")), "{requests:?}");
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn a_registry_is_reached_through_a_proxy() {
 #[tokio::test]
 async fn an_interrupted_pull_resumes() {
     let (from, image) = holder();
-    for faults in [&[][..], &[Fault::Rangeless]] {
+    for faults in [&[][..], &[Fault::IgnoresRange]] {
         let to = Fixture::new();
         let cuts = [100_000, 0, 1, 300_000];
         let registry = Registry::start(&from.images(), &image, faults, &cuts).await;
@@ -100,10 +100,10 @@ async fn an_interrupted_pull_resumes() {
 async fn a_misbehaving_registry_adds_no_image() {
     let (from, image) = holder();
     for (fault, reason) in [
-        (Fault::Swapped, "sent data that does not match the digest"),
+        (Fault::WrongContent, "sent data that does not match the digest"),
         (Fault::Endless, "did not send the announced"),
-        (Fault::Limited, "the rate limit of registry"),
-        (Fault::Elsewhere(1), "Connection refused"),
+        (Fault::RateLimited, "the rate limit of registry"),
+        (Fault::Redirect(1), "Connection refused"),
     ] {
         let to = Fixture::new();
         let registry = Registry::start(&from.images(), &image, &[fault], &[]).await;
@@ -150,10 +150,10 @@ async fn chunked_blobs_come_from_a_second_registry_with_an_anonymous_token() {
     let to = Fixture::new();
     let second =
         Registry::start(&from.images(), &image, &[Fault::Public, Fault::Chunked], &[9]).await;
-    let faults = [Fault::Locked, Fault::Elsewhere(second.address().port())];
+    let faults = [Fault::Private, Fault::Redirect(second.address().port())];
     let first = Registry::start(&from.images(), &image, &faults, &[]).await;
     assert_eq!(pull(&to.store, &first, user("secret")).await.unwrap().image.blobs, image.blobs);
-    assert_eq!(second.asked.lock().unwrap()[1], "GET /token");
+    assert_eq!(second.requests.lock().unwrap()[1], "GET /token");
 }
 
 #[tokio::test]
@@ -161,8 +161,8 @@ async fn an_update_check_downloads_no_manifest() {
     let (from, image) = holder();
     let registry = Registry::start(&from.images(), &image, &[Fault::Public], &[]).await;
     assert_eq!(Registries::default().digest(&registry.name(), None).await, Some(image.digest));
-    let asked = registry.asked.lock().unwrap();
-    assert!(!asked.iter().any(|it| it.starts_with("GET /v2/app")), "{asked:?}");
+    let requests = registry.requests.lock().unwrap();
+    assert!(!requests.iter().any(|it| it.starts_with("GET /v2/app")), "{requests:?}");
 }
 
 #[tokio::test]

@@ -32,17 +32,17 @@ pub(crate) const USER: &str = "Basic bWU6c2VjcmV0";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// The registry requires a token, and issues one to `me` with the password `secret`.
-    Locked,
+    Private,
     /// The registry sends blobs that never end.
     Endless,
     /// The registry sends the wrong blob content.
-    Swapped,
+    WrongContent,
     /// The registry ignores ranges.
-    Rangeless,
+    IgnoresRange,
     /// The registry redirects blob requests to another local port, which must not receive a token.
-    Elsewhere(u16),
+    Redirect(u16),
     /// The registry reports that the rate limit is reached.
-    Limited,
+    RateLimited,
     /// The registry omits `Content-Length` from blobs.
     Chunked,
     /// The registry requires a token, and issues one to anonymous clients only. `HEAD` reports
@@ -61,7 +61,7 @@ pub(crate) struct Registry {
     /// The byte counts after which successive blob responses are interrupted.
     cuts: Mutex<Vec<u64>>,
     port: u16,
-    pub(crate) asked: Mutex<Vec<String>>,
+    pub(crate) requests: Mutex<Vec<String>>,
 }
 
 impl Registry {
@@ -89,15 +89,15 @@ impl Registry {
             faults: faults.to_vec(),
             cuts: Mutex::new(cuts.to_vec()),
             port: listener.local_addr().unwrap().port(),
-            asked: Mutex::default(),
+            requests: Mutex::default(),
         });
         let serving = Arc::clone(&registry);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let registry = Arc::clone(&serving);
                 let service = service_fn(move |request| {
-                    let answer = registry.answer(&request);
-                    async move { Ok::<_, Infallible>(answer) }
+                    let response = registry.respond(&request);
+                    async move { Ok::<_, Infallible>(response) }
                 });
                 let server = hyper::server::conn::http1::Builder::new();
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), service));
@@ -124,44 +124,44 @@ impl Registry {
         self.faults.contains(&fault)
     }
 
-    fn answer(&self, request: &Request<Incoming>) -> Response<Body> {
+    fn respond(&self, request: &Request<Incoming>) -> Response<Body> {
         let path = request.uri().path();
         let user = request.headers().get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
-        let said = if user.is_some() { " with authorization" } else { "" };
-        self.asked.lock().unwrap().push(format!("{} {path}{said}", request.method()));
+        let suffix = if user.is_some() { " with authorization" } else { "" };
+        self.requests.lock().unwrap().push(format!("{} {path}{suffix}", request.method()));
         if path == "/token" {
             let (status, text) = match user {
-                _ if user == self.has(Fault::Locked).then_some(USER) => {
+                _ if user == self.has(Fault::Private).then_some(USER) => {
                     (StatusCode::OK, r#"{"token":"let-me-in"}"#)
                 }
                 _ => (StatusCode::UNAUTHORIZED, r#"{"details":"incorrect username or password"}"#),
             };
-            return answer(status, text);
+            return respond(status, text);
         }
         if let Some(response) = self.outage(path) {
             return response;
         }
-        if (self.has(Fault::Locked) || self.has(Fault::Public)) && user != Some("Bearer let-me-in")
+        if (self.has(Fault::Private) || self.has(Fault::Public)) && user != Some("Bearer let-me-in")
         {
             let text =
                 r#"{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}"#;
-            let mut response = answer(StatusCode::UNAUTHORIZED, text);
+            let mut response = respond(StatusCode::UNAUTHORIZED, text);
             let challenge =
                 format!("Bearer realm=\"http://{}/token\",service=\"x\"", self.address());
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge.parse().unwrap());
             return response;
         }
-        if self.has(Fault::Limited) && path != "/v2/" {
+        if self.has(Fault::RateLimited) && path != "/v2/" {
             let text = r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"enough for today"}]}"#;
-            return answer(StatusCode::TOO_MANY_REQUESTS, text);
+            return respond(StatusCode::TOO_MANY_REQUESTS, text);
         }
         if path == "/v2/" {
-            return answer(StatusCode::OK, "{}");
+            return respond(StatusCode::OK, "{}");
         }
         if let Some(reference) = path.strip_prefix("/v2/app/manifests/") {
             return match self.manifests.get(reference) {
                 Some(bytes) if request.method() == Method::HEAD => {
-                    let mut response = answer(StatusCode::OK, "");
+                    let mut response = respond(StatusCode::OK, "");
                     response.headers_mut().insert(header::CONTENT_LENGTH, bytes.len().into());
                     if self.has(Fault::Public) {
                         let digest = bramble_images::digest_of(bytes).to_string().parse().unwrap();
@@ -169,18 +169,18 @@ impl Registry {
                     }
                     response
                 }
-                Some(bytes) => answer(StatusCode::OK, bytes.clone()),
+                Some(bytes) => respond(StatusCode::OK, bytes.clone()),
                 None => {
                     let text =
                         r#"{"errors":[{"code":"MANIFEST_UNKNOWN","message":"manifest unknown"}]}"#;
-                    answer(StatusCode::NOT_FOUND, text)
+                    respond(StatusCode::NOT_FOUND, text)
                 }
             };
         }
         let digest = path.strip_prefix("/v2/app/blobs/").and_then(|digest| digest.parse().ok());
         match digest.and_then(|digest| self.blobs.get(&digest)) {
             Some(bytes) => self.blob(request, bytes),
-            None => answer(StatusCode::NOT_FOUND, ""),
+            None => respond(StatusCode::NOT_FOUND, ""),
         }
     }
 
@@ -188,30 +188,30 @@ impl Registry {
         let Fault::Busy { path, count, status, retry_after } = *self.faults.first()? else {
             return None;
         };
-        let seen = self.asked.lock().unwrap().iter().filter(|it| it.contains(path)).count();
-        let mut response = answer(StatusCode::from_u16(status).unwrap(), "");
+        let seen = self.requests.lock().unwrap().iter().filter(|it| it.contains(path)).count();
+        let mut response = respond(StatusCode::from_u16(status).unwrap(), "");
         response.headers_mut().insert(header::RETRY_AFTER, retry_after.parse().unwrap());
         (requested.contains(path) && seen <= count).then_some(response)
     }
 
     fn blob(&self, request: &Request<Incoming>, bytes: &Bytes) -> Response<Body> {
-        let elsewhere = self.faults.iter().find_map(|fault| match fault {
-            Fault::Elsewhere(port) => Some(port),
+        let redirect = self.faults.iter().find_map(|fault| match fault {
+            Fault::Redirect(port) => Some(port),
             _ => None,
         });
-        if let Some(port) = elsewhere {
-            let mut response = answer(StatusCode::TEMPORARY_REDIRECT, "");
-            let place = format!("http://127.0.0.1:{port}{}", request.uri());
-            response.headers_mut().insert(header::LOCATION, place.parse().unwrap());
+        if let Some(port) = redirect {
+            let mut response = respond(StatusCode::TEMPORARY_REDIRECT, "");
+            let location = format!("http://127.0.0.1:{port}{}", request.uri());
+            response.headers_mut().insert(header::LOCATION, location.parse().unwrap());
             return response;
         }
         let swapped = Bytes::from(vec![b'x'; bytes.len()]);
-        let bytes = if self.has(Fault::Swapped) { &swapped } else { bytes };
+        let bytes = if self.has(Fault::WrongContent) { &swapped } else { bytes };
         let range = request.headers().get(header::RANGE).and_then(|range| range.to_str().ok());
         let range = range.and_then(|it| it.strip_prefix("bytes=")?.strip_suffix('-')?.parse().ok());
-        let offset: usize = range.filter(|_| !self.has(Fault::Rangeless)).unwrap_or(0);
+        let offset: usize = range.filter(|_| !self.has(Fault::IgnoresRange)).unwrap_or(0);
         if offset > 0 && offset >= bytes.len() {
-            let mut response = answer(StatusCode::RANGE_NOT_SATISFIABLE, "");
+            let mut response = respond(StatusCode::RANGE_NOT_SATISFIABLE, "");
             let value = format!("bytes */{}", bytes.len()).parse().unwrap();
             response.headers_mut().insert(header::CONTENT_RANGE, value);
             return response;
@@ -221,13 +221,13 @@ impl Registry {
         let mut cuts = self.cuts.lock().unwrap();
         let cut = (!cuts.is_empty()).then(|| cuts.remove(0));
         let cut = cut.and_then(|cut| usize::try_from(cut).ok()).filter(|cut| *cut < length);
-        let given = stream::iter([Ok(Frame::data(rest.slice(..cut.unwrap_or(length))))]);
+        let data = stream::iter([Ok(Frame::data(rest.slice(..cut.unwrap_or(length))))]);
         let end = stream::iter(cut).then(|_| async {
             // Let the preceding data reach the client.
             tokio::time::sleep(Duration::from_millis(20)).await;
             Err(io::Error::other("cut"))
         });
-        let mut body: Body = StreamBody::new(given.chain(end)).boxed_unsync();
+        let mut body: Body = StreamBody::new(data.chain(end)).boxed_unsync();
         if self.has(Fault::Endless) {
             let more = stream::repeat(Bytes::from_static(&[b'x'; 65_536]));
             body = StreamBody::new(more.map(|more| Ok(Frame::data(more)))).boxed_unsync();
@@ -246,7 +246,7 @@ impl Registry {
     }
 }
 
-fn answer(status: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
+fn respond(status: StatusCode, text: impl Into<Bytes>) -> Response<Body> {
     let body = Full::new(text.into()).map_err(|never| match never {}).boxed_unsync();
     let mut response = Response::new(body);
     *response.status_mut() = status;

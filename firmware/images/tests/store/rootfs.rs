@@ -10,8 +10,8 @@ use bramble_images::RootfsError;
 
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
+    fixture::Fixture,
     overlay,
-    scene::Fixture,
 };
 
 fn names(directory: &Path) -> Vec<String> {
@@ -30,7 +30,7 @@ fn mounts_under(directory: &Path) -> usize {
 
 #[tokio::test]
 async fn whiteouts_hide_only_their_targets() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let layers = [
         Tar::new()
             .file("kept", b"1")
@@ -64,8 +64,8 @@ async fn whiteouts_hide_only_their_targets() {
             .end(),
         Tar::new().file("whole/c", b"3").file(".wh.never-was", b"").end(),
     ];
-    let image = scene.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
-    let rootfs = scene.store.mount("one", image.digest).await.unwrap();
+    let image = fixture.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
+    let rootfs = fixture.store.mount("one", image.digest).await.unwrap();
     let expected =
         ["became-file", "became-folder", "folder", "kept", "opaque", "replaced", "twice", "whole"];
     assert_eq!(names(&rootfs), expected);
@@ -76,28 +76,28 @@ async fn whiteouts_hide_only_their_targets() {
     assert_eq!(names(&rootfs.join("became-folder")), ["y"]);
     assert_eq!(fs::read(rootfs.join("replaced")).unwrap(), b"2");
     assert_eq!(fs::read(rootfs.join("became-file")).unwrap(), b"2");
-    scene.store.unmount("one").await.unwrap();
-    assert_eq!(mounts_under(&scene.images()), 0);
+    fixture.store.unmount("one").await.unwrap();
+    assert_eq!(mounts_under(&fixture.images()), 0);
 }
 
 #[tokio::test]
 async fn a_layer_can_appear_twice() {
-    let scene = Fixture::new();
-    let made = Tar::new().file("a/b", b"1").end();
+    let fixture = Fixture::new();
+    let created = Tar::new().file("a/b", b"1").end();
     let gone = Tar::new().file(".wh.a", b"").file("c", b"2").end();
-    let layers = [made.clone(), gone, made];
-    let image = scene.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
-    let rootfs = scene.store.mount("one", image.digest).await.unwrap();
+    let layers = [created.clone(), gone, created];
+    let image = fixture.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
+    let rootfs = fixture.store.mount("one", image.digest).await.unwrap();
     assert_eq!(
         (names(&rootfs), names(&rootfs.join("a"))),
         (vec!["a".into(), "c".into()], vec!["b".into()])
     );
-    scene.store.unmount("one").await.unwrap();
+    fixture.store.unmount("one").await.unwrap();
 }
 
 #[tokio::test]
 async fn all_file_metadata_is_preserved() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     // The capability to bind low ports, as setcap writes it.
     let capability = [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     let layer = Tar::new()
@@ -118,15 +118,15 @@ async fn all_file_metadata_is_preserved() {
         .file("tmp/later", b"changes the folder's time")
         .file(&format!("{}/file", "long-name/".repeat(30)), b"long")
         .end();
-    let image = scene.load(&oci(&image(&[layer], gzip), None)).unwrap().remove(0);
-    let rootfs = scene.store.mount("one", image.digest).await.unwrap();
-    let look = |name: &str| fs::symlink_metadata(rootfs.join(name)).unwrap();
+    let image = fixture.load(&oci(&image(&[layer], gzip), None)).unwrap().remove(0);
+    let rootfs = fixture.store.mount("one", image.digest).await.unwrap();
+    let stat = |name: &str| fs::symlink_metadata(rootfs.join(name)).unwrap();
     let time = i64::from_str_radix("7346545000", 8).unwrap();
-    let sudo = look("sudo");
+    let sudo = stat("sudo");
     assert_eq!((sudo.mode() & 0o7777, sudo.uid(), sudo.gid()), (0o4755, 0o1750, 0o1751));
     assert_eq!((sudo.mtime(), sudo.nlink()), (time, 2));
-    assert_eq!((look("tmp").mode() & 0o7777, look("tmp").mtime()), (0o1777, time));
-    let server = look("server");
+    assert_eq!((stat("tmp").mode() & 0o7777, stat("tmp").mtime()), (0o1777, time));
+    let server = stat("server");
     assert_eq!((server.uid(), server.mtime()), (100_000, 1_000_000_000));
     assert_eq!(server.mtime_nsec(), 250_000_000);
     let mut value = [0; 64];
@@ -134,63 +134,63 @@ async fn all_file_metadata_is_preserved() {
     assert_eq!(&value[..length], b"hello");
     let name = "security.capability";
     assert_eq!(rustix::fs::getxattr(rootfs.join("server"), name, &mut value), Ok(20));
-    let link = look("link");
+    let link = stat("link");
     assert_eq!(fs::read_link(rootfs.join("link")).unwrap(), PathBuf::from("/sudo"));
     assert_eq!((link.uid(), link.mtime()), (0o1750, time));
-    assert!(look("null").file_type().is_char_device() && look("null").rdev() == 0x103);
-    assert!(look("pipe").file_type().is_fifo());
+    assert!(stat("null").file_type().is_char_device() && stat("null").rdev() == 0x103);
+    assert!(stat("pipe").file_type().is_fifo());
     assert_eq!(fs::read(rootfs.join("long-name/".repeat(30)).join("file")).unwrap(), b"long");
     // An image's device nodes exist but cannot be opened.
     let refused = fs::write(rootfs.join("null"), "x").unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::PermissionDenied);
     assert_eq!(rootfs.metadata().unwrap().mode() & 0o777, 0o755);
-    scene.store.unmount("one").await.unwrap();
+    fixture.store.unmount("one").await.unwrap();
 }
 
 #[tokio::test]
 async fn containers_share_layers_and_nothing_else() {
-    let mut scene = Fixture::new();
+    let mut fixture = Fixture::new();
     let layer = Tar::new().file("file", b"image").end();
-    let image = scene.load(&oci(&image(&[layer], plain), Some("app"))).unwrap().remove(0);
-    let one = scene.store.mount("one", image.digest).await.unwrap();
-    let two = scene.store.mount("two", image.digest).await.unwrap();
+    let image = fixture.load(&oci(&image(&[layer], plain), Some("app"))).unwrap().remove(0);
+    let one = fixture.store.mount("one", image.digest).await.unwrap();
+    let two = fixture.store.mount("two", image.digest).await.unwrap();
     fs::write(one.join("file"), "one").unwrap();
     fs::remove_file(two.join("file")).unwrap();
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
-    assert_eq!(fs::read(scene.layer(image.layers[0]).join("file")).unwrap(), b"image");
+    assert_eq!(fs::read(fixture.layer(image.layers[0]).join("file")).unwrap(), b"image");
     // Mounting is idempotent, and the mount survives a reopen of the store.
-    assert_eq!(scene.store.mount("one", image.digest).await.unwrap(), one);
-    scene.reopen();
-    assert_eq!(scene.store.containers(), ["one", "two"]);
-    assert_eq!(scene.store.mount("one", image.digest).await.unwrap(), one);
+    assert_eq!(fixture.store.mount("one", image.digest).await.unwrap(), one);
+    fixture.reopen();
+    assert_eq!(fixture.store.containers(), ["one", "two"]);
+    assert_eq!(fixture.store.mount("one", image.digest).await.unwrap(), one);
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
     // A removed image's layers remain while containers use them.
-    assert_eq!(scene.store.users(image.digest), ["one", "two"]);
-    scene.remove("app").await;
-    assert!(scene.store.list().is_empty());
+    assert_eq!(fixture.store.users(image.digest), ["one", "two"]);
+    fixture.remove("app").await;
+    assert!(fixture.store.list().is_empty());
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
-    scene.reopen();
-    assert!(scene.layer(image.layers[0]).exists());
-    scene.store.unmount("two").await.unwrap();
-    assert_eq!(scene.store.containers(), ["one"]);
-    scene.store.unmount("one").await.unwrap();
-    scene.store.unmount("one").await.unwrap();
+    fixture.reopen();
+    assert!(fixture.layer(image.layers[0]).exists());
+    fixture.store.unmount("two").await.unwrap();
+    assert_eq!(fixture.store.containers(), ["one"]);
+    fixture.store.unmount("one").await.unwrap();
+    fixture.store.unmount("one").await.unwrap();
     for directory in ["layers", "containers", "blobs/sha256", "trash"] {
-        assert!(names(&scene.images().join(directory)).is_empty(), "{directory}");
+        assert!(names(&fixture.images().join(directory)).is_empty(), "{directory}");
     }
-    assert_eq!(mounts_under(&scene.images()), 0);
+    assert_eq!(mounts_under(&fixture.images()), 0);
 }
 
 #[tokio::test]
 async fn the_layer_count_is_not_limited_by_mount_option_length() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let layers: Vec<_> = (0..200)
         .map(|number| Tar::new().file("top", number.to_string().as_bytes()).end())
         .collect();
-    let image = scene.load(&oci(&image(&layers, plain), None)).unwrap().remove(0);
-    let rootfs = scene.store.mount("deep", image.digest).await.unwrap();
+    let image = fixture.load(&oci(&image(&layers, plain), None)).unwrap().remove(0);
+    let rootfs = fixture.store.mount("deep", image.digest).await.unwrap();
     assert_eq!(fs::read(rootfs.join("top")).unwrap(), b"199");
-    scene.store.unmount("deep").await.unwrap();
+    fixture.store.unmount("deep").await.unwrap();
 }
 
 #[test]
@@ -208,11 +208,11 @@ fn both_mount_apis_give_the_same_result() {
         let [upper, work, target] = ["upper", "work", "target"].map(|name| base.join(name));
         let all = [
             overlay::mount,
-            |layers: &[PathBuf], upper: &Path, work: &Path, at: &Path, lasts: bool| {
-                Ok(overlay::mount_one_by_one(layers, upper, work, at, lasts)?)
+            |layers: &[PathBuf], upper: &Path, work: &Path, at: &Path, is_persistent: bool| {
+                Ok(overlay::mount_one_by_one(layers, upper, work, at, is_persistent)?)
             },
-            |layers: &[PathBuf], upper: &Path, work: &Path, at: &Path, lasts: bool| {
-                Ok(overlay::mount_by_options(layers, upper, work, at, lasts)?)
+            |layers: &[PathBuf], upper: &Path, work: &Path, at: &Path, is_persistent: bool| {
+                Ok(overlay::mount_by_options(layers, upper, work, at, is_persistent)?)
             },
         ];
         for mount in all {
@@ -234,34 +234,34 @@ fn both_mount_apis_give_the_same_result() {
 
 #[tokio::test]
 async fn a_missing_layer_is_unpacked_again() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let layers = [Tar::new().file("a", b"1").end(), Tar::new().file("b", b"2").end()];
-    let image = scene.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
-    fs::remove_dir_all(scene.layer(image.layers[0])).unwrap();
-    let rootfs = scene.store.mount("one", image.digest).await.unwrap();
+    let image = fixture.load(&oci(&image(&layers, gzip), None)).unwrap().remove(0);
+    fs::remove_dir_all(fixture.layer(image.layers[0])).unwrap();
+    let rootfs = fixture.store.mount("one", image.digest).await.unwrap();
     assert_eq!(names(&rootfs), ["a", "b"]);
-    scene.store.unmount("one").await.unwrap();
+    fixture.store.unmount("one").await.unwrap();
 }
 
 #[tokio::test]
 async fn a_failed_mount_leaves_nothing_behind() {
-    let scene = Fixture::new();
-    let unknown = scene.store.mount("one", bramble_cluster::Digest::default()).await;
+    let fixture = Fixture::new();
+    let unknown = fixture.store.mount("one", bramble_cluster::Digest::default()).await;
     assert!(matches!(unknown, Err(RootfsError::UnknownImage { .. })));
-    let bad = scene.store.mount("../one", bramble_cluster::Digest::default()).await;
+    let bad = fixture.store.mount("../one", bramble_cluster::Digest::default()).await;
     assert!(matches!(bad, Err(RootfsError::BadId { .. })));
-    assert!(names(&scene.images().join("containers")).is_empty());
-    assert!(scene.store.containers().is_empty());
+    assert!(names(&fixture.images().join("containers")).is_empty());
+    assert!(fixture.store.containers().is_empty());
 }
 
 #[tokio::test]
 async fn concurrent_mounts_and_unmounts_succeed() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let layer = Tar::new().file("file", b"image").end();
-    let image = scene.load(&oci(&image(&[layer], plain), None)).unwrap().remove(0);
+    let image = fixture.load(&oci(&image(&[layer], plain), None)).unwrap().remove(0);
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..200 {
-        let store = scene.store.clone();
+        let store = fixture.store.clone();
         tasks.spawn(async move {
             let id = format!("task{number}");
             let rootfs = store.mount(&id, image.digest).await.unwrap();
@@ -273,44 +273,44 @@ async fn concurrent_mounts_and_unmounts_succeed() {
     while let Some(result) = tasks.join_next().await {
         result.unwrap();
     }
-    assert_eq!(mounts_under(&scene.images()), 0);
-    assert!(names(&scene.images().join("containers")).is_empty());
+    assert_eq!(mounts_under(&fixture.images()), 0);
+    assert!(names(&fixture.images().join("containers")).is_empty());
 }
 
 #[tokio::test]
 async fn a_shared_layer_inherits_from_each_image_separately() {
-    let mut scene = Fixture::new();
+    let mut fixture = Fixture::new();
     let top = Tar::new().file("tmp/x", b"").hard_link("link", "bin/file").end();
     let bases = [("one", 0o1777), ("two", 0o710)];
     for (name, mode) in bases {
         let base =
             Tar::new().mode(b'5', "tmp", mode, b"").mode(b'0', "bin/file", 0o4711, name.as_bytes());
-        scene
+        fixture
             .load(&oci(
                 &image(&[base.end(), top.clone()], gzip),
                 Some(&format!("docker.io/library/{name}:latest")),
             ))
             .unwrap();
     }
-    scene.reopen();
+    fixture.reopen();
     for ((name, mode), layers_left) in bases.into_iter().zip([3, 0]) {
         let root =
-            scene.store.mount(name, scene.store.resolve(name).unwrap().digest).await.unwrap();
+            fixture.store.mount(name, fixture.store.resolve(name).unwrap().digest).await.unwrap();
         let [tmp, link, file] =
             ["tmp", "link", "bin/file"].map(|it| root.join(it).metadata().unwrap());
         assert_eq!(u64::from(tmp.mode() & 0o7777), mode);
         assert_eq!((link.ino(), link.mode() & 0o7777), (file.ino(), 0o4711));
         assert_eq!(fs::read_to_string(root.join("link")).unwrap(), name);
-        scene.store.unmount(name).await.unwrap();
-        scene.remove(name).await;
-        assert_eq!(names(&scene.images().join("layers")).len(), layers_left);
+        fixture.store.unmount(name).await.unwrap();
+        fixture.remove(name).await;
+        assert_eq!(names(&fixture.images().join("layers")).len(), layers_left);
     }
 }
 
 #[test]
 fn hard_links_do_not_reach_hidden_or_outside_files_through_lower_layers() {
-    let scene = Fixture::new();
-    let outside = scene.outside().display().to_string();
+    let fixture = Fixture::new();
+    let outside = fixture.outside().display().to_string();
     for middle in [
         Tar::new().file("d/.wh.secret", b""),
         Tar::new().file("d/.wh..wh..opq", b""),
@@ -320,19 +320,19 @@ fn hard_links_do_not_reach_hidden_or_outside_files_through_lower_layers() {
     ] {
         let layers =
             [Tar::new().file("d/secret", b""), middle, Tar::new().hard_link("a", "d/secret")];
-        let error = scene.load(&oci(&image(&layers.map(Tar::end), plain), None)).unwrap_err();
+        let error = fixture.load(&oci(&image(&layers.map(Tar::end), plain), None)).unwrap_err();
         assert!(bramble_cluster::chain(&error).contains("is a hard link"), "{error:?}");
     }
 }
 
 #[test]
 fn a_layer_may_lack_its_last_padding_but_no_data() {
-    let scene = Fixture::new();
+    let fixture = Fixture::new();
     let tar = Tar::new().file("file", b"data").end();
-    let load = |length: usize| scene.load(&oci(&image(&[tar[..length].to_vec()], gzip), None));
+    let load = |length: usize| fixture.load(&oci(&image(&[tar[..length].to_vec()], gzip), None));
     assert!(load(515).is_err());
     assert_eq!(
-        fs::read(scene.layer(load(516).unwrap()[0].layers[0]).join("file")).unwrap(),
+        fs::read(fixture.layer(load(516).unwrap()[0].layers[0]).join("file")).unwrap(),
         b"data"
     );
 }

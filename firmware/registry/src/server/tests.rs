@@ -8,13 +8,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 
 /// Sends a request on a new connection, without TLS, and returns the status code.
-async fn ask(server: SocketAddr, request: &str) -> String {
+async fn send(server: SocketAddr, request: &str) -> String {
     let mut stream = TcpStream::connect(server).await.expect("it listens");
     let request = format!("{request}\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.expect("it is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.expect("a response");
-    answer.split_whitespace().nth(1).unwrap_or_default().to_owned()
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.expect("a response");
+    response.split_whitespace().nth(1).unwrap_or_default().to_owned()
 }
 
 #[tokio::test]
@@ -24,7 +24,7 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
     let credentials =
         credentials.into_iter().map(|credential| (credential.id, credential)).collect();
     let map = NetworkMap { credentials, ..NetworkMap::default() };
-    let (_told, maps) = watch::channel(Arc::new(map));
+    let (_sender, maps) = watch::channel(Arc::new(map));
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .expect("it speaks TLS")
@@ -47,16 +47,16 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
         tokio::spawn(async move { server.serve(listener).await });
     }
     let [own, other] = served[..] else { panic!("expected two listeners") };
-    assert_eq!(ask(own, "GET /v2/ HTTP/1.1").await, "200");
-    assert_eq!(ask(own, "POST /v2/a/blobs/uploads/ HTTP/1.1").await, "202");
-    assert_eq!(ask(own, "GET /services HTTP/1.1").await, "400", "only the registry is served");
-    assert_eq!(ask(other, "GET /v2/ HTTP/1.1").await, "401");
+    assert_eq!(send(own, "GET /v2/ HTTP/1.1").await, "200");
+    assert_eq!(send(own, "POST /v2/a/blobs/uploads/ HTTP/1.1").await, "202");
+    assert_eq!(send(own, "GET /services HTTP/1.1").await, "400", "only the registry is served");
+    assert_eq!(send(other, "GET /v2/ HTTP/1.1").await, "401");
     let bearer =
-        |what: &str, token: &str| format!("{what} HTTP/1.1\r\nAuthorization: Bearer {token}");
-    assert_eq!(ask(other, &bearer("GET /v2/", "wrong")).await, "401");
-    assert_eq!(ask(other, &bearer("GET /v2/", "look")).await, "200");
-    assert_eq!(ask(other, &bearer("POST /v2/a/blobs/uploads/", "look")).await, "403");
-    assert_eq!(ask(other, &bearer("POST /v2/a/blobs/uploads/", "all")).await, "202");
+        |target: &str, token: &str| format!("{target} HTTP/1.1\r\nAuthorization: Bearer {token}");
+    assert_eq!(send(other, &bearer("GET /v2/", "wrong")).await, "401");
+    assert_eq!(send(other, &bearer("GET /v2/", "look")).await, "200");
+    assert_eq!(send(other, &bearer("POST /v2/a/blobs/uploads/", "look")).await, "403");
+    assert_eq!(send(other, &bearer("POST /v2/a/blobs/uploads/", "all")).await, "202");
 }
 
 #[tokio::test]

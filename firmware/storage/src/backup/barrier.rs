@@ -106,8 +106,8 @@ impl Backups {
         let coordinator = coordinator.parse::<NodeId>().map_err(cannot("find the coordinator"))?;
         let arrival = Arrival { barrier: *barrier, rank: *rank, step };
         loop {
-            let answer = timeout(COORDINATOR_TIMEOUT, self.cluster.arrive(coordinator, arrival));
-            if answer.await.map_err(cannot("reach the backup's coordinator"))?? {
+            let response = timeout(COORDINATOR_TIMEOUT, self.cluster.arrive(coordinator, arrival));
+            if response.await.map_err(cannot("reach the backup's coordinator"))?? {
                 return Ok(());
             }
         }

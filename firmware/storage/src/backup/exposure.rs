@@ -62,14 +62,14 @@ impl Backups {
             return None;
         }
         let (node, data) = (self.cluster.node(), self.source_medium(source).await);
-        let place = match self.target_medium(&target).await {
+        let location = match self.target_medium(&target).await {
             Medium::Memory => "in memory",
             // A backup from or to a missing disk fails, and reports that.
             medium if [&medium, &data].contains(&&Medium::Unknown) => return None,
             medium if Loss::Medium(node, &data).spares(node, &medium) => return None,
             _ => "on the same disk",
         };
-        Some(format!("its backup target {target} is {place}"))
+        Some(format!("its backup target {target} is {location}"))
     }
 
     /// Updates the health warnings as soon as a move or restore changes this node's volumes.
@@ -110,8 +110,9 @@ impl Backups {
 
     fn usable_volumes(&self) -> BTreeMap<VolumeId, String> {
         let (map, node) = (self.cluster.map(), self.cluster.node());
-        let here = map.volumes.values().filter(|volume| volume.node == node && volume.is_usable());
-        let local = here.filter(|volume| !volume.copy.is_shared);
+        let on_node =
+            map.volumes.values().filter(|volume| volume.node == node && volume.is_usable());
+        let local = on_node.filter(|volume| !volume.copy.is_shared);
         local.map(|volume| (volume.copy.id, volume.copy.name.clone())).collect()
     }
 }

@@ -127,9 +127,9 @@ impl Backups {
         let mut locks = Locks::new();
         for kind in kinds {
             for (id, name) in &names {
-                let turn = timeout(LOCK_TIMEOUT, self.state.exclusive(*id, *kind)).await;
+                let lock = timeout(LOCK_TIMEOUT, self.state.exclusive(*id, *kind)).await;
                 let busy = format!("another backup of volume {name} is still running");
-                locks.push((*kind, turn.map_err(|_| BackupError::Unavailable(busy))?));
+                locks.push((*kind, lock.map_err(|_| BackupError::Unavailable(busy))?));
             }
         }
         self.reach(participant, nodes + 1).await?;

@@ -121,8 +121,8 @@ impl StagedVolume {
         let (layout, labels) =
             (self.backups.engine.supervisor().layout().clone(), self.part.labels.clone());
         let action = format!("restore {}", self.part.name);
-        let begun = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
-        begun.map_err(|error| BackupError::Conflict(error.to_string()))?;
+        let started = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
+        started.map_err(|error| BackupError::Conflict(error.to_string()))?;
         let warnings = input.write(&self.part, &self.replacement, self.growth()).await?;
         let labels = self.part.labels.clone();
         self.on_disk("write the restored files", move |staging| {

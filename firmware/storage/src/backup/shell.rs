@@ -59,8 +59,8 @@ mod tests {
             ("false || echo other", 0, "other\n"),
             ("exit 4", 4, ""),
         ] {
-            let words = arguments(command);
-            let output = Command::new(&words[0]).args(&words[1..]).output().unwrap();
+            let argv = arguments(command);
+            let output = Command::new(&argv[0]).args(&argv[1..]).output().unwrap();
             assert_eq!(output.status.code(), Some(code), "{command}");
             assert_eq!(output.stdout, stdout.as_bytes(), "{command}");
         }

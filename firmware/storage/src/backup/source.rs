@@ -65,9 +65,9 @@ impl Backups {
             }
         }
         let measured = timeout(2 * SIZE_TIMEOUT, async move {
-            let turn = MEASURING.lock().await;
+            let lock = MEASURING.lock().await;
             on_thread(move || {
-                let _turn = turn;
+                let _guard = lock;
                 let share = SIZE_TIMEOUT / u32::try_from(binds.len().max(1)).unwrap_or(u32::MAX);
                 let sizes = binds.into_iter().filter_map(|(name, directory)| {
                     Some((name, VolumeStore::measure(directory?, Instant::now() + share)?))
@@ -134,8 +134,8 @@ impl Backups {
     /// Only paths that the cluster knows as volumes of this node are accessible.
     fn bind_source(&self, name: &str) -> Result<Source> {
         let (map, node) = (self.cluster.map(), self.cluster.node());
-        let here = map.volumes.values().filter(|it| it.node == node && it.copy.name == name);
-        let volume = here.max_by_key(|it| it.state == VolumeState::Ready).ok_or_else(|| {
+        let local = map.volumes.values().filter(|it| it.node == node && it.copy.name == name);
+        let volume = local.max_by_key(|it| it.state == VolumeState::Ready).ok_or_else(|| {
             BackupError::NotFound(format!(
                 "{name} is not a tracked bind mount on this node; a service must have used it, \
                  with all nodes updated. For a new stack, make it a relative path and use `bramble \

@@ -163,12 +163,12 @@ impl BackupState {
         volume: VolumeId,
         activity: Activity,
     ) -> OwnedMutexGuard<()> {
-        let turn = {
+        let lock = {
             let mut running = lock(&self.running);
-            running.retain(|_, turn| Arc::strong_count(turn) > 1);
+            running.retain(|_, lock| Arc::strong_count(lock) > 1);
             Arc::clone(running.entry((volume, activity)).or_default())
         };
-        turn.lock_owned().await
+        lock.lock_owned().await
     }
 }
 

@@ -127,16 +127,16 @@ impl Backups {
             }
             self.create_target(&name).await?;
         }
-        let (visit, shown) =
+        let (visit, displayed) =
             (self.engine.supervisor().visit_volume(&name).await, target.to_string());
-        let visit = visit.map_err(cannot(format!("open {shown}")))?;
+        let visit = visit.map_err(cannot(format!("open {displayed}")))?;
         on_thread(move || {
             let opened = if may_create {
                 visit.directory(&directory)
             } else {
                 visit.open_directory(&directory)
             };
-            Ok(Repository::new(opened.map_err(|error| not_opened(&shown, error))?, Some(visit)))
+            Ok(Repository::new(opened.map_err(|error| not_opened(&displayed, error))?, Some(visit)))
         })
         .await
     }
@@ -195,9 +195,9 @@ fn open_directory(layout: &Layout, path: &str, may_create: bool) -> Result<Repos
     }
 }
 
-fn not_opened(what: &str, error: io::Error) -> BackupError {
+fn not_opened(subject: &str, error: io::Error) -> BackupError {
     match error.kind() {
-        io::ErrorKind::NotFound => BackupError::NotFound(format!("{what} does not exist")),
-        _ => cannot(format!("open {what}"))(error),
+        io::ErrorKind::NotFound => BackupError::NotFound(format!("{subject} does not exist")),
+        _ => cannot(format!("open {subject}"))(error),
     }
 }

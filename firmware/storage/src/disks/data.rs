@@ -37,20 +37,20 @@ const HEADROOM_BYTES: u64 = 64 << 20;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Record {
-    current: Place,
+    current: Location,
     /// The destination of a move at the next boot.
-    requested: Option<Place>,
+    requested: Option<Location>,
     /// The bind sources of the node's services when that was requested.
     binds: Vec<String>,
     /// The original of a finished move, until it is deleted.
-    leftover: Option<Place>,
+    leftover: Option<Location>,
     /// Why the last move failed.
     error: String,
 }
 
 /// A directory on a disk. The default is the boot disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Place {
+struct Location {
     /// The disk's name, for messages.
     name: String,
     uuid: String,
@@ -69,7 +69,7 @@ impl Record {
     }
 }
 
-impl Place {
+impl Location {
     const fn is_boot_disk(&self) -> bool {
         self.uuid.is_empty()
     }
@@ -130,9 +130,9 @@ impl Disks {
         .await
     }
 
-    fn destination(&self, name: &str, current: &Place) -> Result<Place, DiskError> {
+    fn destination(&self, name: &str, current: &Location) -> Result<Location, DiskError> {
         let (layout, refuse) = (self.layout(), |why: String| Err(DiskError::Refused(why)));
-        let (mut place, mut root) = (Place::default(), layout.data_dir().to_owned());
+        let (mut location, mut root) = (Location::default(), layout.data_dir().to_owned());
         if !name.is_empty() {
             let disk = self.ext4(name)?;
             root = layout.disk_mount(name, &disk);
@@ -141,9 +141,9 @@ impl Disks {
             }
             let draw = getrandom::u32().map_err(|error| DiskError::Failed(error.to_string()))?;
             let directory = format!("{DATA_DISK_PREFIX}{draw:08x}");
-            place = Place { name: name.to_owned(), uuid: disk.source, directory };
+            location = Location { name: name.to_owned(), uuid: disk.source, directory };
         }
-        if place.uuid == current.uuid {
+        if location.uuid == current.uuid {
             return refuse("the data is already there".to_owned());
         }
         let deadline = Instant::now() + MEASURE_TIMEOUT;
@@ -157,7 +157,7 @@ impl Disks {
                 needed >> 20,
                 free >> 20
             )),
-            _ => Ok(place),
+            _ => Ok(location),
         }
     }
 }

@@ -52,8 +52,8 @@ impl Disks {
             let layout = disks.layout();
             let is_new = layout.known_disks().values().all(|known| known.path != disk.path);
             let created = layout.paths().join(disk.path.trim_start_matches('/'));
-            let places = [Path::new(&disk.path), &created];
-            if is_new && !force && places.iter().any(|path| path.exists() && has_files(path)) {
+            let paths = [Path::new(&disk.path), &created];
+            if is_new && !force && paths.iter().any(|path| path.exists() && has_files(path)) {
                 return Err(DiskError::Refused(format!(
                     "{} has files, which would be hidden: copy them first, and use --force",
                     disk.path

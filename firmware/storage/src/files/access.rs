@@ -10,7 +10,7 @@ use std::{
 use super::{
     error::{FileError, Result},
     path::{VolumePath, is_reserved},
-    root::{Place, Root},
+    root::{EntryRef, Root},
 };
 use crate::tree::path_of;
 
@@ -64,19 +64,19 @@ impl Owner {
         })
     }
 
-    pub(super) fn set(self, place: Place<'_>) -> io::Result<()> {
-        lchown(place.path(), Some(self.0), self.1)
+    pub(super) fn set(self, entry: EntryRef<'_>) -> io::Result<()> {
+        lchown(entry.path(), Some(self.0), self.1)
     }
 }
 
 /// Gives a new file or directory the user of `directory`, and no more permissions than that has.
-pub(super) fn inherit(place: Place<'_>, owner: Owner, directory: &File) -> Result<()> {
-    let is_directory = place.status()?.is_some_and(|it| it.is_dir());
+pub(super) fn inherit(entry: EntryRef<'_>, owner: Owner, directory: &File) -> Result<()> {
+    let is_directory = entry.status()?.is_some_and(|it| it.is_dir());
     let (file, mask, least) = match is_directory {
-        true => (place.directory()?, 0o2777, 0o700),
-        false => (place.file()?, 0o666, 0o600),
+        true => (entry.directory()?, 0o2777, 0o700),
+        false => (entry.file()?, 0o666, 0o600),
     };
-    if_supported(owner.set(place))?;
+    if_supported(owner.set(entry))?;
     let mode = directory.metadata()?.mode() & mask | least;
     if_supported(file.set_permissions(Permissions::from_mode(mode)))?;
     Ok(file.sync_all()?)
@@ -86,14 +86,14 @@ pub(super) fn inherit(place: Place<'_>, owner: Owner, directory: &File) -> Resul
 pub(super) fn create_directories(root: &Root, path: &VolumePath) -> Result<File> {
     let mut directory = root.directory.try_clone()?;
     for name in &path.0 {
-        let place = Place(&directory, name);
-        if place.status()?.is_none() {
+        let entry = EntryRef(&directory, name);
+        if entry.status()?.is_none() {
             let owner = Owner::of(&directory)?;
-            fs::create_dir(place.path())?;
-            inherit(place, owner, &directory)?;
+            fs::create_dir(entry.path())?;
+            inherit(entry, owner, &directory)?;
             directory.sync_all()?;
         }
-        directory = place.directory()?;
+        directory = entry.directory()?;
     }
     Ok(directory)
 }

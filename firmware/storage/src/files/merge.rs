@@ -19,7 +19,7 @@ use super::{
     access::{Owner, Owners, if_supported},
     error::{FileError, Result},
     path::{DEPTH_MAX, VolumePath, is_reserved},
-    root::{Identity, Place, Root, identity},
+    root::{EntryRef, Identity, Root, identity},
 };
 use crate::tree::{copy_attributes, path_of};
 
@@ -55,7 +55,7 @@ impl<'a> Merge<'a> {
     }
 
     /// Fails if [`Self::apply`] would meet a conflict. `path` names `old` in messages.
-    pub(super) fn check(&self, new: Place<'_>, old: Place<'_>, path: &Path) -> Result<()> {
+    pub(super) fn check(&self, new: EntryRef<'_>, old: EntryRef<'_>, path: &Path) -> Result<()> {
         let mut names = Vec::new();
         self.conflicts(new, old, path, &mut names)?;
         if let Some(last) = names.get_mut(NAMED_CONFLICTS) {
@@ -71,15 +71,20 @@ impl<'a> Merge<'a> {
     }
 
     /// Puts a flushed file or tree in place, and flushes that change.
-    pub(super) fn apply(&mut self, new: Place<'_>, old: Place<'_>, path: &Path) -> Result<()> {
+    pub(super) fn apply(
+        &mut self,
+        new: EntryRef<'_>,
+        old: EntryRef<'_>,
+        path: &Path,
+    ) -> Result<()> {
         self.merge(new, old, path, Owner::of(old.0)?)?;
         Ok(old.0.sync_all()?)
     }
 
     fn conflicts(
         &self,
-        new: Place<'_>,
-        old: Place<'_>,
+        new: EntryRef<'_>,
+        old: EntryRef<'_>,
         path: &Path,
         names: &mut Vec<String>,
     ) -> Result<()> {
@@ -87,7 +92,7 @@ impl<'a> Merge<'a> {
         if self.existing == Existing::Keep || names.len() > NAMED_CONFLICTS {
             return Ok(());
         } else if let Some(directory) = self.linked_directory(&staged, &current, path) {
-            self.conflicts(new, Place(&directory, ".".as_ref()), path, names)?;
+            self.conflicts(new, EntryRef(&directory, ".".as_ref()), path, names)?;
         } else if staged.is_dir() != current.is_dir() {
             let is = if current.is_dir() { "is" } else { "is not" };
             let path = path.display();
@@ -114,7 +119,13 @@ impl<'a> Merge<'a> {
         self.root.directory(&self.root.resolve(&link).ok()?).ok()
     }
 
-    fn merge(&mut self, new: Place<'_>, old: Place<'_>, path: &Path, user: Owner) -> Result<()> {
+    fn merge(
+        &mut self,
+        new: EntryRef<'_>,
+        old: EntryRef<'_>,
+        path: &Path,
+        user: Owner,
+    ) -> Result<()> {
         let staged = new.status()?.ok_or(FileError::Missing)?;
         let Some(current) = old.status()? else {
             let is_stale =
@@ -122,7 +133,7 @@ impl<'a> Merge<'a> {
             return if is_stale { Ok(()) } else { self.add(new, old, user) };
         };
         if let Some(directory) = self.linked_directory(&staged, &current, path) {
-            return self.merge(new, Place(&directory, ".".as_ref()), path, user);
+            return self.merge(new, EntryRef(&directory, ".".as_ref()), path, user);
         } else if staged.is_dir() && current.is_dir() {
             let directory = old.directory()?;
             let user = Owner::of(&directory)?;
@@ -161,11 +172,11 @@ impl<'a> Merge<'a> {
         Ok(renameat(new.0, new.1, old.0, old.1)?)
     }
 
-    fn add(&mut self, new: Place<'_>, old: Place<'_>, user: Owner) -> Result<()> {
-        new.walk(DEPTH_MAX, &mut |place, status| {
+    fn add(&mut self, new: EntryRef<'_>, old: EntryRef<'_>, user: Owner) -> Result<()> {
+        new.walk(DEPTH_MAX, &mut |entry, status| {
             self.outcome.restored += u64::from(!status.is_dir());
             if self.owners == Owners::Inherit && user.0 != 0 {
-                if_supported(user.set(place))?;
+                if_supported(user.set(entry))?;
             }
             Ok(())
         })?;
@@ -174,7 +185,7 @@ impl<'a> Merge<'a> {
 }
 
 /// Renames an entry, unless the new name exists.
-pub(super) fn rename_new(from: Place<'_>, to: Place<'_>) -> Result<()> {
+pub(super) fn rename_new(from: EntryRef<'_>, to: EntryRef<'_>) -> Result<()> {
     Ok(match renameat_with(from.0, from.1, to.0, to.1, RenameFlags::NOREPLACE) {
         // NFS lacks the flag.
         Err(Errno::INVAL) if to.status()?.is_some() => Err(Errno::EXIST),
@@ -188,32 +199,32 @@ fn is_implied(status: &Metadata) -> bool {
     (status.mtime(), status.mtime_nsec()) == (status.ctime(), status.ctime_nsec())
 }
 
-fn has_journal(database: Place<'_>) -> bool {
+fn has_journal(database: EntryRef<'_>) -> bool {
     JOURNALS.iter().any(|suffix| {
         let name = [database.1.as_bytes(), suffix.as_bytes()].concat();
-        Place(database.0, OsStr::from_bytes(&name)).file().is_ok()
+        EntryRef(database.0, OsStr::from_bytes(&name)).file().is_ok()
     })
 }
 
 /// Whether the name is that of a journal, and its database is beside it. A staged database that is
 /// not restored stays there.
-fn has_database(journal: Place<'_>) -> bool {
+fn has_database(journal: EntryRef<'_>) -> bool {
     let mut names =
         JOURNALS.iter().filter_map(|it| journal.1.as_bytes().strip_suffix(it.as_bytes()));
-    names.any(|name| Place(journal.0, OsStr::from_bytes(name)).file().is_ok())
+    names.any(|name| EntryRef(journal.0, OsStr::from_bytes(name)).file().is_ok())
 }
 
 fn for_children(
-    new: Place<'_>,
-    old: Place<'_>,
-    mut visit: impl FnMut(Place<'_>, Place<'_>) -> Result<()>,
+    new: EntryRef<'_>,
+    old: EntryRef<'_>,
+    mut visit: impl FnMut(EntryRef<'_>, EntryRef<'_>) -> Result<()>,
 ) -> Result<()> {
     let (new, old) = (new.directory()?, old.directory()?);
     // A share may skip entries of a directory that changes while it is read.
     let names = fs::read_dir(path_of(&new))?.map(|entry| entry.map(|it| it.file_name()));
     let names = names.collect::<io::Result<Vec<_>>>()?;
     let mut names = names.iter().filter(|name| !is_reserved(name));
-    names.try_for_each(|name| visit(Place(&new, name), Place(&old, name)))
+    names.try_for_each(|name| visit(EntryRef(&new, name), EntryRef(&old, name)))
 }
 
 /// Gives `new` the owner, mode and extended attributes of `old`.
@@ -232,7 +243,7 @@ fn keep_access(old: &File, new: &File) -> Result<()> {
 
 /// Replaces a file, and returns whether its inode has the new contents. The staged file holds the
 /// name while the inode is rewritten, so a power cut leaves a complete file.
-fn replace_keeping_inode(new: Place<'_>, old: Place<'_>) -> Result<bool> {
+fn replace_keeping_inode(new: EntryRef<'_>, old: EntryRef<'_>) -> Result<bool> {
     let (source, current) = (new.file()?, old.file()?);
     let length = source.metadata()?.len();
     let exchange = || renameat_with(new.0, new.1, old.0, old.1, RenameFlags::EXCHANGE);
@@ -257,8 +268,8 @@ fn replace_keeping_inode(new: Place<'_>, old: Place<'_>) -> Result<bool> {
 }
 
 fn is_same(
-    (new, staged): (Place<'_>, &Metadata),
-    (old, current): (Place<'_>, &Metadata),
+    (new, staged): (EntryRef<'_>, &Metadata),
+    (old, current): (EntryRef<'_>, &Metadata),
 ) -> Result<bool> {
     if (staged.file_type(), staged.len()) != (current.file_type(), current.len()) {
         return Ok(false);

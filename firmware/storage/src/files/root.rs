@@ -36,7 +36,7 @@ pub(super) struct Root {
 
 /// A name in an open directory, which need not exist. No method follows a symbolic link.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Place<'a>(pub(super) &'a File, pub(super) &'a OsStr);
+pub(super) struct EntryRef<'a>(pub(super) &'a File, pub(super) &'a OsStr);
 
 impl Root {
     pub(super) fn open(path: &Path) -> Result<Self> {
@@ -104,7 +104,7 @@ impl Root {
     pub(super) fn list(&self, path: &VolumePath, request: &PageRequest) -> Result<FilePage> {
         let real = self.resolve(path)?;
         let (parent, mut pager) = (self.parent(&real)?, Pager::new(request));
-        let entry = Place(&parent, real.name()).describe()?;
+        let entry = EntryRef(&parent, real.name()).describe()?;
         if self.only.is_some() && path.is_root() {
             pager.offer(real.name(), false, OsString::new);
             let top = FileEntry { kind: FileKind::Directory, ..entry.clone() };
@@ -118,7 +118,7 @@ impl Root {
             let name = child.file_name();
             pager.offer(&name, child.file_type().is_ok_and(|it| it.is_dir()), || name.clone());
         }
-        pager.finish(entry, |name| Ok(if_exists(Place(&directory, &name).describe())?))
+        pager.finish(entry, |name| Ok(if_exists(EntryRef(&directory, &name).describe())?))
     }
 
     fn open_at(&self, path: &VolumePath, flags: OFlags, how: ResolveFlags) -> io::Result<File> {
@@ -127,7 +127,7 @@ impl Root {
     }
 }
 
-impl Place<'_> {
+impl EntryRef<'_> {
     pub(super) fn path(self) -> PathBuf {
         path_of(self.0).join(self.1)
     }
@@ -170,7 +170,7 @@ impl Place<'_> {
     pub(super) fn walk(
         self,
         levels: usize,
-        visit: &mut dyn FnMut(Place<'_>, &Metadata) -> Result<()>,
+        visit: &mut dyn FnMut(EntryRef<'_>, &Metadata) -> Result<()>,
     ) -> Result<()> {
         let Some(status) = self.status()?.filter(|_| !is_reserved(self.1)) else { return Ok(()) };
         visit(self, &status)?;
@@ -180,7 +180,7 @@ impl Place<'_> {
             for child in fs::read_dir(path_of(&directory))? {
                 let levels =
                     levels.checked_sub(1).ok_or(FileError::Invalid("it is nested too deeply"))?;
-                Place(&directory, &child?.file_name()).walk(levels, visit)?;
+                EntryRef(&directory, &child?.file_name()).walk(levels, visit)?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bramble_api_types::files::{FileEntry, FilePage, PageRequest};
-use bramble_images::{Files, Member, Selection, Unpacking};
+use bramble_images::{Files, Member, Selection, UnpackOptions};
 use rustix::fs::FileType;
 
 pub use self::offsite::OffsiteFiles;
@@ -19,7 +19,7 @@ use super::{
     merge::rename_new,
     page::{Pager, kind_of, time_of},
     path::{VolumePath, text_of},
-    root::Place,
+    root::EntryRef,
     staging::{ITEM, Staging},
 };
 use crate::{backup::OpenVolume, tree::path_of};
@@ -126,11 +126,11 @@ impl SavedFiles {
         std::thread::Builder::new()
             .name("files".to_owned())
             .spawn(move || archive.write(&mut BufWriter::with_capacity(CHUNK_BYTES, writer)))?;
-        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
         warnings.extend(files.unpack_with_warnings(
             "/",
             volume.pace(reader, &staging.directory),
-            whole,
+            options,
         )?);
         Ok(warnings)
     }
@@ -151,12 +151,12 @@ impl Download {
     }
 
     /// A regular file, or an archive of a directory under `name`.
-    pub(super) fn of(place: Place<'_>, name: &OsStr) -> Result<Self> {
-        if let Ok(directory) = place.directory() {
+    pub(super) fn of(entry: EntryRef<'_>, name: &OsStr) -> Result<Self> {
+        if let Ok(directory) = entry.directory() {
             let (files, name) = (Files::of_volume(&path_of(&directory))?, text_of(name));
             return Ok(Self::new(None, move |output| Ok(files.pack_as("/.", &name, output)?)));
         }
-        let file = place.file()?;
+        let file = entry.file()?;
         let length = file.metadata()?.len();
         Ok(Self::new(Some(length), move |output| {
             match io::copy(&mut BufReader::with_capacity(CHUNK_BYTES, file.take(length)), output)? {

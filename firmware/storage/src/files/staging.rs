@@ -12,7 +12,7 @@ use std::{
 use bramble_images::Files;
 use rustix::fs::{AtFlags, Mode, StatxFlags, XattrFlags, fgetxattr, fsetxattr, mkdirat, statx};
 
-use super::root::Place;
+use super::root::EntryRef;
 use crate::tree::path_of;
 
 /// The name of the staged file or directory.
@@ -34,9 +34,9 @@ impl Staging {
     /// Creates one from which files can be renamed to `destination`, preferably in the node's
     /// `volumes` directory: no container sees that, and the daemon cleans it at startup.
     pub(super) fn near(destination: &File, root: &File, volumes: &Path) -> io::Result<Self> {
-        let (outside, wanted) = (File::open(volumes).ok(), mount_of(destination)?);
+        let (outside, desired) = (File::open(volumes).ok(), mount_of(destination)?);
         let mut candidates = outside.iter().chain([root]);
-        let parent = candidates.find(|it| mount_of(it).is_ok_and(|mount| mount == wanted));
+        let parent = candidates.find(|it| mount_of(it).is_ok_and(|mount| mount == desired));
         let staging =
             Self::create(parent.unwrap_or(destination)).or_else(|_| Self::create(destination))?;
         let mut acl = vec![0; 64 << 10];
@@ -52,15 +52,15 @@ impl Staging {
         for entry in fs::read_dir(path_of(parent))?.flatten() {
             let name = entry.file_name();
             if name.as_encoded_bytes().starts_with(prefix.as_bytes())
-                && is_abandoned(Place(parent, &name))
+                && is_abandoned(EntryRef(parent, &name))
             {
-                remove(Place(parent, &name));
+                remove(EntryRef(parent, &name));
             }
         }
         let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
         let name = OsString::from(format!("{prefix}{random:016x}"));
         mkdirat(parent, &name, Mode::RWXU)?;
-        let directory = Place(parent, &name).directory()?;
+        let directory = EntryRef(parent, &name).directory()?;
         // Some shares cannot lock directories.
         let _ = directory.try_lock();
         Ok(Self { directory, parent: parent.try_clone()?, name })
@@ -71,8 +71,8 @@ impl Staging {
         Ok(mount_of(&self.directory)? == mount_of(&other.directory)?)
     }
 
-    pub(super) fn item(&self) -> Place<'_> {
-        Place(&self.directory, ITEM.as_ref())
+    pub(super) fn item(&self) -> EntryRef<'_> {
+        EntryRef(&self.directory, ITEM.as_ref())
     }
 
     /// A path that is valid in this process.
@@ -83,20 +83,20 @@ impl Staging {
 
 impl Drop for Staging {
     fn drop(&mut self) {
-        remove(Place(&self.parent, &self.name));
+        remove(EntryRef(&self.parent, &self.name));
     }
 }
 
-fn is_abandoned(place: Place<'_>) -> bool {
-    place.directory().is_ok_and(|directory| {
+fn is_abandoned(entry: EntryRef<'_>) -> bool {
+    entry.directory().is_ok_and(|directory| {
         let modified = directory.metadata().and_then(|status| status.modified());
         modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER))
             && !matches!(directory.try_lock(), Err(fs::TryLockError::WouldBlock))
     })
 }
 
-fn remove(place: Place<'_>) {
-    if let Err(error) = bramble_durable::if_exists(fs::remove_dir_all(place.path())) {
+fn remove(entry: EntryRef<'_>) {
+    if let Err(error) = bramble_durable::if_exists(fs::remove_dir_all(entry.path())) {
         tracing::warn!(%error, "failed to delete staged files");
     }
 }

@@ -10,7 +10,7 @@ use std::{
 use bramble_api_types::files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile};
 use bramble_containers::HeldVolume;
 use bramble_durable::if_exists;
-use bramble_images::{FileInfo, Files, Unpacking, decompressed};
+use bramble_images::{FileInfo, Files, UnpackOptions, decompressed};
 use rustix::{fs::syncfs, io::Errno};
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     error::{FileError, NOT_A_FILE, Result},
     merge::{Merge, rename_new},
     path::{DEPTH_MAX, VolumePath},
-    root::{Identity, Place, Root, identity},
+    root::{EntryRef, Identity, Root, identity},
     saved::{CHUNK_BYTES, Download, SavedFiles},
     staging::{ITEM, Staging},
 };
@@ -58,18 +58,18 @@ impl VolumeFiles {
     /// Reads a file for editing, and returns its version too.
     pub fn read(&self, path: &VolumePath) -> Result<(Vec<u8>, String)> {
         let path = self.root.resolve(path)?;
-        Place(&self.root.parent(&path)?, path.name()).read()
+        EntryRef(&self.root.parent(&path)?, path.name()).read()
     }
 
     /// Opens a file, or a directory as a tar archive.
     pub fn download(self, path: &VolumePath) -> Result<Download> {
         let real = self.root.resolve(path)?;
-        let download = Download::of(Place(&self.root.parent(&real)?, real.name()), path.name())?;
+        let download = Download::of(EntryRef(&self.root.parent(&real)?, real.name()), path.name())?;
         Ok(self.serve(download))
     }
 
     /// Describes a path in the notation of `docker cp`.
-    pub fn look(&self, path: &str) -> Result<FileInfo> {
+    pub fn stat_path(&self, path: &str) -> Result<FileInfo> {
         let parsed = VolumePath::parse(path)?;
         if self.root.only.is_some()
             && (parsed.is_root() || !path.ends_with(&*parsed.name().to_string_lossy()))
@@ -77,7 +77,7 @@ impl VolumeFiles {
             return self.root.resolve(&parsed).and(Err(FileError::Missing));
         }
         let files = Files::of_volume(&path_of(&self.root.directory))?;
-        let info = files.look(path)?;
+        let info = files.stat_path(path)?;
         match info.link_target.is_empty() {
             true => self.root.resolve(&parsed)?,
             false => self.root.resolve_parent(&parsed)?,
@@ -87,7 +87,7 @@ impl VolumeFiles {
 
     /// Archives a path in the notation of `docker cp`, optionally under a new name.
     pub fn archive(self, path: String, name: Option<String>) -> Result<Download> {
-        self.look(&path)?;
+        self.stat_path(&path)?;
         let files = Files::of_volume(&path_of(&self.root.directory))?;
         Ok(self.serve(Download::new(None, move |output| match name {
             Some(name) => Ok(files.pack_as(&path, &name, output)?),
@@ -132,20 +132,21 @@ impl VolumeFiles {
         let staging = self.stage(path)?;
         fs::create_dir(staging.item().path())?;
         let archive = self.volume.pace(decompressed(archive)?, &staging.directory);
-        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
         let mut warnings =
-            Files::of_volume(&staging.path())?.unpack_with_warnings(ITEM, archive, whole)?;
+            Files::of_volume(&staging.path())?.unpack_with_warnings(ITEM, archive, options)?;
         syncfs(&staging.directory)?;
         let top = staging.item().directory()?;
         let names =
             Vec::from_iter(fs::read_dir(path_of(&top))?.take(2).flatten().map(|it| it.file_name()));
-        let is_link =
-            |name| self.root.directory(path).is_ok_and(|it| Place(&it, name).path().is_symlink());
+        let is_link = |name| {
+            self.root.directory(path).is_ok_and(|it| EntryRef(&it, name).path().is_symlink())
+        };
         let (item, path) = match (&self.root.only, &names[..]) {
-            (Some(_), [only]) => (Place(&top, only), path.clone()),
+            (Some(_), [only]) => (EntryRef(&top, only), path.clone()),
             // Among several files, two could be written to the same target.
-            (None, [only]) if Place(&top, only).file().is_ok() && is_link(only.as_os_str()) => {
-                (Place(&top, only), self.root.resolve(&VolumePath(path.0.join(only)))?)
+            (None, [only]) if EntryRef(&top, only).file().is_ok() && is_link(only.as_os_str()) => {
+                (EntryRef(&top, only), self.root.resolve(&VolumePath(path.0.join(only)))?)
             }
             _ => (staging.item(), path.clone()),
         };
@@ -192,7 +193,7 @@ impl VolumeFiles {
         let target = if_exists(self.root.parent(&to))?;
         let target =
             target.ok_or(FileError::Invalid("the destination directory does not exist"))?;
-        rename_new(Place(&source, from.name()), Place(&target, to.name()))?;
+        rename_new(EntryRef(&source, from.name()), EntryRef(&target, to.name()))?;
         Ok(target.sync_all().and_then(|()| source.sync_all())?)
     }
 
@@ -201,7 +202,7 @@ impl VolumeFiles {
         let lock = self.lock()?;
         let path = self.removable(path, &lock)?;
         let parent = self.root.parent(&path)?;
-        let entry = Place(&parent, path.name()).path();
+        let entry = EntryRef(&parent, path.name()).path();
         match (entry.symlink_metadata()?.is_dir(), is_recursive) {
             (true, true) => fs::remove_dir_all(entry)?,
             (true, false) => fs::remove_dir(entry)?,
@@ -215,7 +216,7 @@ impl VolumeFiles {
         let _lock = self.lock()?;
         let path = self.root.resolve_parent(path)?;
         let parent = self.root.parent(&path)?;
-        let top = Place(&parent, path.name());
+        let top = EntryRef(&parent, path.name());
         owner.set(top).map_err(|error| match Errno::from_io_error(&error) {
             Some(Errno::PERM | Errno::OPNOTSUPP) => FileError::Conflict(
                 "its disk or share does not allow that: set the owner in the mount options or on the server".to_owned(),
@@ -223,7 +224,7 @@ impl VolumeFiles {
             _ => error.into(),
         })?;
         if is_recursive {
-            top.walk(DEPTH_MAX, &mut |place, _| Ok(if_exists(owner.set(place)).map(drop)?))?;
+            top.walk(DEPTH_MAX, &mut |entry, _| Ok(if_exists(owner.set(entry)).map(drop)?))?;
         }
         Ok(syncfs(parent)?)
     }
@@ -235,14 +236,14 @@ impl VolumeFiles {
 
     fn check(&self, path: &VolumePath, condition: &Condition) -> Result<()> {
         let parent = if_exists(self.root.parent(path))?;
-        let place = parent.as_ref().map(|parent| Place(parent, path.name()));
-        let status = place.map(Place::status).transpose()?.flatten();
+        let entry = parent.as_ref().map(|parent| EntryRef(parent, path.name()));
+        let status = entry.map(EntryRef::status).transpose()?.flatten();
         let changed = |how| Err(FileError::Changed(format!("it was {how} after you opened it")));
-        match (condition, place.zip(status)) {
+        match (condition, entry.zip(status)) {
             (Condition::Version(_), None) => changed("deleted"),
             (Condition::Absent, Some(_)) => Err(Errno::EXIST.into()),
             (_, Some((_, status))) if !status.is_file() => Err(NOT_A_FILE),
-            (Condition::Version(expected), Some((place, _))) => match place.read() {
+            (Condition::Version(expected), Some((entry, _))) => match entry.read() {
                 Ok((_, version)) if version == *expected => Ok(()),
                 Ok(_) | Err(FileError::TooLarge) => changed("changed"),
                 Err(error) => Err(error),
@@ -258,7 +259,7 @@ impl VolumeFiles {
 
     fn commit(
         &self,
-        item: Place<'_>,
+        item: EntryRef<'_>,
         path: &VolumePath,
         mut merge: Merge<'_>,
         check: impl FnOnce() -> Result<()>,
@@ -273,10 +274,10 @@ impl VolumeFiles {
             Some(parent) => parent,
             None => create_directories(&self.root, &path.parent().unwrap_or_default())?,
         };
-        let place = Place(&parent, path.name());
-        merge.check(item, place, &path.0)?;
+        let entry = EntryRef(&parent, path.name());
+        merge.check(item, entry, &path.0)?;
         if merge.existing == Existing::Replace {
-            merge.mounted = self.mounts_at(place, &lock, Path::is_file)?;
+            merge.mounted = self.mounts_at(entry, &lock, Path::is_file)?;
         }
         if !merge.mounted.is_empty() {
             // Containers must not read a file while its inode is rewritten.
@@ -285,9 +286,9 @@ impl VolumeFiles {
         // A bind mount's inode also identifies its series of backups.
         merge
             .mounted
-            .extend(place.status()?.filter(|_| self.root.only.is_some()).as_ref().map(identity));
+            .extend(entry.status()?.filter(|_| self.root.only.is_some()).as_ref().map(identity));
         check()?;
-        merge.apply(item, place, &path.0)?;
+        merge.apply(item, entry, &path.0)?;
         Ok(merge.outcome)
     }
 
@@ -305,11 +306,11 @@ impl VolumeFiles {
     /// The wanted sources of running containers' mounts, at or below a place.
     fn mounts_at(
         &self,
-        place: Place<'_>,
+        entry: EntryRef<'_>,
         lock: &HeldVolume,
         is_wanted: fn(&Path) -> bool,
     ) -> Result<BTreeSet<Identity>> {
-        let Some(top) = place.status()?.as_ref().map(identity) else { return Ok(BTreeSet::new()) };
+        let Some(top) = entry.status()?.as_ref().map(identity) else { return Ok(BTreeSet::new()) };
         let of = |path: &Path| path.metadata().ok().as_ref().map(identity);
         let mut sources = self.volume.mount_sources(lock);
         sources.retain(|it| is_wanted(it) && it.ancestors().any(|above| of(above) == Some(top)));
@@ -325,7 +326,7 @@ impl VolumeFiles {
             return Err(FileError::Invalid("it is the volume itself"));
         }
         match self
-            .mounts_at(Place(&self.root.parent(&path)?, path.name()), lock, |_| true)?
+            .mounts_at(EntryRef(&self.root.parent(&path)?, path.name()), lock, |_| true)?
             .is_empty()
         {
             true => Ok(path),

@@ -252,8 +252,8 @@ impl Worker {
     async fn end_conversion(&mut self, epoch: u64) -> Outcome {
         if self.may_have_export {
             let name = self.name.clone();
-            let is_gone = self.spawn(move |it| Ok(it.directory.cancel_export(&name, epoch)?));
-            self.may_have_export = !is_gone.await?;
+            let is_removed = self.spawn(move |it| Ok(it.directory.cancel_export(&name, epoch)?));
+            self.may_have_export = !is_removed.await?;
         }
         self.hold = None;
         Ok(())

@@ -61,8 +61,8 @@ impl Buffers {
     ) -> io::Result<()> {
         while start < end {
             pace(0)?;
-            let wanted = usize::try_from(end - start).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-            let count @ 1.. = from.read_at(&mut self.0[..wanted], start)? else { break };
+            let desired = usize::try_from(end - start).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+            let count @ 1.. = from.read_at(&mut self.0[..desired], start)? else { break };
             let (new, old) = (&self.0[..count], &mut self.1[..count]);
             let is_present = to.read_at(old, start)? == count;
             let step = if is_present { BLOCK_BYTES } else { count };
@@ -83,15 +83,15 @@ pub(crate) fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
     let (status, from, to) = (status_of(from)?, path_of(from), path_of(to));
     // Change the owner first, because that clears capabilities and the set-user-ID bit.
     chown(&to, Some(status.stx_uid), Some(status.stx_gid))?;
-    let wanted = attribute_names(&from)?;
-    for name in attribute_names(&to)?.iter().filter(|name| !wanted.contains(name)) {
+    let desired = attribute_names(&from)?;
+    for name in attribute_names(&to)?.iter().filter(|name| !desired.contains(name)) {
         match removexattr(&to, &name[..]) {
             // A security module's label cannot be removed.
             Err(Errno::ACCESS) => {}
             removed => removed?,
         }
     }
-    for name in &wanted {
+    for name in &desired {
         let mut value = vec![0; ATTRIBUTE_BYTES];
         match getxattr(&from, &name[..], &mut value[..]) {
             Err(Errno::NODATA) => {}

@@ -65,8 +65,8 @@ pub(crate) fn compare(list: &Path, root: &Path) -> io::Result<Changes> {
         if found.flatten().is_none_or(|found| version(&found).as_bytes() != &record[..space]) {
             changes.count += 1;
             if changes.first.len() < NAMES_SHOWN {
-                let shown = if path.as_os_str().is_empty() { &root } else { path };
-                changes.first.push(format!("{:.200}", format!("{shown:?}")));
+                let displayed = if path.as_os_str().is_empty() { &root } else { path };
+                changes.first.push(format!("{:.200}", format!("{displayed:?}")));
             }
         }
     }

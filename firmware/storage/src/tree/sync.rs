@@ -46,7 +46,7 @@ pub(crate) struct Pass<'a> {
 }
 
 /// A directory and a name in it.
-type Place<'a> = (&'a File, &'a OsStr);
+type EntryRef<'a> = (&'a File, &'a OsStr);
 
 struct Progress<'a, 'b> {
     pass: &'a Pass<'a>,
@@ -66,8 +66,8 @@ impl Pass<'_> {
     pub(crate) fn run(&self, pace: &mut Pace<'_>) -> io::Result<Vec<u64>> {
         let root = Path::new("");
         self.source.symlink_metadata()?;
-        let places = locate(self.source, root)?.zip(locate(self.copy, root)?);
-        let (from, to) = places.ok_or(io::ErrorKind::NotFound)?;
+        let paths = locate(self.source, root)?.zip(locate(self.copy, root)?);
+        let (from, to) = paths.ok_or(io::ErrorKind::NotFound)?;
         let mut progress = Progress {
             pass: self,
             pace,
@@ -87,7 +87,7 @@ impl Pass<'_> {
 }
 
 impl Progress<'_, '_> {
-    fn entry(&mut self, from: Place<'_>, to: Place<'_>, path: &Path) -> io::Result<()> {
+    fn entry(&mut self, from: EntryRef<'_>, to: EntryRef<'_>, path: &Path) -> io::Result<()> {
         (self.pace)(0)?;
         let Some(source) = status(from.0, from.1)? else { return Ok(()) };
         let mut copy = status(to.0, to.1)?.filter(|copy| kind(copy) == kind(&source));
@@ -168,7 +168,7 @@ impl Progress<'_, '_> {
     }
 
     /// Returns `false` if the first name vanished before it was copied.
-    fn link(&self, first: &Path, to: Place<'_>, copy: Option<&Statx>) -> io::Result<bool> {
+    fn link(&self, first: &Path, to: EntryRef<'_>, copy: Option<&Statx>) -> io::Result<bool> {
         let Some((parent, name)) = locate(self.pass.copy, first)? else { return Ok(false) };
         let Some(first) = status(&parent, name)?.filter(|first| !kind(first).is_dir()) else {
             return Ok(false);
@@ -196,7 +196,7 @@ impl Progress<'_, '_> {
     }
 }
 
-fn create(from: &File, source: &Statx, (parent, name): Place<'_>) -> io::Result<()> {
+fn create(from: &File, source: &Statx, (parent, name): EntryRef<'_>) -> io::Result<()> {
     remove(&path_of(parent).join(name))?;
     let device = makedev(source.stx_rdev_major, source.stx_rdev_minor);
     Ok(match kind(source) {

@@ -89,8 +89,8 @@ async fn errors_have_their_file_and_line_and_name_missing_files() {
         (file("compose.yaml", b"\n\nname: caf\xe9"), json!([400, "compose.yaml", 3, null])),
     ];
     for (request, expected) in cases {
-        let answer = post(&world, "", &request).await;
-        let (status, body) = (answer.status, answer.json());
+        let response = post(&world, "", &request).await;
+        let (status, body) = (response.status, response.json());
         let at = &body["location"];
         assert_eq!(json!([status, at["file"], at["line"], at["missing"]]), expected, "{body}");
     }

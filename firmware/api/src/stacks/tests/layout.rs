@@ -17,16 +17,16 @@ async fn send(world: &World, query: &str, compose: &str, files: &[&str]) -> Test
 }
 
 async fn accepted(world: &World, query: &str, compose: &str, files: &[&str]) -> Value {
-    let answer = send(world, query, compose, files).await;
-    assert_eq!(answer.status, 200, "{}", answer.message());
-    answer.json()
+    let response = send(world, query, compose, files).await;
+    assert_eq!(response.status, 200, "{}", response.message());
+    response.json()
 }
 
 /// The plan for a Compose file, or the reason for its refusal.
 async fn assert_plan(world: &World, compose: &str, status: u16, expected: &str) {
-    let answer = send(world, "?dry-run=1", compose, &[]).await;
-    let text = answer.json().to_string();
-    assert!(answer.status == status && text.contains(expected), "{compose}: {text}");
+    let response = send(world, "?dry-run=1", compose, &[]).await;
+    let text = response.json().to_string();
+    assert!(response.status == status && text.contains(expected), "{compose}: {text}");
 }
 
 /// `VOLUME:SUBPATH` for each mount of `shop_web`.
@@ -114,7 +114,7 @@ async fn the_directory_of_a_removed_stack_is_adopted_only_if_it_is_certain() {
 async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
     let (world, compose) = (World::new(2), web("./data:/data"));
     leave_data(&world, 2, unique("stacks/shop/data"));
-    world.cut(2);
+    world.disconnect(2);
     assert_plan(
         &world,
         &compose,
@@ -144,7 +144,7 @@ async fn the_directory_that_a_task_runs_on_is_adopted() {
     let location =
         world.control(2).engine.supervisor().layout().paths().join(unique("laptop/data"));
     assert_plan(&world, &compose, 200, &format!("adopts the data in {}", location.display())).await;
-    world.cut(2);
+    world.disconnect(2);
     assert_plan(&world, &compose, 400, "that is unavailable").await;
 }
 

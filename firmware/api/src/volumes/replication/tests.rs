@@ -33,12 +33,12 @@ fn world() -> Arc<World> {
 }
 
 #[track_caller]
-fn expect(answer: &TestResponse, status: u16, text: &str) {
-    let body = String::from_utf8_lossy(&answer.body);
+fn expect(response: &TestResponse, status: u16, text: &str) {
+    let body = String::from_utf8_lossy(&response.body);
     assert!(
-        answer.status == status && body.contains(text),
+        response.status == status && body.contains(text),
         "expected {status} {text}, got {} {body}",
-        answer.status
+        response.status
     );
 }
 

@@ -30,7 +30,7 @@ pub(super) async fn end(
     info!(?end, "shutting down");
     if end == ExitReason::Restart {
         // The node has changed or left its cluster.
-        socket.rest();
+        socket.stop_accepting();
         sleep(RESPONSE_DELAY).await;
     } else if let Some(agent) = parts.agent.get() {
         agent.leave(LEAVE_TIMEOUT).await;

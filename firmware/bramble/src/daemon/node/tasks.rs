@@ -152,7 +152,7 @@ pub(super) fn start_disks(
         label: Box::new(move |names| peering.set_label(DISKS_LABEL, names)),
         warn: Box::new(move |texts| warnings.set("disks", texts)),
         reboot: Box::new(move || {
-            if let Err(error) = system.end(Power::Reboot) {
+            if let Err(error) = system.shut_down(Power::Reboot) {
                 tracing::warn!(%error, "failed to reboot");
             }
         }),
@@ -206,7 +206,7 @@ pub(super) fn start_certificate(
     tasks: &mut Tasks,
 ) -> Result<DashboardCertificate> {
     let (hostname, proxy_dir) = (peering.description().hostname, daemon.layout().dashboard());
-    let certificate = DashboardCertificate::kept_in(
+    let certificate = DashboardCertificate::load_or_create(
         &daemon.data_dir.join(bramble_node::leave::DASHBOARD_CERTIFICATE),
         &hostname,
     )?;

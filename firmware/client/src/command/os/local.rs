@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use bramble_api_types::{
+    enum_names::{docker_name, parse_enum},
     overview::{ClusterOverview, NodeReport},
-    words::{parse_word, word},
 };
 use bramble_cluster::{
     Availability, AvailabilityChange, DRAINED_LABEL, NodeSpec, OsRollout, OsRolloutCommand,
@@ -58,12 +58,12 @@ impl LocalRollout {
 async fn change_availability(client: &Client, change: AvailabilityChange) -> Result<()> {
     node::update(client, &change.node.to_string(), |shown| {
         let availability =
-            parse_word("Availability", &shown.availability).unwrap_or(Availability::Drain);
+            parse_enum("Availability", &shown.availability).unwrap_or(Availability::Drain);
         let mut spec =
             NodeSpec { labels: shown.labels.clone(), availability, ..NodeSpec::default() };
         change.apply(&mut spec);
         shown.labels = spec.labels;
-        shown.availability = word(spec.availability).to_owned();
+        shown.availability = docker_name(spec.availability).to_owned();
     })
     .await
 }

@@ -55,11 +55,11 @@ impl Remote {
     /// The given repository, or else the configured one.
     pub(super) fn new(
         control: &Control,
-        given: Option<OffsiteRepository>,
+        provided: Option<OffsiteRepository>,
     ) -> Result<Self, ControlError> {
         let state = control.cluster.state();
         let configured = || Some(state.offsite()?.settings.repository.clone());
-        let mut repository = given.or_else(configured).ok_or_else(|| {
+        let mut repository = provided.or_else(configured).ok_or_else(|| {
             ControlError::Conflict("off-site backups are disabled: specify a repository".to_owned())
         })?;
         repository.validate()?;

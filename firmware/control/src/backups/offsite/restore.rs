@@ -156,12 +156,12 @@ impl<'a> Reader<'a> {
         };
         let state = imported.map_or_else(|| self.control.cluster.state(), Arc::new);
         let (mut planner, mut refusals) = (RestorePlanner::new(&state, node), Vec::new());
-        let mut wanted = self.wanted(&state).await?;
+        let mut requested = self.wanted(&state).await?;
         // Earlier releases saved a dump in place of volumes that its service only read.
-        wanted.retain(|volume| {
+        requested.retain(|volume| {
             planner.check(volume, work.may_stop).map_err(|error| refusals.push(error)).is_ok()
         });
-        for group in applications(&state, wanted) {
+        for group in applications(&state, requested) {
             match planner.plan(&group, work.clone()) {
                 Ok(operation) => batch.push(operation),
                 Err(error) => refusals.push(error),
@@ -213,7 +213,7 @@ impl<'a> Reader<'a> {
         {
             return Err(ControlError::Missing(format!("the backup has no volume {name}")));
         }
-        let mut wanted = Vec::new();
+        let mut requested = Vec::new();
         for SavedVolume { id, name, snapshot, form, .. } in all {
             let is_lost =
                 |other: &SavedVolume| other.name == *name && need(state, other.id) == Need::Restore;
@@ -226,7 +226,7 @@ impl<'a> Reader<'a> {
                 Need::Consent if names.is_empty() => "still has a copy on a node",
                 Need::Request if names.is_empty() => "was removed or discarded",
                 _ => {
-                    wanted.push(WantedVolume {
+                    requested.push(WantedVolume {
                         name: new_name.as_ref().unwrap_or(name).clone(),
                         saved: new_name.is_none().then_some(*id),
                         source: RestoreSource::Offsite {
@@ -244,7 +244,7 @@ impl<'a> Reader<'a> {
                 .progress(format!("warning: skipped volume {name}, which {skipped}; {advice}"))
                 .await;
         }
-        Ok(wanted)
+        Ok(requested)
     }
 }
 

@@ -85,17 +85,17 @@ async fn run(
     events: &mpsc::Sender<StackBackupEvent>,
 ) -> Result<StackBackupEvent, ControlError> {
     let is_free = |state: &Arc<ClusterState>| !stack_group(state, stack).is_locked(state);
-    let turn = turn_of(stack, target);
-    let taken = turn.try_lock().ok();
+    let lock = turn_of(stack, target);
+    let taken = lock.try_lock().ok();
     if taken.is_none() || !is_free(&control.cluster.state()) {
         if is_scheduled {
             return Ok(StackBackupEvent::Postponed {});
         }
         report(events, format!("waiting for another backup or operation of stack {stack}"));
     }
-    let _turn = match taken {
+    let _guard = match taken {
         Some(taken) => taken,
-        None => turn.lock().await,
+        None => lock.lock().await,
     };
     let mut states = control.cluster.states.clone();
     let state = states.wait_for(is_free).await.map(|state| Arc::clone(&state));
@@ -268,7 +268,7 @@ fn last_sequence(views: &Views, stack: &str) -> u64 {
 fn turn_of(stack: &str, target: &BackupTarget) -> Arc<AsyncMutex<()>> {
     static TURNS: Mutex<BTreeMap<String, Arc<AsyncMutex<()>>>> = Mutex::new(BTreeMap::new());
     let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
-    turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+    turns.retain(|_, lock| Arc::strong_count(lock) > 1);
     Arc::clone(turns.entry(format!("{stack} {target}")).or_default())
 }
 

@@ -52,24 +52,24 @@ pub async fn list(
     stack: Option<&str>,
     only: Option<BackupTarget>,
 ) -> StackBackupList {
-    let (wanted, mut warnings) = wanted_targets(control, only.as_ref()).await;
+    let (requested, mut warnings) = wanted_targets(control, only.as_ref()).await;
     let nodes = [control.cluster.node].into_iter().chain(peer::others(control));
     let mut locations = BTreeMap::<String, Views>::new();
-    for (node, listed) in join_all(nodes.map(|node| of_node(control, node, &wanted))).await {
+    for (node, listed) in join_all(nodes.map(|node| of_node(control, node, &requested))).await {
         let host = hostname(control, node);
         warnings.extend(listed.is_none().then(|| format!("node {host} did not list its backups")));
-        for (place, inventory) in listed.unwrap_or_default() {
-            let is_there = |only: &BackupTarget| is_at(control, node, &place, only);
+        for (location, inventory) in listed.unwrap_or_default() {
+            let is_at_target = |only: &BackupTarget| is_at(control, node, &location, only);
             match inventory {
-                _ if !only.as_ref().is_none_or(is_there) => {}
-                Ok(inventory) => locations.entry(place).or_default().extend([(node, inventory)]),
+                _ if !only.as_ref().is_none_or(is_at_target) => {}
+                Ok(inventory) => locations.entry(location).or_default().extend([(node, inventory)]),
                 Err(error) => warnings.push(format!("{host}: {error}")),
             }
         }
     }
     let mut ranked = Vec::new();
-    for (place, views) in &locations {
-        let mut found = assemble(control, place, views, stack);
+    for (location, views) in &locations {
+        let mut found = assemble(control, location, views, stack);
         warnings.extend(found.warnings);
         // Within a directory, the sequence overrules a clock that went back. The same location on
         // another node has its own sequence.
@@ -87,15 +87,15 @@ pub async fn list(
 }
 
 /// This node's part of the list. Read-only clients can request it, so it has no labels.
-pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Inventories {
-    let mut all = local(control).inventories::<Header>(&parse_all(wanted)).await;
+pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) -> Inventories {
+    let mut all = local(control).inventories::<Header>(&parse_all(requested)).await;
     for header in
         all.values_mut().flatten().flat_map(|found| found.manifests.values_mut().flatten())
     {
         header.contents.volumes.iter_mut().for_each(|volume| volume.labels.clear());
     }
     all.into_iter()
-        .map(|(place, found)| (place, found.map_err(|error| error.to_string())))
+        .map(|(location, found)| (location, found.map_err(|error| error.to_string())))
         .collect()
 }
 
@@ -201,12 +201,12 @@ fn holders(
 async fn of_node(
     control: &Arc<Control>,
     node: NodeId,
-    wanted: &BTreeSet<String>,
+    requested: &BTreeSet<String>,
 ) -> (NodeId, Option<Inventories>) {
     if node == control.cluster.node {
-        return (node, Some(list_local(control, wanted).await));
+        return (node, Some(list_local(control, requested).await));
     }
-    let targets = escape_component(&serde_json::json!(wanted).to_string());
+    let targets = escape_component(&serde_json::json!(requested).to_string());
     let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
     (node, timeout(LIST_TIMEOUT, peer::call(control, node, &call)).await.ok().and_then(Result::ok))
 }

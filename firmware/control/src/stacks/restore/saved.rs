@@ -75,10 +75,11 @@ async fn open_stored(
     let only = request.location.as_deref().map(backups::location).transpose()?;
     let list = stack::list(control, Some(name), only).await;
     let is_wanted = |backup: &&StackBackup| {
-        request.backup.as_ref().is_none_or(|wanted| *wanted == backup.contents.name)
+        request.backup.as_ref().is_none_or(|requested| *requested == backup.contents.name)
     };
     let Some(backup) = list.backups.iter().find(is_wanted).cloned() else {
-        let which = request.backup.as_ref().map(|wanted| format!(" {wanted}")).unwrap_or_default();
+        let which =
+            request.backup.as_ref().map(|requested| format!(" {requested}")).unwrap_or_default();
         let hint = format!(
             "found no backup{which} of stack {name}: see `bramble stack backups`, name its target with --from, or use --offsite"
         );

@@ -29,16 +29,16 @@ pub(super) async fn plan(
     request: &UpdateRequest,
 ) -> Result<(StackDeployment, Vec<String>), ControlError> {
     let services = services_of(state, name)?;
-    let find = |word: &String| {
+    let find = |reference: &String| {
         let named = |full: &str| services.iter().find(|service| service.spec.name == full);
-        named(word).or_else(|| named(&format!("{name}_{word}"))).ok_or_else(|| {
-            ControlError::BadRequest(format!("stack {name} has no service `{word}`"))
+        named(reference).or_else(|| named(&format!("{name}_{reference}"))).ok_or_else(|| {
+            ControlError::BadRequest(format!("stack {name} has no service `{reference}`"))
         })
     };
     let selected = request.services.iter().map(find).collect::<Result<Vec<_>, _>>()?;
     let mut moved = BTreeMap::new();
-    for (word, tag) in &request.tags {
-        let spec = &find(word)?.spec;
+    for (reference, tag) in &request.tags {
+        let spec = &find(reference)?.spec;
         let image = with_tag(&spec.task.container.image.name, tag);
         if !image.parse::<ImageName>().is_ok_and(|parsed| parsed.tag() == Some(tag)) {
             return Err(ControlError::BadRequest(format!(

@@ -36,19 +36,19 @@ pub(super) fn retag(
     };
     let original = load(name, &stored.sources, stored)?;
     let mut current = original.clone();
-    for (service, wanted) in &*images {
+    for (service, requested) in &*images {
         let old = image(current.get(service).ok_or_else(|| refuse(service))?).to_owned();
-        if is_wanted(&old, wanted) {
+        if is_wanted(&old, requested) {
             continue;
         }
-        let pairs = replacements(&old, split(wanted).1);
+        let pairs = replacements(&old, split(requested).1);
         let found = pairs
             .iter()
             .flat_map(|(old, new)| edits(&stored.sources, old, new))
             .take(ATTEMPTS)
             .find_map(|sources| {
                 let loaded = load(name, &sources, stored).ok()?;
-                is_wanted(image(loaded.get(service)?), wanted).then_some((sources, loaded))
+                is_wanted(image(loaded.get(service)?), requested).then_some((sources, loaded))
             });
         (stored.sources, current) = found.ok_or_else(|| refuse(service))?;
     }
@@ -61,7 +61,7 @@ pub(super) fn retag(
             ));
         }
         match images.get(service) {
-            Some(wanted) if !is_wanted(image(after), wanted) => return Err(refuse(service)),
+            Some(requested) if !is_wanted(image(after), requested) => return Err(refuse(service)),
             Some(_) => {}
             None if image(before) == image(after) => continue,
             None => warnings
@@ -85,8 +85,8 @@ fn image(service: &ServiceSpec) -> &str {
     service.labels.get(IMAGE_LABEL).unwrap_or(&service.task_template.container_spec.image)
 }
 
-fn is_wanted(image: &str, wanted: &str) -> bool {
-    !image.contains('@') && is_same_tag(image, wanted)
+fn is_wanted(image: &str, requested: &str) -> bool {
+    !image.contains('@') && is_same_tag(image, requested)
 }
 
 fn settings(service: &ServiceSpec) -> serde_json::Value {

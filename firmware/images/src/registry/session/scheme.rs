@@ -6,21 +6,21 @@ use bramble_http::Origin;
 use hyper::{Request, StatusCode};
 use tokio::time::timeout;
 
-use super::{Answer, Content, REFUSAL_BYTES, RegistryError, Session};
+use super::{Content, ERROR_BYTES, RegistryError, RegistryResponse, Session};
 
 /// Keeps a filtered port 443 from using up the caller's time before port 80 is tried.
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Session {
     /// The registry's origin. An insecure registry is probed once per session.
-    pub(super) async fn settle(&mut self) -> Result<Origin, RegistryError> {
+    pub(super) async fn resolve_origin(&mut self) -> Result<Origin, RegistryError> {
         let origin =
             self.origin.clone().ok_or_else(|| self.protocol_error("has no usable endpoint"))?;
-        if self.is_settled || origin.is_secure {
+        if self.is_scheme_known || origin.is_secure {
             return Ok(origin);
         }
         let origin = self.choose_scheme(origin).await?;
-        (self.origin, self.is_settled) = (Some(origin.clone()), true);
+        (self.origin, self.is_scheme_known) = (Some(origin.clone()), true);
         Ok(origin)
     }
 
@@ -42,7 +42,7 @@ impl Session {
 
     async fn probe_tls(&mut self) -> Option<Origin> {
         let secure = Origin::parse(&self.registry, true)
-            .filter(|_| self.registries.may_be_plain(&self.registry))?;
+            .filter(|_| self.registries.allows_http(&self.registry))?;
         let status = timeout(TLS_PROBE_TIMEOUT, self.probe(&secure)).await.ok()?.ok()?;
         // Port 443 may belong to another application, such as the web interface of a NAS.
         (status != StatusCode::NOT_FOUND && !status.is_redirection()).then_some(secure)
@@ -54,7 +54,7 @@ impl Session {
         let response = self.exchange(origin, &request, &mut Content::Nothing).await?;
         let status = response.status();
         // Reading the body frees the connection for the next request.
-        let _ = Answer::new(self.registry.clone(), response).bytes(REFUSAL_BYTES).await;
+        let _ = RegistryResponse::new(self.registry.clone(), response).bytes(ERROR_BYTES).await;
         Ok(status)
     }
 }

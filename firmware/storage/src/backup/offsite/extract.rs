@@ -27,19 +27,19 @@ pub(in crate::backup) async fn extract(
     extract_path(setup, volume, staging, &snapshot_path(volume.id)).await
 }
 
-/// Like [`extract`], but only the snapshot's path `wanted` is complete afterwards.
+/// Like [`extract`], but only the snapshot's path `requested` is complete afterwards.
 pub(crate) async fn extract_path(
     setup: &ResticSetup,
     volume: &SavedVolume,
     staging: &Path,
-    wanted: &str,
+    requested: &str,
 ) -> Result<Vec<String>> {
     let (path, mut snapshots) = (snapshot_path(volume.id), volume.snapshots());
     let base = snapshots.next().unwrap_or_default();
     let target = if volume.form == Form::File { "/volumes" } else { &path };
     let setup = &for_speed(setup.clone());
     let restic = Restic::start(setup, vec![bind(staging, target.to_owned(), false)]).await?;
-    let mut warnings = restic.restore(base, wanted).await?;
+    let mut warnings = restic.restore(base, requested).await?;
 
     let directory = staging.to_owned();
     let is_empty = on_thread(move || {

@@ -118,13 +118,13 @@ impl Backups {
 
     /// A spool for each volume, on the node's disk or on that of a bind mount if it has more space.
     async fn spools(&self, files: &[Opened]) -> Result<(Vec<SpoolWriter>, Vec<SpoolReader>)> {
-        let places = |opened: &Opened| [opened.source.directory.clone(), Some(self.scratch())];
-        let places: Vec<_> = files.iter().map(places).collect();
+        let paths = |opened: &Opened| [opened.source.directory.clone(), Some(self.scratch())];
+        let paths: Vec<_> = files.iter().map(paths).collect();
         on_thread(move || {
             let free = |file: &File| {
                 fstatvfs(file).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
             };
-            let spools = places.into_iter().map(|directories| {
+            let spools = paths.into_iter().map(|directories| {
                 let files = directories.iter().flatten().flat_map(|path| unnamed_file(path));
                 spool(files.max_by_key(free))
             });

@@ -220,13 +220,13 @@ impl Checkpoint {
                     .to_owned(),
             ));
         }
-        let has_begun =
+        let has_started =
             self.on_disk("read the checkpoint", |store| store.staging.has_begun_switch()).await?;
-        if !has_begun {
+        if !has_started {
             self.volume.require_expected().await?;
             self.on_disk("use the checkpoint", Store::require_suitable).await?;
         }
-        Ok(has_begun)
+        Ok(has_started)
     }
 
     /// The standalone containers with write access that run, or have run since a Unix time in ms.

@@ -10,7 +10,7 @@ use std::{
 
 use bramble_cluster::{chain, operation::RestorePart};
 use bramble_containers::Replacement;
-use bramble_images::{Files, FilesError, TarError, Unpacking, decompressed};
+use bramble_images::{Files, FilesError, TarError, UnpackOptions, decompressed};
 use tokio::runtime::Handle;
 use tokio_util::{io::SyncIoBridge, sync::CancellationToken};
 
@@ -105,13 +105,13 @@ async fn write_stream(
         if may_be_file {
             set_mode(&staging.files(), UNTOUCHED_MODE).map_err(cannot("stage the files"))?;
         }
-        let ((parent, directory), whole) =
-            (staging.place(), Unpacking { is_whole: true, ..Unpacking::default() });
+        let ((parent, directory), options) =
+            (staging.place(), UnpackOptions { is_full_volume: true, ..UnpackOptions::default() });
         let unpacked = Files::of_volume(&parent).and_then(|files| {
             // A few compressed bytes can fill the volume.
             let input = decompressed(input).map_err(TarError::Read)?;
             let input = growth.pace(input, staging.files(), runtime, cancel);
-            files.unpack_with_warnings(directory, input, whole)
+            files.unpack_with_warnings(directory, input, options)
         });
         let warnings = unpacked.map_err(not_unpacked)?;
         if may_be_file {

@@ -153,8 +153,11 @@ impl Loader {
             }
             code => format!("exited with status {code}"),
         };
-        let shown = if errors.is_empty() { [harmless, others].concat() } else { errors };
-        Err(BackupError::Conflict(format!("the restore command {result}: {}", shown.join("; "))))
+        let displayed = if errors.is_empty() { [harmless, others].concat() } else { errors };
+        Err(BackupError::Conflict(format!(
+            "the restore command {result}: {}",
+            displayed.join("; ")
+        )))
     }
 }
 

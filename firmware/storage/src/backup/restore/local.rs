@@ -37,7 +37,7 @@ impl Backups {
         };
         let volume = self.staged_volume(part, None).await?;
         // Restores of one volume share a staging directory, so they take turns until it is deleted.
-        let _turn = self
+        let _guard = self
             .state
             .exclusive(
                 VolumeId::derive(self.cluster.node(), &volume.part.name, u64::MAX),

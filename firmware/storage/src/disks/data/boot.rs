@@ -17,7 +17,7 @@ use bramble_host::{
 };
 use rustix::mount::{MountFlags, mount, mount_bind};
 
-use super::{DIRECTORIES, Place, Record, UNUSABLE, relocation};
+use super::{DIRECTORIES, Location, Record, UNUSABLE, relocation};
 use crate::disks::{
     DiskError, failed,
     mounts::{self, Mounts},
@@ -58,19 +58,22 @@ fn open(layout: &Layout, mut record: Record, warnings: &mut Vec<String>) -> Resu
         return Err(DiskError::Failed(format!("{} was deleted from it", record.current.directory)));
     }
     relocation::finish(&root).map_err(io)?;
-    if let Some(place) = record.requested.take() {
+    if let Some(location) = record.requested.take() {
         // A move that crashes the node must not be repeated at every boot.
         "it was interrupted".clone_into(&mut record.error);
         record.write(layout).map_err(io)?;
         Consoles::print("moving the data; the node stays offline until that is done");
-        let copied = root_of(layout, &place).and_then(|target| {
+        let copied = root_of(layout, &location).and_then(|target| {
             relocation::copy(layout, &root, &target, &record.binds).map(|()| target).map_err(io)
         });
         match copied {
             Ok(target) => {
                 root = target;
-                record =
-                    Record { current: place, leftover: Some(record.current), ..Record::default() };
+                record = Record {
+                    current: location,
+                    leftover: Some(record.current),
+                    ..Record::default()
+                };
             }
             Err(error) => record.error = error.to_string(),
         }
@@ -104,19 +107,19 @@ fn mount_points() -> PathBuf {
 }
 
 /// Waits for a place's disk and mounts it.
-fn root_of(layout: &Layout, place: &Place) -> Result<PathBuf, DiskError> {
-    if place.is_boot_disk() {
+fn root_of(layout: &Layout, location: &Location) -> Result<PathBuf, DiskError> {
+    if location.is_boot_disk() {
         return Ok(layout.data_dir().to_owned());
     }
-    let (places, point) = (Places::default(), mount_points().join(&place.uuid));
+    let (paths, point) = (Places::default(), mount_points().join(&location.uuid));
     if Mounts::of("self").at(&point).is_some() {
-        return Ok(point.join(&place.directory));
+        return Ok(point.join(&location.directory));
     }
-    let modules = Modules::of_this_kernel(&places).unwrap_or_else(|_| Modules::none(&places));
-    let (began, mut coldplug) = (Instant::now(), Coldplug::default());
+    let modules = Modules::of_this_kernel(&paths).unwrap_or_else(|_| Modules::none(&paths));
+    let (started, mut coldplug) = (Instant::now(), Coldplug::default());
     let device = loop {
-        match mounts::find(&place.uuid) {
-            Err(DiskError::Missing(_)) if began.elapsed() < DISK_TIMEOUT => {}
+        match mounts::find(&location.uuid) {
+            Err(DiskError::Missing(_)) if started.elapsed() < DISK_TIMEOUT => {}
             found => break found?,
         }
         coldplug.load_new(&modules);
@@ -125,11 +128,11 @@ fn root_of(layout: &Layout, place: &Place) -> Result<PathBuf, DiskError> {
     // Another reboot would not make this same device usable.
     fs::write(layout.run_dir().join(UNUSABLE), device.sequence.to_string())
         .map_err(|it| failed(&it))?;
-    let (file_system, source) = ("ext4".to_owned(), place.uuid.clone());
+    let (file_system, source) = ("ext4".to_owned(), location.uuid.clone());
     let disk =
         DiskSpec { file_system, source, node: Some(Default::default()), ..DiskSpec::default() };
-    mounts::mount(&place.name, &disk, &point, &mut || {})?;
-    Ok(point.join(&place.directory))
+    mounts::mount(&location.name, &disk, &point, &mut || {})?;
+    Ok(point.join(&location.directory))
 }
 
 /// Covers the directories on the boot disk, so that nothing is stored there instead.

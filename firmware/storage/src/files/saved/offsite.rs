@@ -26,7 +26,7 @@ use crate::{
         merge::rename_new,
         page::Pager,
         path::{VolumePath, text_of},
-        root::{Place, Root},
+        root::{EntryRef, Root},
         staging::Staging,
     },
 };
@@ -119,15 +119,15 @@ impl OffsiteFiles {
         let scratch = self.setup.engine.supervisor().layout().volumes();
         fs::create_dir_all(&scratch)?;
         let staging = Staging::create(&File::open(scratch)?)?;
-        let (saved, tree) = (self.saved_path(path)?, Place(&staging.directory, "tree".as_ref()));
+        let (saved, tree) = (self.saved_path(path)?, EntryRef(&staging.directory, "tree".as_ref()));
         fs::create_dir_all(tree.path())?;
-        let (target, wanted) =
+        let (target, requested) =
             (fs::read_link(staging.path())?.join(tree.1), self.in_snapshot(&saved));
-        let extracted = Box::pin(extract_path(&self.setup, &self.volume, &target, &wanted));
+        let extracted = Box::pin(extract_path(&self.setup, &self.volume, &target, &requested));
         let warnings = self.runtime.block_on(extracted)?;
         let parent = Root { directory: tree.directory()?, only: None }.parent(&saved)?;
         rename_new(
-            if saved.is_root() { tree } else { Place(&parent, saved.name()) },
+            if saved.is_root() { tree } else { EntryRef(&parent, saved.name()) },
             staging.item(),
         )?;
         Ok((staging, warnings))

@@ -49,10 +49,10 @@ pub(super) async fn unpack(response: Response<Incoming>, directory: &Path) -> Re
 /// Returns warnings about metadata that was not applied.
 #[cfg(target_os = "linux")]
 fn extract(archive: impl std::io::Read, directory: &Path) -> Result<Vec<String>> {
-    use bramble_images::{Files, Unpacking};
+    use bramble_images::{Files, UnpackOptions};
 
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
-    let options = Unpacking { owner, ..Unpacking::default() };
+    let options = UnpackOptions { owner, ..UnpackOptions::default() };
     Ok(Files::of_volume(directory)?.unpack_with_warnings("/", archive, options)?)
 }
 

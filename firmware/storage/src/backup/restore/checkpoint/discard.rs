@@ -113,7 +113,7 @@ impl Store {
         let has_displaced =
             staging.has(SEALED)? && staging.has(REVERTED)? && !staging.has(DROPPED)?;
         let keeps = has_displaced && (keeps_displaced || staging.has(IRREPLACEABLE)?);
-        let place = keeps.then(|| self.keep_displaced()).transpose().map_err(|error| {
+        let location = keeps.then(|| self.keep_displaced()).transpose().map_err(|error| {
             let path = staging.previous();
             let reason = format!("cannot move the newer files out of {}: {error}", path.display());
             io::Error::new(error.kind(), reason)
@@ -122,7 +122,7 @@ impl Store {
         bramble_durable::remove_file(&staging.file(BEGUN))?;
         bramble_durable::remove_file(&staging.file(SEALED))?;
         staging.discard()?;
-        Ok(place.map(|place| format!("the newer files of {} are in {place}", self.name)))
+        Ok(location.map(|location| format!("the newer files of {} are in {location}", self.name)))
     }
 
     /// Preserves the displaced files, and returns their new location.
@@ -135,19 +135,19 @@ impl Store {
         let (target, own) = (staging.target(), staging.target().file_name().unwrap_or_default());
         let name = format!("{:.60}{suffix}", own.to_string_lossy());
         // The sibling of a mount point is on another disk, or in memory.
-        let (path, place) = match staging.is_inside() {
+        let (path, location) = match staging.is_inside() {
             true => (target.join(&name), format!("its subdirectory {name}")),
             false => {
                 let path = target.with_file_name(name);
                 let mounted = path.strip_prefix(self.layout.paths()).unwrap_or(&path);
-                let place = Path::new("/").join(mounted).display().to_string();
-                (path, place)
+                let location = Path::new("/").join(mounted).display().to_string();
+                (path, location)
             }
         };
         if staging.previous().try_exists()? {
             renameat_with(CWD, staging.previous(), CWD, &path, RenameFlags::NOREPLACE)?;
         }
-        path.parent().map_or(Ok(()), bramble_durable::sync_directory).map(|()| place)
+        path.parent().map_or(Ok(()), bramble_durable::sync_directory).map(|()| location)
     }
 
     fn keep_as_volume(&self, name: &str) -> io::Result<()> {

@@ -128,8 +128,8 @@ fn spare_bytes(space: &StatVfs) -> u64 {
 }
 
 /// Some file systems have no limit, and report zero.
-const fn lacks_inodes(space: &StatVfs, wanted: u64) -> bool {
-    space.f_files > 0 && space.f_ffree < wanted
+const fn lacks_inodes(space: &StatVfs, desired: u64) -> bool {
+    space.f_files > 0 && space.f_ffree < desired
 }
 
 fn refusal(reason: &str) -> io::Error {

@@ -78,8 +78,9 @@ fn describe(root: &Path) -> Vec<String> {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
-    let scene = Fixture::new(Kind::Named);
-    let (store, roots) = (&scene.store, [0, 1, 2, 3].map(|number| scene.path(&number.to_string())));
+    let fixture = Fixture::new(Kind::Named);
+    let (store, roots) =
+        (&fixture.store, [0, 1, 2, 3].map(|number| fixture.path(&number.to_string())));
     let change = |random: &mut Random, count| {
         roots.iter().cycle().take(count).for_each(|root| drop(random.change(root)));
     };
@@ -104,8 +105,8 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
             assert!(result.is_ok() || steps == 0, "seed {seed}: {result:?}");
             change(&mut random, if is_live || result.is_err() { 40 } else { 0 });
         }
-        scene.seal();
-        assert_eq!(describe(&store.staging.files()), describe(&scene.path("")), "seed {seed}");
+        fixture.seal();
+        assert_eq!(describe(&store.staging.files()), describe(&fixture.path("")), "seed {seed}");
         store.discard(false).unwrap();
     }
 }
@@ -113,24 +114,24 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn every_kind_of_file_and_change_is_restored() {
-    let scene = Fixture::new(Kind::Named);
-    tree("create", &scene.path(""));
-    scene.precopy();
-    tree("change", &scene.path(""));
-    let expected = tree("describe", &scene.path(""));
-    scene.seal();
-    scene.write("samba", "migrated");
-    scene.precopy();
-    assert_eq!(scene.seal(), 0);
-    scene.store.revert(false).unwrap();
-    assert_eq!(tree("describe", &scene.path("")), expected);
+    let fixture = Fixture::new(Kind::Named);
+    tree("create", &fixture.path(""));
+    fixture.precopy();
+    tree("change", &fixture.path(""));
+    let expected = tree("describe", &fixture.path(""));
+    fixture.seal();
+    fixture.write("samba", "migrated");
+    fixture.precopy();
+    assert_eq!(fixture.seal(), 0);
+    fixture.store.revert(false).unwrap();
+    assert_eq!(tree("describe", &fixture.path("")), expected);
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
-    let (scene, mut python) = (Fixture::new(Kind::Named), Command::new("python3"));
-    python.args([TREE, "map"]).arg(scene.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let (fixture, mut python) = (Fixture::new(Kind::Named), Command::new("python3"));
+    python.args([TREE, "map"]).arg(fixture.path("")).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut writer = python.spawn().unwrap();
     let mut replies = BufReader::new(writer.stdout.take().unwrap()).lines();
     let mut write = |letter| {
@@ -138,24 +139,24 @@ fn a_write_to_a_mapped_page_that_was_already_dirty_is_copied() {
         replies.next().unwrap().unwrap();
     };
     write('a');
-    scene.precopy();
+    fixture.precopy();
     write('b');
     writer.wait().unwrap();
-    scene.seal();
-    assert_eq!(fs::read(scene.store.staging.files().join("row")).unwrap(), b"b");
+    fixture.seal();
+    assert_eq!(fs::read(fixture.store.staging.files().join("row")).unwrap(), b"b");
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn only_a_new_session_reads_unchanged_files() {
     for (session, expected) in [(SESSION, "odd"), (Some("reboot\n"), "old")] {
-        let scene = Fixture::new(Kind::Named);
-        scene.write("row", "old");
-        scene.precopy();
-        let copy = scene.store.staging.files().join("row");
+        let fixture = Fixture::new(Kind::Named);
+        fixture.write("row", "old");
+        fixture.precopy();
+        let copy = fixture.store.staging.files().join("row");
         let time = copy.metadata().unwrap().modified().unwrap();
         fs::write(&copy, "odd").and_then(|()| File::open(&copy)?.set_modified(time)).unwrap();
-        scene.store.seal(session, &mut |_| Ok(())).unwrap();
+        fixture.store.seal(session, &mut |_| Ok(())).unwrap();
         assert_eq!(fs::read_to_string(copy).unwrap(), expected);
     }
 }
@@ -163,53 +164,55 @@ fn only_a_new_session_reads_unchanged_files() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_directory_that_becomes_a_link_is_not_followed() {
-    let scene = Fixture::new(Kind::Named);
-    fs::write(scene.disk.join("srv/row"), "outside").unwrap();
+    let fixture = Fixture::new(Kind::Named);
+    fs::write(fixture.disk.join("srv/row"), "outside").unwrap();
     for mut steps in 1..=5 {
-        scene.write("directory/row", "inside");
+        fixture.write("directory/row", "inside");
         let mut swap = |_| {
             steps -= 1;
             if steps == 0 {
-                fs::remove_dir_all(scene.path("directory"))?;
-                symlink(scene.disk.join("srv"), scene.path("directory"))?;
+                fs::remove_dir_all(fixture.path("directory"))?;
+                symlink(fixture.disk.join("srv"), fixture.path("directory"))?;
             }
             Ok(())
         };
-        scene.store.begin().and_then(|()| scene.store.precopy(SESSION, &mut swap)).unwrap();
-        let copy = scene.store.staging.files().join("directory");
+        fixture.store.begin().and_then(|()| fixture.store.precopy(SESSION, &mut swap)).unwrap();
+        let copy = fixture.store.staging.files().join("directory");
         assert!(copy.is_symlink() || fs::read(copy.join("row")).unwrap_or_default() != b"outside");
-        fs::remove_file(scene.path("directory")).and_then(|()| scene.store.discard(false)).unwrap();
+        fs::remove_file(fixture.path("directory"))
+            .and_then(|()| fixture.store.discard(false))
+            .unwrap();
     }
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_copy_that_does_not_fit_leaves_space() {
-    let scene = Fixture::new(Kind::Named);
-    scene.write("large", &"x".repeat(15 << 20));
-    let (store, space) = (&scene.store, scene.store.measure(None).unwrap());
+    let fixture = Fixture::new(Kind::Named);
+    fixture.write("large", &"x".repeat(15 << 20));
+    let (store, space) = (&fixture.store, fixture.store.measure(None).unwrap());
     assert!(space.needed > space.free && !store.staging.file("").exists(), "{space:?}");
     store.begin().unwrap();
-    let error = store.precopy(SESSION, &mut space::pace(scene.path(""), || false)).unwrap_err();
+    let error = store.precopy(SESSION, &mut space::pace(fixture.path(""), || false)).unwrap_err();
     assert_eq!((error.kind(), store.is_full().unwrap()), (io::ErrorKind::StorageFull, false));
 }
 
 /// Rewrites a hundredth of the blocks after the pre-copy.
 fn seal_changes(disk: &str, files: u64, blocks: u64) {
-    let scene = Fixture::with_size(Kind::Named, disk);
+    let fixture = Fixture::with_size(Kind::Named, disk);
     let name = |file: u64| format!("{}/{file}", file / 100);
-    let open = |file| File::options().write(true).open(scene.path(&name(file))).unwrap();
+    let open = |file| File::options().write(true).open(fixture.path(&name(file))).unwrap();
     for file in 0..files {
-        scene.write(&name(file), "");
+        fixture.write(&name(file), "");
         let mut file = open(file);
         (0..blocks).try_for_each(|_| file.write_all(&[1; 4_096])).unwrap();
     }
-    scene.precopy();
+    fixture.precopy();
     for block in (0..files * blocks).step_by(100) {
         open(block / blocks).write_all_at(&[2; 4_096], block % blocks * 4_096).unwrap();
     }
     let started = Instant::now();
-    assert_eq!(scene.seal(), files * blocks / 100 * 4_096);
+    assert_eq!(fixture.seal(), files * blocks / 100 * 4_096);
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let memory = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
     println!("{files} files: {:?}, {memory}", started.elapsed());

@@ -17,19 +17,19 @@ use tokio::io::AsyncRead;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::{
-    DownloadError, OverLimit, TarError, UnpackError, Workbench,
-    compression::{CHUNK_BYTES, Decoded},
-    space::{DiskFull, SpaceWatch},
+    BuildWorkspace, DownloadError, OverLimit, TarError, UnpackError,
+    compression::{CHUNK_BYTES, Decoder},
+    space::{DiskFull, SpaceMonitor},
     tar_stream::TarReader,
     unpack::Unpacker,
 };
 
 /// Magic bytes and names of compression formats that Docker supports and Bramble does not.
-const UNREADABLE: [(&[u8], &str); 2] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2")];
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 2] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2")];
 
 /// An archive of files could not be unpacked.
 #[derive(Debug, thiserror::Error)]
-pub enum MaterialError {
+pub enum BuildInputError {
     /// The archive cannot be read.
     #[error("cannot read the archive")]
     Archive(#[source] TarError),
@@ -61,7 +61,7 @@ pub enum MaterialError {
     },
 }
 
-impl From<UnpackError> for MaterialError {
+impl From<UnpackError> for BuildInputError {
     fn from(error: UnpackError) -> Self {
         match error {
             UnpackError::Archive { source, .. } => Self::Archive(source),
@@ -77,18 +77,18 @@ impl From<UnpackError> for MaterialError {
     }
 }
 
-impl Workbench {
+impl BuildWorkspace {
     /// Creates an empty directory on the store's disk, which is removed when the build is cleaned.
     ///
     /// # Errors
     /// Fails on a file system error.
-    pub fn directory(&self) -> Result<PathBuf, MaterialError> {
+    pub fn directory(&self) -> Result<PathBuf, BuildInputError> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         // It needs its own parent, because unpacking moves replaced entries beside it.
         let work_dir = self.store.directory.join("unpacking").join(format!("files-{number}"));
         let directory = work_dir.join("files");
-        let failed = |source| MaterialError::Io { path: directory.clone(), source };
+        let failed = |source| BuildInputError::Io { path: directory.clone(), source };
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory).map_err(failed)?;
         self.directories.lock().unwrap_or_else(PoisonError::into_inner).push(work_dir);
         Ok(directory)
@@ -98,9 +98,9 @@ impl Workbench {
     ///
     /// # Errors
     /// Fails on a file system error.
-    pub fn cache_directory(&self, name: &str) -> Result<PathBuf, MaterialError> {
+    pub fn cache_directory(&self, name: &str) -> Result<PathBuf, BuildInputError> {
         let directory = self.store.directory.join("caches").join(name);
-        let failed = |source| MaterialError::Io { path: directory.clone(), source };
+        let failed = |source| BuildInputError::Io { path: directory.clone(), source };
         fs::create_dir_all(&directory).map_err(failed)?;
         Ok(directory)
     }
@@ -109,9 +109,9 @@ impl Workbench {
     pub async fn unpack(
         self: &Arc<Self>,
         archive: impl AsyncRead + Send + Unpin + 'static,
-    ) -> Result<PathBuf, MaterialError> {
+    ) -> Result<PathBuf, BuildInputError> {
         let archive = SyncIoBridge::new(archive);
-        self.blocking(move |bench| bench.unpack_into_new(archive)).await
+        self.blocking(move |workspace| workspace.unpack_into_new(archive)).await
     }
 
     /// Downloads a URL to the file `name` in a new directory.
@@ -123,17 +123,18 @@ impl Workbench {
         address: &str,
         name: &str,
     ) -> Result<PathBuf, DownloadError> {
-        let answer = self.store.registries.download(address).await?;
-        let modified = answer
+        let response = self.store.registries.download(address).await?;
+        let modified = response
             .header("last-modified")
             .and_then(|time| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(time).ok());
-        let body = SyncIoBridge::new(StreamReader::new(answer.chunks()));
+        let body = SyncIoBridge::new(StreamReader::new(response.chunks()));
         let (name, address) = (name.to_owned(), address.to_owned());
-        self.blocking(move |bench| {
+        self.blocking(move |workspace| {
             let failed = |source| DownloadError::Unreachable { address: address.clone(), source };
-            let directory = bench.directory().map_err(|error| failed(io::Error::other(error)))?;
+            let directory =
+                workspace.directory().map_err(|error| failed(io::Error::other(error)))?;
             let path = directory.join(name);
-            bench.write_file(&path, body).map_err(failed)?;
+            workspace.write_file(&path, body).map_err(failed)?;
             // Without Last-Modified, the epoch keeps the result reproducible.
             let time = modified.map_or(SystemTime::UNIX_EPOCH, SystemTime::from);
             File::open(&path).and_then(|file| file.set_modified(time)).map_err(failed)?;
@@ -146,7 +147,7 @@ impl Workbench {
     fn write_file(&self, path: &Path, mut content: impl Read) -> io::Result<()> {
         let mut file =
             fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-        let mut space = SpaceWatch::new(path, self.store.limits.reserve_bytes);
+        let mut space = SpaceMonitor::new(path, self.store.limits.reserve_bytes);
         let mut chunk = vec![0; CHUNK_BYTES];
         loop {
             match content.read(&mut chunk)? {
@@ -163,16 +164,18 @@ impl Workbench {
     ///
     /// # Errors
     /// Fails if the file is an archive and cannot be unpacked.
-    pub fn unpack_file(&self, path: &Path) -> Result<Option<PathBuf>, MaterialError> {
-        let failed = |source| MaterialError::Io { path: path.to_owned(), source };
+    pub fn unpack_file(&self, path: &Path) -> Result<Option<PathBuf>, BuildInputError> {
+        let failed = |source| BuildInputError::Io { path: path.to_owned(), source };
         let open = || File::open(path).map_err(failed);
         let mut magic = Vec::new();
         open()?.take(8).read_to_end(&mut magic).map_err(failed)?;
-        if let Some((_, name)) = UNREADABLE.iter().find(|(start, _)| magic.starts_with(start)) {
-            return Err(MaterialError::Compression(name));
+        if let Some((_, name)) =
+            UNSUPPORTED_FORMATS.iter().find(|(start, _)| magic.starts_with(start))
+        {
+            return Err(BuildInputError::Compression(name));
         }
         let limits = &self.store.limits;
-        let first = Decoded::new(open()?, limits)
+        let first = Decoder::new(open()?, limits)
             .map(|decoded| TarReader::new(decoded, limits.layer_entries, limits).next_entry());
         if !matches!(first, Ok(Ok(Some(_)))) {
             return Ok(None);
@@ -182,12 +185,12 @@ impl Workbench {
 
     /// Removes the build's own directories.
     pub async fn clean(self: &Arc<Self>) {
-        self.blocking(|bench| {
+        self.blocking(|workspace| {
             let directories = std::mem::take(
-                &mut *bench.directories.lock().unwrap_or_else(PoisonError::into_inner),
+                &mut *workspace.directories.lock().unwrap_or_else(PoisonError::into_inner),
             );
             for directory in directories {
-                if let Err(error) = bench.store.trash.discard(&directory) {
+                if let Err(error) = workspace.store.trash.discard(&directory) {
                     tracing::warn!(%error, "failed to remove a build's files; they will be removed at the next start");
                 }
             }
@@ -195,7 +198,7 @@ impl Workbench {
         .await;
     }
 
-    fn unpack_into_new(&self, archive: impl Read) -> Result<PathBuf, MaterialError> {
+    fn unpack_into_new(&self, archive: impl Read) -> Result<PathBuf, BuildInputError> {
         let directory = self.directory()?;
         let limits = &self.store.limits;
         let unpacker =

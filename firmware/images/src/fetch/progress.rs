@@ -18,8 +18,8 @@ pub(super) struct FetchProgress {
     layers: BTreeSet<Digest>,
 }
 
-pub(super) fn lock(tally: &Mutex<FetchProgress>) -> MutexGuard<'_, FetchProgress> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
+pub(super) fn lock(tracker: &Mutex<FetchProgress>) -> MutexGuard<'_, FetchProgress> {
+    tracker.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl FetchProgress {
@@ -27,7 +27,7 @@ impl FetchProgress {
         Self { listener, bytes: 0, total: 0, layers: BTreeSet::new() }
     }
 
-    pub(super) fn tell(&mut self, step: Progress) {
+    pub(super) fn report(&mut self, step: Progress) {
         (self.listener)(step);
     }
 
@@ -37,27 +37,27 @@ impl FetchProgress {
             self.layers.insert(blob);
         }
         if step == LayerStep::Known || self.layers.contains(&blob) {
-            self.tell(Progress::Layer { blob, step });
+            self.report(Progress::Layer { blob, step });
         }
     }
 
     /// Sets the number of bytes that remain.
-    pub(super) fn expect(&mut self, more: u64) {
-        self.total = self.bytes.saturating_add(more);
+    pub(super) fn expect(&mut self, count: u64) {
+        self.total = self.bytes.saturating_add(count);
         self.add(0);
     }
 
     /// Counts received bytes.
-    pub(super) fn add(&mut self, more: u64) {
-        self.bytes = self.bytes.saturating_add(more);
+    pub(super) fn add(&mut self, count: u64) {
+        self.bytes = self.bytes.saturating_add(count);
         if self.total > 0 {
             let (bytes, total) = (self.bytes.min(self.total), self.total);
-            self.tell(Progress::Fetching { bytes, total });
+            self.report(Progress::Fetching { bytes, total });
         }
     }
 
     /// Subtracts bytes that failed verification.
-    pub(super) fn subtract(&mut self, wrong: u64) {
-        self.bytes = self.bytes.saturating_sub(wrong);
+    pub(super) fn subtract(&mut self, bytes: u64) {
+        self.bytes = self.bytes.saturating_sub(bytes);
     }
 }

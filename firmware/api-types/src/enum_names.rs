@@ -11,33 +11,33 @@ use crate::json::InvalidField;
 /// An enum that Docker serializes as a string.
 pub trait DockerEnum: Copy + PartialEq + 'static {
     /// Every value and its name.
-    const WORDS: &'static [(Self, &'static str)];
+    const NAMES: &'static [(Self, &'static str)];
 }
 
 /// Docker's name for a value.
-pub fn word<T: DockerEnum>(choice: T) -> &'static str {
-    T::WORDS.iter().find(|(candidate, _)| *candidate == choice).map_or("", |(_, word)| *word)
+pub fn docker_name<T: DockerEnum>(value: T) -> &'static str {
+    T::NAMES.iter().find(|(candidate, _)| *candidate == value).map_or("", |(_, name)| *name)
 }
 
 /// Parses a name. An empty string gives the default.
-pub fn parse_word<T: DockerEnum + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
+pub fn parse_enum<T: DockerEnum + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
     if text.is_empty() {
         return Ok(T::default());
     }
-    T::WORDS
+    T::NAMES
         .iter()
-        .find(|(_, word)| word.eq_ignore_ascii_case(text))
-        .map(|(choice, _)| *choice)
+        .find(|(_, name)| name.eq_ignore_ascii_case(text))
+        .map(|(value, _)| *value)
         .ok_or_else(|| {
-            let words: Vec<_> = T::WORDS.iter().map(|(_, word)| *word).collect();
-            InvalidField::new(field, format!("`{text}` is not one of {}", words.join(", ")))
+            let names: Vec<_> = T::NAMES.iter().map(|(_, name)| *name).collect();
+            InvalidField::new(field, format!("`{text}` is not one of {}", names.join(", ")))
         })
 }
 
-macro_rules! words {
+macro_rules! names {
     ($choice:ty: $($variant:ident = $word:literal),+ $(,)?) => {
         impl DockerEnum for $choice {
-            const WORDS: &'static [(Self, &'static str)] = &[$((Self::$variant, $word)),+];
+            const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $word)),+];
         }
     };
 }
@@ -70,12 +70,12 @@ mod tests {
     use super::*;
 
     fn assert_round_trips<T: DockerEnum + Default + std::fmt::Debug>() {
-        for (choice, text) in T::WORDS {
-            assert_eq!(word(*choice), *text);
-            assert_eq!(parse_word::<T>("field", text), Ok(*choice));
+        for (value, text) in T::NAMES {
+            assert_eq!(docker_name(*value), *text);
+            assert_eq!(parse_enum::<T>("field", text), Ok(*value));
         }
-        assert_eq!(parse_word::<T>("field", ""), Ok(T::default()));
-        let error = parse_word::<T>("Spec.Field", "bogus").expect_err("no such word");
+        assert_eq!(parse_enum::<T>("field", ""), Ok(T::default()));
+        let error = parse_enum::<T>("Spec.Field", "bogus").expect_err("no such word");
         assert!(error.to_string().starts_with("invalid Spec.Field: `bogus` is not one of "));
     }
 

@@ -83,30 +83,30 @@ fn healthcheck() -> impl Strategy<Value = Healthcheck> {
 fn container() -> impl Strategy<Value = ContainerSpec> {
     let texts = || vec(text(), 0..3);
     let capabilities = || vec(prop_oneof![Just("ALL"), Just("CAP_NET_ADMIN")], 0..2);
-    let words = (text(), text(), text(), text());
+    let strings = (text(), text(), text(), text());
     let lists = (texts(), texts(), texts(), texts(), texts(), texts(), texts(), texts());
     let flags = (any::<bool>(), any::<bool>(), any::<bool>(), option::of(any::<bool>()));
     let ulimits = vec((name(), any::<i64>(), any::<i64>()), 0..3);
     let rest = (option::of(period()), option::of(healthcheck()), ulimits, -1_000..=1_000_i32);
     let sets = (labels(), labels(), vec(mount(), 0..3), capabilities(), capabilities());
-    (image(), words, lists, flags, rest, sets).prop_map(
-        |(image, words, lists, flags, rest, sets)| {
+    (image(), strings, lists, flags, rest, sets).prop_map(
+        |(image, strings, lists, flags, rest, sets)| {
             let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
             ContainerSpec {
                 image,
                 labels: sets.0,
                 entrypoint: lists.0,
                 arguments: lists.1,
-                hostname: words.0,
+                hostname: strings.0,
                 environment: lists.2,
-                directory: words.1,
-                user: words.2,
+                directory: strings.1,
+                user: strings.2,
                 groups: lists.3,
                 has_terminal: flags.0,
                 has_open_stdin: flags.1,
                 is_read_only: flags.2,
                 mounts: sets.2,
-                stop_signal: words.3,
+                stop_signal: strings.3,
                 stop_grace_period: rest.0,
                 healthcheck: rest.1,
                 hosts: lists.4,
@@ -383,7 +383,7 @@ fn dockers_request_is_parsed_completely() {
     assert_eq!(spec.task.networks[0].target, "host");
     assert_eq!(spec.task.restart.delay, Some(Duration::ZERO), "0 is not absent here");
     let echo = serde_json::to_value(Wire::from_cluster(&spec)).expect("plain data");
-    assert_eq!(submitted::leftovers(&request, &echo), Vec::<String>::new());
+    assert_eq!(submitted::dropped_fields(&request, &echo), Vec::<String>::new());
 }
 
 /// The effective monitoring period of a request.
@@ -416,7 +416,7 @@ fn a_zero_monitor_period_is_inferred_when_the_docker_client_omits_it() {
     assert_eq!(monitor(json!({}), json!({"Monitor": 1_000_000_000}), 0), Duration::from_secs(1));
 }
 
-fn refusal(pointer: &str, value: serde_json::Value) -> String {
+fn error_for(pointer: &str, value: serde_json::Value) -> String {
     let mut request = docker_request();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
     let parent = request.pointer_mut(parent).expect("it exists");
@@ -431,33 +431,33 @@ fn refusal(pointer: &str, value: serde_json::Value) -> String {
 #[test]
 fn errors_name_the_field_and_the_expected_value() {
     assert_eq!(
-        refusal("/EndpointSpec/Ports/0/PublishedPort", json!(70_000)),
+        error_for("/EndpointSpec/Ports/0/PublishedPort", json!(70_000)),
         "invalid EndpointSpec.Ports[0].PublishedPort: 70000 is out of range: expected a port from \
          1 to 65535"
     );
     assert_eq!(
-        refusal("/EndpointSpec/Ports/0/TargetPort", json!(0)),
+        error_for("/EndpointSpec/Ports/0/TargetPort", json!(0)),
         "invalid EndpointSpec.Ports[0].TargetPort: 0 is out of range: expected a port from 1 to \
          65535"
     );
     assert_eq!(
-        refusal("/TaskTemplate/Placement/Constraints/0", json!("node.role=manager")),
+        error_for("/TaskTemplate/Placement/Constraints/0", json!("node.role=manager")),
         "invalid TaskTemplate.Placement.Constraints[0]: `node.role=manager` is not a constraint: \
          expected `<attribute>==<value>` or `<attribute>!=<value>`"
     );
     assert_eq!(
-        refusal("/UpdateConfig/Order", json!("sideways")),
+        error_for("/UpdateConfig/Order", json!("sideways")),
         "invalid UpdateConfig.Order: `sideways` is not one of stop-first, start-first"
     );
     assert_eq!(
-        refusal("/Mode/ReplicatedJob", json!({"MaxConcurrent": 1})),
+        error_for("/Mode/ReplicatedJob", json!({"MaxConcurrent": 1})),
         "invalid Mode: only one service mode can be set"
     );
     assert_eq!(
-        refusal("/Mode/Replicated/Replicas", json!(5_000)),
+        error_for("/Mode/Replicated/Replicas", json!(5_000)),
         "invalid Mode.Replicated.Replicas: 5000 exceeds the per-service limit of 1000"
     );
-    assert!(refusal("/TaskTemplate/ContainerSpec/Image", json!("Bad Name")).starts_with(
+    assert!(error_for("/TaskTemplate/ContainerSpec/Image", json!("Bad Name")).starts_with(
         "invalid TaskTemplate.ContainerSpec.Image: invalid image reference `Bad Name`"
     ));
 }

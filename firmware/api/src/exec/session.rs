@@ -14,7 +14,7 @@ use tokio::{
 
 use crate::{
     detach::{DetachDetector, copy_input},
-    hijack::Line,
+    hijack::ClientStream,
 };
 
 /// The size of one read.
@@ -47,10 +47,10 @@ pub(super) fn prepare(requested: &Create) -> io::Result<(ExecIo, Preparation)> {
         let (io, terminal) = ExecIo::terminal()?;
         return Ok((io, Preparation::Terminal(terminal)));
     }
-    let nothing = ExecIo::null()?;
+    let null_io = ExecIo::null()?;
     let (piped, input, output, error) = ExecIo::piped()?;
     let mut streams = Streams { input: None, sources: Vec::new(), terminal: None };
-    let mut io = nothing;
+    let mut io = null_io;
     if requested.attach_stdin {
         io.stdin = piped.stdin;
         streams.input = Some(Box::new(input));
@@ -73,9 +73,9 @@ impl Preparation {
             Self::Ready(streams) => return Ok(streams),
             Self::Terminal(terminal) => terminal.open()?,
         };
-        let shown = Source::new(Channel::Stdout, Box::new(terminal.clone()));
+        let source = Source::new(Channel::Stdout, Box::new(terminal.clone()));
         let input: Writer = Box::new(terminal.clone());
-        Ok(Streams { input: Some(input), sources: vec![shown], terminal: Some(terminal) })
+        Ok(Streams { input: Some(input), sources: vec![source], terminal: Some(terminal) })
     }
 }
 
@@ -101,7 +101,7 @@ impl Source {
     }
 
     /// The last chunk, framed if requested.
-    fn written(&mut self, is_framed: bool) -> &[u8] {
+    fn encoded(&mut self, is_framed: bool) -> &[u8] {
         if !is_framed {
             return &self.chunk[HEADER_BYTES..];
         }
@@ -115,7 +115,7 @@ impl Source {
 /// process never blocks.
 pub(super) async fn run_session(
     streams: Streams,
-    client: Option<Line>,
+    client: Option<ClientStream>,
     is_framed: bool,
     exec: &Exec,
 ) {
@@ -124,7 +124,7 @@ pub(super) async fn run_session(
     // The keys were validated when the exec was created.
     let keys =
         terminal.as_ref().and_then(|_| DetachDetector::parse(&exec.request.detach_keys).ok());
-    let typing = async {
+    let input_task = async {
         if let (Some(client), Some(mut input)) = (read_half, input) {
             if copy_input(client, &mut input, keys).await {
                 return;
@@ -133,7 +133,7 @@ pub(super) async fn run_session(
         }
         pending().await
     };
-    let resizing = async {
+    let resize_task = async {
         let mut sizes = exec.sizes();
         while let Some(terminal) = &terminal {
             let size = *sizes.borrow_and_update();
@@ -148,30 +148,30 @@ pub(super) async fn run_session(
         pending().await
     };
     tokio::select! {
-        () = show(&mut sources, write_half, is_framed, exec) => return,
-        () = typing => {}
-        () = resizing => {}
+        () = forward_output(&mut sources, write_half, is_framed, exec) => return,
+        () = input_task => {}
+        () = resize_task => {}
     }
     // The client has detached.
-    show(&mut sources, None::<Line>, is_framed, exec).await;
+    forward_output(&mut sources, None::<ClientStream>, is_framed, exec).await;
 }
 
 /// Forwards the process's output until it exits.
-async fn show(
+async fn forward_output(
     sources: &mut Vec<Source>,
     mut client: Option<impl AsyncWrite + Unpin>,
     is_framed: bool,
     exec: &Exec,
 ) {
-    let mut last_bytes = None;
-    while !sources.is_empty() && last_bytes != Some(0) {
+    let mut drain_budget = None;
+    while !sources.is_empty() && drain_budget != Some(0) {
         let reading = select_all(sources.iter_mut().map(|source| Box::pin(source.read())));
-        let (length, index) = match last_bytes {
+        let (length, index) = match drain_budget {
             None => tokio::select! {
                 biased;
                 (length, index, _) = reading => (length, index),
                 () = exec.ended() => {
-                    last_bytes = Some(DRAIN_BYTES);
+                    drain_budget = Some(DRAIN_BYTES);
                     continue;
                 }
             },
@@ -180,13 +180,13 @@ async fn show(
                 Err(_) => break,
             },
         };
-        last_bytes = last_bytes.map(|left| left.saturating_sub(length));
+        drain_budget = drain_budget.map(|left| left.saturating_sub(length));
         if length == 0 {
             sources.remove(index);
             continue;
         }
         if let Some(writer) = &mut client
-            && writer.write_all(sources[index].written(is_framed)).await.is_err()
+            && writer.write_all(sources[index].encoded(is_framed)).await.is_err()
         {
             client = None;
         }

@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use bramble_images::{BlobError, PushManifestError, UnlistError, UploadError};
+use bramble_images::{BlobError, DeleteError, PushManifestError, UploadError};
 use serde_json::json;
 
 /// An error code.
@@ -31,12 +31,12 @@ pub(super) enum Code {
 
 /// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     pub(super) code: Code,
     pub(super) message: String,
 }
 
-impl Refusal {
+impl ErrorResponse {
     pub(super) fn new(code: Code, message: impl ToString) -> Self {
         Self { code, message: message.to_string() }
     }
@@ -63,14 +63,14 @@ impl Code {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         let (status, code) = self.code.status_and_name();
         (status, Json(json!({"errors": [{"code": code, "message": self.message}]}))).into_response()
     }
 }
 
-impl From<BlobError> for Refusal {
+impl From<BlobError> for ErrorResponse {
     fn from(error: BlobError) -> Self {
         let code = match &error {
             BlobError::Missing { .. } => Code::BlobUnknown,
@@ -81,7 +81,7 @@ impl From<BlobError> for Refusal {
     }
 }
 
-impl From<UploadError> for Refusal {
+impl From<UploadError> for ErrorResponse {
     fn from(error: UploadError) -> Self {
         match error {
             UploadError::Blob(error) => error.into(),
@@ -90,7 +90,7 @@ impl From<UploadError> for Refusal {
     }
 }
 
-impl From<PushManifestError> for Refusal {
+impl From<PushManifestError> for ErrorResponse {
     fn from(error: PushManifestError) -> Self {
         let code = match &error {
             PushManifestError::Name(_) => Code::NameInvalid,
@@ -105,11 +105,11 @@ impl From<PushManifestError> for Refusal {
     }
 }
 
-impl From<UnlistError> for Refusal {
-    fn from(error: UnlistError) -> Self {
+impl From<DeleteError> for ErrorResponse {
+    fn from(error: DeleteError) -> Self {
         let code = match &error {
-            UnlistError::IsPart { .. } => Code::Unsupported,
-            UnlistError::Index(_) => Code::Unknown,
+            DeleteError::Referenced { .. } => Code::Unsupported,
+            DeleteError::Index(_) => Code::Unknown,
         };
         Self::new(code, bramble_cluster::chain(&error))
     }

@@ -24,7 +24,7 @@ use super::{
 };
 
 /// Retains a build's inputs and outputs until it is dropped.
-pub struct Workbench {
+pub struct BuildWorkspace {
     pub(super) store: Arc<Inner>,
     pins: Mutex<Pins>,
     /// Archives of new layers.
@@ -33,7 +33,7 @@ pub struct Workbench {
     pub(super) directories: Mutex<Vec<PathBuf>>,
 }
 
-impl std::fmt::Debug for Workbench {
+impl std::fmt::Debug for BuildWorkspace {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_struct("Workbench").finish_non_exhaustive()
     }
@@ -41,22 +41,22 @@ impl std::fmt::Debug for Workbench {
 
 impl ImageStore {
     /// Creates a workspace for one build.
-    pub fn workbench(&self) -> Arc<Workbench> {
+    pub fn workspace(&self) -> Arc<BuildWorkspace> {
         let (store, pins) = (Arc::clone(&self.inner), Pins::new(Arc::clone(&self.inner)));
         let (archives, directories) = (Mutex::default(), Mutex::default());
-        Arc::new(Workbench { store, pins: Mutex::new(pins), archives, directories })
+        Arc::new(BuildWorkspace { store, pins: Mutex::new(pins), archives, directories })
     }
 }
 
-impl Workbench {
+impl BuildWorkspace {
     /// Opens a stored image as a base.
     pub async fn open(self: &Arc<Self>, image: Digest) -> Result<Draft, RootfsError> {
-        self.blocking(move |bench| {
-            let draft = bench.store.draft(image)?;
-            bench.pin(&draft);
-            let found = bench.store.image(image);
+        self.blocking(move |workspace| {
+            let draft = workspace.store.draft(image)?;
+            workspace.pin(&draft);
+            let found = workspace.store.image(image);
             let found = found.ok_or(RootfsError::UnknownImage { digest: image })?;
-            bench.store.ensure_layers(found.manifest, &found.layers)?;
+            workspace.store.ensure_layers(found.manifest, &found.layers)?;
             Ok(draft)
         })
         .await
@@ -64,11 +64,11 @@ impl Workbench {
 
     /// Returns a step's cached result.
     pub async fn cached(self: &Arc<Self>, step: Digest) -> Option<Draft> {
-        self.blocking(move |bench| {
-            let draft = bench.store.cached_step(step)?;
-            bench.pin(&draft);
+        self.blocking(move |workspace| {
+            let draft = workspace.store.cached_step(step)?;
+            workspace.pin(&draft);
             // The step may have been pruned before it was pinned.
-            bench.store.has_step(step).then_some(draft)
+            workspace.store.has_step(step).then_some(draft)
         })
         .await
     }
@@ -80,7 +80,7 @@ impl Workbench {
         draft: &Draft,
     ) -> Result<PathBuf, RootfsError> {
         let (container, layers) = (container.to_owned(), draft.layers().to_vec());
-        self.blocking(move |bench| bench.store.mount_layers(&container, &layers)).await
+        self.blocking(move |workspace| workspace.store.mount_layers(&container, &layers)).await
     }
 
     /// Unmounts a root file system and turns its changes, if any, into a layer.
@@ -89,18 +89,18 @@ impl Workbench {
         container: &str,
     ) -> Result<Option<NewLayer>, CommitError> {
         let container = container.to_owned();
-        self.blocking(move |bench| bench.take(&container)).await
+        self.blocking(move |workspace| workspace.take(&container)).await
     }
 
     /// Unmounts a root file system and discards its changes.
     pub async fn unmount(self: &Arc<Self>, container: &str) -> Result<(), RootfsError> {
         let container = container.to_owned();
-        self.blocking(move |bench| bench.store.unmount(&container)).await
+        self.blocking(move |workspace| workspace.store.unmount(&container)).await
     }
 
     /// Syncs the new layers and adds the steps to the build cache.
     pub async fn keep(self: &Arc<Self>, steps: Vec<(Digest, Draft)>) -> Result<(), CommitError> {
-        self.blocking(move |bench| bench.keep_all(&steps)).await
+        self.blocking(move |workspace| workspace.commit_all(&steps)).await
     }
 
     /// Registers a draft as an image with these names.
@@ -110,19 +110,19 @@ impl Workbench {
         names: BTreeSet<ImageName>,
     ) -> Result<StoredImage, CommitError> {
         let draft = draft.clone();
-        self.blocking(move |bench| {
-            bench.keep_all(&[])?;
-            bench.store.finish(&draft, &names, &mut bench.pins())
+        self.blocking(move |workspace| {
+            workspace.commit_all(&[])?;
+            workspace.store.finish(&draft, &names, &mut workspace.pins())
         })
         .await
     }
 
     pub(super) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
-        act: impl FnOnce(&Self) -> T + Send + 'static,
+        action: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
-        let bench = Arc::clone(self);
-        super::blocking(move || act(&bench)).await
+        let workspace = Arc::clone(self);
+        super::blocking(move || action(&workspace)).await
     }
 
     fn pins(&self) -> MutexGuard<'_, Pins> {
@@ -131,7 +131,7 @@ impl Workbench {
 
     fn pin(&self, draft: &Draft) {
         let mut pins = self.pins();
-        draft.needs().for_each(|digest| pins.add(digest));
+        draft.dependencies().for_each(|digest| pins.add(digest));
     }
 
     fn take(&self, container: &str) -> Result<Option<NewLayer>, CommitError> {
@@ -146,7 +146,7 @@ impl Workbench {
             Some(archive) => {
                 let layer = NewLayer { digest: archive.digest(), size: archive.size() };
                 self.pins().add(layer.digest);
-                self.move_aside(&upper, layer.digest)?;
+                self.stage_layer(&upper, layer.digest)?;
                 self.archives.lock().unwrap_or_else(PoisonError::into_inner).push(archive);
                 Some(layer)
             }
@@ -174,18 +174,18 @@ impl Workbench {
     }
 
     /// Moves an upper directory to the pending layers.
-    fn move_aside(&self, upper: &Path, layer: Digest) -> Result<(), RootfsError> {
+    fn stage_layer(&self, upper: &Path, layer: Digest) -> Result<(), RootfsError> {
         let lock = self.store.lock(layer);
-        let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock.lock().unwrap_or_else(PoisonError::into_inner);
         if self.store.layer_path(layer).is_dir() {
             return Ok(());
         }
-        let path = self.store.new_layer_path(layer);
+        let path = self.store.pending_layer_path(layer);
         let failed = |source| RootfsError::Io { action: "keep", path: path.clone(), source };
         fs::rename(upper, &path).map_err(failed)
     }
 
-    fn keep_all(&self, steps: &[(Digest, Draft)]) -> Result<(), CommitError> {
+    fn commit_all(&self, steps: &[(Digest, Draft)]) -> Result<(), CommitError> {
         let archives =
             std::mem::take(&mut *self.archives.lock().unwrap_or_else(PoisonError::into_inner));
         for (step, draft) in steps {
@@ -195,28 +195,28 @@ impl Workbench {
             return Ok(());
         }
         let layers: Vec<Digest> = archives.iter().map(SpooledBlob::digest).collect();
-        self.store.settle(&layers)?;
-        Ok(SpooledBlob::keep_written(archives)?)
+        self.store.commit_layers(&layers)?;
+        Ok(SpooledBlob::commit_synced(archives)?)
     }
 }
 
 impl Inner {
     /// The path of a pending layer.
-    pub(super) fn new_layer_path(&self, layer: Digest) -> PathBuf {
+    pub(super) fn pending_layer_path(&self, layer: Digest) -> PathBuf {
         self.directory.join("making").join(layer.hex())
     }
 
     /// Syncs pending layers and moves them to their final paths. Blocks.
-    pub(super) fn settle(&self, layers: &[Digest]) -> Result<(), BlobError> {
+    pub(super) fn commit_layers(&self, layers: &[Digest]) -> Result<(), BlobError> {
         let failed =
             |source| BlobError::Io { action: "write", path: self.directory.clone(), source };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let directory = rustix::fs::open(&self.directory, flags, Mode::empty());
         directory.and_then(syncfs).map_err(|errno| failed(errno.into()))?;
         // A concurrent mount must not see a layer's path change.
-        let _alone = self.settling.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.layer_paths_lock.write().unwrap_or_else(PoisonError::into_inner);
         for layer in layers {
-            match fs::rename(self.new_layer_path(*layer), self.kept_layer_path(*layer)) {
+            match fs::rename(self.pending_layer_path(*layer), self.committed_layer_path(*layer)) {
                 // Another build has already committed the same layer.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 result => result.map_err(failed)?,

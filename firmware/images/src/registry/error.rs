@@ -38,7 +38,7 @@ pub enum RegistryError {
     },
     /// The rate limit was reached.
     #[error("{} is reached, toomanyrequests: {message}", limit_of(registry))]
-    TooMany {
+    RateLimited {
         /// The registry.
         registry: String,
         /// The registry's message.
@@ -108,12 +108,12 @@ impl RegistryError {
             StatusCode::TOO_MANY_REQUESTS => "TOOMANYREQUESTS".to_owned(),
             _ => format!("{registry} returned {status}"),
         });
-        let code = shown(&code).replace('_', " ").to_lowercase();
+        let code = sanitize(&code).replace('_', " ").to_lowercase();
         let reason = || status.canonical_reason().unwrap_or("no reason given").to_lowercase();
-        let message = message.map_or_else(reason, |message| shown(&message));
+        let message = message.map_or_else(reason, |message| sanitize(&message));
         let retry_after = retry_after(headers);
         if status == StatusCode::TOO_MANY_REQUESTS || code == "toomanyrequests" {
-            return Self::TooMany { registry: registry.to_owned(), message, retry_after };
+            return Self::RateLimited { registry: registry.to_owned(), message, retry_after };
         }
         Self::Refused { status, code, message, retry_after }
     }
@@ -125,7 +125,7 @@ impl RegistryError {
             Self::Refused { status, retry_after, .. } if status.is_server_error() => {
                 retry_after.unwrap_or_default()
             }
-            Self::TooMany { retry_after, .. } => (*retry_after)?,
+            Self::RateLimited { retry_after, .. } => (*retry_after)?,
             _ => return None,
         };
         (delay <= Backoff::PULL).then_some(delay)
@@ -150,7 +150,7 @@ impl RegistryError {
         );
         let repository = name.familiar_repository();
         let code = if let Self::Refused { code, .. } = &self { code.as_str() } else { "" };
-        let what = match code {
+        let context = match code {
             "manifest unknown" => format!("manifest for {familiar} not found"),
             _ if self.is_denied() || code == "name unknown" => format!(
                 "pull access denied for {repository}, repository does not exist or may require \
@@ -159,15 +159,15 @@ impl RegistryError {
             _ if self.is_missing() => format!("manifest for {familiar} not found"),
             _ => format!("cannot pull {familiar}"),
         };
-        PullRefused { what, source: self }
+        PullRefused { context, source: self }
     }
 }
 
 /// A registry did not provide an image.
 #[derive(Debug, thiserror::Error)]
-#[error("{what}")]
+#[error("{context}")]
 pub struct PullRefused {
-    what: String,
+    context: String,
     source: RegistryError,
 }
 
@@ -179,7 +179,7 @@ impl PullRefused {
 }
 
 /// Truncates untrusted text and replaces its control characters.
-fn shown(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     let characters = text.chars().take(MESSAGE_CHARACTERS);
     characters.map(|it| if it.is_control() { ' ' } else { it }).collect()
 }

@@ -19,72 +19,73 @@ use crate::{
 /// Payloads by their topics.
 pub(crate) type RetainedMessages = BTreeMap<String, Vec<u8>>;
 
-/// All retained messages that the leader, `me`, publishes.
-pub(crate) fn kept(
+/// All retained messages that the leader, `leader`, publishes.
+pub(crate) fn retained(
     cluster: &Cluster,
     state: &ClusterState,
-    me: NodeId,
-    is_commanded: bool,
+    leader: NodeId,
+    accepts_commands: bool,
     offers: &Offers,
     problems: &[Problem],
 ) -> RetainedMessages {
     let id = cluster.id;
-    let managers = managers(state, me);
-    let mut kept = vec![
-        (of_cluster(id, "state"), cluster_state(state, &node_name(state, Some(me)), problems)),
-        (discovered(&cluster_device(id)), discovery::cluster(id, &managers, is_commanded)),
+    let managers = managers(state, leader);
+    let mut messages = vec![
+        (of_cluster(id, "state"), cluster_state(state, &node_name(state, Some(leader)), problems)),
+        (discovered(&cluster_device(id)), discovery::cluster(id, &managers, accepts_commands)),
     ];
     for node in state.task_nodes() {
-        kept.push((of_member(id, node.id, "state"), member_state(state, node, offers, problems)));
+        messages
+            .push((of_member(id, node.id, "state"), member_state(state, node, offers, problems)));
     }
     for service in state.services().values() {
-        let device = discovery::service(id, &managers, service, is_commanded);
-        kept.push((
+        let device = discovery::service(id, &managers, service, accepts_commands);
+        messages.push((
             of_service(id, service.id, "state"),
             service_state(state, service, offers, problems),
         ));
-        kept.push((discovered(&service_device(service.id)), device));
+        messages.push((discovered(&service_device(service.id)), device));
     }
-    let texts = kept.into_iter().map(|(topic, value)| (topic, value.to_string().into_bytes()));
-    texts.chain(lost(state, me).map(|topic| (topic, b"offline".to_vec()))).collect()
+    let texts = messages.into_iter().map(|(topic, value)| (topic, value.to_string().into_bytes()));
+    texts.chain(offline_topics(state, leader).map(|topic| (topic, b"offline".to_vec()))).collect()
 }
 
 /// The availability topics of down nodes. They cannot publish, and their last will comes late.
-fn lost(state: &ClusterState, me: NodeId) -> impl Iterator<Item = String> {
+fn offline_topics(state: &ClusterState, leader: NodeId) -> impl Iterator<Item = String> {
     let nodes = state.task_nodes();
-    let lost = nodes.filter(move |node| node.status.state == NodeState::Down && node.id != me);
+    let lost = nodes.filter(move |node| node.status.state == NodeState::Down && node.id != leader);
     lost.map(|node| of_node(node.id, "availability"))
 }
 
 /// The nodes that can become leader and publish the cluster topics.
-pub(crate) fn managers(state: &ClusterState, me: NodeId) -> BTreeSet<NodeId> {
+pub(crate) fn managers(state: &ClusterState, leader: NodeId) -> BTreeSet<NodeId> {
     let managers = state.task_nodes().filter(|node| node.role == Role::Manager);
-    managers.map(|node| node.id).chain([me]).collect()
+    managers.map(|node| node.id).chain([leader]).collect()
 }
 
 /// The topics to clear if the retained `topic` belongs to a removed object.
-pub(crate) fn leftovers(cluster: &Cluster, state: &ClusterState, topic: &str) -> Vec<String> {
+pub(crate) fn stale_topics(cluster: &Cluster, state: &ClusterState, topic: &str) -> Vec<String> {
     match Subject::of(topic) {
         Some(Subject::Service(id, service)) if id == cluster.id => {
-            let is_gone = state.service(service).is_none();
+            let is_removed = state.service(service).is_none();
             let topics = [topic.to_owned(), discovered(&service_device(service))];
-            if is_gone { topics.into() } else { Vec::new() }
+            if is_removed { topics.into() } else { Vec::new() }
         }
         Some(Subject::Member(id, node)) if id == cluster.id && state.node(node).is_none() => {
-            let mut topics = of_gone_node(node);
+            let mut topics = node_topics(node);
             topics.push(topic.to_owned());
             topics
         }
         // Nodes of other clusters may use the same broker.
         Some(Subject::Availability(node)) if state.removed_nodes().contains_key(&node) => {
-            of_gone_node(node)
+            node_topics(node)
         }
         _ => Vec::new(),
     }
 }
 
 /// A node's own retained topics.
-pub(crate) fn of_gone_node(node: NodeId) -> Vec<String> {
+pub(crate) fn node_topics(node: NodeId) -> Vec<String> {
     vec![of_node(node, "availability"), of_node(node, "state"), discovered(&node_device(node))]
 }
 
@@ -94,19 +95,22 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::sample::{CLUSTER, applied, home, lost_node, node, service};
+    use crate::sample::{CLUSTER, applied, lost_node, node, sample_state, service};
 
-    fn told(state: &ClusterState) -> BTreeMap<String, String> {
+    fn published(state: &ClusterState) -> BTreeMap<String, String> {
         let problems = bramble_control::health::problems(state, Default::default());
-        let kept =
-            kept(state.cluster().unwrap(), state, node(1), true, &Offers::default(), &problems);
-        kept.into_iter().map(|(topic, text)| (topic, String::from_utf8(text).unwrap())).collect()
+        let messages =
+            retained(state.cluster().unwrap(), state, node(1), true, &Offers::default(), &problems);
+        messages
+            .into_iter()
+            .map(|(topic, text)| (topic, String::from_utf8(text).unwrap()))
+            .collect()
     }
 
     #[test]
     fn a_services_entities_read_the_leaders_state_topic() {
-        let told = told(&home());
-        let read = |topic: &str| serde_json::from_str::<Value>(&told[topic]).unwrap();
+        let published = published(&sample_state());
+        let read = |topic: &str| serde_json::from_str::<Value>(&published[topic]).unwrap();
         let topic = of_service(CLUSTER, service(), "state");
         let device = read(&discovered(&service_device(service())));
         assert_eq!(device["state_topic"], topic);
@@ -123,32 +127,33 @@ mod tests {
 
     #[test]
     fn the_leader_publishes_offline_for_down_nodes() {
-        let lost = told(&applied(home(), lost_node(2)));
+        let lost = published(&applied(sample_state(), lost_node(2)));
         assert_eq!(lost[&of_node(node(2), "availability")], "offline");
-        assert!(!told(&home()).contains_key(&of_node(node(2), "availability")));
+        assert!(!published(&sample_state()).contains_key(&of_node(node(2), "availability")));
     }
 
     #[test]
     fn retained_topics_of_removed_objects_are_cleared() {
-        let mut state = home();
-        let topics: Vec<String> = told(&state).into_keys().chain(of_gone_node(node(2))).collect();
-        let left = |state: &ClusterState| -> BTreeSet<String> {
+        let mut state = sample_state();
+        let topics: Vec<String> =
+            published(&state).into_keys().chain(node_topics(node(2))).collect();
+        let stale = |state: &ClusterState| -> BTreeSet<String> {
             let cluster = state.cluster().unwrap();
-            topics.iter().flat_map(|topic| leftovers(cluster, state, topic)).collect()
+            topics.iter().flat_map(|topic| stale_topics(cluster, state, topic)).collect()
         };
-        assert!(left(&state).is_empty());
+        assert!(stale(&state).is_empty());
         state = applied(state, Command::RemoveService { id: service() });
         state = applied(state, Command::RemoveNode { id: node(2), is_forced: true });
-        let mut gone: BTreeSet<String> = of_gone_node(node(2)).into_iter().collect();
-        gone.insert(of_member(CLUSTER, node(2), "state"));
-        gone.insert(of_service(CLUSTER, service(), "state"));
-        gone.insert(discovered(&service_device(service())));
-        assert_eq!(left(&state), gone);
+        let mut expected: BTreeSet<String> = node_topics(node(2)).into_iter().collect();
+        expected.insert(of_member(CLUSTER, node(2), "state"));
+        expected.insert(of_service(CLUSTER, service(), "state"));
+        expected.insert(discovered(&service_device(service())));
+        assert_eq!(stale(&state), expected);
         // Another cluster's service, and a node that was never a member.
         let others = of_service(ClusterId::from_random(77), service(), "state");
-        assert!(leftovers(state.cluster().unwrap(), &state, &others).is_empty());
+        assert!(stale_topics(state.cluster().unwrap(), &state, &others).is_empty());
         assert!(
-            leftovers(state.cluster().unwrap(), &state, &of_node(node(9), "availability"))
+            stale_topics(state.cluster().unwrap(), &state, &of_node(node(9), "availability"))
                 .is_empty()
         );
     }

@@ -10,7 +10,7 @@ use tokio_util::io::SyncIoBridge;
 use crate::{
     Change, CommitError, Draft, ImageStore, OverLimit, StoredImage,
     blobs::BlobWriter,
-    compression::{CHUNK_BYTES, Decoded},
+    compression::{CHUNK_BYTES, Decoder},
     draft::NewLayer,
     unpack::fill,
 };
@@ -29,11 +29,11 @@ impl ImageStore {
             store.collect_after(|pins| {
                 let limits = &store.inner.limits;
                 let writer = store.inner.blobs.writer()?;
-                let decoded = Decoded::new(archive, limits).map_err(CommitError::Read)?;
+                let decoded = Decoder::new(archive, limits).map_err(CommitError::Read)?;
                 let blob = write(decoded, writer, limits.unpacked_bytes)?.finish()?;
                 let layer = NewLayer { digest: blob.digest(), size: blob.size() };
                 pins.add(layer.digest);
-                blob.keep()?;
+                blob.commit()?;
                 let draft = Draft::scratch(&platform).then(change, Some(layer), limits)?;
                 store.inner.finish(&draft, &names, pins)
             })

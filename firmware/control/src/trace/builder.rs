@@ -25,14 +25,14 @@ pub(super) enum Probe {
 }
 
 /// The steps so far.
-pub(super) struct Findings<'a> {
+pub(super) struct TraceBuilder<'a> {
     hostname: &'a str,
     route: &'a Route,
     map: &'a NetworkMap,
     steps: Vec<Step>,
 }
 
-impl<'a> Findings<'a> {
+impl<'a> TraceBuilder<'a> {
     /// `map` is the network map of the node `hostname`.
     pub(super) fn new(hostname: &'a str, route: &'a Route, map: &'a NetworkMap) -> Self {
         Self { hostname, route, map, steps: Vec::new() }
@@ -57,7 +57,7 @@ impl<'a> Findings<'a> {
             }
         }
         let is_broken = |step: &&Step| step.finding == Finding::Broken;
-        let is_through = |step: &&Step| step.part == "task" && step.finding == Finding::Fine;
+        let is_task_reached = |step: &&Step| step.part == "task" && step.finding == Finding::Fine;
         let verdict = match self.steps.iter().find(is_broken) {
             None if self.route.has_host_network => {
                 format!(
@@ -66,7 +66,7 @@ impl<'a> Findings<'a> {
                 )
             }
             None => format!("Requests for {} succeed.", self.route.service),
-            Some(step) if self.steps.iter().any(|step| is_through(&step)) => {
+            Some(step) if self.steps.iter().any(|step| is_task_reached(&step)) => {
                 format!("Some requests fail: {}", step.text)
             }
             Some(step) => format!("Requests fail: {}", step.text),

@@ -18,9 +18,9 @@ use super::{
 };
 
 /// An image unused for this long is evicted regardless of free space.
-const OLD: Duration = Duration::from_secs(14 * 24 * 3_600);
+const MAX_IDLE: Duration = Duration::from_secs(14 * 24 * 3_600);
 /// An image used this recently is kept regardless of free space, because the next task may need it.
-const RECENT: Duration = Duration::from_secs(600);
+const MIN_IDLE: Duration = Duration::from_secs(600);
 
 /// The properties of an image that decide its eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,14 +33,14 @@ struct Candidate {
     is_user_named: bool,
     /// Whether it is a service's current or previous image, which a failover or rollback needs
     /// immediately.
-    is_services: bool,
+    is_service_image: bool,
 }
 
 /// The images to evict, least recently used first: all old ones, and under disk pressure all not
 /// used recently. A service's image is never removed: this node may hold the last copy.
 fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) -> Vec<Digest> {
-    let age = if is_scarce { RECENT } else { OLD };
-    candidates.retain(|it| !it.is_in_use && !it.is_user_named && !it.is_services);
+    let age = if is_scarce { MIN_IDLE } else { MAX_IDLE };
+    candidates.retain(|it| !it.is_in_use && !it.is_user_named && !it.is_service_image);
     candidates.retain(|it| now.since(it.used_at) >= age);
     candidates.sort_by_key(|it| (it.used_at, it.image));
     candidates.into_iter().map(|it| it.image).collect()
@@ -67,9 +67,9 @@ impl ImageStore {
 
     /// Evicts old, unused images that were fetched automatically, and newer ones too if space
     /// `is_scarce`. Returns the number removed.
-    pub async fn make_room(&self, is_scarce: bool) -> usize {
+    pub async fn evict_unused(&self, is_scarce: bool) -> usize {
         let inner = Arc::clone(&self.inner);
-        crate::blocking(move || inner.make_room(is_scarce)).await
+        crate::blocking(move || inner.evict_unused(is_scarce)).await
     }
 }
 
@@ -81,7 +81,7 @@ impl Inner {
         Some(if is_scarce { services.clone() } else { services | &state.revisions })
     }
 
-    fn make_room(&self, is_scarce: bool) -> usize {
+    fn evict_unused(&self, is_scarce: bool) -> usize {
         let services = self.referenced(is_scarce);
         let removed = self.change(|images, containers| {
             let candidates = images.values().map(|image| Candidate {
@@ -89,14 +89,14 @@ impl Inner {
                 used_at: self.used_at(image.manifest),
                 is_in_use: containers.values().any(|(used, _)| *used == image.digest),
                 is_user_named: image.named_at != Timestamp::default(),
-                is_services: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
+                is_service_image: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
             });
-            let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
-            for digest in &gone {
+            let evicted = to_remove(candidates.collect(), clock::now(), is_scarce);
+            for digest in &evicted {
                 tracing::info!(image = %digest, is_scarce, "removing an unused image");
                 images.remove(digest);
             }
-            Ok::<_, crate::IndexError>(gone.len())
+            Ok::<_, crate::IndexError>(evicted.len())
         });
         let removed = removed.unwrap_or_else(|error| {
             tracing::warn!(
@@ -105,7 +105,7 @@ impl Inner {
             );
             0
         });
-        let removed = removed + self.forget_mirrored(is_scarce);
+        let removed = removed + self.evict_mirrored(is_scarce);
         if removed > 0 || is_scarce {
             self.collect_garbage();
         }
@@ -113,7 +113,7 @@ impl Inner {
     }
 
     /// Evicts mirrored content by the same rules.
-    fn forget_mirrored(&self, is_scarce: bool) -> usize {
+    fn evict_mirrored(&self, is_scarce: bool) -> usize {
         let mut removed = 0;
         let services = self.referenced(is_scarce).unwrap_or_default();
         let changed = self.change_pushed(|pushed| {
@@ -122,11 +122,11 @@ impl Inner {
                 used_at: self.used_at(*digest),
                 is_in_use: false,
                 is_user_named: artifact.named_at != Timestamp::default(),
-                is_services: services.contains(digest),
+                is_service_image: services.contains(digest),
             });
-            let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
-            gone.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
-            removed = gone.len();
+            let evicted = to_remove(candidates.collect(), clock::now(), is_scarce);
+            evicted.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
+            removed = evicted.len();
             Ok::<_, crate::IndexError>(())
         });
         if let Err(error) = changed {
@@ -149,17 +149,17 @@ impl Inner {
     }
 
     /// Records the current time as an image's last use.
-    pub(crate) fn note_use(&self, image: Digest) {
+    pub(crate) fn record_use(&self, image: Digest) {
         if let Some(image) = self.image(image) {
-            self.note_use_of(image.manifest);
+            self.record_manifest_use(image.manifest);
         }
     }
 
     /// Records a use by manifest digest.
-    pub(crate) fn note_use_of(&self, manifest: Digest) {
+    pub(crate) fn record_manifest_use(&self, manifest: Digest) {
         let file = fs::File::options().write(true).open(self.blobs.path(manifest));
-        let noted = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
-        if let Err(error) = noted {
+        let result = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
+        if let Err(error) = result {
             tracing::debug!(%error, "failed to record when an image was last used");
         }
     }
@@ -182,41 +182,48 @@ impl FetchError {
 
 #[cfg(test)]
 mod tests {
-    use super::{Candidate, Digest, Duration, OLD, RECENT, Timestamp, to_remove};
+    use super::{Candidate, Digest, Duration, MAX_IDLE, MIN_IDLE, Timestamp, to_remove};
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
     fn image(byte: u8, age: Duration) -> Candidate {
-        let used_at = Timestamp::default() + OLD * 2 - age;
+        let used_at = Timestamp::default() + MAX_IDLE * 2 - age;
         let image = Digest::from_bytes([byte; 32]);
-        Candidate { image, used_at, is_in_use: false, is_user_named: false, is_services: false }
+        Candidate {
+            image,
+            used_at,
+            is_in_use: false,
+            is_user_named: false,
+            is_service_image: false,
+        }
     }
 
-    fn gone(images: &[Candidate], is_scarce: bool) -> Vec<u8> {
-        let gone = to_remove(images.to_vec(), Timestamp::default() + OLD * 2, is_scarce);
-        gone.iter().map(|digest| digest.as_bytes()[0]).collect()
+    fn evicted(images: &[Candidate], is_scarce: bool) -> Vec<u8> {
+        let evicted = to_remove(images.to_vec(), Timestamp::default() + MAX_IDLE * 2, is_scarce);
+        evicted.iter().map(|digest| digest.as_bytes()[0]).collect()
     }
 
     #[test]
     fn newer_images_are_evicted_only_under_disk_pressure() {
-        let images = [image(1, HOUR), image(2, OLD), image(3, OLD + HOUR), image(4, RECENT / 2)];
-        assert_eq!(gone(&images, false), [3, 2]);
-        assert_eq!(gone(&images, true), [3, 2, 1]);
+        let images =
+            [image(1, HOUR), image(2, MAX_IDLE), image(3, MAX_IDLE + HOUR), image(4, MIN_IDLE / 2)];
+        assert_eq!(evicted(&images, false), [3, 2]);
+        assert_eq!(evicted(&images, true), [3, 2, 1]);
     }
 
     #[test]
     fn images_in_use_or_named_by_a_user_are_kept() {
-        let used = Candidate { is_in_use: true, ..image(1, OLD * 2) };
-        let given = Candidate { is_user_named: true, ..image(2, OLD * 2) };
-        assert!(gone(&[used, given], true).is_empty());
+        let used = Candidate { is_in_use: true, ..image(1, MAX_IDLE * 2) };
+        let named = Candidate { is_user_named: true, ..image(2, MAX_IDLE * 2) };
+        assert!(evicted(&[used, named], true).is_empty());
     }
 
     #[test]
     fn images_of_services_stay_even_on_a_full_disk() {
-        let previous = Candidate { is_services: true, ..image(1, OLD * 2) };
-        let younger = Candidate { is_services: true, ..image(2, OLD) };
-        assert!(gone(&[previous, younger], false).is_empty());
-        assert_eq!(gone(&[previous, younger, image(3, HOUR)], true), [3]);
-        assert!(gone(&[younger, previous], true).is_empty());
+        let previous = Candidate { is_service_image: true, ..image(1, MAX_IDLE * 2) };
+        let younger = Candidate { is_service_image: true, ..image(2, MAX_IDLE) };
+        assert!(evicted(&[previous, younger], false).is_empty());
+        assert_eq!(evicted(&[previous, younger, image(3, HOUR)], true), [3]);
+        assert!(evicted(&[younger, previous], true).is_empty());
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     CONTENT_DIGEST,
-    refusal::{Code, Refusal},
+    error::{Code, ErrorResponse},
     uploads::Uploads,
 };
 
@@ -33,10 +33,10 @@ pub(super) async fn begin(
     repository: &str,
     parameters: &Parameters,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     if let Some(digest) = parameters.get("mount")
         && let Ok(digest) = digest.parse()
-        && control.images.hold_blob(&digest)
+        && control.images.retain_blob(&digest)
     {
         return Ok(created(repository, &digest));
     }
@@ -56,7 +56,7 @@ pub(super) async fn resume(
     id: &str,
     parts: &Parts,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let (parameters, headers) = (&Parameters::of(&parts.uri), &parts.headers);
     match parts.method {
         Method::PATCH => {
@@ -67,14 +67,17 @@ pub(super) async fn resume(
         Method::GET => {
             let upload = uploads.take(repository, id)?;
             let size = upload.size();
-            uploads.give_back(id, upload);
+            uploads.release(id, upload);
             Ok(accepted(StatusCode::NO_CONTENT, repository, id, size))
         }
-        Method::DELETE if uploads.end(repository, id) => Ok(StatusCode::NO_CONTENT.into_response()),
-        Method::DELETE => Err(Refusal::new(Code::BlobUploadUnknown, "upload not found")),
-        _ => {
-            Err(Refusal::new(Code::Unsupported, "uploads support only PATCH, PUT, GET and DELETE"))
+        Method::DELETE if uploads.remove(repository, id) => {
+            Ok(StatusCode::NO_CONTENT.into_response())
         }
+        Method::DELETE => Err(ErrorResponse::new(Code::BlobUploadUnknown, "upload not found")),
+        _ => Err(ErrorResponse::new(
+            Code::Unsupported,
+            "uploads support only PATCH, PUT, GET and DELETE",
+        )),
     }
 }
 
@@ -87,14 +90,14 @@ async fn finish(
     parameters: &Parameters,
     headers: &HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ErrorResponse> {
     let digest = parameters.text("digest");
     let digest: ContentDigest =
-        digest.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
+        digest.parse().map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?;
     receive(uploads, repository, id, headers, body).await?;
     let upload = uploads.take(repository, id)?;
-    uploads.end(repository, id);
-    control.images.end_upload(upload, digest.clone()).await?;
+    uploads.remove(repository, id);
+    control.images.finish_upload(upload, digest.clone()).await?;
     Ok(created(repository, &digest))
 }
 
@@ -105,13 +108,13 @@ async fn receive(
     id: &str,
     headers: &HeaderMap,
     body: Body,
-) -> Result<u64, Refusal> {
+) -> Result<u64, ErrorResponse> {
     let upload = uploads.take(repository, id)?;
     let size = upload.size();
     if offset(headers).is_some_and(|begin| begin != size) {
-        uploads.give_back(id, upload);
+        uploads.release(id, upload);
         let message = format!("{size} bytes of this blob were received: resume from that offset");
-        return Err(Refusal::new(Code::BlobUploadInvalid, message));
+        return Err(ErrorResponse::new(Code::BlobUploadInvalid, message));
     }
     let (uploads, id) = (uploads.clone(), id.to_owned());
     let repository = repository.to_owned();
@@ -120,23 +123,26 @@ async fn receive(
         match write(upload, body).await {
             Ok((upload, is_complete)) => {
                 let size = upload.size();
-                uploads.give_back(&id, upload);
+                uploads.release(&id, upload);
                 let interrupted = || {
-                    Refusal::new(Code::Unknown, format!("upload interrupted after {size} bytes"))
+                    ErrorResponse::new(
+                        Code::Unknown,
+                        format!("upload interrupted after {size} bytes"),
+                    )
                 };
                 if is_complete { Ok(size) } else { Err(interrupted()) }
             }
-            Err(refusal) => {
-                uploads.end(&repository, &id);
-                Err(refusal)
+            Err(error) => {
+                uploads.remove(&repository, &id);
+                Err(error)
             }
         }
     });
-    received.await.map_err(|error| Refusal::new(Code::Unknown, error))?
+    received.await.map_err(|error| ErrorResponse::new(Code::Unknown, error))?
 }
 
 /// Appends a body to an upload, and returns whether the body was complete.
-async fn write(mut upload: Upload, body: Body) -> Result<(Upload, bool), Refusal> {
+async fn write(mut upload: Upload, body: Body) -> Result<(Upload, bool), ErrorResponse> {
     let mut chunks = body.into_data_stream();
     let mut buffer: Vec<u8> = Vec::new();
     let is_complete = loop {

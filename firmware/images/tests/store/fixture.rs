@@ -60,7 +60,7 @@ impl Fixture {
     /// Removes an image with all its names.
     pub(crate) async fn remove(&self, name: &str) {
         let image = self.store.resolve(name).expect("an image");
-        self.store.give_up(image.digest, &image.names, true).await.expect("removes");
+        self.store.untag_or_remove(image.digest, &image.names, true).await.expect("removes");
     }
 
     /// The directory of an unpacked layer.
