@@ -109,7 +109,7 @@ impl VethPair {
                     self.inside.del_route_if_exists(route).await
                 }
             };
-            removed.map_err(failed_to("add a route"))?;
+            removed.map_err(failed_to("remove a route"))?;
         }
         for attachment in before.iter().filter(|attachment| !has(after, attachment.ip)) {
             self.remove(attachment).await.map_err(failed_to("remove an address"))?;
