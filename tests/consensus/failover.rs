@@ -22,7 +22,7 @@ fn a_killed_leader_is_replaced_and_rejoins_as_a_follower() {
     assert!(missing(&nodes.state(successor), 0..20).is_empty());
     nodes.create(successor, 20);
     nodes.start(leader);
-    nodes.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
+    nodes.await_all([leader], "the node follows", |_, it| it.leader == Some(node(successor)));
     let state = nodes.await_agreement(0..3);
     assert!(missing(&state, 0..21).is_empty());
 }
@@ -35,14 +35,14 @@ fn a_disconnected_leader_steps_down_and_is_replaced() {
     let started_at = Instant::now();
     wait_until("the old leader steps down", || !nodes.leadership(leader).is_leader_here);
     println!("the cut leader stopped leading after {:?}", started_at.elapsed());
-    wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
+    wait_until("a new leader is elected", || nodes.leader().is_some_and(|it| it != leader));
     println!("a cut leader was replaced after {:?}", started_at.elapsed());
     let successor = nodes.await_leader();
     nodes.create(successor, 1);
     nodes.fabric.heal(node(leader));
     let started_at = Instant::now();
-    nodes.await_all([leader], "it follows", |_, it| it.leader == Some(node(successor)));
-    println!("the healed board followed after {:?}", started_at.elapsed());
+    nodes.await_all([leader], "the node follows", |_, it| it.leader == Some(node(successor)));
+    println!("the reconnected node followed after {:?}", started_at.elapsed());
     assert!(missing(&nodes.await_agreement(0..3), [1]).is_empty());
     // Write through the node that rejoined.
     nodes.create(leader, 2);
@@ -60,7 +60,7 @@ fn ten_leaders_in_a_row_are_replaced() {
         slowest = slowest.max(started_at.elapsed());
         nodes.create(successor, round);
         nodes.start(leader);
-        nodes.await_all([leader], "it follows", |_, it| it.leader.is_some());
+        nodes.await_all([leader], "the node follows", |_, it| it.leader.is_some());
         nodes.await_agreement(0..3);
     }
     println!("the slowest of ten elections took {slowest:?}");
@@ -76,7 +76,7 @@ fn a_follower_that_was_cut_off_does_not_disturb_the_leader() {
     std::thread::sleep(Duration::from_secs(3));
     nodes.create(leader, 1);
     nodes.fabric.heal(node(follower));
-    nodes.await_all([follower], "it follows", |_, it| it.leader == Some(node(leader)));
+    nodes.await_all([follower], "the node follows", |_, it| it.leader == Some(node(leader)));
     nodes.await_agreement(0..3);
     std::thread::sleep(Duration::from_secs(1));
     let leadership = nodes.leadership(leader);
@@ -94,7 +94,7 @@ fn three_nodes_replicate_a_write_sent_to_any_of_them() {
         }
         let per_commit = started_at.elapsed() / 100;
         let route = if via == leader { "through the leader" } else { "through a follower" };
-        println!("a commit of three boards {route}: {per_commit:?}");
+        println!("commit latency with three nodes {route}: {per_commit:?}");
     }
 }
 
@@ -139,5 +139,5 @@ fn a_leader_that_reaches_one_of_four_followers_does_not_block_its_vote() {
     nodes.kill(other(1));
     nodes.fabric.partition(node(leader), node(other(2)));
     nodes.fabric.partition(node(leader), node(other(3)));
-    wait_until("there is another", || nodes.leader().is_some_and(|it| it != leader));
+    wait_until("a new leader is elected", || nodes.leader().is_some_and(|it| it != leader));
 }

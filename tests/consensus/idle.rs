@@ -12,13 +12,13 @@ use crate::test_node::TestNodes;
 /// Every file below a directory, with its contents and modification time.
 fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(directory).expect("a directory") {
-        let path = entry.expect("an entry").path();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(files(&path));
         } else {
-            let written = fs::metadata(&path).and_then(|it| it.modified()).expect("a time");
-            found.insert(path.clone(), (fs::read(&path).expect("its bytes"), written));
+            let written = fs::metadata(&path).and_then(|it| it.modified()).unwrap();
+            found.insert(path.clone(), (fs::read(&path).unwrap(), written));
         }
     }
     found

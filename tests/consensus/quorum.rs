@@ -23,7 +23,7 @@ fn a_leader_without_a_quorum_rejects_writes_immediately_and_still_serves_reads()
     for other in (0..3).filter(|it| *it != leader) {
         nodes.kill(other);
     }
-    wait_until("it detects the lost quorum", || {
+    wait_until("the node detects the lost quorum", || {
         nodes.leadership(leader).reachable.len() == 1 && nodes.leadership(leader).leader.is_none()
     });
     assert_no_quorum(&nodes, leader, 2);
@@ -51,7 +51,7 @@ fn a_follower_without_a_quorum_rejects_writes_immediately() {
     for other in (0..3).filter(|it| *it != survivor) {
         nodes.kill(other);
     }
-    wait_until("it detects the lost quorum", || {
+    wait_until("the node detects the lost quorum", || {
         nodes.leadership(survivor).reachable.len() == 1
             && nodes.leadership(survivor).leader.is_none()
     });
@@ -99,7 +99,9 @@ fn a_node_that_restarts_without_a_quorum_keeps_its_state() {
     // follower learned of that commit after the last entry.
     assert!(missing(&nodes.state(follower), 0..8).is_empty());
     assert!(nodes.state(follower).cluster().is_some());
-    wait_until("it reports the lost quorum", || nodes.leadership(follower).quorum_lost.is_some());
+    wait_until("the node reports the lost quorum", || {
+        nodes.leadership(follower).quorum_lost.is_some()
+    });
 }
 
 #[test]
@@ -112,7 +114,7 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
     for other in [leader, returning] {
         nodes.kill(other);
     }
-    wait_until("it detects the lost quorum", || nodes.leadership(survivor).leader.is_none());
+    wait_until("the node detects the lost quorum", || nodes.leadership(survivor).leader.is_none());
     nodes.force_new_cluster(survivor);
     assert_eq!(nodes.await_leader(), survivor);
     nodes.create(survivor, 2);
@@ -121,7 +123,9 @@ fn a_surviving_manager_forces_a_new_cluster_and_readmits_returning_nodes() {
     assert_eq!(nodes.await_leader(), survivor, "this survives a restart");
     assert!(missing(&nodes.state(survivor), [1, 2]).is_empty());
     nodes.start(returning);
-    wait_until("it detects its removal as a manager", || nodes.consensus(returning).is_dormant());
+    wait_until("the node detects its removal as a manager", || {
+        nodes.consensus(returning).is_dormant()
+    });
     nodes.change_voters(survivor, [survivor, returning]).expect("the voters changed");
     assert!(missing(&nodes.await_agreement([survivor, returning]), [1, 2]).is_empty());
 }
@@ -142,7 +146,7 @@ fn a_worker_proposes_through_any_reachable_manager() {
     for other in (0..3).filter(|it| *it != leader && *it != successor) {
         nodes.kill(other);
     }
-    wait_until("it detects the lost quorum", || {
+    wait_until("the node detects the lost quorum", || {
         nodes.leadership(successor).leader.is_none()
             && nodes.leadership(successor).reachable.len() == 1
     });

@@ -20,8 +20,8 @@ pub(crate) fn write_until_snapshot(nodes: &TestNodes, via: usize) {
             (0..50).map(|number| consensus.propose(vec![rotation(batch * 50 + number)]));
         let all = futures_util::future::join_all(proposals);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        for outcomes in runtime.expect("a runtime").block_on(all) {
-            outcomes.expect("it is committed").pop().expect("an outcome").expect("it is applied");
+        for outcomes in runtime.expect("build the runtime").block_on(all) {
+            outcomes.expect("commit the entry").pop().unwrap().expect("apply the command");
         }
     }
     let path = nodes.directory(via).join("snapshot/snapshot");
@@ -69,7 +69,7 @@ fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
         });
         let id = SecretOrConfigId::from_random(number.into());
         let outcome = nodes.propose(0, Command::CreateSecretOrConfig { id, spec });
-        outcome.expect("it is committed").expect("it is applied");
+        outcome.expect("commit the entry").expect("apply the command");
     }
     write_until_snapshot(&nodes, 0);
     nodes.change_voters(0, 0..2).expect("the voters changed");
@@ -86,10 +86,10 @@ fn a_corrupt_snapshot_stops_the_node() {
     write_until_snapshot(&nodes, 0);
     nodes.kill(0);
     let path = nodes.directory(0).join("snapshot/snapshot");
-    let mut bytes = std::fs::read(&path).expect("the snapshot");
+    let mut bytes = std::fs::read(&path).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    std::fs::write(&path, &bytes).expect("written");
+    std::fs::write(&path, &bytes).expect("write succeeds");
     let refused = nodes.try_start(0).expect_err("corruption is an error");
     assert_eq!(refused.to_string(), "cannot open the Raft snapshot");
 }
@@ -100,7 +100,7 @@ fn a_missing_snapshot_is_corruption_rather_than_a_transient_error() {
     nodes.bootstrap(0);
     write_until_snapshot(&nodes, 0);
     nodes.shut_down(0);
-    std::fs::remove_dir_all(nodes.directory(0).join("snapshot")).expect("removed");
+    std::fs::remove_dir_all(nodes.directory(0).join("snapshot")).unwrap();
     let refused = nodes.try_start(0).expect_err("the log cannot replace the snapshot");
     assert!(refused.is_corruption(), "{refused}");
 }

@@ -23,11 +23,11 @@ impl Disk {
 
     /// A file-backed ext4 file system with 4 KiB blocks, as on an SD card.
     fn ext4(directory: &Path, file: &Path) -> Self {
-        let empty = fs::File::create(file).expect("a file");
-        empty.set_len(300 * 1024 * 1024).expect("a large one");
+        let empty = fs::File::create(file).unwrap();
+        empty.set_len(300 * 1024 * 1024).unwrap();
         let created = Command::new("mkfs.ext4").args(["-q", "-b", "4096"]).arg(file).status();
         assert!(created.is_ok_and(|created| created.success()), "this test needs mkfs.ext4");
-        Self::mount(directory, &["-o", "loop,noatime", file.to_str().expect("a name")])
+        Self::mount(directory, &["-o", "loop,noatime", file.to_str().unwrap()])
     }
 
     fn mount(directory: &Path, arguments: &[&str]) -> Self {
@@ -40,14 +40,14 @@ impl Disk {
 
     /// The number of bytes written to its block device.
     fn written(&self) -> u64 {
-        let mounts = fs::read_to_string("/proc/self/mounts").expect("the mounts");
-        let directory = self.0.to_str().expect("a name");
+        let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
+        let directory = self.0.to_str().unwrap();
         let line = mounts.lines().find(|line| line.split(' ').nth(1) == Some(directory));
-        let device = line.and_then(|line| line.split(' ').next()).expect("it is mounted");
-        let name = Path::new(device).file_name().expect("a device").to_str().expect("a name");
-        let counts = fs::read_to_string(format!("/sys/block/{name}/stat")).expect("its statistics");
+        let device = line.and_then(|line| line.split(' ').next()).unwrap();
+        let name = Path::new(device).file_name().unwrap().to_str().unwrap();
+        let counts = fs::read_to_string(format!("/sys/block/{name}/stat")).unwrap();
         let sectors = counts.split_whitespace().nth(6).and_then(|count| count.parse::<u64>().ok());
-        sectors.expect("a number") * 512
+        sectors.unwrap() * 512
     }
 }
 
@@ -75,19 +75,21 @@ fn a_full_disk_rejects_writes_with_a_clear_error_until_space_is_freed() {
     fs::write(&filler, vec![7; 10 * 1024 * 1024]).expect("space is allocated");
     // Free space is cached for a second.
     let full = ProposeError::DiskFull { node: node(0) };
-    wait_until("it is noticed", || nodes.propose(0, create_command(0)) == Err(full.clone()));
+    wait_until("free space is rechecked", || {
+        nodes.propose(0, create_command(0)) == Err(full.clone())
+    });
     let text = full.to_string();
     assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
-    assert!(nodes.leadership(0).is_leader_here, "it remains the leader");
+    assert!(nodes.leadership(0).is_leader_here, "the node remains the leader");
     // A restart needs no free space.
     let rest = fill(&directory);
     nodes.kill(0);
     nodes.start(0);
-    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
+    wait_until("the node leads again", || nodes.leadership(0).is_leader_here);
     assert!(missing(&nodes.state(0), [1]).is_empty());
-    fs::remove_file(&filler).expect("there is free space again");
-    fs::remove_file(rest).expect("there is free space again");
-    wait_until("it is noticed", || nodes.propose(0, create_command(2)).is_ok());
+    fs::remove_file(&filler).expect("remove the filler");
+    fs::remove_file(rest).expect("remove the filler");
+    wait_until("free space is rechecked", || nodes.propose(0, create_command(2)).is_ok());
     nodes.kill(0);
 }
 
@@ -100,13 +102,13 @@ fn a_leader_with_a_full_disk_transfers_leadership_transparently() {
     nodes.change_voters(0, 0..3).expect("the voters changed");
     nodes.create(0, 1);
     fill(&directory);
-    nodes.await_all(0..3, "another leads", |_, leadership| {
+    nodes.await_all(0..3, "another node leads", |_, leadership| {
         leadership.leader.is_some_and(|leader| leader != node(0))
     });
     let leader = nodes.await_leader();
     nodes.create(0, 2);
     assert!(missing(&nodes.await_agreement(0..3), 1..3).is_empty(), "the full node follows");
-    assert_eq!(nodes.await_leader(), leader, "it remains the leader");
+    assert_eq!(nodes.await_leader(), leader, "the node remains the leader");
     nodes.kill(0);
 }
 
@@ -122,12 +124,12 @@ fn removals_and_failover_work_with_every_disk_full() {
     for number in 0..3 {
         fill(&nodes.directory(number));
     }
-    wait_until("it is noticed", || {
+    wait_until("free space is rechecked", || {
         matches!(nodes.propose(1, create_command(9)), Err(ProposeError::DiskFull { .. }))
     });
     let remove = |nodes: &TestNodes, via: usize, service: usize| {
         let removal = Change::RemoveService { id: service_id(service) };
-        nodes.propose(via, removal).expect("it is committed").expect("it is applied");
+        nodes.propose(via, removal).expect("commit the entry").expect("apply the command");
     };
     remove(&nodes, 1, 0);
     let lost = nodes.await_leader();
@@ -161,11 +163,11 @@ fn a_log_uses_its_reserve_and_reallocates_it_when_space_is_freed() {
     assert_eq!(describe(&nodes, 0), Err(full.clone()));
     nodes.kill(0);
     nodes.start(0);
-    wait_until("it leads again", || nodes.leadership(0).is_leader_here);
+    wait_until("the node leads again", || nodes.leadership(0).is_leader_here);
     assert_eq!(describe(&nodes, 0), Err(full));
-    fs::remove_file(filler).expect("there is free space again");
+    fs::remove_file(filler).expect("remove the filler");
     for time in 0..committed {
-        describe(&nodes, time).expect("it is committed").expect("it is applied");
+        describe(&nodes, time).expect("commit the entry").expect("apply the command");
     }
     nodes.kill(0);
 }

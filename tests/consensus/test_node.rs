@@ -54,7 +54,7 @@ impl Drop for TestNode {
 impl TestNodes {
     /// Starts `count` nodes that are not in a cluster.
     pub fn started(count: usize) -> Self {
-        let directory = TempDir::new().expect("a directory");
+        let directory = TempDir::new().unwrap();
         let running = (0..count).map(|_| None).collect();
         let mut nodes = Self { fabric: Fabric::default(), directory, running };
         for number in 0..count {
@@ -85,7 +85,7 @@ impl TestNodes {
             .worker_threads(2)
             .enable_all()
             .build()
-            .expect("a runtime");
+            .expect("build the runtime");
         let managers: Vec<NodeId> = (0..self.running.len()).map(node).collect();
         let consensus = runtime.block_on(Consensus::start(ConsensusConfig {
             node: node(number),
@@ -130,13 +130,13 @@ impl TestNodes {
     /// A node's consensus handle and runtime.
     pub fn node_handle(&self, number: usize) -> (Consensus, Handle) {
         let node = self.running[number].as_ref().expect("the node runs");
-        let runtime = node.runtime.as_ref().expect("it has a runtime");
+        let runtime = node.runtime.as_ref().unwrap();
         (node.consensus.clone(), runtime.handle().clone())
     }
 
     fn run<T>(&self, number: usize, work: impl Future<Output = T>) -> T {
         let node = self.running[number].as_ref().expect("the node runs");
-        node.runtime.as_ref().expect("it has a runtime").block_on(work)
+        node.runtime.as_ref().unwrap().block_on(work)
     }
 
     /// Bootstraps a cluster.
@@ -156,8 +156,8 @@ impl TestNodes {
 
     /// Creates a service through a node, and panics on failure.
     pub fn create(&self, number: usize, service: usize) {
-        let outcome = self.propose(number, create_command(service)).expect("it is committed");
-        outcome.expect("it is applied");
+        let outcome = self.propose(number, create_command(service)).expect("commit the entry");
+        outcome.expect("apply the command");
     }
 
     /// Asks the leader to make these nodes the voters.
@@ -173,7 +173,7 @@ impl TestNodes {
     /// Makes a node the only manager.
     pub fn force_new_cluster(&self, number: usize) {
         let survivor = self.run(number, self.consensus(number).force_new_cluster());
-        survivor.expect("it forces a new cluster");
+        survivor.expect("force a new cluster");
     }
 
     /// A node's cluster state.
@@ -234,7 +234,7 @@ impl TestNodes {
     fn describe(&self, nodes: &[usize]) -> String {
         let describe = |number: &usize| {
             let (state, leadership) = (self.state(*number), self.leadership(*number));
-            format!("\nboard {number}: version {}, {leadership:?}", state.version())
+            format!("\nnode {number}: version {}, {leadership:?}", state.version())
         };
         nodes.iter().map(describe).collect()
     }

@@ -31,10 +31,10 @@ pub fn make_unknown(bytes: &mut [u8], command: &Command) -> bool {
 
 /// The schema capabilities of a release without the type `ServiceSpec`.
 fn capabilities_without_services() -> SchemaCapabilities {
-    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).expect("a map");
+    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).unwrap();
     let fnv_1a = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     types.remove(&"ServiceSpec\0".bytes().fold(0x811c_9dc5, fnv_1a)).expect("a known type");
-    decode(&encode(&types)).expect("a vocabulary")
+    decode(&encode(&types)).unwrap()
 }
 
 fn description(number: usize, capabilities: SchemaCapabilities) -> NodeDescription {
@@ -42,7 +42,7 @@ fn description(number: usize, capabilities: SchemaCapabilities) -> NodeDescripti
 }
 
 fn commit(cluster: &TestNodes, command: Command) {
-    cluster.propose(0, command).expect("committed").expect("applied");
+    cluster.propose(0, command).unwrap().unwrap();
 }
 
 fn set_state(cluster: &TestNodes, number: usize, state: NodeState) {
@@ -52,12 +52,12 @@ fn set_state(cluster: &TestNodes, number: usize, state: NodeState) {
 
 fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in fs::read_dir(directory).expect("a directory") {
-        let path = entry.expect("an entry").path();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
         if path.is_dir() {
             files.extend(contents(&path));
         } else {
-            files.insert(path.clone(), fs::read(&path).expect("a file"));
+            files.insert(path.clone(), fs::read(&path).unwrap());
         }
     }
     files
@@ -67,7 +67,7 @@ fn contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn make_unknown_in_log(path: &Path, key: &DiskKey, command: &Command) {
     let name = path.file_stem().and_then(|name| name.to_str()).expect("a file name");
     let segment = u64::from_str_radix(name, 16).expect("a segment number");
-    let mut bytes = fs::read(path).expect("a segment");
+    let mut bytes = fs::read(path).unwrap();
     let (mut offset, mut is_changed) = (0, false);
     while let length @ 1.. = u32::from_le_bytes(bytes[offset..][..4].try_into().unwrap()) as usize {
         let position = (u128::from(segment) << 64 | offset as u128).to_le_bytes();
@@ -99,8 +99,7 @@ fn a_command_is_rejected_until_every_ready_node_supports_it() {
         set_state(&cluster, number, NodeState::Ready);
     }
     let assert_blocked_by = |number: usize| {
-        let rejection =
-            cluster.propose(1, create_command(1)).expect("a response").expect_err("rejected");
+        let rejection = cluster.propose(1, create_command(1)).unwrap().unwrap_err();
         let message = rejection.to_string();
         assert!(message.starts_with(&format!("update node board-{number} first")), "{message}");
     };
@@ -158,7 +157,7 @@ fn a_follower_applies_nothing_after_an_unknown_command_until_it_is_updated() {
 fn a_leader_rejects_a_forwarded_command_that_it_does_not_know() {
     let cluster = TestNodes::with_managers(3);
     cluster.fabric.set_unknown_command(node(0), Some(create_command(1)));
-    let outcome = cluster.propose(1, create_command(1)).expect("a response");
+    let outcome = cluster.propose(1, create_command(1)).unwrap();
     assert!(matches!(&outcome, Err(Rejection::Outdated { board, .. }) if board == "board-0"));
     cluster.create(1, 2);
     assert_eq!(missing(&cluster.await_agreement(0..3), [1, 2]), [1].into());

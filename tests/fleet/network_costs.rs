@@ -140,11 +140,12 @@ fn a_container_gets_its_network_within_milliseconds() {
             let mut times = Vec::new();
             for number in 1..=20 {
                 let places = vec![place(1, number), place(2, number)];
-                let container = LinkedContainer { places, ..LinkedContainer::default() };
+                let container =
+                    LinkedContainer { attachments: places, ..LinkedContainer::default() };
                 let (id, began) = (ContainerId::from_random(number.into()), Instant::now());
                 links.link(id, container).await.expect("it is linked");
                 times.push(began.elapsed());
-                links.unlink(id).await.expect("it is truncated");
+                links.unlink(id).await.expect("remove the link");
             }
             figures::median(times)
         })

@@ -358,7 +358,7 @@ impl Tools {
             ContainerNetwork::Own | ContainerNetwork::Host => return Ok(NetworkMode::Host),
         };
         let primary = container.identity.as_ref().map(|identity| &identity.primary);
-        let ip = primary.or_else(|| container.places.first()).map(|place| place.ip);
+        let ip = primary.or_else(|| container.attachments.first()).map(|place| place.ip);
         let namespace = self.links.link(task.id.into(), container).await;
         let namespace = namespace.map_err(|error| chain(&error))?;
         Ok(own_network(namespace, ip))

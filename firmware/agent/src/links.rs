@@ -15,7 +15,7 @@ pub(crate) fn linked(task: &AssignedTask) -> LinkedContainer {
     // Spec validation has already rejected invalid addresses.
     let resolvers = task.spec.container.dns_servers.iter();
     LinkedContainer {
-        places: task.attachments.clone(),
+        attachments: task.attachments.clone(),
         lan_interfaces: task.lan_interfaces.clone(),
         resolvers: resolvers.filter_map(|server| server.parse().ok()).collect(),
         gate: task.gate.clone(),

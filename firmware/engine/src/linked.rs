@@ -19,7 +19,7 @@ impl Engine {
             let (theirs, alias) = link.split_once(':').unwrap_or((link, link));
             let other = self.find(theirs.trim_start_matches('/')).ok()?;
             let linked = self.networks().container(other.state.run)?;
-            let ip = linked.places.iter().map(|place| place.ip).find(IpAddr::is_ipv4)?;
+            let ip = linked.attachments.iter().map(|place| place.ip).find(IpAddr::is_ipv4)?;
             let alias = alias.rsplit('/').next().unwrap_or(alias);
             Some(variables(&container.name, alias, &other, ip))
         });

@@ -284,7 +284,7 @@ impl Networks {
         let containers = Arc::clone(&self.0.links.subscribe().borrow());
         let users = containers.iter().filter_map(|(run, container)| {
             let name = container.own_networks.get(&id)?.names.first()?.clone();
-            let places = container.places.iter().filter(|place| place.network == id);
+            let places = container.attachments.iter().filter(|place| place.network == id);
             Some((name, (*run, places.map(|place| place.ip).collect())))
         });
         users.collect()
@@ -299,7 +299,7 @@ impl Networks {
     /// its last network, or loopback on the host network.
     pub(crate) fn node(&self, run: ContainerId) -> IpAddr {
         let gateway = self.container(run).and_then(|container| {
-            let network = container.own_networks.get(&container.places.last()?.network)?;
+            let network = container.own_networks.get(&container.attachments.last()?.network)?;
             network.gateways.first().copied()
         });
         gateway.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
@@ -338,7 +338,7 @@ impl Networks {
         run: ContainerId,
         wanted: LinkedContainer,
     ) -> Result<ContainerNetwork, JoinError> {
-        let ip = wanted.places.last().map(|place| place.ip);
+        let ip = wanted.attachments.last().map(|place| place.ip);
         self.0.store.remember(run, &wanted);
         match self.0.links.link(run, wanted).await {
             Ok(namespace) => Ok(own_network(namespace, ip)),
@@ -413,5 +413,5 @@ impl Networks {
 }
 
 fn taken_addresses(others: &BTreeMap<&ContainerId, &LinkedContainer>) -> BTreeSet<IpAddr> {
-    others.values().flat_map(|container| &container.places).map(|place| place.ip).collect()
+    others.values().flat_map(|container| &container.attachments).map(|place| place.ip).collect()
 }

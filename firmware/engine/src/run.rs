@@ -168,7 +168,7 @@ impl Engine {
         }
         let namespace = format!("/proc/{}/ns/net", other.state.pid).into();
         let has = self.networks().container(other.state.run);
-        let ip = has.and_then(|has| has.places.last().map(|place| place.ip));
+        let ip = has.and_then(|has| has.attachments.last().map(|place| place.ip));
         Ok(own_network(namespace, ip))
     }
 

@@ -141,7 +141,7 @@ impl Contacts {
     }
 
     /// The liveness input for the planner.
-    pub(crate) fn heard(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> SessionView {
+    pub(crate) fn session_view(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> SessionView {
         let table = self.table();
         let contacts = table.nodes.iter().map(|(node, entry)| (*node, entry.contact));
         SessionView {
@@ -187,7 +187,7 @@ impl ContactTable {
 
 impl OpenContact {
     /// Records a heartbeat.
-    pub(crate) fn heard(&self, now: Timestamp, readings: Option<SensorReadings>) {
+    pub(crate) fn record_heartbeat(&self, now: Timestamp, readings: Option<SensorReadings>) {
         let mut has_returned = false;
         self.change(|entry| {
             has_returned = now >= entry.contact.last_contact + DOWN_AFTER;

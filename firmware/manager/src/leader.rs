@@ -117,7 +117,7 @@ impl Leader {
             }
             let state = self.consensus.state.borrow_and_update().clone();
             self.changes.borrow_and_update();
-            let sessions = self.contacts.heard(self.consensus.me, leadership.voters.clone());
+            let sessions = self.contacts.session_view(self.consensus.me, leadership.voters.clone());
             let now = self.consensus.now();
             if self.step_clock(&leadership, &sessions, now).await {
                 continue;
@@ -216,7 +216,7 @@ impl Leader {
         if desired == *voters || !is_due {
             return;
         }
-        tracing::info!(?voters, wanted = ?desired, "changing the voters");
+        tracing::info!(?voters, ?desired, "changing the voters");
         let change = (self.consensus.change_voters)(desired.clone());
         self.voters_change = Some(Box::pin(async move { (desired, change.await) }));
     }
@@ -250,7 +250,7 @@ impl Leader {
             (desired, result) = voters => {
                 self.voters_change = None;
                 if let Err(error) = result {
-                    tracing::warn!(wanted = ?desired, %error, "failed to change the voters");
+                    tracing::warn!(?desired, %error, "failed to change the voters");
                     self.voters_retry_at = Instant::now() + VOTERS_RETRY_DELAY;
                 }
             }

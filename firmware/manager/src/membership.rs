@@ -132,12 +132,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let (consensus, peering) = start_node(directory.path()).await;
-        let ClusterDraft { cluster, node } = peering.draft_cluster().expect("a draft");
+        let ClusterDraft { cluster, node } = peering.draft_cluster().expect("draft a cluster");
         let id = cluster.id;
         let command = Command::Bootstrap { cluster: Box::new(cluster), node: Box::new(node) };
-        consensus.bootstrap(vec![command]).await.expect("founded");
+        consensus.bootstrap(vec![command]).await.expect("bootstrap the cluster");
         consensus.shutdown().await;
         drop(consensus);
         peering.shut_down().await;

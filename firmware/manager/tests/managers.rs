@@ -52,7 +52,7 @@ impl TestNode {
             description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
             built_at: BUILT_AT,
         };
-        std::fs::create_dir_all(&config.directory).expect("a directory");
+        std::fs::create_dir_all(&config.directory).unwrap();
         let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
         let config = directory.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
@@ -174,7 +174,11 @@ fn create_command(number: u128) -> Command {
 }
 
 async fn create(node: &TestNode, number: u128) {
-    let outcomes = node.manager.propose(vec![create_command(number)]).await.expect("agreed");
+    let outcomes = node
+        .manager
+        .propose(vec![create_command(number)])
+        .await
+        .expect("the proposal is committed");
     assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
 }
 
@@ -188,10 +192,10 @@ async fn cluster(directory: &Path, raft: &Handle) -> Vec<TestNode> {
     for number in 0..3 {
         nodes.push(TestNode::start_on(&directory.join(number.to_string()), raft.clone()).await);
     }
-    let draft = nodes[0].peering.draft_cluster().expect("a draft");
+    let draft = nodes[0].peering.draft_cluster().expect("draft a cluster");
     let cluster = draft.cluster.clone();
-    nodes[0].manager.bootstrap(draft).await.expect("founded");
-    nodes[0].peering.adopt(&cluster).expect("a member");
+    nodes[0].manager.bootstrap(draft).await.expect("bootstrap the cluster");
+    nodes[0].peering.adopt(&cluster).expect("the node is a member");
     let bootstrap_node = nodes[0].peer();
     until("the first node admits others", || leadership(&nodes[0]).is_leader_here).await;
     for node in &nodes[1..] {
@@ -216,17 +220,17 @@ async fn cluster(directory: &Path, raft: &Handle) -> Vec<TestNode> {
 
 #[test]
 fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = TempDir::new().unwrap();
     let raft = Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let general = Builder::new_current_thread().enable_all().build();
-    let (raft, general) = (raft.expect("a runtime"), general.expect("a runtime"));
+    let (raft, general) = (raft.expect("build the runtime"), general.expect("build the runtime"));
     let nodes = general.block_on(cluster(directory.path(), raft.handle()));
     // Nothing drives the general runtime from here on. The successor has to open connections.
-    let caller = Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let caller = Builder::new_current_thread().enable_all().build().expect("build the runtime");
     caller.block_on(async {
         let leader = || nodes.iter().position(|node| leadership(node).is_leader_here);
         until("there is a leader", || leader().is_some()).await;
-        let first = leader().expect("a leader");
+        let first = leader().unwrap();
         let successor = nodes[(first + 1) % 3].id();
         nodes[first].manager.hand_over(successor).await.expect("the transfer starts");
         until("another node leads", || leader().is_some_and(|it| it != first)).await;
@@ -238,7 +242,7 @@ fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = TempDir::new().unwrap();
     let mut nodes = cluster(directory.path(), &Handle::current()).await;
     for (number, node) in (1..).zip(&nodes) {
         create(node, number).await;
@@ -261,18 +265,18 @@ async fn three_nodes_become_managers_and_survive_the_leaders_loss() {
 /// Single-threaded, so that the log is queried before openraft has read it.
 #[tokio::test]
 async fn an_interrupted_merge_completes_at_the_next_start() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = TempDir::new().unwrap();
     let (survivor, merged_dir) = (directory.path().join("kept"), directory.path().join("given up"));
     let (survivor, node) = (TestNode::start(&survivor).await, TestNode::start(&merged_dir).await);
     for bootstrap_node in [&survivor, &node] {
-        let draft = bootstrap_node.peering.draft_cluster().expect("a draft");
+        let draft = bootstrap_node.peering.draft_cluster().expect("draft a cluster");
         let cluster = draft.cluster.clone();
-        bootstrap_node.manager.bootstrap(draft).await.expect("founded");
-        bootstrap_node.peering.adopt(&cluster).expect("a member");
+        bootstrap_node.manager.bootstrap(draft).await.expect("bootstrap the cluster");
+        bootstrap_node.peering.adopt(&cluster).expect("the node is a member");
     }
     until("the other cluster admits nodes", || leadership(&survivor).is_leader_here).await;
-    let membership = node.peering.request_membership(&survivor.peer()).await.expect("a membership");
-    node.peering.install_membership(membership).expect("entered");
+    let membership = node.peering.request_membership(&survivor.peer()).await.unwrap();
+    node.peering.install_membership(membership).unwrap();
     // The daemon restarts for its new membership before the log is deleted.
     node.manager.shutdown().await;
     node.kill().await;
@@ -289,16 +293,16 @@ async fn an_interrupted_merge_completes_at_the_next_start() {
 /// A former manager still has the CA key and can sign any certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_alone_does_not_grant_membership() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = TempDir::new().unwrap();
     let manager = TestNode::start(&directory.path().join("manager")).await;
-    let draft = manager.peering.draft_cluster().expect("a draft");
+    let draft = manager.peering.draft_cluster().expect("draft a cluster");
     let cluster = draft.cluster.clone();
-    manager.manager.bootstrap(draft).await.expect("founded");
-    manager.peering.adopt(&cluster).expect("a member");
+    manager.manager.bootstrap(draft).await.expect("bootstrap the cluster");
+    manager.peering.adopt(&cluster).expect("the node is a member");
     until("the manager admits nodes", || leadership(&manager).is_leader_here).await;
 
     let attacker = TestNode::start(&directory.path().join("thief")).await;
-    attacker.peering.adopt(&cluster).expect("it has the key");
+    attacker.peering.adopt(&cluster).expect("adopt the cluster");
     attacker.peering.directory().set_managers(&[manager.peer()]);
     // The impostor requests a renewal, as members do.
     let digest = Digest::from_bytes([1; 32]);

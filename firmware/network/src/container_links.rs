@@ -123,7 +123,10 @@ impl ContainerLinks {
     /// Whether a container's link has an address.
     pub fn has_address(&self, ip: IpAddr) -> bool {
         let links = self.links.borrow();
-        links.values().flat_map(|container| &container.places).any(|attachment| attachment.ip == ip)
+        links
+            .values()
+            .flat_map(|container| &container.attachments)
+            .any(|attachment| attachment.ip == ip)
     }
 
     /// The network namespace of a linked container, for another container to join. After
@@ -186,7 +189,7 @@ impl ContainerLinks {
             self.unlink(id).await?;
             return Err(error);
         }
-        if !container.places.is_empty() {
+        if !container.attachments.is_empty() {
             self.register(id, container);
             let mut pending = self.are_rules_pending.subscribe();
             if tokio::time::timeout(RULES_TIMEOUT, pending.wait_for(|it| !it)).await.is_err() {
@@ -208,7 +211,7 @@ impl ContainerLinks {
         let before = self.links.borrow().get(&id).cloned().unwrap_or_default();
         let veth = VethPair::open(id, &self.directory.join(id.to_string())).await?;
         veth.remove_link_local(&before.link_local_ips).await?;
-        veth.apply_attachments(&before.places, &container.places).await?;
+        veth.apply_attachments(&before.attachments, &container.attachments).await?;
         veth.add_link_local(&container.link_local_ips).await?;
         self.register(id, container);
         Ok(())
@@ -237,7 +240,7 @@ async fn create(
     container: &LinkedContainer,
 ) -> Result<(), LinkError> {
     namespace::create_path(path).map_err(failed_to("create a network namespace", id))?;
-    if container.places.is_empty() {
+    if container.attachments.is_empty() {
         return loopback(id, path).await.map(drop);
     }
     if let Some(gate) = &container.gate {
@@ -325,7 +328,7 @@ async fn connect(
     }
     let veth = VethPair::new(id, host, enter(id, path)?).await?;
     veth.bring_up().await.map_err(failed_to("bring up the link"))?;
-    veth.apply_attachments(&[], &container.places).await?;
+    veth.apply_attachments(&[], &container.attachments).await?;
     if let Some((ingress, primary)) = container.redirection() {
         veth.set_source_address(primary, ingress).await.map_err(failed_to("add a route"))?;
         mark(id, path, REDIRECTED)?;
@@ -357,7 +360,7 @@ async fn join_lan(
     path: &Path,
     container: &LinkedContainer,
 ) -> Result<(), LinkError> {
-    let ips: Vec<Ipv4Addr> = container.places.iter().filter_map(|it| ipv4(it.ip)).collect();
+    let ips: Vec<Ipv4Addr> = container.attachments.iter().filter_map(|it| ipv4(it.ip)).collect();
     let outside = interface(id);
     let veth =
         VethEndpoints { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };

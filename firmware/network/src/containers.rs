@@ -154,18 +154,19 @@ fn dns_clients(containers: &LinkMap) -> DnsClients {
     let own_names = Arc::new(OwnNames::of(containers));
     for (id, container) in containers {
         let resolvers = container.resolvers.iter().map(|ip| SocketAddr::new(*ip, 53));
-        let mesh = container.places.iter().map(|attachment| attachment.network);
+        let mesh = container.attachments.iter().map(|attachment| attachment.network);
         let lan = container.lan_interfaces.iter().map(|attachment| attachment.network);
         let client = DnsClient {
             container: *id,
             networks: mesh.chain(lan).collect(),
             resolvers: resolvers.collect(),
-            has_egress: container.places.iter().any(|attachment| attachment.has_egress)
+            has_egress: container.attachments.iter().any(|attachment| attachment.has_egress)
                 || container.lan_interfaces.iter().any(|attachment| attachment.gateway.is_some()),
             own_names: Arc::clone(&own_names),
             links: container.links.clone(),
         };
-        clients.extend(container.places.iter().map(|attachment| (attachment.ip, client.clone())));
+        clients
+            .extend(container.attachments.iter().map(|attachment| (attachment.ip, client.clone())));
     }
     clients
 }

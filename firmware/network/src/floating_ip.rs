@@ -2,10 +2,9 @@
 //! to it.
 //!
 //! # Terms
-//! - **shared address**: the floating IP. The administrator chooses it, and it is not any node's
-//!   own address.
+//! - **floating IP**: chosen by the administrator; never a node's own address.
 //! - **holder**: the node that currently has it. **claim**: one node's election state machine.
-//! - **stranger**: a device outside the cluster that uses the address.
+//! - **foreign device**: a device outside the cluster that uses the address.
 
 mod claim;
 

@@ -264,7 +264,8 @@ mod tests {
     use super::*;
 
     fn first_free(taken: &[&str]) -> Option<String> {
-        let taken: Vec<_> = taken.iter().map(|text| text.parse().expect("a subnet")).collect();
+        let taken: Vec<_> =
+            taken.iter().map(|text| text.parse().expect("parse the subnet")).collect();
         free_gateways(&taken).first().map(|gateway| gateway.network().to_string())
     }
 

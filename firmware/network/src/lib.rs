@@ -9,11 +9,11 @@
 //! - **gateway**: a lab's host, acting as the router for its nodes. See `gateway.rs`.
 //! - **uplink**: the interfaces and configuration that connect a node to the LAN. See [`uplink`].
 //! - **link**: a container's network namespace and its veth pair to the node. Each macvlan or
-//!   ipvlan network adds an interface on the LAN (`home` in identifiers).
+//!   ipvlan network adds an interface on the LAN.
 //! - **gate**: a filter in a task's namespace that admits only its own stack during an update.
 //! - **mesh**: connects the containers and published ports of all nodes. See [`mesh`].
-//! - **floating IP**: a LAN address that one node holds at a time. See `shared_address.rs`.
-//! - **name server**: the node's DNS server for containers, like Docker's at 127.0.0.11. **asker**:
+//! - **floating IP**: a LAN address that one node holds at a time. See `floating_ip.rs`.
+//! - **name server**: the node's DNS server for containers, like Docker's at 127.0.0.11. **client**:
 //!   a container that may query it. **resolver**: an upstream server, to which queries for other
 //!   names are forwarded.
 //!

@@ -37,7 +37,8 @@ pub type LinkedContainers = Arc<LinkMap>;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedContainer {
     /// The container's network attachments, with the ingress network last.
-    pub places: Vec<Attachment>,
+    #[serde(rename = "places")]
+    pub attachments: Vec<Attachment>,
     /// The container's macvlan and ipvlan attachments.
     #[serde(rename = "home_places")]
     pub lan_interfaces: Vec<LanInterface>,
@@ -50,8 +51,8 @@ pub struct LinkedContainer {
     /// The container's published ports on this node.
     pub ports: Vec<NodePort>,
     /// The requested MAC address.
-    #[serde(default)]
-    pub asked_hardware: Option<[u8; 6]>,
+    #[serde(default, rename = "asked_hardware")]
+    pub requested_mac: Option<[u8; 6]>,
     /// The container's cluster record, if it is a standalone container on overlay networks.
     #[serde(default, rename = "guest")]
     pub attached_container: Option<AttachedContainer>,
@@ -81,14 +82,17 @@ pub struct Identity {
 impl LinkedContainer {
     /// Its attachment to the ingress network and the address that stands in for it, if one does.
     pub(crate) fn redirection(&self) -> Option<(&Attachment, IpAddr)> {
-        Some((self.places.last()?, self.identity.as_ref()?.primary.ip))
+        Some((self.attachments.last()?, self.identity.as_ref()?.primary.ip))
     }
 
     /// The requested MAC address, or one derived from the first IPv4 address as in Docker.
     pub fn hardware(&self) -> Option<[u8; 6]> {
-        let first =
-            self.places.iter().find_map(|attachment| ipv4(attachment.ip)).map(|ip| ip.octets());
-        self.asked_hardware.or_else(|| first.map(|[a, b, c, d]| [0x02, 0x42, a, b, c, d]))
+        let first = self
+            .attachments
+            .iter()
+            .find_map(|attachment| ipv4(attachment.ip))
+            .map(|ip| ip.octets());
+        self.requested_mac.or_else(|| first.map(|[a, b, c, d]| [0x02, 0x42, a, b, c, d]))
     }
 }
 

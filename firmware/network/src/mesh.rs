@@ -8,8 +8,8 @@
 //!
 //! # Terms
 //! - **encrypted tunnel** ([`secure`]): carries the traffic of encrypted networks between nodes.
-//! - **frontend** (`Entrance`): a published port or a service's virtual IP.
-//! - **backend** (`Target`): a task behind a frontend, selected round-robin.
+//! - **frontend**: a published port or a service's virtual IP.
+//! - **backend**: a task behind a frontend, selected round-robin.
 //! - **plan** ([`plan`]): the desired kernel state, derived from the map.
 
 mod balance;

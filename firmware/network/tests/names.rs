@@ -61,11 +61,11 @@ struct TestNode {
 impl TestNode {
     /// Starts a node with `resolvers` in its `resolv.conf`. One container uses `own` instead.
     async fn start(resolvers: &[SocketAddr], own: &[SocketAddr]) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let resolv_conf = directory.path().join("resolv.conf");
-        let mut file = std::fs::File::create(&resolv_conf).expect("a file");
+        let mut file = std::fs::File::create(&resolv_conf).unwrap();
         for resolver in resolvers {
-            writeln!(file, "nameserver {resolver}").expect("it is written");
+            writeln!(file, "nameserver {resolver}").expect("write the file");
         }
         let client = |number, resolvers: &[SocketAddr]| DnsClient {
             container: ContainerId::from_random(number),
@@ -98,27 +98,27 @@ impl TestNode {
         let exchange = async {
             match transport {
                 Transport::Udp => {
-                    let socket = UdpSocket::bind((from, 0)).await.expect("a socket");
-                    socket.connect(self.server).await.expect("it is connected");
-                    socket.send(query.as_slice()).await.expect("it is sent");
+                    let socket = UdpSocket::bind((from, 0)).await.expect("open a socket");
+                    socket.connect(self.server).await.unwrap();
+                    socket.send(query.as_slice()).await.expect("send the message");
                     let mut bytes = vec![0; 65_535];
-                    let length = socket.recv(&mut bytes).await.expect("a response");
+                    let length = socket.recv(&mut bytes).await.unwrap();
                     bytes[..length].to_vec()
                 }
                 Transport::Tcp => {
-                    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-                    socket.bind((from, 0).into()).expect("an address");
-                    let mut stream = socket.connect(self.server).await.expect("a connection");
+                    let socket = tokio::net::TcpSocket::new_v4().expect("open a socket");
+                    socket.bind((from, 0).into()).unwrap();
+                    let mut stream = socket.connect(self.server).await.unwrap();
                     write(&mut stream, query.as_slice()).await;
-                    read(&mut stream).await.expect("a response")
+                    read(&mut stream).await.unwrap()
                 }
             }
         };
         let bytes = timeout(TIMEOUT, exchange).await.expect("a response in time");
-        let response = Message::from_octets(bytes).expect("a message");
+        let response = Message::from_octets(bytes).unwrap();
         assert!(response.is_answer(&query), "{name}: mismatched response");
-        let query_name = query.sole_question().expect("a question").qname().to_string();
-        let response_name = response.sole_question().expect("a question").qname().to_string();
+        let query_name = query.sole_question().unwrap().qname().to_string();
+        let response_name = response.sole_question().unwrap().qname().to_string();
         assert_eq!(response_name, query_name, "case is preserved");
         response
     }
@@ -129,7 +129,7 @@ fn map(workers: u32) -> NetworkMap {
     let at = |last| Address { network: BACKEND, ip: [10, 0, 1, last].into() };
     let network = MappedNetwork {
         name: "backend".to_owned(),
-        subnets: vec!["10.0.1.0/24".parse().expect("a subnet")],
+        subnets: vec!["10.0.1.0/24".parse().expect("parse the subnet")],
         is_ingress: false,
         is_encrypted: false,
         driver: NetworkDriver::Mesh,
@@ -144,7 +144,7 @@ fn map(workers: u32) -> NetworkMap {
             service: WORKER,
             slot: Slot::Replica(number),
             node: NodeId::from_random(1),
-            addresses: vec![at(u8::try_from(number).expect("few") + 10)],
+            addresses: vec![at(u8::try_from(number).unwrap() + 10)],
             is_serving: true,
             hostname: String::new(),
         };
@@ -163,14 +163,14 @@ fn query(name: &str) -> Message<Vec<u8>> {
     let mut builder = MessageBuilder::new_vec();
     builder.header_mut().set_id(4_242);
     let mut builder = builder.question();
-    let name: Name<Vec<u8>> = name.parse().expect("a name");
+    let name: Name<Vec<u8>> = name.parse().unwrap();
     builder.push((name, Rtype::A)).expect("capacity remains");
     builder.into_message()
 }
 
 fn addresses(response: &Message<Vec<u8>>) -> Vec<IpAddr> {
-    let records = response.answer().expect("a section").limit_to::<A>();
-    records.map(|record| record.expect("an address").data().addr().into()).collect()
+    let records = response.answer().unwrap().limit_to::<A>();
+    records.map(|record| record.unwrap().data().addr().into()).collect()
 }
 
 async fn read(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
@@ -180,19 +180,22 @@ async fn read(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
 }
 
 async fn write(stream: &mut TcpStream, message: &[u8]) {
-    stream.write_u16(message.len().try_into().expect("the length fits")).await.expect("it is sent");
-    stream.write_all(message).await.expect("it is sent");
+    stream
+        .write_u16(message.len().try_into().expect("the length fits"))
+        .await
+        .expect("send the message");
+    stream.write_all(message).await.expect("send the message");
 }
 
 /// A stub resolver that returns one record for `known.example` over UDP and two over TCP.
 async fn resolver(ip: [u8; 4]) -> SocketAddr {
     let (datagrams, connections) = loop {
-        let datagrams = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
-        if let Ok(it) = TcpListener::bind(datagrams.local_addr().expect("an address")).await {
+        let datagrams = UdpSocket::bind((RESOLVER, 0)).await.expect("open a socket");
+        if let Ok(it) = TcpListener::bind(datagrams.local_addr().unwrap()).await {
             break (datagrams, it);
         }
     };
-    let address = datagrams.local_addr().expect("an address");
+    let address = datagrams.local_addr().unwrap();
     tokio::spawn(async move {
         let mut bytes = [0; 512];
         while let Ok((length, from)) = datagrams.recv_from(&mut bytes).await {
@@ -203,13 +206,13 @@ async fn resolver(ip: [u8; 4]) -> SocketAddr {
             for response in
                 [guess, resolve(query("other.example").as_slice(), ip, Transport::Udp), response]
             {
-                datagrams.send_to(&response, from).await.expect("it is sent");
+                datagrams.send_to(&response, from).await.expect("send the message");
             }
         }
     });
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = connections.accept().await {
-            let query = read(&mut stream).await.expect("a query");
+            let query = read(&mut stream).await.unwrap();
             write(&mut stream, &resolve(&query, ip, Transport::Tcp)).await;
         }
     });
@@ -220,8 +223,8 @@ async fn resolver(ip: [u8; 4]) -> SocketAddr {
 fn resolve(query: &[u8], ip: [u8; 4], transport: Transport) -> Vec<u8> {
     let mut query = query.to_vec();
     query[12..].make_ascii_lowercase();
-    let query = Message::from_octets(query).expect("a message");
-    let name = query.sole_question().expect("a question").into_qname();
+    let query = Message::from_octets(query).unwrap();
+    let name = query.sole_question().unwrap().into_qname();
     let is_known = name.to_string() == "known.example";
     let code = if is_known { Rcode::NOERROR } else { Rcode::NXDOMAIN };
     let mut response =
@@ -253,7 +256,7 @@ async fn map_changes_apply_to_the_next_response() {
         node.map.send_replace(Arc::new(map(workers)));
         let response = node.lookup(CONTAINER, Transport::Udp, "worker").await;
         assert_eq!(response.header().rcode(), Rcode::NOERROR);
-        assert_eq!(addresses(&response).len(), usize::try_from(workers).expect("few"));
+        assert_eq!(addresses(&response).len(), usize::try_from(workers).unwrap());
     }
 }
 
@@ -312,8 +315,8 @@ async fn queries_of_a_container_without_egress_are_not_forwarded() {
 
 #[tokio::test]
 async fn unresponsive_resolvers_are_skipped() {
-    let silent = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
-    let at = silent.local_addr().expect("an address");
+    let silent = UdpSocket::bind((RESOLVER, 0)).await.expect("open a socket");
+    let at = silent.local_addr().unwrap();
     let closed = SocketAddr::from((RESOLVER, 1));
     let node = TestNode::start(&[closed, at, resolver([192, 0, 2, 1]).await], &[]).await;
     for transport in [Transport::Udp, Transport::Tcp] {

@@ -17,7 +17,7 @@ fn ping(segment: &Segment, from: u8, to: u8) -> bool {
 
 #[tokio::test]
 async fn a_node_is_unreachable_only_while_its_cable_is_pulled() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().unwrap();
     let segment = Segment::new(&directory.path().join("net"), NETWORK);
     segment.create().await.expect("creating network namespaces requires root");
     for number in 1..=3 {
@@ -36,6 +36,6 @@ async fn a_node_is_unreachable_only_while_its_cable_is_pulled() {
     assert!((0..10).any(|_| ping(&segment, 1, 2)), "the node is back");
 
     segment.remove().expect("the segment is removed");
-    assert!(!directory.path().join("net").exists(), "nothing is left");
+    assert!(!directory.path().join("net").exists(), "leaked network state");
     segment.remove().expect("removal is idempotent");
 }

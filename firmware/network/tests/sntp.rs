@@ -12,16 +12,16 @@ use bramble_network::sntp::{self, Fallback, QueryError};
 
 /// Starts a server whose clock is `ahead_s` seconds ahead. `change` edits each response.
 fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> String {
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let name = socket.local_addr().expect("an address").to_string();
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("open a socket");
+    let name = socket.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         let mut request = [0; 48];
         while let Ok((_, from)) = socket.recv_from(&mut request) {
-            let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("now");
+            let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
             let seconds = (since.as_secs() + 2_208_988_800).wrapping_add_signed(ahead_s);
-            let seconds = u32::try_from(seconds & 0xffff_ffff).expect("it fits");
+            let seconds = u32::try_from(seconds & 0xffff_ffff).unwrap();
             let fraction = (u64::from(since.subsec_nanos()) << 32) / 1_000_000_000;
-            let fraction = u32::try_from(fraction).expect("it fits");
+            let fraction = u32::try_from(fraction).unwrap();
             let mut response = [0; 48];
             response[..2].copy_from_slice(&[4 << 3 | 4, 2]);
             response[24..32].copy_from_slice(&request[40..48]);
@@ -74,8 +74,8 @@ async fn invalid_servers_are_ignored() {
 
 #[tokio::test]
 async fn unresponsive_servers_time_out() {
-    let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
-    let name = silent.local_addr().expect("an address").to_string();
+    let silent = UdpSocket::bind("127.0.0.1:0").expect("open a socket");
+    let name = silent.local_addr().unwrap().to_string();
     let started_at = Instant::now();
     let outcome = sntp::query(&[name]).await;
     assert!(matches!(outcome, Err(QueryError::NoValidResponse { .. })), "{outcome:?}");

@@ -46,7 +46,7 @@ mod tests {
         let (data, own, old) =
             (data.path(), SchemaCapabilities::own(), SchemaCapabilities::default());
         assert_eq!(at_start(data, true), *own, "there is no file");
-        assert!(!data.join(FILE).exists(), "it is not committed yet");
+        assert!(!data.join(FILE).exists(), "the OS is not committed yet");
         fs::write(data.join(FILE), encode(&old)).unwrap();
         assert_eq!(at_start(data, true), old);
         commit(data);

@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_generated_name_is_stable() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let mut warnings = Vec::new();
         let name = resolve(None, directory.path(), &mut warnings);
         assert!(is_generated(&name), "{name}");
@@ -116,9 +116,9 @@ mod tests {
 
     #[test]
     fn a_corrupt_name_is_replaced_and_reported_once() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         for corrupt in [&b"not ours\0"[..], &[0xa5; 12], b"bramble-a", b""] {
-            fs::write(directory.path().join(FILE), corrupt).expect("it is written");
+            fs::write(directory.path().join(FILE), corrupt).expect("write the file");
             let mut warnings = Vec::new();
             let name = resolve(None, directory.path(), &mut warnings);
             assert!(is_generated(&name), "{name}");

@@ -121,7 +121,7 @@ mod tests {
             fs::write(data.join(file), file).unwrap();
         }
         finish(data).unwrap();
-        assert!(data.join("consensus").exists() && !has_left(data), "it is not leaving yet");
+        assert!(data.join("consensus").exists() && !has_left(data), "the node is not leaving yet");
         begin(data).unwrap();
         finish(data).unwrap();
         assert!(has_left(data) && !is_in_progress(data));

@@ -13,7 +13,7 @@ use bramble_manager::{
     Manager,
     consensus::{ForceNewClusterError, UnlockError},
 };
-use bramble_peering::{JoinError, JoinToken, Membership as Known, Peering, PendingNode};
+use bramble_peering::{JoinError, JoinToken, Membership as PeerMembership, Peering, PendingNode};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{CurrentAgent, discovery::Request, failed, leave};
@@ -43,9 +43,9 @@ pub struct NodeMembership {
 impl Membership for NodeMembership {
     fn state(&self) -> MembershipState {
         match *self.peering.membership().borrow() {
-            Known::Member(_) => MembershipState::Member,
-            Known::Discovering if self.discovers => MembershipState::Discovering,
-            Known::Discovering => MembershipState::Standalone,
+            PeerMembership::Member(_) => MembershipState::Member,
+            PeerMembership::Discovering if self.discovers => MembershipState::Discovering,
+            PeerMembership::Discovering => MembershipState::Standalone,
         }
     }
 

@@ -1,6 +1,6 @@
 //! This node's operating system: staging an update, booting it on trial and committing it.
 //!
-//! `bramble_host` owns the slots, the ledger and the reboot methods. A running slot that is not the
+//! `bramble_host` owns the slots, the update state and the reboot methods. A running slot that is not the
 //! default one is in a trial boot, which [`trial`] commits or rolls back automatically.
 
 mod health;
@@ -67,7 +67,7 @@ pub struct LocalOs {
     /// Announces the schema capabilities of a committed OS.
     peering: Peering,
     shutdown: watch::Sender<Option<Power>>,
-    /// Held while the boot disk or the ledger changes.
+    /// Held while the boot disk or the update state changes.
     busy: Arc<Mutex<()>>,
 }
 
@@ -223,7 +223,7 @@ impl LocalOs {
         }
         state.write(&self.data_dir).map_err(failed)?;
         let reboot = method.arm(&mut card, staged.slot).map_err(failed)?;
-        info!(version = %staged.version, slot = %staged.slot, way = method.name(), "starting a trial boot");
+        info!(version = %staged.version, slot = %staged.slot, method = method.name(), "starting a trial boot");
         if let Reboot::Argument(argument) = reboot {
             fs::write(self.run_dir.join(REBOOT_ARGUMENT), argument).map_err(failed)?;
         }
@@ -243,7 +243,7 @@ impl LocalOs {
         Ok(())
     }
 
-    /// Runs a blocking change of the boot disk or the ledger, one at a time.
+    /// Runs a blocking change of the boot disk or the update state, one at a time.
     async fn change<T: Send + 'static>(
         &self,
         change: impl FnOnce(&Self) -> Result<T, NodeError> + Send + 'static,

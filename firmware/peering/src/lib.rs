@@ -12,7 +12,7 @@
 //! - **cluster key**: 32 bytes shared by a batch of SD cards. Nodes announce its **tag** to find
 //!   others with the same key. **join token**: the equivalent for routed networks, one per role.
 //! - **authority**: the cluster's certificate authority (CA), stored in the replicated state. It
-//!   signs for nodes and for the Engine API (`trust/access`). **membership**: the certificate that
+//!   signs for nodes and for the Engine API (`trust/credential`). **membership**: the certificate that
 //!   it issued to this node.
 //! - **protocol**: the single purpose of a TLS connection; see [`Protocol`].
 //! - **directory**: the known node addresses. **status**: this node's announced role.
@@ -45,12 +45,12 @@
 //!
 //! let peering = Peering::start(config).await?;
 //! let mut neighbours = peering.neighbours();
-//! while *peering.membership().borrow() == Membership::Seeking {
+//! while *peering.membership().borrow() == Membership::Discovering {
 //!     neighbours.changed().await?;
 //!     let found = neighbours.borrow_and_update().clone();
-//!     // planner::founding::decide(..) says what to do; for instance join the first member:
+//!     // planner::bootstrap::decide chooses the action. Here, join the first member:
 //!     let Some(peer) = found.values().find(|found| found.announcement.cluster.is_some()) else {
-//!         continue; // or: draft_founding, put it into the log, adopt
+//!         continue; // or bootstrap: draft_cluster, commit, adopt
 //!     };
 //!     peering.join(&peer.peer()).await?;
 //! }

@@ -234,7 +234,7 @@ impl<M: DeserializeOwned> Receiver<M> {
                 Ok(message) => return Ok(Some(message)),
                 // Newer senders do not depend on a response from older firmware.
                 Err(FormatError::Newer(description)) => {
-                    tracing::debug!(what = description, "ignoring a message from a newer version");
+                    tracing::debug!(description, "ignoring a message from a newer version");
                 }
                 Err(source) => return Err(SessionError::Decode { bytes: frame.len(), source }),
             }

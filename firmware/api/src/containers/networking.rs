@@ -25,7 +25,7 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
         let id = network.as_ref().map(|it| it.id).or_else(|| shared.map(|(id, _)| id));
         let endpoint = |is_ipv4: bool| {
             let mut endpoints =
-                linked.places.iter().filter(|endpoint| endpoint.ip.is_ipv4() == is_ipv4);
+                linked.attachments.iter().filter(|endpoint| endpoint.ip.is_ipv4() == is_ipv4);
             endpoints.find(|endpoint| Some(endpoint.network) == id)
         };
         let ip =

@@ -95,7 +95,7 @@ impl NodeNetworks<'_> {
         });
         let mut linked = LinkedContainer {
             resolvers: container.resolvers.clone(),
-            asked_hardware: container.request.hardware,
+            requested_mac: container.request.hardware,
             ..LinkedContainer::default()
         };
         let taken = taken_addresses(self.others);
@@ -105,20 +105,20 @@ impl NodeNetworks<'_> {
             let network = match network {
                 Found::Own(network) => network,
                 Found::Shared(id, _) => {
-                    linked.places.extend(self.shared.iter().filter(|it| it.network == id));
+                    linked.attachments.extend(self.shared.iter().filter(|it| it.network == id));
                     continue;
                 }
             };
             for subnet in &network.subnets {
                 let mut ips = place.ips.iter().copied();
                 let asked = ips.find(|ip| ip.is_ipv4() == subnet.is_ipv4());
-                let had = before.into_iter().flat_map(|before| &before.places);
+                let had = before.into_iter().flat_map(|before| &before.attachments);
                 let mut had = had.filter(|it| it.network == network.id && subnet.contains(it.ip));
                 let asked = asked.or_else(|| had.next().map(|place| place.ip));
                 let ip = choose_address(network, *subnet, asked, &taken)?;
                 let has_egress = !network.spec.is_internal;
                 let (network, subnet) = (network.id, *subnet);
-                linked.places.push(Attachment { network, ip, subnet, has_egress });
+                linked.attachments.push(Attachment { network, ip, subnet, has_egress });
             }
             linked.own_networks.insert(network.id, described(network, container, place));
         }
@@ -157,7 +157,7 @@ impl NodeNetworks<'_> {
     ) -> Result<Vec<NodePort>, JoinError> {
         let mut ips = Vec::new();
         for is_ipv4 in [true, false] {
-            let mut places = linked.places.iter();
+            let mut places = linked.attachments.iter();
             let way_out = places.rfind(|it| it.ip.is_ipv4() == is_ipv4 && it.has_egress);
             ips.extend(way_out.map(|place| place.ip));
         }

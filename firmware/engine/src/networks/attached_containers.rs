@@ -221,7 +221,7 @@ impl ClusterView {
     pub(super) fn moved(&self, container: &LinkedContainer) -> Option<LinkedContainer> {
         let places = self.answer(container.attached_container.as_ref()?)?.ok()?;
         let mut moved = container.clone();
-        for place in &mut moved.places {
+        for place in &mut moved.attachments {
             let is_it = |it: &&Attachment| (it.network, it.subnet) == (place.network, place.subnet);
             let Some(now) = places.iter().find(is_it).filter(|now| now.ip != place.ip) else {
                 continue;

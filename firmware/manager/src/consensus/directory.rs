@@ -184,10 +184,10 @@ mod tests {
 
     #[test]
     fn an_inaccessible_log_is_neither_lost_nor_corrupt() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let log = directory.path().join(LOG_DIRECTORY);
         std::os::unix::fs::symlink(&log, &log).expect("a link to itself");
-        let key = DiskKey::derive(b"a board's");
+        let key = DiskKey::derive(b"node key");
         let error = has_log(directory.path(), NodeId::default(), &key);
         let error = error.expect_err("the log is inaccessible");
         assert!(!error.is_corruption(), "{error}");

@@ -82,7 +82,7 @@ pub(crate) struct Links {
 #[derive(Clone)]
 struct Link {
     calls: mpsc::Sender<Call>,
-    heard: Arc<Notify>,
+    backoff_reset: Arc<Notify>,
 }
 
 struct Call {
@@ -129,7 +129,7 @@ impl Links {
     pub(crate) fn reset_backoff(&self, node: NodeId) {
         for lane in [Lane::Control, Lane::Entries] {
             if let Some(link) = self.lock().get(&(node, lane)) {
-                link.heard.notify_one();
+                link.backoff_reset.notify_one();
             }
         }
     }
@@ -145,16 +145,16 @@ impl Links {
             return link.clone();
         }
         let (calls, queue) = mpsc::channel(MAX_QUEUED_REQUESTS);
-        let heard = Arc::new(Notify::new());
+        let backoff_reset = Arc::new(Notify::new());
         let task = LinkTask {
             node,
             dial: Arc::clone(&self.dial),
             reachability: self.reachability.clone(),
             queue,
-            heard: Arc::clone(&heard),
+            backoff_reset: Arc::clone(&backoff_reset),
         };
         spawn_on(&self.runtime, task.run()).detach();
-        let link = Link { calls, heard };
+        let link = Link { calls, backoff_reset };
         open.insert((node, lane), link.clone());
         link
     }
@@ -179,7 +179,7 @@ struct LinkTask {
     dial: Dial,
     reachability: Reachability,
     queue: mpsc::Receiver<Call>,
-    heard: Arc<Notify>,
+    backoff_reset: Arc<Notify>,
 }
 
 impl LinkTask {
@@ -208,7 +208,7 @@ impl LinkTask {
         loop {
             let call = tokio::select! {
                 () = sleep_until(deadline) => return,
-                () = self.heard.notified() => return,
+                () = self.backoff_reset.notified() => return,
                 call = self.queue.recv() => call,
             };
             let Some(call) = call else { return };
@@ -232,7 +232,7 @@ impl LinkTask {
         let mut session = Session {
             last_request_id: 0,
             pending: BTreeMap::new(),
-            heard: Instant::now(),
+            last_received: Instant::now(),
             write_queue,
         };
         session.send(first);
@@ -256,7 +256,7 @@ impl LinkTask {
         let mut last_check = Instant::now();
         loop {
             // The timer runs only while a reply is due, so that an idle node is not woken.
-            let next_check = (session.heard + PING_AFTER).max(last_check + PING_AFTER / 2);
+            let next_check = (session.last_received + PING_AFTER).max(last_check + PING_AFTER / 2);
             tokio::select! {
                 biased;
                 response = incoming.recv() => match response {
@@ -286,7 +286,7 @@ impl LinkTask {
 struct Session {
     last_request_id: u64,
     pending: BTreeMap<u64, oneshot::Sender<Result<Reply, LinkError>>>,
-    heard: Instant,
+    last_received: Instant,
     write_queue: mpsc::Sender<ClientFrame>,
 }
 
@@ -294,7 +294,7 @@ impl Session {
     fn send(&mut self, call: Call) {
         // Idle time counts only while a reply is due.
         if self.pending.is_empty() {
-            self.heard = Instant::now();
+            self.last_received = Instant::now();
         }
         self.last_request_id += 1;
         self.pending.insert(self.last_request_id, call.reply);
@@ -309,7 +309,7 @@ impl Session {
     }
 
     fn receive(&mut self, response: ServerFrame) {
-        self.heard = Instant::now();
+        self.last_received = Instant::now();
         if let ServerFrame::Reply(number, reply) = response
             && let Some(caller) = self.pending.remove(&number)
         {
@@ -321,11 +321,11 @@ impl Session {
         if self.pending.is_empty() {
             return Ok(());
         }
-        let silence = self.heard.elapsed();
-        if silence >= IDLE_TIMEOUT {
-            return Err(format!("no data received for {silence:?}"));
+        let idle_time = self.last_received.elapsed();
+        if idle_time >= IDLE_TIMEOUT {
+            return Err(format!("no data received for {idle_time:?}"));
         }
-        if silence >= PING_AFTER {
+        if idle_time >= PING_AFTER {
             // A full queue means a stuck writer, which the idle timeout detects.
             let _ = self.write_queue.try_send(ClientFrame::Ping);
         }

@@ -12,7 +12,7 @@
 //!
 //! A node that is promoted again receives the log from the beginning, including old memberships in
 //! which it was a voter, perhaps the only one. It must not become leader through those, so it does
-//! not campaign while catching up (*filling*). Catch-up ends when a leader that counts its vote has
+//! not campaign while catching up. Catch-up ends when a leader that counts its vote has
 //! sent all committed entries, or when the node is a voter in a membership newer than the commit
 //! index at the start of catch-up. Neither can precede the entry that added it again.
 
@@ -310,7 +310,7 @@ impl Consensus {
         let Some(log) = self.stop().await else { return Ok(()) };
         let has_grown = log.bounds().1.map(|last| last.index) > checked_index;
         if !close(log, CLOSE_TIMEOUT).await {
-            let reason = "the log of a node that is no manager any more is still in use".to_owned();
+            let reason = "the demoted node's Raft log is still in use".to_owned();
             return Err(StartError::Restore { reason });
         }
         if has_grown {

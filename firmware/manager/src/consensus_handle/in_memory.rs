@@ -117,7 +117,7 @@ impl InMemoryConsensus {
         let wait = tokio::time::timeout(Duration::from_secs(5), state.wait_for(condition));
         wait.await
             .unwrap_or_else(|_| panic!("timed out waiting until {description}"))
-            .expect("open");
+            .expect("the channel is open");
     }
 }
 

@@ -265,7 +265,7 @@ impl Session {
         let now = self.context.consensus.now();
         match message {
             NodeMessage::Heartbeat { number, sensor_readings } => {
-                self.contact.heard(now, sensor_readings);
+                self.contact.record_heartbeat(now, sensor_readings);
                 // The response confirms the node's assignment, so send pending changes first.
                 if self.context.consensus.state.has_changed().unwrap_or(false) {
                     self.state_changed().await?;
@@ -277,7 +277,7 @@ impl Session {
                 }
             }
             NodeMessage::Reports { sequence, reports } => {
-                self.contact.heard(now, None);
+                self.contact.record_heartbeat(now, None);
                 self.report(sequence, reports).await?;
             }
             NodeMessage::Images { sequence, images } => {

@@ -102,8 +102,8 @@ impl Node {
     /// Returns the next message, skipping network maps, which can arrive at any time.
     async fn receive_or_end(&mut self) -> Option<LeaderMessage> {
         loop {
-            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
-            match next.expect("sound") {
+            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("no timeout");
+            match next.unwrap() {
                 Some(LeaderMessage::NetworkMap(_)) => {}
                 other => return other,
             }
@@ -114,8 +114,8 @@ impl Node {
     async fn map_with(&mut self, tasks: usize) -> NetworkMap {
         let mut map = NetworkMap::default();
         while map.tasks.len() != tasks {
-            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
-            if let Some(LeaderMessage::NetworkMap(change)) = next.expect("sound") {
+            let next = timeout(TIMEOUT, self.receiver.receive()).await.expect("no timeout");
+            if let Some(LeaderMessage::NetworkMap(change)) = next.unwrap() {
                 map = map.changed(&change).expect("the delta applies to the previous state");
             }
         }
@@ -200,7 +200,7 @@ async fn every_node_receives_the_network_map() {
         .send(NodeMessage::Reports { sequence: 1, reports: reports(&ids, TaskState::Running) })
         .await;
     let map = second.map_with(ids.len()).await;
-    let service = *map.services.keys().next().expect("a service");
+    let service = *map.services.keys().next().unwrap();
     let tasks = map.tasks.iter().filter(|(_, task)| task.service == service);
     let found: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
     assert_eq!(found, ids);
@@ -295,7 +295,7 @@ async fn a_follower_redirects_to_the_leader() {
     let LeaderMessage::NotLeader { leader, managers } = node.receive().await else {
         panic!("expected a redirect");
     };
-    assert_eq!(leader.expect("known").id, id(2));
+    assert_eq!(leader.unwrap().id, id(2));
     assert_eq!(managers.len(), 2);
     assert_eq!(node.receive_or_end().await, None);
 }
@@ -309,7 +309,7 @@ async fn a_worker_redirects_from_its_directory() {
     let LeaderMessage::NotLeader { leader, .. } = node.receive().await else {
         panic!("expected a redirect");
     };
-    assert_eq!(leader.expect("known").id, id(8));
+    assert_eq!(leader.unwrap().id, id(8));
 }
 
 #[tokio::test]
@@ -333,14 +333,17 @@ async fn a_deposed_leader_redirects_to_its_successor() {
     fixture.cluster.depose(Some(id(2)));
     loop {
         if let LeaderMessage::NotLeader { leader, .. } = node.receive().await {
-            assert_eq!(leader.expect("known").id, id(2));
+            assert_eq!(leader.unwrap().id, id(2));
             break;
         }
     }
     assert_eq!(node.receive_or_end().await, None);
     let mut changes = fixture.contacts.changes();
     while fixture.contacts.term().is_some() {
-        timeout(TIMEOUT, changes.changed()).await.expect("in time").expect("open");
+        timeout(TIMEOUT, changes.changed())
+            .await
+            .expect("no timeout")
+            .expect("the channel is open");
     }
 }
 
@@ -404,10 +407,10 @@ async fn run_everything(mut node: Node, mut leave: tokio::sync::oneshot::Receive
         tokio::select! {
             signal = &mut leave, if !is_leaving => {
                 is_leaving = true;
-                signal.expect("the test decides");
+                signal.unwrap();
                 node.send(NodeMessage::Leaving).await;
             }
-            message = node.receiver.receive() => match message.expect("sound").expect("open") {
+            message = node.receiver.receive() => match message.unwrap().expect("the channel is open") {
                 LeaderMessage::MayLeave => return,
                 LeaderMessage::Assignment(change) => {
                     let ids = node.apply_assignment(*change);
@@ -439,7 +442,7 @@ async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
     let is_spread = |state: &Arc<ClusterState>| run_on(state, 1) == 2 && run_on(state, 2) == 2;
     fixture.cluster.until("spread", is_spread).await;
     leave.send(()).expect("the node listens");
-    timeout(TIMEOUT, second).await.expect("in time").expect("the node may leave");
+    timeout(TIMEOUT, second).await.expect("no timeout").expect("the node may leave");
     assert_eq!(run_on(&fixture.cluster.state(), 1), 4);
     first.abort();
 }
@@ -454,7 +457,7 @@ async fn the_only_node_may_leave_immediately() {
         |_: &Arc<ClusterState>| task_states(&fixture.cluster) == [TaskState::Running; 2];
     fixture.cluster.until("running", is_running).await;
     leave.send(()).expect("the node listens");
-    timeout(TIMEOUT, only).await.expect("in time").expect("the node may leave");
+    timeout(TIMEOUT, only).await.expect("no timeout").expect("the node may leave");
 }
 
 #[tokio::test]
@@ -476,7 +479,7 @@ async fn a_connection_without_a_hello_is_dropped() {
     let (near, far) = tokio::io::duplex(1024);
     assert!(fixture.callers.send(Caller { node: id(1), stream: far }).await.is_ok());
     let (mut sender, mut receiver) = node_side(near);
-    sender.send(NodeMessage::Leaving).await.expect("sends");
-    let result = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
+    sender.send(NodeMessage::Leaving).await.expect("send the message");
+    let result = timeout(TIMEOUT, receiver.receive()).await.expect("no timeout");
     assert!(matches!(result, Ok(None)), "{result:?}");
 }

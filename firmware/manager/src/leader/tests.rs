@@ -25,7 +25,7 @@ fn lead(cluster: &InMemoryConsensus) -> (Contacts, LeaderTask) {
 async fn wait_for_leadership(contacts: &Contacts, term: u64) {
     let mut changes = contacts.changes();
     while contacts.term() != Some(term) {
-        changes.changed().await.expect("open");
+        changes.changed().await.expect("the channel is open");
     }
 }
 
@@ -34,7 +34,8 @@ async fn a_node_is_ready_with_heartbeats_and_is_down_in_time_without_them() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
     wait_for_leadership(&contacts, 1).await;
-    let (entry, _replaced) = contacts.open(1, (id(2), 1), cluster.consensus.now()).expect("opens");
+    let (entry, _replaced) =
+        contacts.open(1, (id(2), 1), cluster.consensus.now()).expect("open the session");
     let state_of = |number: u128, desired: NodeState| {
         move |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
             state.node(id(number)).is_some_and(|node| node.status.state == desired)
@@ -43,7 +44,7 @@ async fn a_node_is_ready_with_heartbeats_and_is_down_in_time_without_them() {
     cluster.until("ready", state_of(2, NodeState::Ready)).await;
     // The cluster's clock counts whole milliseconds.
     let silent_since = Instant::now() - Duration::from_millis(1);
-    entry.heard(cluster.consensus.now(), None);
+    entry.record_heartbeat(cluster.consensus.now(), None);
     drop(entry);
     cluster.until("down", state_of(2, NodeState::Down)).await;
     let elapsed = silent_since.elapsed();
@@ -59,8 +60,10 @@ async fn an_idle_leader_writes_nothing_for_heartbeats() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
     wait_for_leadership(&contacts, 1).await;
-    let (first, _one) = contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("opens");
-    let (second, _two) = contacts.open(1, (id(2), 2), cluster.consensus.now()).expect("opens");
+    let (first, _one) =
+        contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("open the session");
+    let (second, _two) =
+        contacts.open(1, (id(2), 2), cluster.consensus.now()).expect("open the session");
     let all_ready = |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
         state.nodes().values().all(|node| node.status.state == NodeState::Ready)
     };
@@ -69,8 +72,8 @@ async fn an_idle_leader_writes_nothing_for_heartbeats() {
     let before = cluster.entries().len();
     for _ in 0..12 {
         sleep(Duration::from_millis(200)).await;
-        first.heard(cluster.consensus.now(), None);
-        second.heard(cluster.consensus.now(), None);
+        first.record_heartbeat(cluster.consensus.now(), None);
+        second.record_heartbeat(cluster.consensus.now(), None);
     }
     assert_eq!(cluster.entries().len(), before, "{:?}", cluster.entries().last());
 }
@@ -87,7 +90,8 @@ async fn a_follower_plans_nothing() {
     assert_eq!(contacts.term(), None);
     cluster.lead(2);
     wait_for_leadership(&contacts, 2).await;
-    let (_entry, _replaced) = contacts.open(2, (id(1), 1), cluster.consensus.now()).expect("opens");
+    let (_entry, _replaced) =
+        contacts.open(2, (id(1), 1), cluster.consensus.now()).expect("open the session");
     cluster.until("planned", |state| state.tasks().len() == 5).await;
 }
 
@@ -97,13 +101,15 @@ async fn a_hanging_proposal_is_abandoned_when_leadership_ends() {
     cluster.is_stuck.store(true, Ordering::SeqCst);
     let (contacts, _running) = lead(&cluster);
     wait_for_leadership(&contacts, 1).await;
-    let (_entry, _replaced) = contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("opens");
+    let (_entry, _replaced) =
+        contacts.open(1, (id(1), 1), cluster.consensus.now()).expect("open the session");
     sleep(Duration::from_millis(200)).await;
     cluster.depose(None);
     cluster.is_stuck.store(false, Ordering::SeqCst);
     cluster.lead(3);
     wait_for_leadership(&contacts, 3).await;
-    let (_entry, _replaced) = contacts.open(3, (id(1), 1), cluster.consensus.now()).expect("opens");
+    let (_entry, _replaced) =
+        contacts.open(3, (id(1), 1), cluster.consensus.now()).expect("open the session");
     let ready = |state: &std::sync::Arc<bramble_cluster::ClusterState>| {
         state.node(id(1)).is_some_and(|node| node.status.state == NodeState::Ready)
     };

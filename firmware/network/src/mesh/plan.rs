@@ -165,10 +165,11 @@ impl Plan {
             .filter_map(|(id, it)| Some((*id, mesh_node(it)?.number)))
             .collect();
         let ips = |only_isolated: bool| {
-            let is_isolated = |it: &&LinkedContainer| it.places.iter().all(|it| !it.has_egress);
+            let is_isolated =
+                |it: &&LinkedContainer| it.attachments.iter().all(|it| !it.has_egress);
             let containers = containers.values();
             let containers = containers.filter(|it| !only_isolated || is_isolated(it));
-            containers.flat_map(|it| &it.places).map(|attachment| attachment.ip).collect()
+            containers.flat_map(|it| &it.attachments).map(|attachment| attachment.ip).collect()
         };
         let own_subnets = own_subnets(containers);
         let encrypted = map.networks.values().filter(|network| network.is_encrypted);
@@ -285,7 +286,7 @@ fn primaries(containers: &LinkMap) -> BTreeMap<IpAddr, IpAddr> {
 
 fn gated(containers: &LinkMap) -> BTreeSet<IpAddr> {
     let gated = containers.values().filter(|container| container.gate.is_some());
-    gated.flat_map(|container| &container.places).map(|attachment| attachment.ip).collect()
+    gated.flat_map(|container| &container.attachments).map(|attachment| attachment.ip).collect()
 }
 
 /// The subnets of node-local networks that have a container.
@@ -293,7 +294,7 @@ fn own_subnets(containers: &LinkMap) -> BTreeSet<Subnet> {
     let attachments = containers.values().flat_map(|container| {
         let is_local =
             |attachment: &&Attachment| container.own_networks.contains_key(&attachment.network);
-        container.places.iter().filter(is_local)
+        container.attachments.iter().filter(is_local)
     });
     attachments.map(|attachment| attachment.subnet).collect()
 }
@@ -331,7 +332,7 @@ fn is_encrypted(map: &NetworkMap, id: NetworkId) -> bool {
 
 /// The WireGuard configuration for the encrypted networks of this node's containers.
 fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<SecureConfig> {
-    let attachments = containers.values().flat_map(|container| &container.places);
+    let attachments = containers.values().flat_map(|container| &container.attachments);
     let ids = attachments.map(|attachment| attachment.network).filter(|id| is_encrypted(map, *id));
     let networks: BTreeSet<NetworkId> = ids.collect();
     if networks.is_empty() {

@@ -28,10 +28,10 @@ pub(super) struct MeshRoute {
 }
 
 macro_rules! route {
-    ($route:ident, $family:ident, $way:expr, $first:expr) => {{
-        let route = $route::new($first, $way.to.prefix()).protocol(ROUTE_PROTOCOL.into());
-        let route = route.table($way.table);
-        match ($way.device, $way.gateway) {
+    ($route:ident, $family:ident, $spec:expr, $first:expr) => {{
+        let route = $route::new($first, $spec.to.prefix()).protocol(ROUTE_PROTOCOL.into());
+        let route = route.table($spec.table);
+        match ($spec.device, $spec.gateway) {
             (Some(device), Some(IpAddr::$family(gateway))) => {
                 route.gateway(gateway).dev(device).onlink()
             }

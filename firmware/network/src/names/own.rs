@@ -39,7 +39,7 @@ impl OwnNames {
     pub(crate) fn of(containers: &LinkMap) -> Self {
         let mut networks: BTreeMap<NetworkId, Network> = BTreeMap::new();
         for container in containers.values() {
-            for attachment in &container.places {
+            for attachment in &container.attachments {
                 let Some(own) = container.own_networks.get(&attachment.network) else { continue };
                 let network = networks.entry(attachment.network).or_default();
                 network.name = own.name.to_ascii_lowercase();
@@ -57,7 +57,7 @@ impl OwnNames {
         let identities = containers.iter().filter_map(|(id, container)| {
             let identity = container.identity.clone()?;
             let attachments =
-                container.places.iter().filter(|it| it.network == identity.primary.network);
+                container.attachments.iter().filter(|it| it.network == identity.primary.network);
             let ips = attachments.map(|attachment| attachment.ip).collect();
             Some((*id, (identity, ips)))
         });
@@ -129,7 +129,7 @@ mod tests {
             is_nameless: network == 9,
         };
         LinkedContainer {
-            places: vec![Attachment { network: id, ip, subnet, has_egress: true }],
+            attachments: vec![Attachment { network: id, ip, subnet, has_egress: true }],
             own_networks: [(id, own)].into(),
             ..LinkedContainer::default()
         }

@@ -439,8 +439,8 @@ mod tests {
     #[tokio::test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     async fn a_carrier_flap_between_checks_restarts_dhcp() {
-        let links = Kernel::open().expect("netlink").links().await.expect("the interfaces");
-        let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).expect("lo"));
+        let links = Kernel::open().unwrap().links().await.unwrap();
+        let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).unwrap());
         let (settings, report) = (Arc::new(Settings::new("pi")), watch::Sender::default());
         let mut port = Port::open(settings, link.subscribe(), report, 0).expect("this needs root");
         let plug = |has_carrier| link.send_modify(|link| link.has_carrier = has_carrier);

@@ -69,12 +69,12 @@ mod tests {
 
     #[test]
     fn the_file_is_replaced_atomically() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("resolv.conf");
-        write(&path, &["192.0.2.1".parse().expect("an address")], None).expect("it is written");
-        write(&path, &[], None).expect("it is written again");
-        let text = std::fs::read_to_string(&path).expect("it is there");
+        write(&path, &["192.0.2.1".parse().unwrap()], None).expect("write the file");
+        write(&path, &[], None).unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
         assert!(!text.contains("nameserver"), "no resolvers remain");
-        assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 1);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

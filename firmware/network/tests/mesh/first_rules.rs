@@ -14,7 +14,7 @@ async fn the_first_container_is_masqueraded_from_its_first_packet() {
     let dir = tempfile::tempdir().unwrap();
     let (links, id) = (ContainerLinks::new(dir.path().join("links")), ContainerId::from_random(1));
     let container =
-        LinkedContainer { places: attachments(&TASKS[0]), ..LinkedContainer::default() };
+        LinkedContainer { attachments: attachments(&TASKS[0]), ..LinkedContainer::default() };
     tokio::select! {
         biased;
         never = serve_containers_standalone(&links, dir.path().join("resolv.conf")) => match never {},

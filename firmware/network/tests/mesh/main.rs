@@ -58,7 +58,7 @@ async fn a_published_port_answers_on_every_node_and_sees_its_client() {
         assert_eq!(all, [1, 2].into(), "{from:?} -> {ip}");
     }
     assert_eq!(request(cluster.node(CLIENT), cluster.lan(1), 8081, false), None);
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,7 +81,7 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
         (one, ip(OTHER, other)),
         (plain, ip(INGRESS, two)),
         (one, ip(INGRESS, plain)),
-        (one, ip(BACK, one).to_string().replace(".11", ".99").parse().expect("an address")),
+        (one, ip(BACK, one).to_string().replace(".11", ".99").parse().unwrap()),
     ] {
         assert_eq!(observed(from, to), None, "{from:?} -> {to}");
     }
@@ -92,7 +92,7 @@ async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     let added = nlink::netlink::namespace::spawn_path(cluster.node(CLIENT), command);
     assert!(added.expect("ip starts").wait().expect("the command exits").success());
     assert_eq!(request(cluster.node(CLIENT), ip(BACK, one), 80, false), None);
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -138,7 +138,7 @@ async fn a_macvlan_container_is_a_device_on_the_lan() {
     }
     // The mesh has no routes for LAN addresses.
     assert!(!cluster.run(2, "ip", &["route"]).contains(&ip.to_string()));
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -158,7 +158,7 @@ async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     eventually("no task responds", || request().is_none());
     let route = address(INGRESS, TASKS[1].number).ip.to_string();
     eventually("their routes are removed", || !cluster.run(3, "ip", &["route"]).contains(&route));
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 /// Models a VPN or syslog client, which sends continuously from one port.
@@ -167,10 +167,10 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
     let cluster = TestCluster::new(3, &TASKS).await;
     let (lan, to) = (cluster.node(CLIENT), (cluster.lan(3), 8080));
     let open = std::thread::spawn(move || {
-        let _inside = nlink::netlink::namespace::enter_path(&lan).expect("the client's network");
+        let _inside = nlink::netlink::namespace::enter_path(&lan).expect("enter the namespace");
         UdpSocket::bind("0.0.0.0:0").expect("a port is free")
     });
-    let socket = open.join().expect("it is open");
+    let socket = open.join().unwrap();
     socket.set_read_timeout(Some(Duration::from_millis(300))).expect("the timeout is valid");
     let request = || {
         let mut response = [0];
@@ -188,7 +188,7 @@ async fn a_continuous_udp_flow_moves_to_a_live_backend() {
     eventually("no task responds", || request().is_none());
     cluster.set_tasks(3, &TASKS);
     eventually("the new task responds", || request() == Some(1));
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -208,7 +208,7 @@ async fn flushed_firewall_rules_are_restored() {
     let settled = generation();
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(generation(), settled);
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -238,7 +238,7 @@ async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
             == [1, 2].into()
     });
     assert_eq!(cluster.holders(), second, "the floating IP does not fail back");
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -254,7 +254,7 @@ async fn a_floating_ip_conflict_is_reported() {
         problem.contains(&taken.to_string()) && problem.contains(hardware)
     });
     assert_eq!(cluster.holders(), Vec::<usize>::new());
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -295,7 +295,7 @@ async fn ipv6_behaves_like_ipv4() {
     for ip in [address6(1).ip, address6(2).ip, virtual_address6()] {
         assert_eq!(observed(other, ip), None, "{ip} is on another network");
     }
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -325,7 +325,7 @@ async fn a_port_answers_only_at_its_host_addresses() {
             assert!(!responds(cluster.task(&TASKS[2]), ip), "{ip}");
         }
     }
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -353,7 +353,7 @@ async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
     cluster.set_tasks(2, &TASKS);
     eventually("the rule shrinks", || !list("chain", "ports").contains("mod 1020"));
     assert_eq!(responders(request), [1, 2].into());
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -362,7 +362,7 @@ async fn a_namespace_that_outlives_its_link_has_no_interface() {
     let cluster = TestCluster::new(1, &[task]).await;
     let inside =
         nlink::netlink::Connection::<nlink::Route>::new_in(cluster.task(&task).as_path()).unwrap();
-    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "nothing is left");
+    assert_eq!(cluster.shutdown(), Vec::<String>::new(), "leaked network state");
     let links = inside.get_links().await.unwrap();
     assert!(!links.iter().any(|link| matches!(link.kind(), Some("veth" | "macvlan"))));
 }

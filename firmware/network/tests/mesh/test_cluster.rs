@@ -65,7 +65,7 @@ fn subnet(network: NetworkId) -> Subnet {
         LAN_NETWORK => "10.67.98.0/24",
         _ => "10.2.0.0/24",
     };
-    text.parse().expect("a subnet")
+    text.parse().expect("parse the subnet")
 }
 
 /// The address of a task on a network.
@@ -76,7 +76,7 @@ pub(crate) fn address(network: NetworkId, number: u8) -> Address {
 
 /// The IPv6 addresses of the network `BACK`.
 fn subnet6() -> Subnet {
-    "fd00:1::/64".parse().expect("a subnet")
+    "fd00:1::/64".parse().expect("parse the subnet")
 }
 
 /// The IPv6 address of a task on the network `BACK`.
@@ -94,7 +94,7 @@ pub(crate) fn virtual_address6() -> IpAddr {
 
 /// The IPv6 LAN address of a node or the client.
 pub(crate) fn lan6(number: u8) -> IpAddr {
-    format!("fd00:67::{number}").parse().expect("an address")
+    format!("fd00:67::{number}").parse().unwrap()
 }
 
 /// A service's virtual address.
@@ -105,7 +105,7 @@ pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
 impl TestCluster {
     /// Nodes 1 to `nodes`, and their tasks. Service 1 is published on TCP and UDP port 8080.
     pub(crate) async fn new(nodes: u8, tasks: &[TestTask]) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let segment = Segment::new(&directory.path().join("net"), LAN);
         segment.create().await.expect("creating network namespaces requires root");
         for number in (1..=nodes).chain([CLIENT]) {
@@ -168,16 +168,16 @@ impl TestCluster {
         let (stop, stopped) = oneshot::channel();
         let (ready, is_ready) = mpsc::channel();
         let thread = spawn(move || {
-            let _inside = namespace::enter_path(&namespace).expect("the node's network");
+            let _inside = namespace::enter_path(&namespace).expect("enter the namespace");
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.expect("a runtime").block_on(async {
+            runtime.expect("build the runtime").block_on(async {
                 for task in &tasks {
-                    let attachments = LinkedContainer {
-                        places: attachments(task),
+                    let linked = LinkedContainer {
+                        attachments: attachments(task),
                         lan_interfaces: lan_interface(task).into_iter().collect(),
                         ..LinkedContainer::default()
                     };
-                    let path = links.link(container(task.number), attachments).await;
+                    let path = links.link(container(task.number), linked).await;
                     serve(task.number, path.expect("a container is linked"));
                 }
                 ready.send(()).expect("the receiver is open");
@@ -361,7 +361,7 @@ fn map(segment: &Segment, nodes: u8, tasks: &[TestTask]) -> NetworkMap {
 pub(crate) fn serve(number: u8, namespace: PathBuf) {
     let (ready, is_ready) = mpsc::channel();
     spawn(move || {
-        let _inside = namespace::enter_path(&namespace).expect("the container's network");
+        let _inside = namespace::enter_path(&namespace).expect("enter the namespace");
         let listener = TcpListener::bind("[::]:80").expect("the port is free");
         let socket = UdpSocket::bind("[::]:80").expect("the port is free");
         ready.send(()).expect("the receiver is open");
@@ -383,13 +383,13 @@ pub(crate) fn serve(number: u8, namespace: PathBuf) {
             drop(stream.write_all(format!("{number} {from}").as_bytes()));
         }
     });
-    is_ready.recv().expect("it listens");
+    is_ready.recv().expect("the server starts");
 }
 
 /// Returns the responding task and the client address that it saw, or `None` on failure.
 pub(crate) fn request(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<(u8, String)> {
     let response = spawn(move || {
-        let _inside = namespace::enter_path(&from).expect("the client's network");
+        let _inside = namespace::enter_path(&from).expect("enter the namespace");
         let timeout = Duration::from_millis(1_500);
         let mut text = String::new();
         if is_udp {
@@ -414,7 +414,7 @@ pub(crate) fn request(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Opt
 /// Whether a TCP connection is refused.
 pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
     let response = spawn(move || {
-        let _inside = namespace::enter_path(&from).expect("the client's network");
+        let _inside = namespace::enter_path(&from).expect("enter the namespace");
         TcpStream::connect_timeout(&(ip, port).into(), TIMEOUT).err().map(|error| error.kind())
     });
     response.join().expect("the client exits") == Some(std::io::ErrorKind::ConnectionRefused)

@@ -71,7 +71,7 @@ impl DhcpServer {
                 if let Some(reply) = build_reply(query, server_address, &policy) {
                     let is_known = query[10] & 0x80 == 0;
                     let to = if is_known { from } else { ([255; 4], 68).into() };
-                    socket.send_to(&reply, SocketAddr::new(to.ip(), 68)).expect("it is sent");
+                    socket.send_to(&reply, SocketAddr::new(to.ip(), 68)).expect("send the message");
                 }
             }
         });
@@ -90,7 +90,8 @@ impl DhcpServer {
 }
 
 fn open(interface: &str) -> UdpSocket {
-    let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).expect("a socket");
+    let socket =
+        Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP)).expect("open a socket");
     socket.set_broadcast(true).expect("broadcast is enabled");
     socket.bind_device(Some(interface.as_bytes())).expect("there is an interface");
     let port: SocketAddr = ([0; 4], 67).into();

@@ -22,7 +22,7 @@ use test_node::{Network, has_address};
 
 fn run(network: &Network, number: u8, line: &str) -> bool {
     let mut arguments = line.split(' ');
-    let mut command = Command::new(arguments.next().expect("a program"));
+    let mut command = Command::new(arguments.next().unwrap());
     command.args(arguments).stdout(std::process::Stdio::null());
     let child = network.segment.spawn(number, command);
     child.expect("the command starts").wait().expect("the command exits").success()
@@ -47,10 +47,10 @@ async fn dhcp_assigns_an_address_and_its_options() {
     assert_eq!(status.problems, Vec::<String>::new());
     assert_eq!(status.interface.as_deref(), Some("eth0"));
     assert_eq!(status.time_servers, [IpAddr::V4(server_address)]);
-    let text = std::fs::read_to_string(network.resolv_conf()).expect("it is written");
+    let text = std::fs::read_to_string(network.resolv_conf()).expect("write the file");
     assert!(text.contains(&format!("search home.arpa\nnameserver {server_address}\n")), "{text}");
     assert_eq!(server.received()[0].hostname, "rubus", "the server learns our name");
-    assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")), "it is reachable");
+    assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")), "ping succeeds");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
 
     // Renewals keep the address beyond the first lease time.
@@ -95,13 +95,13 @@ async fn a_static_address_holds_without_a_server() {
     let address = network.segment.address(80);
     let gateway = network.segment.address(2);
     let method = Method::Static { address, prefix: 24, gateway: Some(gateway) };
-    let dns = vec!["2001:db8::53".parse().expect("an address")];
+    let dns = vec!["2001:db8::53".parse().unwrap()];
     let mut node = network.start(Settings { method, dns, ..network.settings() });
     let elapsed = node.wait(3, |status| has_address(status, address, Origin::Static)).await;
     assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {gateway}")), "the gateway is reachable");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "a default route exists");
-    let text = std::fs::read_to_string(network.resolv_conf()).expect("it is written");
+    let text = std::fs::read_to_string(network.resolv_conf()).expect("write the file");
     assert!(text.contains("nameserver 2001:db8::53\n"), "{text}");
 }
 
@@ -194,9 +194,9 @@ async fn a_missing_interface_is_reported_and_used_when_it_appears() {
 async fn the_floating_ip_is_neither_removed_nor_reported_as_a_node_address() {
     let network = Network::new([10, 67, 108, 0].into()).await;
     let (own, floating_ip) = (network.segment.address(7), network.segment.address(50));
-    let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("the node's network");
+    let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("enter the namespace");
     let address = Ipv4Address::new("eth0", floating_ip, 32).label("bramble-shared");
-    kernel.add_address(address).await.expect("it is free");
+    kernel.add_address(address).await.unwrap();
     let method = Method::Static { address: own, prefix: 24, gateway: None };
     let mut node = network.start(Settings { method, ..network.settings() });
     let has_only_own_address = |status: &bramble_network::uplink::Status| {

@@ -58,7 +58,7 @@ pub(crate) struct Network {
 impl Network {
     /// A segment with two nodes: 1 runs the uplink and 2 the servers.
     pub(crate) async fn new(network: Ipv4Addr) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let segment = Segment::new(&directory.path().join("net"), network);
         segment.create().await.expect("creating network namespaces requires root");
         segment.attach(1).await.expect("the node is attached to the switch");
@@ -92,7 +92,7 @@ impl Network {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
-                .expect("a runtime");
+                .expect("build the runtime");
             runtime.block_on(async {
                 let stopped = async {
                     while !stop() {

@@ -103,15 +103,13 @@ mod tests {
 
     /// A server that answers every request with `response`, or never if that is `None`.
     fn serve(socket: &Path, response: Option<&'static str>) {
-        let listener = UnixListener::bind(socket).expect("a socket");
+        let listener = UnixListener::bind(socket).expect("open a socket");
         tokio::spawn(async move {
             let mut silent = Vec::new();
             while let Ok((mut stream, _)) = listener.accept().await {
                 let _ = stream.read(&mut [0; 64]).await;
                 match response {
-                    Some(response) => {
-                        stream.write_all(response.as_bytes()).await.expect("it is read")
-                    }
+                    Some(response) => stream.write_all(response.as_bytes()).await.unwrap(),
                     None => silent.push(stream),
                 }
             }
@@ -120,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_unresponsive_api_does_not_block_the_health_check() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().unwrap();
         let path = |name: &str| directory.path().join(name);
         let generous = Duration::from_secs(60);
         assert!(!api_responds(&path("none"), generous).await);

@@ -50,11 +50,11 @@ pub enum TrialState {
     },
 }
 
-/// Records the daemon's start in the ledger. Call it before the API is served: a rollout that saw
+/// Records the daemon's start in the update state. Call it before the API is served: a rollout that saw
 /// the old slot without the recorded rollback would boot the update again.
 ///
 /// # Errors
-/// If the boot disk or the ledger cannot be used.
+/// If the boot disk or the update state cannot be used.
 pub async fn record_start(os: &LocalOs) -> Result<TrialState, NodeError> {
     if !os.is_appliance() {
         return Ok(TrialState::None);

@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn a_network_without_a_password_is_open() {
-        let wifi = uplink(&read("[wifi]\nssid = 'guests'\n"), "kitchen").wifi.expect("it is used");
+        let wifi = uplink(&read("[wifi]\nssid = 'guests'\n"), "kitchen").wifi.unwrap();
         assert_eq!((wifi.ssid.as_str(), wifi.passphrase), ("guests", None));
     }
 

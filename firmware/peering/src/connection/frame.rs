@@ -130,12 +130,12 @@ mod tests {
         ) {
             let mut sent = BytesMut::new();
             for message in &messages {
-                encode(message, 1_000, &mut sent).expect("it fits");
+                encode(message, 1_000, &mut sent).unwrap();
             }
             let (mut buffer, mut received) = (BytesMut::new(), Vec::new());
             for bytes in sent.chunks(cut) {
                 buffer.extend_from_slice(bytes);
-                while let Some(message) = decode::<String>(&mut buffer, 1_000).expect("sound") {
+                while let Some(message) = decode::<String>(&mut buffer, 1_000).unwrap() {
                     received.push(message);
                 }
             }

@@ -200,7 +200,7 @@ mod tests {
                     .expect("a member's address is not throttled")
             })
             .collect();
-        let node = limit.permit(source(1), Origin::Member, now).expect("the same");
+        let node = limit.permit(source(1), Origin::Member, now).unwrap();
         assert!(is_evicted(&container[0]) && !is_evicted(&container[1]) && !is_evicted(&node));
     }
 
@@ -225,7 +225,9 @@ mod tests {
     fn the_source_table_is_bounded() {
         let (limit, now) = (HandshakeLimit::default(), Instant::now());
         for number in 0..5_000 {
-            untrusted_permit(&limit, number, now).expect("welcome").record_failure(now);
+            untrusted_permit(&limit, number, now)
+                .expect("the peer is accepted")
+                .record_failure(now);
         }
         assert!(limit.lock().sources.len() <= MAX_SOURCES);
     }

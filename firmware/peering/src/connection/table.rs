@@ -240,9 +240,11 @@ mod tests {
     #[test]
     fn a_restarted_node_replaces_its_previous_instance() {
         let (table, now) = (ConnectionTable::default(), Instant::now());
-        let before = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
-        let second = table.insert(NODE, Instance(1), address(2), now).expect("welcome");
-        let after = table.insert(NODE, Instance(2), address(1), now).expect("welcome");
+        let before =
+            table.insert(NODE, Instance(1), address(1), now).expect("the peer is accepted");
+        let second =
+            table.insert(NODE, Instance(1), address(2), now).expect("the peer is accepted");
+        let after = table.insert(NODE, Instance(2), address(1), now).expect("the peer is accepted");
         assert!(before.0.is_cancelled() && second.0.is_cancelled());
         // A late connection from the previous instance does not imply a duplicate.
         let late = table.insert(NODE, Instance(1), address(1), now + SETTLED_AFTER / 2);
@@ -253,11 +255,13 @@ mod tests {
     #[test]
     fn a_returning_instance_reveals_a_duplicate_identity() {
         let (table, start) = (ConnectionTable::default(), Instant::now());
-        table.insert(NODE, Instance(1), address(1), start).expect("welcome");
-        let copy = table.insert(NODE, Instance(2), address(2), start).expect("welcome");
+        table.insert(NODE, Instance(1), address(1), start).expect("the peer is accepted");
+        let copy =
+            table.insert(NODE, Instance(2), address(2), start).expect("the peer is accepted");
         // The original is still running, so it stays and the copy is rejected.
         let now = start + SETTLED_AFTER;
-        let original = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
+        let original =
+            table.insert(NODE, Instance(1), address(1), now).expect("the peer is accepted");
         assert!(copy.0.is_cancelled());
         for later in 0..5 {
             let now = now + SETTLED_AFTER * later;
@@ -266,13 +270,13 @@ mod tests {
         }
         assert!(!original.0.is_cancelled());
         // Stopping the original and restarting the copy resolves the conflict.
-        table.insert(NODE, Instance(3), address(2), now).expect("welcome");
+        table.insert(NODE, Instance(3), address(2), now).expect("the peer is accepted");
     }
 
     #[test]
     fn a_removed_node_loses_its_connections_and_gets_no_new_ones() {
         let (table, now) = (ConnectionTable::default(), Instant::now());
-        let entry = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
+        let entry = table.insert(NODE, Instance(1), address(1), now).expect("the peer is accepted");
         let removed = BTreeSet::from([NODE]);
         table.set_members(MemberList { removed, ..MemberList::default() });
         assert!(entry.0.is_cancelled());

@@ -242,7 +242,7 @@ mod tests {
     fn unusable_addresses_are_ignored() {
         let directory = Directory::default();
         for text in ["0.0.0.0:7420", "[::]:7420", "10.0.0.1:0", "224.0.0.251:7420"] {
-            let address = text.parse().expect("an address");
+            let address = text.parse().unwrap();
             directory.hint(NODE, &[address]);
             directory.announced(NODE, &[address]);
             directory.confirm(NODE, address);
@@ -255,15 +255,15 @@ mod tests {
         let directory = Directory::default();
         let mut changes = directory.changes();
         directory.confirm(NODE, address(1));
-        assert!(changes.has_changed().expect("open"));
+        assert!(changes.has_changed().expect("the channel is open"));
         changes.mark_unchanged();
         directory.confirm(NODE, address(1));
         directory.set_managers(&[]);
         directory.set_leader(None);
-        assert!(!changes.has_changed().expect("open"));
+        assert!(!changes.has_changed().expect("the channel is open"));
         directory.set_leader(Some(NODE));
         directory.set_managers(&[directory.peer(NODE)]);
-        assert!(changes.has_changed().expect("open"));
+        assert!(changes.has_changed().expect("the channel is open"));
         assert_eq!(directory.managers(), [Peer { id: NODE, addresses: vec![address(1)] }]);
         assert_eq!(directory.leader(), Some(NODE));
     }

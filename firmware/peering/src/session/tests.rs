@@ -18,7 +18,7 @@ fn hello() -> NodeMessage {
             resources: Resources { nano_cpus: 4, memory_bytes: 300 },
             engine_version: "0.1.0".to_owned(),
             engine_labels: [("a".to_owned(), "b".to_owned())].into(),
-            addresses: vec!["10.0.0.1:7420".parse().expect("an address")],
+            addresses: vec!["10.0.0.1:7420".parse().unwrap()],
             ..NodeDescription::default()
         },
     })
@@ -86,22 +86,22 @@ async fn messages_arrive_in_order_followed_by_eof() {
     let (mut sender, _receiver) = node_side(near);
     let (_sender, mut receiver) = leader_side(far);
     let writing = tokio::spawn(async move {
-        sender.send(hello()).await.expect("sends");
-        sender.send(NodeMessage::Leaving).await.expect("sends");
+        sender.send(hello()).await.expect("send the message");
+        sender.send(NodeMessage::Leaving).await.expect("send the message");
     });
-    assert_eq!(receiver.receive().await.expect("receives"), Some(hello()));
-    assert_eq!(receiver.receive().await.expect("receives"), Some(NodeMessage::Leaving));
-    writing.await.expect("written");
+    assert_eq!(receiver.receive().await.expect("receive a message"), Some(hello()));
+    assert_eq!(receiver.receive().await.expect("receive a message"), Some(NodeMessage::Leaving));
+    writing.await.expect("write succeeds");
     drop(_receiver);
-    assert_eq!(receiver.receive().await.expect("ends"), None);
+    assert_eq!(receiver.receive().await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn an_invalid_frame_ends_the_session() {
     let (mut near, far) = tokio::io::duplex(64);
     let (_sender, mut receiver) = leader_side(far);
-    near.write_all(&[0, 0, 0, 3, 0, 99, 1]).await.expect("writes");
-    let error = receiver.receive().await.expect_err("no message");
+    near.write_all(&[0, 0, 0, 3, 0, 99, 1]).await.unwrap();
+    let error = receiver.receive().await.unwrap_err();
     assert!(matches!(error, SessionError::Decode { bytes: 3, .. }), "{error}");
 }
 
@@ -109,7 +109,7 @@ async fn an_invalid_frame_ends_the_session() {
 async fn a_frame_over_the_limit_is_refused_before_it_is_read() {
     let (mut near, far) = tokio::io::duplex(64);
     let (_sender, mut receiver) = leader_side(far);
-    near.write_all(&[0xff, 0xff, 0xff, 0xff]).await.expect("writes");
+    near.write_all(&[0xff, 0xff, 0xff, 0xff]).await.unwrap();
     let error = receiver.receive().await.expect_err("too large");
     assert!(matches!(error, SessionError::Connection(_)), "{error}");
 }

@@ -28,7 +28,7 @@ enum Stored {
 }
 
 impl CurrentKey {
-    /// Loads the rotated key saved for `cluster`, falling back to the configured `configured`.
+    /// Loads the rotated key saved for `cluster`, falling back to `configured`.
     pub(crate) fn load(
         directory: &Path,
         configured: Option<ClusterKey>,

@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn unlocking_needs_the_right_key() {
-        let secret = LogSecret::generate().expect("randomness");
+        let secret = LogSecret::generate().expect("generate random bytes");
         let (key, other) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
         let locked = secret.lock(&key);
         assert!(LogSecret::unlock(&locked, &other).is_none());

@@ -151,13 +151,13 @@ async fn a_relayed_join_fails() -> anyhow::Result<()> {
     let node = TestNode::new(Some(KEY)).await?;
     let joined = node.peering.join(&fake_peer).await;
     assert!(is_not_proven(&joined), "{joined:?}");
-    with_timeout("the machine", proxy).await??;
+    with_timeout("the proxy", proxy).await??;
     assert!(!node.is_member());
     assert!(manager.requests().is_empty(), "the request reached the manager");
 
     // The captured traffic contains neither the key nor a reusable proof.
-    let request = captured.recv().await.expect("a question");
-    let response = captured.recv().await.expect("a response");
+    let request = captured.recv().await.unwrap();
+    let response = captured.recv().await.unwrap();
     for bytes in [&request, &response] {
         assert!(!bytes.windows(32).any(|window| window == [1; 32]), "the key was sent");
     }
@@ -191,7 +191,7 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     // The captured proof is invalid on the impostor's own connection to the manager.
     let mut connection = connect_tls(manager.peering().listen_address(), Protocol::Join).await?;
     connection.write_all(&frame(&request)).await?;
-    let response = with_timeout("the answer", read_response(&mut connection)).await?;
+    let response = with_timeout("the response", read_response(&mut connection)).await?;
     assert!(matches!(response, JoinResponse::Refused(Refusal::NotProven)), "{response:?}");
     // Claiming a token or a certificate fails too.
     let JoinRequest::V1 {
@@ -210,7 +210,7 @@ async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
         let (description, possession) = (description.clone(), possession.clone());
         let request = JoinRequest::V1 { credential, node, description, public_key, possession };
         connection.write_all(&frame(&request)).await?;
-        let response = with_timeout("the answer", read_response(&mut connection)).await?;
+        let response = with_timeout("the response", read_response(&mut connection)).await?;
         assert!(matches!(response, JoinResponse::Refused(Refusal::NotProven)), "{response:?}");
     }
     assert!(manager.requests().is_empty());
@@ -281,7 +281,9 @@ async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::R
         let refused = match connect_tls(manager.peering().listen_address(), protocol).await {
             Ok(mut stream) => {
                 let _ = stream.write_all(&frame(&0u8)).await;
-                with_timeout("the end", stream.read_to_end(&mut Vec::new())).await.is_err()
+                with_timeout("the stream to close", stream.read_to_end(&mut Vec::new()))
+                    .await
+                    .is_err()
             }
             Err(_) => true,
         };
@@ -305,7 +307,7 @@ async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
         let _ = connection.write_all(&malformed).await;
         let _ = connection.flush().await;
         let mut response = Vec::new();
-        let _ = with_timeout("the end", connection.read_to_end(&mut response)).await;
+        let _ = with_timeout("the stream to close", connection.read_to_end(&mut response)).await;
         assert_eq!(response, [], "{malformed:?}");
     }
     manager.join_new_node(KEY).await?;
@@ -316,13 +318,16 @@ async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
 async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let member = manager.join_new_node(KEY).await?;
-    let presented = member.peering.membership().borrow().member().cloned().expect("a member");
+    let presented =
+        member.peering.membership().borrow().member().cloned().expect("the node is a member");
     let presented =
         bramble_peering::NodeCertificate::verify(&presented.certificate, &presented.authority)?;
     let own_key = Ed25519KeyPair::from_pkcs8(
-        Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("randomness").as_ref(),
+        Ed25519KeyPair::generate_pkcs8(&SystemRandom::new())
+            .expect("generate random bytes")
+            .as_ref(),
     )
-    .expect("a key");
+    .unwrap();
     for (public_key, is_own) in [(presented.public_key.0, false), (own_public_key(&own_key), true)]
     {
         let mut connection =
@@ -342,7 +347,7 @@ async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Re
             possession: own_key.sign(&possession).as_ref().to_vec(),
         };
         connection.write_all(&frame(&request)).await?;
-        let response = with_timeout("the answer", read_response(&mut connection)).await?;
+        let response = with_timeout("the response", read_response(&mut connection)).await?;
         let expected = if is_own { Refusal::SameIdentity } else { Refusal::NotProven };
         assert!(
             matches!(&response, JoinResponse::Refused(refusal) if *refusal == expected),

@@ -20,10 +20,11 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
     assert_eq!(description.addresses, [node.peering.listen_address()]);
     assert_eq!(node.peering.directory().managers(), [manager.peer()]);
 
-    let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
+    let mut incoming = manager.peering().incoming(Protocol::Session).expect("take the queue");
     assert!(manager.peering().incoming(Protocol::Session).is_none());
     let mut client = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
-    let mut server = with_timeout("the conversation", incoming.recv()).await.expect("open");
+    let mut server =
+        with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
     assert_eq!((client.peer(), server.peer()), (manager.node.id(), node.id()));
     send(&mut client, &[1]).await?;
     assert_eq!(server.read_u8().await?, 1);
@@ -32,10 +33,13 @@ async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()
     assert!(received == long);
 
     // The manager learnt the node's address from the connection.
-    let mut outgoing = node.peering.incoming(Protocol::Raft).expect("not taken");
+    let mut outgoing = node.peering.incoming(Protocol::Raft).expect("take the queue");
     manager.peering().connect_to(node.id(), Protocol::Raft).await?;
     assert_eq!(
-        with_timeout("the way back", outgoing.recv()).await.expect("open").peer(),
+        with_timeout("the reverse connection", outgoing.recv())
+            .await
+            .expect("the channel is open")
+            .peer(),
         manager.node.id()
     );
     Ok(())
@@ -193,7 +197,7 @@ async fn a_worker_without_known_managers_fails_the_join() -> anyhow::Result<()> 
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     // A redirect loop terminates.
     worker.peering.directory().set_managers(&[worker.peer(), worker.peer()]);
-    let refused = with_timeout("an end", node.peering.join(&worker.peer())).await;
+    let refused = with_timeout("the join to fail", node.peering.join(&worker.peer())).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
     Ok(())
 }
@@ -220,7 +224,8 @@ async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     assert_eq!(*younger.peering().membership().borrow(), own, "nothing is taken yet");
     assert_eq!(membership.cluster(), with_state(&older.state, |state| state.cluster.id));
     younger.peering().install_membership(membership)?;
-    let member = younger.peering().membership().borrow().member().cloned().expect("a member");
+    let member =
+        younger.peering().membership().borrow().member().cloned().expect("the node is a member");
     assert_eq!(member.cluster, with_state(&older.state, |state| state.cluster.id));
     assert_eq!(member.bootstrapped_at, with_state(&older.state, |state| state.cluster.created_at));
     let _incoming = older.peering().incoming(Protocol::Session);
@@ -238,7 +243,8 @@ async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow:
     // The old log reports this until the daemon exits. Wait longer than the save delay.
     younger.peering().directory().set_managers(&[younger.peer()]);
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    let member = younger.peering().membership().borrow().member().cloned().expect("a member");
+    let member =
+        younger.peering().membership().borrow().member().cloned().expect("the node is a member");
     assert!(member.managers.iter().all(|it| it.id != younger.node.id()), "{:?}", member.managers);
     Ok(())
 }

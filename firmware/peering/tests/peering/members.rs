@@ -51,9 +51,9 @@ fn without(node: NodeId) -> MemberList {
 async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let node = manager.join_new_node(KEY).await?;
-    let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
+    let mut incoming = manager.peering().incoming(Protocol::Session).expect("take the queue");
     let mut client = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
-    let mut server = incoming.recv().await.expect("open");
+    let mut server = incoming.recv().await.expect("the channel is open");
     let pending = tokio::spawn(async move { server.read_u8().await });
 
     manager.peering().set_members(without(node.id()));
@@ -92,10 +92,11 @@ fn set_member_list(node: &Peering, manager: &Manager, removed: &[NodeId]) {
 async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
     let (worker, removed) = (manager.join_new_node(KEY).await?, manager.join_new_node(KEY).await?);
-    let mut incoming = worker.peering.incoming(Protocol::Api).expect("not taken");
+    let mut incoming = worker.peering.incoming(Protocol::Api).expect("take the queue");
     set_member_list(&worker.peering, &manager, &[]);
     let mut client = removed.peering.connect(&worker.peer(), Protocol::Api).await?;
-    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
+    let mut server =
+        with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
     let pending = tokio::spawn(async move { server.read_u8().await });
 
     // A worker has no log and sees only that the node is missing from the list.
@@ -158,7 +159,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     let node = TestNode::on(node.stop().await, Some(KEY)).await?;
     let present = node.peering.listen_address();
     assert_ne!(former, present);
-    let mut incoming = node.peering.incoming(Protocol::Raft).expect("not taken");
+    let mut incoming = node.peering.incoming(Protocol::Raft).expect("take the queue");
     node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
     eventually("its new address is known", || {
         manager.peering().directory().addresses(id) == [present, former]
@@ -166,7 +167,7 @@ async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     .await;
     manager.peering().connect_to(id, Protocol::Raft).await?;
     assert_eq!(
-        with_timeout("the call", incoming.recv()).await.map(|stream| stream.peer()),
+        with_timeout("the connection", incoming.recv()).await.map(|stream| stream.peer()),
         Some(manager.node.id())
     );
     Ok(())
@@ -202,7 +203,7 @@ async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
     let is_refused =
         matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::NotServed, .. }));
     assert!(is_refused, "{refused:?}");
-    let incoming = manager.peering().incoming(Protocol::Blob).expect("not taken");
+    let incoming = manager.peering().incoming(Protocol::Blob).expect("take the queue");
     node.peering.connect_to(manager.node.id(), Protocol::Blob).await?;
     // Nothing drains the queue, which must stay bounded.
     let mut pending = Vec::new();
@@ -257,10 +258,11 @@ async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_node_reaches_itself() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
+    let mut incoming = manager.peering().incoming(Protocol::Session).expect("take the queue");
     let mut client = manager.peering().connect_to(manager.node.id(), Protocol::Session).await?;
     send(&mut client, &[7]).await?;
-    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
+    let mut server =
+        with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
     assert_eq!(server.peer(), manager.node.id());
     assert_eq!(server.read_u8().await?, 7);
     Ok(())
@@ -269,9 +271,9 @@ async fn a_node_reaches_itself() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow::Result<()> {
     let manager = Manager::bootstrap(Some(KEY)).await?;
-    let mut incoming = manager.peering().incoming(Protocol::Api).expect("not taken");
+    let mut incoming = manager.peering().incoming(Protocol::Api).expect("take the queue");
     let mut client = manager.peering().connect_to(manager.node.id(), Protocol::Api).await?;
-    let mut server = incoming.recv().await.expect("open");
+    let mut server = incoming.recv().await.expect("the channel is open");
     let mut received = Vec::new();
     let early =
         tokio::time::timeout(Duration::from_millis(5), server.read_buf(&mut received)).await;

@@ -64,7 +64,7 @@ async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()
     assert_eq!(discovered(&nodes[3].peering), BTreeSet::new());
     assert_eq!(discovered(&nodes[4].peering), BTreeSet::new());
     assert!(nodes.iter().all(|node| node.peering.problems().borrow().is_empty()));
-    println!("five boards switched on within {startup_time:?}: found after {elapsed:?}");
+    println!("five nodes started within {startup_time:?}: found after {elapsed:?}");
     Ok(())
 }
 
@@ -104,11 +104,11 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     }
 
     // No session exists yet, so addresses come only from mDNS.
-    let mut incoming = three.peering.incoming(Protocol::Raft).expect("not taken");
+    let mut incoming = three.peering.incoming(Protocol::Raft).expect("take the queue");
     let id = three.peering.node_id();
     eventually("the member is known", || one.peering.directory().addresses(id) == [at(3)]).await;
     one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await }).await?;
-    with_timeout("the call", incoming.recv()).await.expect("open");
+    with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
 
     // A new lease.
     three.move_to(33)?;
@@ -119,7 +119,7 @@ async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> 
     .await;
     let update_time = moved.elapsed();
     one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await }).await?;
-    with_timeout("the call", incoming.recv()).await.expect("open");
+    with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
     assert_eq!(one.peering.directory().addresses(id).first(), Some(&at(33)));
     assert!(three.peering.membership().borrow().member().is_some());
     let description = three.on(|peering| async move { peering.description() }).await;
@@ -144,8 +144,10 @@ async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
         let expected = IpAddr::from(address(number));
         three
             .on(move |_| async move {
-                with_timeout("the name", async { while !resolve().await.contains(&expected) {} })
-                    .await;
+                with_timeout("name resolution", async {
+                    while !resolve().await.contains(&expected) {}
+                })
+                .await;
             })
             .await;
     }
@@ -239,7 +241,10 @@ async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> an
     let start = Instant::now();
     one.peering.verify_neighbour(third);
     eventually("the node is forgotten", || !discovered(&one.peering).contains(&third)).await;
-    println!("farewell {goodbye_time:?}, doubted in vain {:?}", start.elapsed());
+    println!(
+        "forgotten after a goodbye: {goodbye_time:?}, after verification: {:?}",
+        start.elapsed()
+    );
     Ok(())
 }
 
@@ -252,28 +257,29 @@ async fn link_loss_closes_latency_sensitive_connections_within_seconds() -> anyh
     let leader = one.peering.node_id();
     let peer = bramble_cluster::Peer { id: leader, addresses: vec![at(1)] };
     two.on(|peering| async move { peering.join(&peer).await }).await?;
-    let mut incoming = one.peering.incoming(Protocol::Session).expect("not taken");
+    let mut incoming = one.peering.incoming(Protocol::Session).expect("take the queue");
     let connect =
         move |peering: Peering| async move { peering.connect_to(leader, Protocol::Session).await };
     let mut client = two.on(connect).await?;
-    let mut server = with_timeout("the call", incoming.recv()).await.expect("open");
+    let mut server =
+        with_timeout("the connection", incoming.recv()).await.expect("the channel is open");
     // Wait for all ACKs, because unacknowledged data would time out without keepalive.
     tokio::time::sleep(Duration::from_millis(500)).await;
     two.cut()?;
     let start = Instant::now();
     // One side only reads and depends on keepalive. The other side writes.
     let reader = one.on(|_| async move {
-        (with_timeout("the end", server.read_u8()).await.is_err(), Instant::now())
+        (with_timeout("the stream to close", server.read_u8()).await.is_err(), Instant::now())
     });
     let writer = two.on(|_| async move {
         let _ = send(&mut client, &[1]).await;
-        (with_timeout("the end", client.read_u8()).await.is_err(), Instant::now())
+        (with_timeout("the stream to close", client.read_u8()).await.is_err(), Instant::now())
     });
     let ((is_reader_closed, reader), (is_writer_closed, writer)) = tokio::join!(reader, writer);
     assert!(is_reader_closed && is_writer_closed);
     let (reader, writer) = (reader - start, writer - start);
     assert!(reader < Duration::from_secs(5) && writer < Duration::from_secs(5));
-    println!("cable pulled: the listener knew after {reader:?}, the talker after {writer:?}");
+    println!("cable pulled: the reader failed after {reader:?}, the writer after {writer:?}");
 
     // Connecting to an unreachable node fails fast.
     let start = Instant::now();

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use crate::test_nodes::{KEY, Manager, TestNode, eventually, send, with_state, with_timeout};
 
 fn member(node: &TestNode) -> Arc<Member> {
-    node.peering.membership().borrow().member().cloned().expect("a member")
+    node.peering.membership().borrow().member().cloned().expect("the node is a member")
 }
 
 #[tokio::test]
@@ -23,9 +23,9 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
     with_state(&manager.state, |state| state.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     let start = Instant::now();
     let node = manager.join_new_node(KEY).await?;
-    let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
+    let mut incoming = manager.peering().incoming(Protocol::Session).expect("take the queue");
     let mut client = node.peering.connect_to(manager.node.id(), Protocol::Session).await?;
-    let mut server = incoming.recv().await.expect("open");
+    let mut server = incoming.recv().await.expect("the channel is open");
     let first = member(&node);
 
     eventually("the certificate is renewed", || member(&node) != first).await;
@@ -56,10 +56,11 @@ async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
     node.peering.join(&manager.peer()).await?;
     node.peering.directory().set_managers(&[]);
     let before = member(&node);
-    let mut admissions = node.peering.admissions().expect("not taken");
+    let mut admissions = node.peering.admissions().expect("take the queue");
     node.peering
         .set_status(bramble_peering::MemberStatus { is_manager: true, ..Default::default() });
-    let request = with_timeout("the renewal", admissions.recv()).await.expect("open");
+    let request =
+        with_timeout("the renewal", admissions.recv()).await.expect("the channel is open");
     assert_eq!((request.node.id, request.method), (node.id(), JoinMethod::Certificate));
     let admission = request.sign(&cluster, node.peering.clock().now())?;
     request.admit(admission);

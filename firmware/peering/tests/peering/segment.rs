@@ -125,7 +125,7 @@ impl Segment {
                 let _ = started.send(Err(error));
             }
         });
-        sender.send(task).ok().context("the board's thread ended")?;
+        sender.send(task).ok().context("the node's thread exited")?;
         let (peering, runtime) = is_started.recv()??;
         let switch = self.switch.clone();
         Ok(SegmentNode { peering, directory, number, runtime, off: Some(off), namespace, switch })

@@ -64,17 +64,17 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
         manager.peering().set_authority(Some(required_authority(&manager)));
         // Connect when only one side has the new CA, then when both do.
         follow(&manager, &manager.node).await;
-        with_timeout("the meeting", connect_both_ways(&manager, &early)).await?;
+        with_timeout("both connections", connect_both_ways(&manager, &early)).await?;
         follow(&manager, &early).await;
-        with_timeout("the meeting", connect_both_ways(&manager, &early)).await?;
+        with_timeout("both connections", connect_both_ways(&manager, &early)).await?;
     }
 
     // This node missed both rotations and knows only a retired CA.
     let late = TestNode::on(directory, Some(KEY)).await?;
     let _queue = late.peering.incoming(Protocol::Session);
-    with_timeout("the meeting", connect_both_ways(&manager, &late)).await?;
+    with_timeout("both connections", connect_both_ways(&manager, &late)).await?;
     follow(&manager, &late).await;
-    with_timeout("the meeting", connect_both_ways(&manager, &late)).await?;
+    with_timeout("both connections", connect_both_ways(&manager, &late)).await?;
     let new = manager.join_new_node(KEY).await?;
     assert!(new.is_member());
 
@@ -93,8 +93,8 @@ async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow
         })
         .await;
     }
-    with_timeout("the meeting", connect_both_ways(&manager, &early)).await?;
-    with_timeout("the meeting", connect_both_ways(&manager, &late)).await
+    with_timeout("both connections", connect_both_ways(&manager, &early)).await?;
+    with_timeout("both connections", connect_both_ways(&manager, &late)).await
 }
 
 #[tokio::test]

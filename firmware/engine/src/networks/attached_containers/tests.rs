@@ -88,14 +88,14 @@ fn a_container_adopts_an_address_reassigned_during_an_outage() {
         has_egress: true,
     };
     let linked = LinkedContainer {
-        places: vec![place(5)],
+        attachments: vec![place(5)],
         attached_container: Some(attached_container(1)),
         ..LinkedContainer::default()
     };
     let heard = |last| ClusterView { map: Arc::new(map(&[(1, last)])), ..ClusterView::default() };
     assert_eq!(heard(5).moved(&linked), None);
     assert_eq!(heard(0).moved(&linked), None, "nothing is decided yet");
-    assert_eq!(heard(9).moved(&linked).map(|it| it.places), Some(vec![place(9)]));
+    assert_eq!(heard(9).moved(&linked).map(|it| it.attachments), Some(vec![place(9)]));
 }
 
 /// A stub cluster that accepts or rejects containers immediately.

@@ -13,7 +13,7 @@ async fn start(directory: &std::path::Path) -> Consensus {
     let config = ConsensusConfig {
         node: NodeId::from_random(1),
         directory: directory.join("consensus"),
-        key: DiskKey::derive(b"a board's"),
+        key: DiskKey::derive(b"node key"),
         dial: Arc::new(|_| Box::pin(async { Err(std::io::ErrorKind::NotFound.into()) })),
         trusts: Arc::new(|_| true),
         managers: Arc::new(Vec::new),
@@ -51,12 +51,12 @@ async fn is_bootstrapped(consensus: &Consensus) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().unwrap();
     let consensus = start(directory.path()).await;
-    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("bootstrap the cluster");
     let (first, second) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     for key in [&first, &second] {
-        consensus.set_lock(Some(key)).await.expect("it is locked");
+        consensus.set_lock(Some(key)).await.expect("enable autolock");
         assert!(!consensus.is_locked(), "an unlocked manager stays unlocked");
     }
     consensus.shutdown().await;
@@ -70,7 +70,7 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
     consensus.unlock(&second).await.expect("the key is correct");
     assert!(is_bootstrapped(&consensus).await);
     assert!(matches!(consensus.unlock(&second).await, Err(UnlockError::NotLocked)));
-    consensus.set_lock(None).await.expect("it is open");
+    consensus.set_lock(None).await.unwrap();
     consensus.shutdown().await;
     drop(consensus);
 
@@ -81,15 +81,15 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_power_cut_during_reencryption_changes_nothing() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().unwrap();
     let consensus = start(directory.path()).await;
-    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("bootstrap the cluster");
     consensus.shutdown().await;
     drop(consensus);
     // A partial copy with its autolock file.
     let staging = directory.path().join("consensus.anew");
-    std::fs::create_dir_all(staging.join("log")).expect("a directory");
-    std::fs::write(staging.join("lock"), b"half").expect("a file");
+    std::fs::create_dir_all(staging.join("log")).unwrap();
+    std::fs::write(staging.join("lock"), b"half").unwrap();
     let consensus = start(directory.path()).await;
     assert!(!consensus.is_locked() && is_bootstrapped(&consensus).await);
     assert!(!staging.exists(), "the partial copy is removed");
@@ -98,18 +98,18 @@ async fn a_power_cut_during_reencryption_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_without_a_checksum_opens_and_gets_one() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().unwrap();
     let (key, wrong) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
     let consensus = start(directory.path()).await;
-    consensus.bootstrap(vec![bootstrap_command()]).await.expect("founded");
-    consensus.set_lock(Some(&key)).await.expect("it is locked");
+    consensus.bootstrap(vec![bootstrap_command()]).await.expect("bootstrap the cluster");
+    consensus.set_lock(Some(&key)).await.expect("enable autolock");
     consensus.shutdown().await;
     drop(consensus);
     // Release 7c80296 writes the encrypted secret to a new file, with no attribute.
     let path = directory.path().join("consensus/lock");
-    let mut bytes = std::fs::read(&path).expect("a file");
+    let mut bytes = std::fs::read(&path).unwrap();
     assert!(LogSecret::unlock(&bytes, &key).is_some(), "that release reads the whole file");
-    bramble_durable::write(&path, &bytes).expect("a file");
+    bramble_durable::write(&path, &bytes).unwrap();
 
     let consensus = start(directory.path()).await;
     assert!(matches!(consensus.unlock(&wrong).await, Err(UnlockError::WrongKey)));
@@ -119,7 +119,7 @@ async fn a_lock_without_a_checksum_opens_and_gets_one() {
     drop(consensus);
 
     bytes[20] ^= 1;
-    std::fs::write(&path, &bytes).expect("a file");
+    std::fs::write(&path, &bytes).unwrap();
     let consensus = start(directory.path()).await;
     assert!(matches!(consensus.unlock(&key).await, Err(UnlockError::Corrupt)));
     assert!(consensus.is_locked());

@@ -14,7 +14,7 @@ use crate::consensus_handle::in_memory::{IMAGE, description, id};
 
 /// The schema capabilities of firmware that predates a node's key, device and CA fields.
 fn older_capabilities() -> SchemaCapabilities {
-    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).expect("a map");
+    let mut types: BTreeMap<u32, u16> = decode(&encode(SchemaCapabilities::own())).unwrap();
     // Types are identified by a hash of their name.
     let number = "NodeDescription\0"
         .bytes()
@@ -30,7 +30,7 @@ async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
     let old_description = NodeDescription { capabilities: older_capabilities(), ..description(2) };
     let mut old = fixture.connect(2, 2, old_description).await;
     let has_joined = |state: &Arc<ClusterState>| {
-        let node = state.node(id(2)).expect("a node");
+        let node = state.node(id(2)).unwrap();
         node.status.state == NodeState::Ready && !node.description.capabilities.is_empty()
     };
     fixture.cluster.until("an older node has joined", has_joined).await;
@@ -56,7 +56,7 @@ async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
         fixture.connect(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
     let has_gateways = |count: usize| {
         move |state: &Arc<ClusterState>| {
-            let description = &state.node(id(1)).expect("a node").description;
+            let description = &state.node(id(1)).unwrap().description;
             description.hostname == "new" && description.gateways.len() == count
         }
     };

@@ -242,7 +242,7 @@ proptest! {
                 }
             }
         }
-        let received = u64::try_from(replies.len()).expect("few");
+        let received = u64::try_from(replies.len()).unwrap();
         prop_assert!(sent <= 2 * received + 2 * (now - started_at).as_secs() + 2);
     }
 }

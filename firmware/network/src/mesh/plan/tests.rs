@@ -45,7 +45,7 @@ fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
     };
     let network = MappedNetwork {
         name: "ingress".to_owned(),
-        subnets: vec!["10.0.0.0/16".parse().expect("a subnet")],
+        subnets: vec!["10.0.0.0/16".parse().expect("parse the subnet")],
         is_ingress: true,
         is_encrypted: false,
         driver: NetworkDriver::Mesh,
@@ -96,7 +96,7 @@ fn a_host_mode_port_is_open_only_on_nodes_with_a_task() {
 #[test]
 fn a_stopping_task_keeps_its_route_but_gets_no_new_connections() {
     let mut map = map(&[1, 2], PublishMode::Ingress);
-    map.tasks.get_mut(&TaskId::from_random(2)).expect("a task").is_serving = false;
+    map.tasks.get_mut(&TaskId::from_random(2)).unwrap().is_serving = false;
     let plan = plan(&map, &[]);
     assert_eq!(targets(&plan), [1]);
     assert!(plan.is_known([10, 0, 4, 2].into()));
@@ -116,7 +116,7 @@ fn remote_standalone_containers_get_routes() {
     let attachment = Attachment {
         network: INGRESS,
         ip: [10, 0, 5, 1].into(),
-        subnet: "10.0.0.0/16".parse().expect("a subnet"),
+        subnet: "10.0.0.0/16".parse().expect("parse the subnet"),
         has_egress: true,
     };
     let (attachments, names) = (vec![attachment], Default::default());

@@ -14,13 +14,13 @@ const DATABASE: ServiceId = ServiceId::from_random(12);
 const AGENT: ServiceId = ServiceId::from_random(13);
 
 fn at(network: NetworkId, ip: &str) -> Address {
-    Address { network, ip: ip.parse().expect("an address") }
+    Address { network, ip: ip.parse().unwrap() }
 }
 
 fn network(name: &str, subnets: &[&str]) -> MappedNetwork {
     MappedNetwork {
         name: name.to_owned(),
-        subnets: subnets.iter().map(|subnet| subnet.parse().expect("a subnet")).collect(),
+        subnets: subnets.iter().map(|subnet| subnet.parse().expect("parse the subnet")).collect(),
         is_ingress: name == "ingress",
         is_encrypted: false,
         driver: NetworkDriver::Mesh,
@@ -152,7 +152,7 @@ fn individual_tasks_resolve() {
     );
     let node = NodeId::from_random(5);
     assert_eq!(addresses(&format!("agent.{node}"), BOTH), ["10.0.2.31"]);
-    assert_eq!(addresses("web.7", BOTH), [""; 0], "it may be about to start");
+    assert_eq!(addresses("web.7", BOTH), [""; 0], "the task may start soon");
     assert_eq!(resolve("web.7", Rtype::A, &[INGRESS]), FOREIGN);
 }
 
@@ -175,13 +175,15 @@ fn a_known_name_is_never_denied() {
     }
     let found = resolve("web", Rtype::AAAA, BOTH);
     assert_eq!(found, Answer::Known(vec![Record::Address(at(FRONTEND, "fd02::2").ip)]));
-    let Answer::Known(all) = resolve("web", Rtype::ANY, BOTH) else { panic!("it is known") };
+    let Answer::Known(all) = resolve("web", Rtype::ANY, BOTH) else {
+        panic!("the name should resolve")
+    };
     assert_eq!(all.len(), 2);
 
     let mut map = map();
     map.tasks.clear();
     let question = Question { name: "database".to_owned(), kind: Rtype::A };
-    assert_eq!(answer(&question, BOTH, &map), empty, "it has no task now");
+    assert_eq!(answer(&question, BOTH, &map), empty, "the service has no tasks");
 }
 
 #[test]
@@ -189,7 +191,9 @@ fn a_service_that_is_moved_to_another_network_is_found_on_the_old_one() {
     let mut map = map();
     map.endpoints.insert(DATABASE, endpoint(&[at(FRONTEND, "10.0.2.4")], &[(FRONTEND, &[])]));
     let question = Question { name: "database".to_owned(), kind: Rtype::A };
-    let Answer::Known(found) = answer(&question, &[BACKEND], &map) else { panic!("it is there") };
+    let Answer::Known(found) = answer(&question, &[BACKEND], &map) else {
+        panic!("the name should resolve")
+    };
     assert_eq!(found, ["10.0.1.21", "10.0.1.22"].map(|ip| Record::Address(at(BACKEND, ip).ip)));
     map.tasks.retain(|_, task| task.service != DATABASE);
     assert_eq!(answer(&question, &[BACKEND], &map), FOREIGN);
@@ -217,7 +221,7 @@ fn answers_are_uncertain_while_the_map_lacks_a_client_network() {
 }
 
 fn reverse_lookup(ip: &str, networks: &[NetworkId]) -> Answer {
-    let name = match ip.parse().expect("an address") {
+    let name = match ip.parse().unwrap() {
         IpAddr::V4(ip) => {
             let [a, b, c, d] = ip.octets();
             format!("{d}.{c}.{b}.{a}.In-Addr.ARPA")
@@ -242,7 +246,7 @@ fn reverse_names_resolve_back_to_their_addresses() {
         ("10.0.2.31", format!("agent.{node}.{agent}.frontend")),
     ] {
         assert_eq!(reverse_lookup(ip, BOTH), Answer::Known(vec![Record::Name(expected.clone())]));
-        let ip = Record::Address(ip.parse().expect("an address"));
+        let ip = Record::Address(ip.parse().unwrap());
         let Answer::Known(back) = resolve(&expected, Rtype::ANY, BOTH) else {
             panic!("{expected}")
         };
@@ -293,7 +297,7 @@ fn standalone_containers_resolve_while_their_node_is_up() {
         attachments: vec![Attachment {
             network: BACKEND,
             ip: [10, 0, 1, number].into(),
-            subnet: "10.0.1.0/24".parse().expect("a subnet"),
+            subnet: "10.0.1.0/24".parse().expect("parse the subnet"),
             has_egress: true,
         }],
         names: [(BACKEND, vec![format!("shop-{number}"), "Shop".to_owned()])].into(),

@@ -1,4 +1,4 @@
-use domain::base::{Question as Asked, iana::Rtype};
+use domain::base::{Question as DnsQuestion, iana::Rtype};
 use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
@@ -8,7 +8,7 @@ fn query(name: &str, size: Option<u16>) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec().question();
     builder.header_mut().set_id(7);
     builder.header_mut().set_rd(true);
-    let name: Name<Vec<u8>> = name.parse().expect("a name");
+    let name: Name<Vec<u8>> = name.parse().unwrap();
     builder.push((&name, Rtype::A)).expect("capacity remains");
     let mut builder = builder.additional();
     if let Some(size) = size {
@@ -161,7 +161,7 @@ proptest! {
     #[test]
     fn questions_round_trip(name in "[a-z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}") {
         let message = message(query(&name, None));
-        let request: Asked<_> = message.sole_question().expect("there is one");
+        let request: DnsQuestion<_> = message.sole_question().unwrap();
         let read = read(message.as_slice()).question().expect("a standard query");
         prop_assert_eq!((&read.name, read.kind), (&name, request.qtype()));
     }

@@ -194,7 +194,7 @@ fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
         let presented =
             presented.map(|presented| (&*presented.certificate, &*presented.private_key));
         let errors = [&TLS13, &TLS12].map(|version| fixture.handshake("pi-1", presented, version));
-        errors.map(|it| it.expect_err("it is refused").to_string()).join("; ")
+        errors.map(|it| it.expect_err("the handshake fails").to_string()).join("; ")
     };
     let laptop = fixture.issue_credentials(1, true, NOW + HOUR)?;
     assert!(refused(None).contains("no certificates"), "{}", refused(None));

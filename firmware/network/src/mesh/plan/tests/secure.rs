@@ -19,7 +19,7 @@ fn node(number: u8) -> NodeId {
 }
 
 fn subnet(network: NetworkId) -> Subnet {
-    format!("10.{}.0.0/24", network.bits()).parse().expect("a subnet")
+    format!("10.{}.0.0/24", network.bits()).parse().expect("parse the subnet")
 }
 
 /// A task's address has the task's number.
@@ -76,7 +76,7 @@ fn container(number: u8, networks: &[NetworkId]) -> LinkMap {
         has_egress: *network == PLAIN,
     };
     let attachments = networks.iter().map(attachment).collect();
-    let container = LinkedContainer { places: attachments, ..LinkedContainer::default() };
+    let container = LinkedContainer { attachments, ..LinkedContainer::default() };
     LinkMap::from([(ContainerId::from_random(number.into()), container)])
 }
 
