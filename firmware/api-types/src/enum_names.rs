@@ -35,31 +35,31 @@ pub fn parse_enum<T: DockerEnum + Default>(field: &str, text: &str) -> Result<T,
 }
 
 macro_rules! names {
-    ($choice:ty: $($variant:ident = $word:literal),+ $(,)?) => {
-        impl DockerEnum for $choice {
-            const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $word)),+];
+    ($type:ty: $($variant:ident = $name:literal),+ $(,)?) => {
+        impl DockerEnum for $type {
+            const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $name)),+];
         }
     };
 }
 
-words!(Availability: Active = "active", Pause = "pause", Drain = "drain");
-words!(Role: Worker = "worker", Manager = "manager");
-words!(NodeState: Unknown = "unknown", Ready = "ready", Down = "down");
-words!(FailureAction: Pause = "pause", Continue = "continue", Rollback = "rollback");
-words!(UpdateOrder: StopFirst = "stop-first", StartFirst = "start-first");
-words!(RestartCondition: Any = "any", OnFailure = "on-failure", None = "none");
-words!(Propagation: Private = "rprivate", Slave = "rslave", Shared = "rshared");
-words!(EndpointMode: Vip = "vip", Dnsrr = "dnsrr");
-words!(PortProtocol: Tcp = "tcp", Udp = "udp", Sctp = "sctp");
-words!(PublishMode: Ingress = "ingress", Host = "host");
-words!(NetworkDriver: Mesh = "overlay", Macvlan = "macvlan", Ipvlan = "ipvlan");
-words!(DesiredState: Running = "running", Shutdown = "shutdown", Remove = "remove");
-words!(TaskState:
+enum_names!(Availability: Active = "active", Pause = "pause", Drain = "drain");
+enum_names!(Role: Worker = "worker", Manager = "manager");
+enum_names!(NodeState: Unknown = "unknown", Ready = "ready", Down = "down");
+enum_names!(FailureAction: Pause = "pause", Continue = "continue", Rollback = "rollback");
+enum_names!(UpdateOrder: StopFirst = "stop-first", StartFirst = "start-first");
+enum_names!(RestartCondition: Any = "any", OnFailure = "on-failure", None = "none");
+enum_names!(Propagation: Private = "rprivate", Slave = "rslave", Shared = "rshared");
+enum_names!(EndpointMode: Vip = "vip", Dnsrr = "dnsrr");
+enum_names!(PortProtocol: Tcp = "tcp", Udp = "udp", Sctp = "sctp");
+enum_names!(PublishMode: Ingress = "ingress", Host = "host");
+enum_names!(NetworkDriver: Mesh = "overlay", Macvlan = "macvlan", Ipvlan = "ipvlan");
+enum_names!(DesiredState: Running = "running", Shutdown = "shutdown", Remove = "remove");
+enum_names!(TaskState:
     New = "new", Pending = "pending", Assigned = "assigned", Preparing = "preparing",
     Starting = "starting", Running = "running", Complete = "complete", Shutdown = "shutdown",
     Failed = "failed", Rejected = "rejected", Orphaned = "orphaned",
 );
-words!(UpdateState:
+enum_names!(UpdateState:
     Updating = "updating", Paused = "paused", Completed = "completed",
     RollbackStarted = "rollback_started", RollbackPaused = "rollback_paused",
     RollbackCompleted = "rollback_completed",
@@ -75,7 +75,7 @@ mod tests {
             assert_eq!(parse_enum::<T>("field", text), Ok(*value));
         }
         assert_eq!(parse_enum::<T>("field", ""), Ok(T::default()));
-        let error = parse_enum::<T>("Spec.Field", "bogus").expect_err("no such word");
+        let error = parse_enum::<T>("Spec.Field", "bogus").expect_err("the name is unknown");
         assert!(error.to_string().starts_with("invalid Spec.Field: `bogus` is not one of "));
     }
 

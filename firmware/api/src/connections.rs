@@ -123,7 +123,10 @@ pub struct OpenConnection {
 
 impl fmt::Debug for OpenConnection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Opened").field("client", &self.client).finish_non_exhaustive()
+        formatter
+            .debug_struct("OpenConnection")
+            .field("client", &self.client)
+            .finish_non_exhaustive()
     }
 }
 

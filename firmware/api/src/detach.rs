@@ -84,8 +84,12 @@ mod tests {
     #[test]
     fn detach_keys_detach_and_other_input_is_forwarded() {
         let mut detector = DetachDetector::parse("").expect("the defaults");
-        assert_eq!(detector, DetachDetector::parse("ctrl-p,ctrl-q").expect("the same"));
-        assert_eq!(detector.feed(b"ls\x10").as_deref(), Some(&b"ls"[..]), "one is held back");
+        assert_eq!(detector, DetachDetector::parse("ctrl-p,ctrl-q").expect("valid detach keys"));
+        assert_eq!(
+            detector.feed(b"ls\x10").as_deref(),
+            Some(&b"ls"[..]),
+            "a partial match is buffered"
+        );
         assert_eq!(detector.feed(b"\x10").as_deref(), Some(&b"\x10"[..]));
         assert_eq!(detector.feed(b"a").as_deref(), Some(&b"\x10a"[..]));
         assert_eq!(detector.feed(b"x\x10\x11y"), None);

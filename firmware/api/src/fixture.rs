@@ -98,8 +98,9 @@ impl World {
 
     /// Like [`Self::new`], with additional routes from other crates.
     pub fn with_routes(count: u8, routes: &'static [fn() -> Routes]) -> Arc<Self> {
-        let directory = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("create the directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path()))
+            .expect("open the image store");
         let world = Arc::new(Self {
             elapsed_ms: AtomicU64::new(0),
             states: watch::Sender::new(Arc::default()),
@@ -147,10 +148,10 @@ impl World {
     /// Gives the first `count` nodes an empty image store each.
     pub fn add_image_stores(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
         let directories: Vec<_> =
-            (0..count).map(|_| tempfile::tempdir().expect("a directory")).collect();
+            (0..count).map(|_| tempfile::tempdir().expect("create the directory")).collect();
         for (number, directory) in (1..).zip(&directories) {
-            let images =
-                ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
+            let images = ImageStore::open(ImageStoreOptions::new(directory.path()))
+                .expect("open the image store");
             self.add_node(number, FakeNode { images: Some(images), ..FakeNode::new(number) });
         }
         directories
@@ -199,7 +200,7 @@ impl World {
         let directory = self.directory.path().join(format!("board-{number}"));
         let supervisor = Supervisor::absent(Layout::new(directory.join("run"), directory, "/"));
         let (links, layout) = (ContainerLinks::new(PathBuf::new()), supervisor.layout());
-        std::fs::create_dir_all(layout.data_dir()).expect("a directory");
+        std::fs::create_dir_all(layout.data_dir()).expect("create the directory");
         let states = self.states.subscribe();
         let environment: EnvironmentSource = Arc::new(move || NetworkEnvironment {
             node: node_id(number),
@@ -207,9 +208,9 @@ impl World {
             ..NetworkEnvironment::default()
         });
         let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, environment);
-        let networks = networks.expect("a directory");
+        let networks = networks.expect("open the networks");
         let options = Options { supervisor: supervisor.clone(), images: images.clone(), networks };
-        let engine = Engine::open(options).expect("a directory");
+        let engine = Engine::open(options).expect("open the engine");
         let builder = Builder::new(engine.clone());
         let control = Arc::new(Control {
             builder,
@@ -236,18 +237,18 @@ impl World {
         });
         self.nodes
             .lock()
-            .expect("a lock")
+            .expect("the lock is not poisoned")
             .insert(number, router(Arc::clone(&control), self.routes));
-        self.apis.lock().expect("a lock").insert(number, control);
-        self.leaderships.lock().expect("a lock").insert(number, leadership);
-        let leader = *self.leader.lock().expect("a lock");
+        self.apis.lock().expect("the lock is not poisoned").insert(number, control);
+        self.leaderships.lock().expect("the lock is not poisoned").insert(number, leadership);
+        let leader = *self.leader.lock().expect("the lock is not poisoned");
         self.set_leader(leader);
     }
 
     /// Sets the leader; `None` simulates quorum loss.
     pub fn set_leader(&self, leader: Option<u8>) {
-        *self.leader.lock().expect("a lock") = leader;
-        let leaderships = self.leaderships.lock().expect("a lock");
+        *self.leader.lock().expect("the lock is not poisoned") = leader;
+        let leaderships = self.leaderships.lock().expect("the lock is not poisoned");
         let voters: BTreeSet<NodeId> = leaderships.keys().map(|number| node_id(*number)).collect();
         for (number, sender) in leaderships.iter() {
             let only_self = BTreeSet::from([node_id(*number)]);
@@ -283,7 +284,7 @@ impl World {
             propose: Arc::new(move |commands| {
                 let world = Arc::clone(&for_propose);
                 Box::pin(async move {
-                    let leader = *world.leader.lock().expect("a lock");
+                    let leader = *world.leader.lock().expect("the lock is not poisoned");
                     let lost =
                         ProposeError::NoQuorum { reachable: 1, managers: 3, may_apply: false };
                     leader.map(|_| world.propose(commands)).ok_or(lost)
@@ -320,7 +321,7 @@ impl World {
 
     /// Connects to a node's API.
     pub fn dial(&self, node: NodeId) -> io::Result<BoxedStream> {
-        let nodes = self.nodes.lock().expect("a lock");
+        let nodes = self.nodes.lock().expect("the lock is not poisoned");
         let found = nodes.iter().find(|(number, _)| node_id(**number) == node);
         let Some((_, router)) = found else {
             self.failed_dial.notify_one();
@@ -329,13 +330,13 @@ impl World {
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let client = connections::Client::Node(node);
         let serving = tokio::spawn(Connections::default().serve(far, client, router.clone()));
-        self.server_tasks.lock().expect("a lock").push((node, serving));
+        self.server_tasks.lock().expect("the lock is not poisoned").push((node, serving));
         Ok(Box::new(near))
     }
 
     /// Connects to a node's blob server.
     fn dial_blobs(&self, node: NodeId) -> io::Result<BoxedStream> {
-        let apis = self.apis.lock().expect("a lock");
+        let apis = self.apis.lock().expect("the lock is not poisoned");
         let found = apis.iter().find(|(number, _)| node_id(**number) == node);
         let images = found.map(|(_, control)| control.images.clone());
         let images = images.ok_or(io::ErrorKind::HostUnreachable)?;
@@ -356,8 +357,8 @@ impl World {
 
     /// Disconnects a node.
     pub fn disconnect(&self, number: u8) {
-        self.nodes.lock().expect("a lock").remove(&number);
-        let served = self.server_tasks.lock().expect("a lock");
+        self.nodes.lock().expect("the lock is not poisoned").remove(&number);
+        let served = self.server_tasks.lock().expect("the lock is not poisoned");
         served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
@@ -368,12 +369,12 @@ impl World {
 
     /// A node's router.
     pub fn router(&self, number: u8) -> Router {
-        self.nodes.lock().expect("a lock")[&number].clone()
+        self.nodes.lock().expect("the lock is not poisoned")[&number].clone()
     }
 
     /// A node's control context.
     pub fn control(&self, number: u8) -> Arc<Control> {
-        Arc::clone(&self.apis.lock().expect("a lock")[&number])
+        Arc::clone(&self.apis.lock().expect("the lock is not poisoned")[&number])
     }
 
     /// Creates a running task for a service's slot on a node.
@@ -413,7 +414,7 @@ fn bootstrapped() -> ClusterObject {
         created_at: Timestamp::default(),
         updated_at: Timestamp::default(),
         spec: ClusterSpec::default(),
-        authority: authority::create(ClusterId::from_random(99)).expect("a CA"),
+        authority: authority::create(ClusterId::from_random(99)).expect("a valid CA"),
         join_secrets: JoinSecrets { worker: [1; 16], manager: [2; 16] },
         former_authorities: Vec::new(),
         unlock_key: None,
@@ -449,14 +450,14 @@ pub fn web() -> Value {
 pub async fn create(node: &Client, spec: &Value) -> ServiceId {
     let response = node.post("/services/create", spec).await;
     assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
-    response.json()["ID"].as_str().expect("an id").parse().expect("an id")
+    response.json()["ID"].as_str().expect("a valid ID").parse().expect("a valid ID")
 }
 
 /// The service `web` with one field overridden.
 pub fn with(pointer: &str, value: Value) -> Value {
     let mut spec = web();
-    let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
-    spec.pointer_mut(parent).expect("it exists")[key] = value;
+    let (parent, key) = pointer.rsplit_once('/').expect("a valid JSON pointer");
+    spec.pointer_mut(parent).expect("the field exists")[key] = value;
     spec
 }
 

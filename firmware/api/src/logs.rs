@@ -32,7 +32,7 @@ use crate::{
 
 pub(crate) use self::line::Style;
 
-/// The most services in one request.
+/// The maximum number of services in one request.
 const MAX_SERVICES: usize = 64;
 
 pub(crate) fn routes() -> Routes {

@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn stripped(uri: &str) -> Result<String, String> {
-        let request = Request::builder().uri(uri).body(Body::empty()).expect("a request");
+        let request = Request::builder().uri(uri).body(Body::empty()).expect("a valid request");
         strip(request).map(|request| request.uri().to_string()).map_err(|error| error.to_string())
     }
 

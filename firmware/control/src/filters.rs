@@ -142,7 +142,7 @@ mod tests {
         let set = Filters::parse(Some(r#"{"name":{"web":true,"old":false}}"#), &["name"]);
         let list = Filters::parse(Some(r#"{"name":["web"]}"#), &["name"]);
         assert_eq!(set, list);
-        let filters = set.expect("valid");
+        let filters = set.expect("valid input");
         assert!(filters.accepts("name", |value| value == "web"));
         assert!(!filters.accepts("name", |value| value == "old"));
         assert!(filters.accepts("id", |_| false), "an absent key matches everything");
@@ -152,7 +152,7 @@ mod tests {
     fn unknown_keys_and_invalid_json_are_reported() {
         let error = Filters::parse(Some(r#"{"nmae":["web"]}"#), &["name", "id"]);
         assert_eq!(
-            error.expect_err("unknown").to_string(),
+            error.expect_err("the key is unknown").to_string(),
             "invalid filter `nmae`: expected one of name, id"
         );
         assert!(Filters::parse(Some("{"), &[]).is_err());
@@ -164,7 +164,9 @@ mod tests {
     fn all_label_filters_must_match() {
         let labels = Labels::from([("a".to_owned(), "1".to_owned())]);
         let matches = |text: &str| {
-            Filters::parse(Some(text), &["label"]).expect("valid").matches_labels("label", &labels)
+            Filters::parse(Some(text), &["label"])
+                .expect("valid input")
+                .matches_labels("label", &labels)
         };
         assert!(matches(r#"{"label":["a"]}"#));
         assert!(matches(r#"{"label":["a=1"]}"#));

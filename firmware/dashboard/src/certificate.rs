@@ -263,6 +263,6 @@ mod tests {
         assert!(second != first && second == served_in(2028));
         fs::write(&path, "half").unwrap();
         let third = served_in(2028);
-        assert!(third != second && third == served_in(2028), "a damaged one is replaced");
+        assert!(third != second && third == served_in(2028), "a corrupt certificate is replaced");
     }
 }

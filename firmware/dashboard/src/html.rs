@@ -281,6 +281,6 @@ mod tests {
         assert!(
             page.contains("&lt;script&gt;&#39;x&#39;&lt;/script&gt;") && page.contains("a &amp; b")
         );
-        assert_eq!(page.matches("<script").count(), 1, "our own");
+        assert_eq!(page.matches("<script").count(), 1, "only the dashboard's script");
     }
 }

@@ -62,19 +62,19 @@ impl TestClient {
     }
 
     async fn with_api(world: &World, node: u8, api: axum::Router) -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let certificate =
             DashboardCertificate::load_or_create(&directory.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
-        roots.add(certificate.certificate()).expect("a CA");
+        roots.add(certificate.certificate()).expect("a valid CA");
         let browser = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .expect("versions")
+            .expect("supported TLS versions")
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+        let address = listener.local_addr().expect("a valid address");
         world.control(1).passwords.window.send_replace(ClaimWindow::Joined);
         let router =
             router(world.control(node), api, certificate.fingerprint(), 2_376, Arc::new(|_| true));
@@ -87,10 +87,10 @@ impl TestClient {
     }
 
     async fn open(&self, request: &str) -> tokio_rustls::client::TlsStream<TcpStream> {
-        let name = ServerName::try_from(HOST).expect("a name");
-        let stream = TcpStream::connect(self.address).await.expect("it listens");
-        let mut stream = self.browser.connect(name, stream).await.expect("a handshake");
-        stream.write_all(request.as_bytes()).await.expect("it is sent");
+        let name = ServerName::try_from(HOST).expect("a valid name");
+        let stream = TcpStream::connect(self.address).await.expect("connect to the server");
+        let mut stream = self.browser.connect(name, stream).await.expect("complete the handshake");
+        stream.write_all(request.as_bytes()).await.expect("send the request");
         stream
     }
 
@@ -211,7 +211,8 @@ async fn a_session_can_use_the_api_until_revoked() {
     assert_eq!(send("GET", "/api/services", &credential["token"]).await, 200);
     assert_eq!(send("GET", "/api/services", &credential["name"]).await, 401, "invalid token");
     assert_eq!(client.get("/api/services").await.status, 401);
-    let own = format!("/api/bramble/accesses/{}", credential["name"].as_str().expect("a name"));
+    let own =
+        format!("/api/bramble/accesses/{}", credential["name"].as_str().expect("a valid name"));
     assert_eq!(send("DELETE", &own, &credential["token"]).await, 204);
     assert_eq!(send("GET", "/api/services", &credential["token"]).await, 401);
 }
@@ -274,9 +275,9 @@ async fn password_setup_closes_after_an_hour() {
 #[tokio::test]
 async fn local_containers_are_rejected_before_the_handshake() {
     let client = TestClient::start(&World::new(1), 1).await;
-    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-    socket.bind((BLOCKED_ADDRESS, 0).into()).expect("the address is this machine's");
-    let stream = socket.connect(client.address).await.expect("it listens");
-    let name = ServerName::try_from(HOST).expect("a name");
+    let socket = tokio::net::TcpSocket::new_v4().expect("create the socket");
+    socket.bind((BLOCKED_ADDRESS, 0).into()).expect("bind the loopback address");
+    let stream = socket.connect(client.address).await.expect("connect to the server");
+    let name = ServerName::try_from(HOST).expect("a valid name");
     assert!(client.browser.connect(name, stream).await.is_err());
 }

@@ -35,7 +35,7 @@ pub(super) fn of(file: impl AsFd) -> io::Result<Vec<Attribute>> {
     read(file, is_allowed)
 }
 
-/// The wanted attributes, sorted by name.
+/// The selected attributes, sorted by name.
 pub(super) fn read(file: impl AsFd, is_wanted: fn(&[u8]) -> bool) -> io::Result<Vec<Attribute>> {
     let mut attributes = Vec::new();
     for name in names(file.as_fd())?.into_iter().filter(|name| is_wanted(name)) {

@@ -32,7 +32,7 @@ pub(super) struct Decoder<'a> {
 
 impl fmt::Debug for Decoder<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Decoded").field("produced", &self.produced).finish_non_exhaustive()
+        formatter.debug_struct("Decoder").field("produced", &self.produced).finish_non_exhaustive()
     }
 }
 

@@ -35,7 +35,7 @@ pub struct BuildWorkspace {
 
 impl std::fmt::Debug for BuildWorkspace {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Workbench").finish_non_exhaustive()
+        formatter.debug_struct("BuildWorkspace").finish_non_exhaustive()
     }
 }
 

@@ -47,7 +47,7 @@ const DIGEST: &str = "sha256:04efaf080f5a3e74e1c29d1ca6a48569382cbbcd324e8d59d2b
 #[test]
 fn no_request_sequence_causes_a_server_error() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime");
+    let runtime = runtime.expect("build the runtime");
     let request =
         (select(&METHODS[..]), select(&PATHS[..]), select(&HEADERS[..]), select(&BODIES[..]));
     let mut runner = TestRunner::new(Config { cases: 40, ..Config::default() });
@@ -59,7 +59,7 @@ fn no_request_sequence_causes_a_server_error() {
                 let path = template.replace("{digest}", DIGEST).replace("{upload}", &upload);
                 let request = Request::builder().method(method).uri(format!("/v2/{path}"));
                 let request = request.header(name, value).body(Body::from(body));
-                let response = world.node(1).request(request.expect("a request")).await;
+                let response = world.node(1).request(request.expect("a valid request")).await;
                 if response.status >= 500 {
                     let body = String::from_utf8_lossy(&response.body).into_owned();
                     return Err(TestCaseError::fail(format!("{method} {path}: {body}")));

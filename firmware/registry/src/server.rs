@@ -78,7 +78,7 @@ impl std::fmt::Debug for RegistryServer {
 
 impl RegistryServer {
     /// Serves the registry routes of `api`, with a TLS configuration from
-    /// [`bramble_peering::access::optional_server_config`].
+    /// [`bramble_peering::credential::optional_server_config`].
     pub fn new(
         config: Arc<ServerConfig>,
         maps: watch::Receiver<Arc<NetworkMap>>,

@@ -39,7 +39,7 @@ impl Registry {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        self.0.request(request.body(Body::from(body.to_vec())).expect("a request")).await
+        self.0.request(request.body(Body::from(body.to_vec())).expect("a valid request")).await
     }
 
     async fn get(&self, path: &str) -> TestResponse {
@@ -87,8 +87,8 @@ impl Registry {
             "config": {"mediaType": "application/vnd.oci.empty.v1+json", "digest": config.to_string(), "size": 2},
             "layers": [],
         });
-        let fields = extra.as_object().expect("fields").clone();
-        document.as_object_mut().expect("an object").extend(fields);
+        let fields = extra.as_object().expect("a JSON object").clone();
+        document.as_object_mut().expect("a JSON object").extend(fields);
         let pushed = self.put(repository, tag, MANIFEST, &document).await;
         assert_eq!(pushed.status, 201, "{}", code(&pushed));
         let digest = digest(document.to_string().as_bytes()).to_string();
@@ -99,7 +99,7 @@ impl Registry {
 
 fn header(response: &TestResponse, name: &str) -> String {
     let value = response.headers.get(name).unwrap_or_else(|| panic!("no {name}: {response:?}"));
-    value.to_str().expect("text").to_owned()
+    value.to_str().expect("valid UTF-8").to_owned()
 }
 
 /// The error code of a response.

@@ -63,7 +63,7 @@ impl Uploads {
         Ok(id)
     }
 
-    /// Takes an upload to continue it. The caller must give it back or end it.
+    /// Takes an upload to continue it. The caller must release or remove it.
     pub(super) fn take(&self, repository: &str, id: &str) -> Result<Upload, ErrorResponse> {
         let mut table = self.lock();
         let pending = table.uploads.get_mut(id).filter(|it| it.repository == repository);
@@ -141,34 +141,44 @@ mod tests {
 
     #[tokio::test]
     async fn abandoned_uploads_expire() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("create the directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path()))
+            .expect("open the image store");
         let uploads = Uploads::default();
         let id = uploads.begin(&images, "a").await.expect("below the limit");
-        assert!(uploads.take("b", &id).is_err(), "it is another repository's");
-        let upload = uploads.take("a", &id).expect("it waits");
-        assert_eq!(uploads.take("a", &id).expect_err("busy").code, Code::TooManyRequests);
+        assert!(uploads.take("b", &id).is_err(), "the upload belongs to another repository");
+        let upload = uploads.take("a", &id).expect("the upload is pending");
+        assert_eq!(
+            uploads.take("a", &id).expect_err("the upload is busy").code,
+            Code::TooManyRequests
+        );
         let later = Instant::now() + IDLE_TIMEOUT;
-        assert!(!uploads.expire(later), "a chunk arrives");
+        assert!(!uploads.expire(later), "an active upload does not expire");
         uploads.release(&id, upload);
-        assert!(!uploads.expire(later + Duration::from_secs(1)), "its blobs wait for a manifest");
-        assert_eq!(uploads.take("a", &id).expect_err("gone").code, Code::BlobUploadUnknown);
+        assert!(!uploads.expire(later + Duration::from_secs(1)), "blobs are retained");
+        assert_eq!(
+            uploads.take("a", &id).expect_err("the upload has expired").code,
+            Code::BlobUploadUnknown
+        );
         assert!(uploads.expire(later + MANIFEST_TIMEOUT));
         assert_eq!(
-            std::fs::read_dir(directory.path().join("incoming")).expect("a directory").count(),
+            std::fs::read_dir(directory.path().join("incoming"))
+                .expect("list the directory")
+                .count(),
             0
         );
     }
 
     #[tokio::test]
     async fn concurrent_uploads_are_limited() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let images = ImageStore::open(ImageStoreOptions::new(directory.path())).expect("a store");
+        let directory = tempfile::tempdir().expect("create the directory");
+        let images = ImageStore::open(ImageStoreOptions::new(directory.path()))
+            .expect("open the image store");
         let uploads = Uploads::default();
         for _ in 0..UPLOADS_MAX {
             uploads.begin(&images, "a").await.expect("below the limit");
         }
-        let refused = uploads.begin(&images, "a").await.expect_err("there is none");
+        let refused = uploads.begin(&images, "a").await.expect_err("the limit is reached");
         assert_eq!(refused.code, Code::TooManyRequests);
     }
 }

@@ -157,7 +157,7 @@ mod tests {
     use crate::sample::{CLUSTER, node, service};
 
     fn parsed(subject: Subject, payload: &str) -> Result<Command, CommandError> {
-        parse(subject, payload.as_bytes(), false).expect("it is a command topic")
+        parse(subject, payload.as_bytes(), false).expect("a command topic")
     }
 
     async fn publish(

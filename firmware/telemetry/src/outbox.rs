@@ -162,7 +162,7 @@ mod tests {
     fn a_state_that_changed_in_flight_is_resent() {
         let mut outbox = Outbox::default();
         outbox.put_state("a".to_owned(), b"1".to_vec());
-        outbox.next().expect("it is due");
+        outbox.next().expect("the state is pending");
         outbox.put_state("a".to_owned(), b"2".to_vec());
         outbox.confirm();
         assert_eq!(drain(&mut outbox), ["a=2"]);

@@ -49,7 +49,7 @@ pub(crate) fn sample_state() -> ClusterState {
 pub(crate) fn applied(mut state: ClusterState, command: Command) -> ClusterState {
     let entry = Entry { at: Timestamp::from_millis(1_000), commands: vec![command] };
     for outcome in state.apply(&entry) {
-        outcome.expect("it is accepted");
+        outcome.expect("the command is accepted");
     }
     state
 }
@@ -59,7 +59,7 @@ pub(crate) fn lost_node(number: u8) -> Command {
         id: node(number),
         version: Version(0),
         state: NodeState::Down,
-        message: "it is silent".to_owned(),
+        message: "missed heartbeats".to_owned(),
     }
 }
 

@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     fn requested(value: Value) -> BTreeMap<String, Value> {
-        serde_json::from_value(value).expect("an object")
+        serde_json::from_value(value).expect("a JSON object")
     }
 
     #[test]
@@ -145,7 +145,8 @@ mod tests {
         });
         apply(&requested(first), &mut spec).expect("all fields are supported");
         assert_eq!(spec.certificate_lifetime, Some(Duration::from_secs(7_200)));
-        apply(&requested(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec).expect("known");
+        apply(&requested(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec)
+            .expect("a supported setting");
         let settings = to_json(&spec);
         assert_eq!(settings["Raft"]["SnapshotInterval"], 5_000);
         assert_eq!(settings["CAConfig"]["NodeCertExpiry"], 7_200_000_000_000_u64);
@@ -175,7 +176,8 @@ mod tests {
     fn invalid_settings_are_named() {
         let mut spec = ClusterSpec::default();
         let external = json!({"CAConfig": {"ExternalCAs": [{"Protocol": "cfssl", "URL": "u"}]}});
-        let error = apply(&requested(external), &mut spec).expect_err("there is none");
+        let error =
+            apply(&requested(external), &mut spec).expect_err("external CAs are unsupported");
         assert!(error.to_string().contains("CAConfig.ExternalCAs"), "{error}");
         let too_short = json!({"CAConfig": {"NodeCertExpiry": 1_000_000_000}});
         let error = apply(&requested(too_short), &mut spec).expect_err("a second is too short");

@@ -16,8 +16,8 @@ fn context(files: &[(&str, &str)]) -> Vec<u8> {
 }
 
 fn lines(body: &[u8]) -> Vec<Value> {
-    let text = std::str::from_utf8(body).expect("text");
-    text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    let text = std::str::from_utf8(body).expect("valid UTF-8");
+    text.lines().map(|line| serde_json::from_str(line).expect("valid JSON")).collect()
 }
 
 #[tokio::test]
@@ -38,16 +38,16 @@ async fn a_built_image_is_tagged_and_can_be_inspected() {
             .ends_with(&["Successfully tagged mine:2\n", "Successfully tagged mine:latest\n"]),
         "{output_lines:?}"
     );
-    let id = messages.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("an id");
+    let id = messages.iter().find_map(|line| line["aux"]["ID"].as_str()).expect("a valid ID");
     let inspected = node.get("/images/mine:2/json").await.json();
     assert_eq!(inspected["Id"], id);
     let config = &inspected["Config"];
     assert_eq!(config["Labels"], json!({"a": "b", "c": "it's $A"}));
-    assert!(config["Env"].as_array().expect("a list").contains(&json!("A=2")), "{config}");
+    assert!(config["Env"].as_array().expect("a JSON array").contains(&json!("A=2")), "{config}");
 
     let quiet = format!("{query}&q=1");
     let again = node.send("POST", &quiet, context(&[("Dockerfile", file)])).await;
-    assert_eq!(lines(&again.body), [json!({"stream": format!("{id}\n")})], "nothing is new");
+    assert_eq!(lines(&again.body), [json!({"stream": format!("{id}\n")})], "every step is cached");
     let pruned = node.post("/build/prune", &Value::Null).await.json();
     assert_eq!(pruned["CachesDeleted"].as_array().map(Vec::len), Some(5), "{pruned}");
 }
@@ -84,12 +84,12 @@ async fn a_build_uses_a_base_image_from_another_node() {
 
 /// Serves files over HTTP.
 async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAddr {
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+    let address = listener.local_addr().expect("a valid address");
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; 4_096];
-            let count = stream.read(&mut request).await.expect("a request");
+            let count = stream.read(&mut request).await.expect("a valid request");
             let request = String::from_utf8_lossy(&request[..count]).into_owned();
             let path = request.split(' ').nth(1).unwrap_or_default();
             let found = files.iter().find(|(known, _)| *known == path);
@@ -101,7 +101,7 @@ async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAdd
             };
             let head = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n", body.len());
             let response = [head.into_bytes(), body].concat();
-            stream.write_all(&response).await.expect("the requester is listening");
+            stream.write_all(&response).await.expect("send the response");
         }
     });
     address

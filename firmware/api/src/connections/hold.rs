@@ -27,12 +27,12 @@ pub struct ConnectionGuard {
 
 impl fmt::Debug for ConnectionGuard {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Hold({:?})", self.handle)
+        write!(formatter, "ConnectionGuard({:?})", self.handle)
     }
 }
 
 impl ConnectionGuard {
-    /// Returns a hold and a future that completes when all clones are dropped. Dropping the future
+    /// Returns a guard and a future that completes when all clones are dropped. Dropping the future
     /// cancels them.
     pub(super) fn new(handle: ConnectionHandle) -> (Self, impl Future<Output = ()>) {
         let (held, mut released) = mpsc::channel(1);
@@ -50,7 +50,7 @@ impl ConnectionGuard {
         self.cancel_token.cancelled().await;
     }
 
-    /// A token that closes the stream and is cancelled when it closes. It is not itself a hold.
+    /// A token that closes the stream and is cancelled when it closes. It is not itself a guard.
     pub fn cancel_token(&self) -> CancellationToken {
         self.cancel_token.clone()
     }

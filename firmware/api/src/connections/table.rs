@@ -22,11 +22,11 @@ pub(super) struct ConnectionId(u64);
 /// A connection's activity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// It is waiting for a request.
+    /// Waiting for a request.
     Idle,
-    /// It is handling a request.
+    /// Handling a request.
     Responding,
-    /// It is sending an open-ended stream, such as events or followed logs.
+    /// Sending an open-ended stream, such as events or followed logs.
     Streaming,
 }
 

@@ -17,8 +17,9 @@ struct TestServer {
 
 impl TestServer {
     async fn start() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let socket = Socket::bind(&directory.path().join("api.sock")).await.expect("a socket");
+        let directory = tempfile::tempdir().expect("create the directory");
+        let socket =
+            Socket::bind(&directory.path().join("api.sock")).await.expect("create the socket");
         let server_task = tokio::spawn(async move {
             socket.serve(World::new(1).router(1)).await;
         });
@@ -40,16 +41,16 @@ impl TestServer {
     async fn get(&self, path: &str) -> (UnixStream, String) {
         let mut stream = self.connect().await;
         let request = format!("GET {path} HTTP/1.1\r\nHost: docker\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.expect("it is sent");
+        stream.write_all(request.as_bytes()).await.expect("send the request");
         let mut response = Vec::new();
         while !response.windows(4).any(|end| end == b"\r\n\r\n") {
             assert_ne!(
-                stream.read_buf(&mut response).await.expect("a response"),
+                stream.read_buf(&mut response).await.expect("read the response"),
                 0,
-                "it was cut off"
+                "the connection closed before the headers ended"
             );
         }
-        (stream, String::from_utf8(response).expect("text"))
+        (stream, String::from_utf8(response).expect("valid UTF-8"))
     }
 }
 
@@ -94,20 +95,20 @@ async fn idle_event_streams_do_not_block_requests() {
 async fn an_incomplete_first_request_times_out() {
     let server = TestServer::start().await;
     let mut stream = server.connect().await;
-    stream.write_all(b"GET /_ping HTTP/1.1\r\nHost: ").await.expect("it is sent");
+    stream.write_all(b"GET /_ping HTTP/1.1\r\nHost: ").await.expect("send the request");
     while stream.write_all(b"x").await.is_ok() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0, "it got no response");
+    assert_eq!(stream.read(&mut [0]).await.unwrap_or(0), 0, "the server sends no response");
 }
 
 #[tokio::test]
 async fn a_connection_is_kept_for_the_next_request() {
     let server = TestServer::start().await;
     let (mut stream, _) = server.get("/_ping").await;
-    stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await.expect("it is sent");
+    stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await.expect("send the request");
     let mut rest = String::new();
-    stream.read_to_string(&mut rest).await.expect("text");
+    stream.read_to_string(&mut rest).await.expect("valid UTF-8");
     assert!(rest.contains("200 OK") && rest.contains("ApiVersion"), "{rest}");
 }
 
@@ -118,15 +119,15 @@ async fn the_server_closes_a_connection_after_the_client_does() {
     let server_task = Connections::default().serve(stream, Client::Process(0), router);
     let server_task = tokio::spawn(server_task);
     let request = b"GET /_ping HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n";
-    client.write_all(request).await.expect("it is sent");
-    client.read_to_end(&mut Vec::new()).await.expect("a response");
+    client.write_all(request).await.expect("send the request");
+    client.read_to_end(&mut Vec::new()).await.expect("read the response");
     let result = tokio::time::timeout(Duration::from_secs(5), server_task).await;
-    result.expect("its slot is released").expect("no panic");
+    result.expect("the connection task ends").expect("no panic");
 }
 
 #[test]
 fn ipv6_clients_are_grouped_by_prefix() {
-    let at = |text: &str| Client::at(text.parse::<IpAddr>().expect("an address"));
+    let at = |text: &str| Client::at(text.parse::<IpAddr>().expect("a valid address"));
     assert_eq!(at("::ffff:192.168.1.5"), at("192.168.1.5"));
     assert_ne!(at("192.168.1.5"), at("192.168.1.6"));
     assert_eq!(at("fd00:1:2:3::1"), at("fd00:1:2:3:ffff::2"));
@@ -135,19 +136,19 @@ fn ipv6_clients_are_grouped_by_prefix() {
 
 #[tokio::test]
 async fn requests_after_leaving_reach_the_restarted_daemon() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let path = directory.path().join("api.sock");
-    let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("a socket"));
+    let socket = std::sync::Arc::new(Socket::bind(&path).await.expect("create the socket"));
     let server_task = std::sync::Arc::clone(&socket);
     let server_task = tokio::spawn(async move { server_task.serve(World::new(1).router(1)).await });
-    let mut idle = UnixStream::connect(&path).await.expect("it listens");
-    idle.write_all(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").await.expect("it is sent");
+    let mut idle = UnixStream::connect(&path).await.expect("connect to the server");
+    idle.write_all(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").await.expect("send the request");
     let mut response = [0; 12];
-    idle.read_exact(&mut response).await.expect("a response");
+    idle.read_exact(&mut response).await.expect("read the response");
     assert_eq!(&response, b"HTTP/1.1 200");
     socket.stop_accepting();
     let mut rest = Vec::new();
     let result = tokio::time::timeout(Duration::from_secs(5), idle.read_to_end(&mut rest)).await;
-    result.expect("an idle connection ends").expect("in order");
+    result.expect("an idle connection ends").expect("a clean shutdown");
     server_task.abort();
 }

@@ -56,6 +56,9 @@ impl Drop for TrackedBody {
 
 impl fmt::Debug for TrackedBody {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Tracked").field("doing", &self.activity).finish_non_exhaustive()
+        formatter
+            .debug_struct("TrackedBody")
+            .field("activity", &self.activity)
+            .finish_non_exhaustive()
     }
 }

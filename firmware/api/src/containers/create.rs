@@ -152,7 +152,7 @@ mod tests {
             "Isolation": "hyperv",
             "ArgsEscaped": true,
         });
-        let warnings = ignored_setting_warnings("HostConfig.", &read(rest).expect("an object"));
+        let warnings = ignored_setting_warnings("HostConfig.", &read(rest).expect("a JSON object"));
         assert_eq!(
             warnings,
             [

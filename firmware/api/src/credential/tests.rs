@@ -59,7 +59,7 @@ async fn read_only_clients_cannot_make_changes() {
         let send = async |method: &str, path: &str| {
             let request = axum::http::Request::builder().method(method).uri(path);
             let request = request.header(READ_ONLY, "1").header("Content-Type", "application/json");
-            let request = request.body(axum::body::Body::from("{}")).expect("a request");
+            let request = request.body(axum::body::Body::from("{}")).expect("a valid request");
             world.node(number).request(request).await
         };
         assert_eq!(send("GET", "/services/web").await.status, 200);
@@ -67,7 +67,7 @@ async fn read_only_clients_cannot_make_changes() {
         assert_eq!(swarm.status, 200);
         assert!(
             !String::from_utf8_lossy(&swarm.body).contains("BRMTKN"),
-            "it could grant itself access"
+            "a read-only client must not get a join token"
         );
         for (method, path) in [
             ("DELETE", "/services/web"),
@@ -95,7 +95,7 @@ async fn metrics_credentials_match_nothing_that_an_older_node_checks() {
     let bundle = world.node(2).post("/bramble/metrics/credentials", &request).await.json();
     let (state, token) = (world.state(), bundle["token"].as_str().expect("a token"));
     let credential = bramble_cluster::ClientCredential::clone(
-        state.credential_by_name("prometheus").expect("issued"),
+        state.credential_by_name("prometheus").expect("the credential exists"),
     );
     assert_eq!((credential.key, credential.token), (bramble_cluster::Digest::default(), None));
     let all = [(credential.id, credential.clone())].into();

@@ -26,7 +26,7 @@ mod tests {
 
     fn headers(authorization: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();
-        headers.insert(header::AUTHORIZATION, authorization.parse().expect("a header"));
+        headers.insert(header::AUTHORIZATION, authorization.parse().expect("a valid header"));
         headers
     }
 

@@ -5,7 +5,7 @@ use crate::fixture::{StreamingResponse, World, create, node_id, web};
 
 async fn next(events: &mut StreamingResponse) -> Value {
     let line = events.line().await.expect("the stream continues");
-    serde_json::from_str(&line).expect("JSON")
+    serde_json::from_str(&line).expect("valid JSON")
 }
 
 #[tokio::test]

@@ -33,8 +33,8 @@ async fn exec(world: &World, node: u8, line: &str, input: &[u8]) -> ExecOutput {
     });
     let created = client.post(&format!("/containers/{container}/exec"), &requested).await;
     assert_eq!(created.status, 201, "{}", created.message());
-    let id = created.json()["Id"].as_str().expect("an id").to_owned();
-    assert_eq!(record::node(&id), Some(node_id(2)), "it belongs to the container's node");
+    let id = created.json()["Id"].as_str().expect("a valid ID").to_owned();
+    assert_eq!(record::node(&id), Some(node_id(2)), "the exec ID names the container's node");
     let (head, bytes) = run_session(world, node, &id, input).await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();
@@ -52,25 +52,26 @@ async fn run_session(world: &World, node: u8, id: &str, input: &[u8]) -> (String
          Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{{}}"
     );
     let send = async {
-        write_half.write_all(head.as_bytes()).await.expect("it is sent");
+        write_half.write_all(head.as_bytes()).await.expect("send the request");
         // Writes fail if the process has exited.
         let _ = write_half.write_all(input).await;
         let _ = write_half.shutdown().await;
     };
     let mut response = Vec::new();
-    let receive = async { read_half.read_to_end(&mut response).await.expect("a response") };
+    let receive = async { read_half.read_to_end(&mut response).await.expect("read the response") };
     tokio::join!(send, receive);
     let end = response.windows(4).position(|end| end == b"\r\n\r\n").expect("response headers") + 4;
     let body = response.split_off(end);
-    (String::from_utf8(response).expect("text"), body)
+    (String::from_utf8(response).expect("valid UTF-8"), body)
 }
 
 /// Splits a multiplexed stream into stdout and stderr.
 fn demultiplex(mut bytes: &[u8]) -> (String, String) {
     let (mut output, mut error) = (Vec::new(), Vec::new());
     while let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() {
-        let header = Header::parse(*header).expect("a header");
-        let (content, rest) = rest.split_at(usize::try_from(header.length).expect("small"));
+        let header = Header::parse(*header).expect("a valid header");
+        let (content, rest) =
+            rest.split_at(usize::try_from(header.length).expect("the length fits in usize"));
         match header.channel {
             Channel::Stdout => output.extend_from_slice(content),
             _ => error.extend_from_slice(content),
@@ -78,7 +79,7 @@ fn demultiplex(mut bytes: &[u8]) -> (String, String) {
         bytes = rest;
     }
     assert_eq!(bytes, b"", "no frame is truncated");
-    let text = |bytes| String::from_utf8(bytes).expect("text");
+    let text = |bytes| String::from_utf8(bytes).expect("valid UTF-8");
     (text(output), text(error))
 }
 
@@ -103,7 +104,7 @@ async fn a_client_without_an_upgrade_receives_output() {
     let path = format!("/containers/{}/exec", containers::running().id);
     let requested = json!({"Cmd": ["echo", "hello"], "AttachStdout": true});
     let created = client.post(&path, &requested).await.json();
-    let id = created["Id"].as_str().expect("an id");
+    let id = created["Id"].as_str().expect("a valid ID");
     let result = client.post(&format!("/exec/{id}/start"), &json!({})).await;
     assert_eq!((result.status, demultiplex(&result.body).0.as_str()), (200, "hello\n"));
 }
@@ -125,7 +126,7 @@ async fn a_background_child_does_not_delay_the_exit() {
     assert_eq!(result.code, json!(0));
     // The fixture started a real host process.
     let killed = std::process::Command::new("kill").arg(result.output.trim()).status();
-    assert!(killed.expect("it existed").success());
+    assert!(killed.expect("run kill").success());
 }
 
 #[tokio::test]
@@ -135,7 +136,7 @@ async fn a_missing_program_has_the_shell_exit_code() {
     let container = containers::running().id;
     let path = format!("/containers/{container}/exec");
     let created = client.post(&path, &json!({"Cmd": ["/no/such/program"]})).await.json();
-    let id = created["Id"].as_str().expect("an id");
+    let id = created["Id"].as_str().expect("a valid ID");
     let (_, result) = run_session(&world, 1, id, b"").await;
     assert!(demultiplex(&result).0.contains("executable file not found in $PATH"));
     let inspected = client.get(&format!("/exec/{id}/json")).await.json();

@@ -45,7 +45,7 @@ async fn an_upgraded_connection_is_bidirectional() {
         assert_eq!(received, message.as_bytes());
     }
     stream.shutdown().await.unwrap();
-    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "it ends when the input does");
+    assert_eq!(stream.read(&mut [0; 8]).await.unwrap(), 0, "the output ends with the input");
 }
 
 #[tokio::test]
@@ -74,21 +74,21 @@ async fn a_hijacked_connection_counts_towards_the_limit() {
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    panic!("its slot was not released");
+    panic!("the connection was not unregistered");
 }
 
 #[tokio::test]
 async fn a_half_closed_client_reads_until_the_server_closes() {
     let ((mut client, near), (far, mut server)) = (duplex(8), duplex(8));
     let joined = tokio::spawn(join(near, far));
-    client.write_all(b"a request").await.expect("received");
-    client.shutdown().await.expect("sent");
+    client.write_all(b"a request").await.expect("write to the stream");
+    client.shutdown().await.expect("shut down the stream");
     let mut requested = String::new();
-    server.read_to_string(&mut requested).await.expect("a request");
-    server.write_all(b"a response").await.expect("received");
+    server.read_to_string(&mut requested).await.expect("a valid request");
+    server.write_all(b"a response").await.expect("write to the stream");
     drop(server);
     let mut response = String::new();
-    client.read_to_string(&mut response).await.expect("a response");
+    client.read_to_string(&mut response).await.expect("read the response");
     assert_eq!((requested.as_str(), response.as_str()), ("a request", "a response"));
-    joined.await.expect("it ends while the client is connected");
+    joined.await.expect("the copy ends while the client is connected");
 }

@@ -70,12 +70,12 @@ mod tests {
     fn credentials_are_read_with_and_without_padding() {
         let read = |text: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(REGISTRY_AUTH, text.parse().expect("a header"));
+            headers.insert(REGISTRY_AUTH, text.parse().expect("a valid header"));
             of_request(&headers)
         };
         // {"username":"a","password":"ü?"}
         let text = "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6IsO8PyJ9";
-        let entry = read(text).expect("a name");
+        let entry = read(text).expect("a valid name");
         assert_eq!((entry.username.as_str(), entry.password.as_str()), ("a", "ü?"));
         for invalid in ["e30=", "e30", "FOO", "secret!", ""] {
             assert_eq!(read(invalid), None, "{invalid}");
@@ -88,10 +88,10 @@ mod tests {
         // {"https://index.docker.io/v1/":{"username":"a","password":"b"},"nas.home:5000":{}}
         let text = "eyJodHRwczovL2luZGV4LmRvY2tlci5pby92MS8iOnsidXNlcm5hbWUiOiJhIiwicGFzc3dvcmQiOiJiIn0sIm5hcy5ob21lOjUwMDAiOnt9fQ";
         let mut headers = HeaderMap::new();
-        headers.insert(REGISTRY_CONFIG, text.parse().expect("a header"));
+        headers.insert(REGISTRY_CONFIG, text.parse().expect("a valid header"));
         let logins = logins(&headers);
-        let of = |image: &str| logins.of(&image.parse().expect("a name"));
-        assert_eq!(of("me/private:1").expect("it is Docker Hub's").username, "a");
+        let of = |image: &str| logins.of(&image.parse().expect("a valid name"));
+        assert_eq!(of("me/private:1").expect("Docker Hub has credentials").username, "a");
         assert!(of("nas.home:5000/a").is_none() && of("ghcr.io/a/b").is_none());
     }
 }

@@ -58,7 +58,7 @@ mod tests {
             {"created_by": "CMD", "empty_layer": true},
         ]});
         let lines = history(&entry, &config);
-        let all = lines.as_array().expect("a list").iter();
+        let all = lines.as_array().expect("a JSON array").iter();
         let steps: Vec<_> = all.map(|it| (&it["CreatedBy"], &it["Size"])).collect();
         assert_eq!(
             steps,

@@ -14,7 +14,7 @@ fn archive_for(architecture: &str) -> Vec<u8> {
     let image = ImageBuilder::new().file("/whoami", file, 0o755).command(["/whoami"]);
     let (os, architecture) = ("linux".to_owned(), architecture.to_owned());
     let image = image.platform(Platform { os, architecture });
-    let name: ImageName = "whoami".parse().expect("a name");
+    let name: ImageName = "whoami".parse().expect("a valid name");
     let mut archive = Vec::new();
     image.write_archive(&name, &mut archive).expect("in-memory write");
     archive
@@ -37,7 +37,7 @@ async fn archives_are_loaded_or_refused() {
     let expected =
         "whoami:latest is for linux/s390x, but your nodes are linux/arm64: none of them can run it";
     assert!(text.contains(expected), "{text}");
-    let refused = node.send("POST", "/images/load", b"this is none".to_vec()).await;
+    let refused = node.send("POST", "/images/load", b"not an archive".to_vec()).await;
     // Docker's SDKs expect the error in the body.
     let content = String::from_utf8_lossy(&refused.body).into_owned();
     assert!(
@@ -74,7 +74,7 @@ async fn images_are_listed_inspected_tagged_and_removed() {
     assert_eq!(pulled.status, 500);
     assert!(pulled.message().contains("registry localhost:1 cannot be reached"));
     let pulled = node.post("/images/create?fromSrc=-", &Value::Null).await;
-    assert_eq!(pulled.status, 400, "this is no archive");
+    assert_eq!(pulled.status, 400, "the body is not an archive");
 }
 
 #[tokio::test]

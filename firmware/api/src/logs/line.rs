@@ -110,17 +110,17 @@ mod tests {
             line: b"hi".to_vec(),
             is_partial: false,
         };
-        let all = style(&["stdout", "stderr", "timestamps", "details"], true).expect("valid");
-        let written = all.write(Some(&source()), &line).expect("requested");
+        let all = style(&["stdout", "stderr", "timestamps", "details"], true).expect("valid input");
+        let written = all.write(Some(&source()), &line).expect("the stream is selected");
         assert_eq!(
             String::from_utf8_lossy(&written),
             "2026-01-01T00:00:00.500000000Z com.docker.swarm.node.id=0000000000000000000000003,\
              com.docker.swarm.service.id=0000000000000000000000001,com.docker.swarm.task.id=\
              0000000000000000000000002 hi\n"
         );
-        let output = style(&["stdout"], false).expect("valid");
+        let output = style(&["stdout"], false).expect("valid input");
         assert_eq!(output.write(Some(&source()), &line), None);
-        let errors = style(&["stderr"], false).expect("valid");
+        let errors = style(&["stderr"], false).expect("valid input");
         assert_eq!(errors.write(Some(&source()), &line), Some(frame(Channel::Stderr, b"hi\n")));
         assert!(style(&["timestamps"], false).is_err());
     }

@@ -5,7 +5,7 @@ use crate::fixture::{FakeNode, World, containers::running, create, node_id, with
 async fn text(world: &std::sync::Arc<World>, number: u8, path: &str) -> String {
     let response = world.node(number).get(path).await;
     assert_eq!(response.status, 200, "{path}");
-    String::from_utf8(response.body.to_vec()).expect("it is text")
+    String::from_utf8(response.body.to_vec()).expect("valid UTF-8")
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ fn overlay(name: &str, field: &str, value: Value) -> Value {
 async fn create_network(node: &Client, request: &Value) -> String {
     let response = node.post("/networks/create", request).await;
     assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
-    response.json()["Id"].as_str().expect("an id").to_owned()
+    response.json()["Id"].as_str().expect("a valid ID").to_owned()
 }
 
 /// The names of the networks that match the filters.
@@ -37,8 +37,8 @@ async fn names(node: &Client, filters: &Value) -> Vec<String> {
     let response = node.get(&format!("/networks?filters={filters}")).await;
     assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
     let networks = response.json();
-    let networks = networks.as_array().expect("a list").iter();
-    networks.map(|network| network["Name"].as_str().expect("a name").to_owned()).collect()
+    let networks = networks.as_array().expect("a JSON array").iter();
+    networks.map(|network| network["Name"].as_str().expect("a valid name").to_owned()).collect()
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn a_network_has_the_requested_settings() {
             "Containers": {}, "Options": {}, "Labels": {"a": "b"},
         })
     );
-    let prefix = &id.as_str().expect("an id")[..12];
+    let prefix = &id.as_str().expect("a valid ID")[..12];
     assert_eq!(node.get(&format!("/networks/{prefix}")).await.json()["Name"], "back");
 }
 
@@ -88,7 +88,7 @@ async fn a_network_without_a_driver_is_local() {
         let name = &request["Name"];
         let created = node.post("/networks/create", &request).await.json();
         assert_eq!(created["Warning"], "", "{name}");
-        let id = created["Id"].as_str().expect("an id");
+        let id = created["Id"].as_str().expect("a valid ID");
         let network = node.get(&format!("/networks/{}", &id[..12])).await.json();
         assert_eq!((&network["Name"], &network["Driver"]), (name, &json!("bridge")));
         assert_eq!(network["Scope"], "local");
@@ -185,8 +185,8 @@ async fn a_network_with_ipv6_shows_the_addresses_of_both_families() {
     let network = node.get("/networks/back").await.json();
     assert_eq!(network["EnableIPv6"], true);
     let subnet = |index: usize| -> Subnet {
-        let text = network["IPAM"]["Config"][index]["Subnet"].as_str().expect("a subnet");
-        text.parse().expect("it is written as one")
+        let text = network["IPAM"]["Config"][index]["Subnet"].as_str().expect("a valid subnet");
+        text.parse().expect("a valid subnet")
     };
     assert!(subnet(0).is_ipv4() && !subnet(1).is_ipv4());
     let service = create(&node, &with("/TaskTemplate/Networks", json!([{"Target": "back"}]))).await;
@@ -272,7 +272,7 @@ async fn builtin_networks_are_usable_but_not_removable() {
     for name in ["bridge", "host", "none"] {
         let found = node.get(&format!("/networks/{name}?scope=swarm")).await.json();
         assert_eq!((&found["Name"], &found["Scope"]), (&json!(name), &json!("swarm")));
-        let id = found["Id"].as_str().expect("an id");
+        let id = found["Id"].as_str().expect("a valid ID");
         let spec = with("/TaskTemplate/Networks", json!([{"Target": id}]));
         let service = create(
             &node,
@@ -284,7 +284,7 @@ async fn builtin_networks_are_usable_but_not_removable() {
         )
         .await;
         let state = world.state();
-        let networks = &state.service(service).expect("it exists").spec.task.networks;
+        let networks = &state.service(service).expect("the service exists").spec.task.networks;
         assert_eq!(networks[0].target, name);
         let refused = node.delete(&format!("/networks/{id}")).await;
         assert_eq!(refused.status, 403);
@@ -317,7 +317,7 @@ async fn network_removal_waits_for_stopping_tasks() {
     assert_eq!(node.delete("/services/web").await.status, 200);
     let mut removal = std::pin::pin!(node.delete("/networks/back"));
     for _ in 0..50 {
-        assert!(removal.as_mut().now_or_never().is_none(), "it waits for the task");
+        assert!(removal.as_mut().now_or_never().is_none(), "the removal waits for the task");
         tokio::task::yield_now().await;
     }
     world.report(task, 1, TaskState::Shutdown);
@@ -360,7 +360,7 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
     ]});
     let response = node.post("/services/create", &spec).await.json();
     assert!(response.get("Warnings").is_none(), "{response}");
-    let service = response["ID"].as_str().expect("an id").parse().expect("an id");
+    let service = response["ID"].as_str().expect("a valid ID").parse().expect("a valid ID");
     let task = world.run_task(service, 1, 1);
     let inspected = node.get("/services/web").await.json();
     let attached = json!([{"Target": id, "Aliases": ["www"]}]);
@@ -371,15 +371,16 @@ async fn service_and_task_addresses_use_the_format_of_go_clients() {
     assert_eq!(virtual_address["NetworkID"], id);
     let in_network = |address: &Value| {
         let text = address.as_str().expect("a string");
-        let (address, prefix) = text.split_once('/').expect("with its prefix");
-        let address: IpAddr = address.parse().expect("an address");
+        let (address, prefix) = text.split_once('/').expect("CIDR notation");
+        let address: IpAddr = address.parse().expect("a valid address");
         Subnet::new(address, prefix.parse().expect("a number")).to_string()
     };
     let network = node.get("/networks/back?verbose=true").await.json();
-    let subnet = network["IPAM"]["Config"][0]["Subnet"].as_str().expect("a subnet").to_owned();
+    let subnet =
+        network["IPAM"]["Config"][0]["Subnet"].as_str().expect("a valid subnet").to_owned();
     assert_eq!(in_network(&virtual_address["Addr"]), subnet);
     let tasks = node.get("/tasks").await.json();
-    let attachments = tasks[0]["NetworksAttachments"].as_array().expect("a list");
+    let attachments = tasks[0]["NetworksAttachments"].as_array().expect("a JSON array");
     let names = attachments.iter().map(|attachment| attachment["Network"]["Spec"]["Name"].clone());
     assert_eq!(names.collect::<Vec<_>>(), ["back", "ingress"]);
     assert_eq!(attachments[0]["Network"]["ID"], id);

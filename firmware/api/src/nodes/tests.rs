@@ -48,7 +48,7 @@ async fn a_node_is_changed_pinned_and_removed() {
     let path = format!("/nodes/board3/update?version={}", inspected["Version"]["Index"]);
     assert_eq!(client.post(&path, &spec).await.status, 200);
     assert_eq!(node(&world.state(), 3).spec.labels["room"], "attic");
-    assert_eq!(node(&world.state(), 3).spec.role, None, "the role that was shown pins nothing");
+    assert_eq!(node(&world.state(), 3).spec.role, None, "an unchanged role is not pinned");
     let stale = client.post(&path, &json!({"Availability": "drain"})).await;
     assert_eq!(stale.status, 409);
     assert!(stale.message().starts_with("update out of sequence: node"), "{}", stale.message());
@@ -109,7 +109,7 @@ fn some_node(pinned: Option<Role>) -> bramble_cluster::Node {
         },
         description: NodeDescription {
             hostname: "pi-7".to_owned(),
-            addresses: vec!["10.0.0.7:7420".parse().expect("an address")],
+            addresses: vec!["10.0.0.7:7420".parse().expect("a valid address")],
             platform: Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() },
             ..NodeDescription::default()
         },
@@ -129,7 +129,7 @@ fn only_a_role_change_pins_the_role() {
         (Some(Role::Worker), "worker", Some(Role::Worker)),
     ] {
         let spec = NodeSpec { role: requested.to_owned(), ..NodeSpec::default() };
-        let spec = spec.into_cluster(&some_node(pinned)).expect("valid");
+        let spec = spec.into_cluster(&some_node(pinned)).expect("valid input");
         assert_eq!(spec.role, expected, "{pinned:?} {requested}");
     }
 }
@@ -144,7 +144,7 @@ fn a_node_uses_the_docker_format() {
     };
     let json = serde_json::to_value(describe(&ClusterState::default(), &node, &leadership));
     assert_eq!(
-        json.expect("plain data"),
+        json.expect("serialize to JSON"),
         json!({
             "ID": "0000000000000000000000007",
             "Version": {"Index": 3},

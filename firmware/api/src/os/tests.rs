@@ -7,7 +7,7 @@ use crate::fixture::{FakeNode, World, node_id};
 fn lines(body: &[u8]) -> Vec<OsProgress> {
     let text = String::from_utf8_lossy(body);
     let lines = text.lines().filter(|line| !line.is_empty());
-    lines.map(|line| serde_json::from_str(line).expect("a line")).collect()
+    lines.map(|line| serde_json::from_str(line).expect("read a line")).collect()
 }
 
 #[tokio::test]
@@ -18,7 +18,11 @@ async fn os_status_is_available_through_any_node() {
     assert_eq!(own.version, "0.1.0");
     let path = format!("/bramble/os?node={}", node_id(2));
     assert_eq!(world.node(1).get(&path).await.json()["version"], "0.2.0");
-    assert_eq!(world.node(2).get(&path).await.json()["version"], "0.2.0", "its own name");
+    assert_eq!(
+        world.node(2).get(&path).await.json()["version"],
+        "0.2.0",
+        "a node accepts its own ID"
+    );
     world.disconnect(2);
     let response = world.node(1).get(&path).await;
     assert_eq!(
@@ -49,7 +53,7 @@ async fn an_update_is_streamed_to_its_node_with_progress() {
 async fn a_refused_trial_returns_the_nodes_error() {
     let world = World::new(2);
     let response = world.node(1).send("POST", "/bramble/os/try", Vec::new()).await;
-    assert_eq!((response.status, response.message()), (409, "there is nothing to try".to_owned()));
+    assert_eq!((response.status, response.message()), (409, "no update is staged".to_owned()));
     let path = format!("/bramble/os/commit?node={}", node_id(2));
     assert_eq!(world.node(1).send("POST", &path, Vec::new()).await.status, 200);
 }
@@ -60,7 +64,7 @@ async fn a_linux_host_reports_that_it_is_not_an_appliance() {
     let response = world.node(3).send("POST", "/bramble/os", b"an update".to_vec()).await;
     assert_eq!(
         (response.status, response.message()),
-        (501, "this board is not an appliance".to_owned())
+        (501, "this node is not an appliance".to_owned())
     );
 }
 

@@ -16,12 +16,12 @@ async fn any_node_forwards_to_the_leader() {
     let request = axum::http::Request::get("/services")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::empty())
-        .expect("a request");
+        .expect("a valid request");
     assert_eq!(world.node(3).request(request).await.status, 421, "no request is forwarded twice");
     let request = axum::http::Request::post("/services/create")
         .header("Bramble-Forwarded-By", "x")
         .body(axum::body::Body::from(vec![b' '; JSON_BYTES + 1]))
-        .expect("a request");
+        .expect("a valid request");
     assert_eq!(world.node(3).request(request).await.status, 421, "the body is not read");
 }
 
@@ -32,7 +32,7 @@ async fn web_sites_cannot_use_the_api() {
     for (method, path) in [("POST", "/bramble/power/off"), ("DELETE", "/services/web")] {
         let request = axum::http::Request::builder().method(method).uri(path);
         let request = request.header("Origin", "https://example.org");
-        let request = request.body(axum::body::Body::empty()).expect("a request");
+        let request = request.body(axum::body::Body::empty()).expect("a valid request");
         assert_eq!(world.node(1).request(request).await.status, 403, "{method} {path}");
     }
     assert_eq!(world.node(1).get("/services/web").await.status, 200);
@@ -40,7 +40,7 @@ async fn web_sites_cannot_use_the_api() {
     for (origin, status) in [("http://localhost", 404), ("http://localhost:8000", 403)] {
         let request = axum::http::Request::get("/containers/none/attach/ws");
         let request = request.header("Origin", origin).header("Upgrade", "websocket");
-        let request = request.body(axum::body::Body::empty()).expect("a request");
+        let request = request.body(axum::body::Body::empty()).expect("a valid request");
         assert_eq!(world.node(1).request(request).await.status, status, "{origin}");
     }
 }
@@ -55,7 +55,7 @@ async fn without_a_quorum_reads_report_their_age_and_writes_fail_immediately() {
     assert_eq!(listed.status, 503, "task placement is unknown");
     let read = world.node(2).get("/services/web").await;
     assert_eq!((read.status, &read.json()["Spec"]["Name"]), (200, &json!("web")));
-    let age = read.headers["Bramble-State-Age"].to_str().expect("text");
+    let age = read.headers["Bramble-State-Age"].to_str().expect("valid UTF-8");
     assert!(age.parse::<u64>().is_ok_and(|age| age < 60), "{age}");
     let refused = world.node(2).delete("/services/web").await;
     assert_eq!(refused.status, 503);
@@ -99,7 +99,7 @@ async fn oversized_and_invalid_json_bodies_are_rejected() {
     let request = axum::http::Request::post("/services/create")
         .header("Content-Type", "text/plain")
         .body(axum::body::Body::from("{}"))
-        .expect("a request");
+        .expect("a valid request");
     assert_eq!(node.request(request).await.status, 400);
 }
 

@@ -11,7 +11,7 @@ async fn create(node: &Client, resource: &str, name: &str) -> String {
     let request = json!({"Name": name, "Labels": {"a": "b"}, "Data": DATA});
     let response = node.post(&format!("/{resource}/create"), &request).await;
     assert_eq!(response.status, 201, "{}", String::from_utf8_lossy(&response.body));
-    response.json()["ID"].as_str().expect("an id").to_owned()
+    response.json()["ID"].as_str().expect("a valid ID").to_owned()
 }
 
 /// A service with a secret, as Docker's client sends it.

@@ -271,8 +271,8 @@ fn service() -> impl Strategy<Value = ServiceSpec> {
 proptest! {
     #[test]
     fn every_service_round_trips_through_json(spec in service()) {
-        let json = serde_json::to_string(&Wire::from_cluster(&spec)).expect("plain data");
-        let read: Wire = serde_json::from_str(&json).expect("the file just written");
+        let json = serde_json::to_string(&Wire::from_cluster(&spec)).expect("serialize to JSON");
+        let read: Wire = serde_json::from_str(&json).expect("parse the serialized spec");
         prop_assert_eq!(read.into_cluster(None), Ok(spec));
     }
 
@@ -293,7 +293,7 @@ proptest! {
             }),
             ..Wire::default()
         };
-        let read = spec.into_cluster(None).expect("valid");
+        let read = spec.into_cluster(None).expect("valid input");
         prop_assert_eq!(read.update.max_failure_millionths, millionths);
     }
 
@@ -376,13 +376,13 @@ fn docker_request() -> serde_json::Value {
 fn dockers_request_is_parsed_completely() {
     let request = docker_request();
     let read: Wire = serde_json::from_value(request.clone()).expect("Docker's format");
-    let spec = read.into_cluster(None).expect("valid");
+    let spec = read.into_cluster(None).expect("valid input");
     assert_eq!(spec.mode, ServiceMode::Replicated { replicas: 1 });
-    assert_eq!(spec.update.monitor, Duration::ZERO, "the client was notified");
+    assert_eq!(spec.update.monitor, Duration::ZERO, "an omitted period is zero");
     assert_eq!(spec.rollback.monitor, Duration::from_secs(5), "Docker's default");
     assert_eq!(spec.task.networks[0].target, "host");
     assert_eq!(spec.task.restart.delay, Some(Duration::ZERO), "0 is not absent here");
-    let echo = serde_json::to_value(Wire::from_cluster(&spec)).expect("plain data");
+    let echo = serde_json::to_value(Wire::from_cluster(&spec)).expect("serialize to JSON");
     assert_eq!(submitted::dropped_fields(&request, &echo), Vec::<String>::new());
 }
 
@@ -393,9 +393,9 @@ fn monitor(labels: serde_json::Value, config: serde_json::Value, previous: u64) 
         "UpdateConfig": config,
     });
     let read = |request| -> Wire { serde_json::from_value(request).expect("valid shape") };
-    let mut before = read(request.clone()).into_cluster(None).expect("valid");
+    let mut before = read(request.clone()).into_cluster(None).expect("valid input");
     before.update.monitor = Duration::from_secs(previous);
-    read(request).into_cluster(Some(&before)).expect("valid").update.monitor
+    read(request).into_cluster(Some(&before)).expect("valid input").update.monitor
 }
 
 #[test]
@@ -418,14 +418,14 @@ fn a_zero_monitor_period_is_inferred_when_the_docker_client_omits_it() {
 
 fn error_for(pointer: &str, value: serde_json::Value) -> String {
     let mut request = docker_request();
-    let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
-    let parent = request.pointer_mut(parent).expect("it exists");
+    let (parent, key) = pointer.rsplit_once('/').expect("a valid JSON pointer");
+    let parent = request.pointer_mut(parent).expect("the field exists");
     match parent {
         serde_json::Value::Array(items) => items[key.parse::<usize>().expect("an index")] = value,
         parent => parent[key] = value,
     }
     let read: Wire = serde_json::from_value(request).expect("valid structure");
-    read.into_cluster(None).expect_err("invalid").to_string()
+    read.into_cluster(None).expect_err("the spec is invalid").to_string()
 }
 
 #[test]
@@ -465,7 +465,7 @@ fn errors_name_the_field_and_the_expected_value() {
 #[test]
 fn images_get_their_tag_and_keep_their_digest() {
     let digest = format!("sha256:{}", "b".repeat(64));
-    let read = read_image(&format!("whoami:1@{digest}")).expect("valid");
+    let read = read_image(&format!("whoami:1@{digest}")).expect("valid input");
     assert_eq!((&*read.name, read.digest), ("whoami:1", digest.parse().ok()));
-    assert_eq!(read_image("whoami").expect("valid").name, "whoami:latest");
+    assert_eq!(read_image("whoami").expect("valid input").name, "whoami:latest");
 }

@@ -14,7 +14,7 @@ async fn a_service_is_created_with_its_image_pinned() {
     let world = World::new(3);
     let id = create(&world.node(2), &web()).await;
     let state = world.state();
-    let spec = &state.service(id).expect("it exists").spec;
+    let spec = &state.service(id).expect("the service exists").spec;
     assert_eq!(spec.task.container.image.name, "whoami:latest");
     assert_eq!(spec.task.container.image.digest, Some(whoami()));
     assert_eq!(spec.task.networks[0].target, "host");
@@ -27,7 +27,7 @@ async fn a_service_is_created_with_its_image_pinned() {
     let distribution = world.node(3).get("/distribution/whoami:latest/json").await.json();
     assert_eq!(distribution["Descriptor"]["digest"], whoami().to_string());
     let unnamed = create(&world.node(1), &with("/Name", json!(""))).await;
-    let name = &world.state().service(unnamed).expect("it exists").spec.name.clone();
+    let name = &world.state().service(unnamed).expect("the service exists").spec.name.clone();
     assert!(!name.is_empty(), "Docker also generates a name");
 }
 
@@ -80,7 +80,7 @@ async fn invalid_services_are_rejected_without_changes() {
         assert!(message.contains(expected), "`{message}` should contain `{expected}`");
     }
     assert_eq!(world.state().services().len(), 1);
-    assert_eq!(world.state().version(), version, "nothing was even proposed");
+    assert_eq!(world.state().version(), version, "no command was proposed");
 }
 
 #[tokio::test]
@@ -194,10 +194,10 @@ async fn the_service_list_is_never_stale() {
     let id = create(&node, &web()).await;
     for replicas in [3, 4, 5] {
         let list = node.get("/services").await.json();
-        let list = list.as_array().expect("a list");
+        let list = list.as_array().expect("a JSON array");
         assert_eq!(list.len(), 2);
         for service in list {
-            let path = format!("/services/{}", service["ID"].as_str().expect("an id"));
+            let path = format!("/services/{}", service["ID"].as_str().expect("a valid ID"));
             assert_eq!(*service, node.get(&path).await.json());
         }
         let counted = node.get("/services?status=true&filters={%22name%22:[%22web%22]}").await;
@@ -218,7 +218,7 @@ async fn rollback_none_is_an_ordinary_update() {
     let world = World::new(1);
     let node = world.node(1);
     let id = create(&node, &web()).await;
-    let version = world.state().service(id).expect("it exists").version;
+    let version = world.state().service(id).expect("the service exists").version;
     let spec = with("/Mode/Replicated/Replicas", json!(4));
     for (rollback, status, replicas) in [("next", 400, 2), ("none", 200, 4)] {
         let path = format!("/services/{id}/update?version={version}&rollback={rollback}");
@@ -233,7 +233,7 @@ async fn rollback_needs_a_previous_spec() {
     let world = World::new(1);
     let node = world.node(1);
     let id = create(&node, &web()).await;
-    let version = world.state().service(id).expect("it exists").version;
+    let version = world.state().service(id).expect("the service exists").version;
     let path = format!("/services/{id}/update?version={version}&rollback=previous");
     let response = node.post(&path, &web()).await;
     assert_eq!(response.status, 400);
@@ -246,7 +246,7 @@ async fn a_legacy_network_reference_by_name_is_readable_and_preserved() {
     let world = World::new(1);
     let node = world.node(1);
     let id = create(&node, &web()).await;
-    let mut spec = world.state().service(id).expect("it exists").spec.clone();
+    let mut spec = world.state().service(id).expect("the service exists").spec.clone();
     "old".clone_into(&mut spec.name);
     "ingress".clone_into(&mut Arc::make_mut(&mut spec.task).networks[0].target);
     let old = ServiceId::from_random(5);
@@ -254,7 +254,7 @@ async fn a_legacy_network_reference_by_name_is_readable_and_preserved() {
     let before = Arc::clone(&world.state().services()[&old]);
     let inspected = node.get("/services/old").await.json();
     let target =
-        inspected["Spec"]["TaskTemplate"]["Networks"][0]["Target"].as_str().expect("a name");
+        inspected["Spec"]["TaskTemplate"]["Networks"][0]["Target"].as_str().expect("a valid name");
     let network = node.get(&format!("/networks/{target}?scope=swarm")).await.json();
     assert_eq!((&network["Name"], &network["Ingress"]), (&json!("ingress"), &json!(true)));
     let mut spec = inspected["Spec"].clone();
@@ -275,7 +275,7 @@ async fn registry_credentials_are_stored_but_never_returned() {
     let request = |path: &str, login: &str, spec: &Value| {
         let request = Request::post(path).header("Content-Type", "application/json");
         let request = request.header("X-Registry-Auth", login);
-        request.body(Body::from(spec.to_string())).expect("a request")
+        request.body(Body::from(spec.to_string())).expect("a valid request")
     };
     // A follower forwards the credentials.
     let node = world.node(2);
@@ -283,7 +283,7 @@ async fn registry_credentials_are_stored_but_never_returned() {
     assert_eq!(created.status, 201, "{}", created.message());
     let stored_password = || {
         let state = world.state();
-        let service = state.service_by_name("web").expect("it exists");
+        let service = state.service_by_name("web").expect("the service exists");
         Credentials::read(&service.spec.registry_login).map(|it| it.password)
     };
     assert_eq!(stored_password().as_deref(), Some("hunter2"));

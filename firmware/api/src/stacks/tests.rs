@@ -33,9 +33,9 @@ fn request(compose: &str) -> Value {
 fn changes(response: &TestResponse) -> Vec<String> {
     assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
     let response = response.json();
-    let text = |value: &Value| value.as_str().expect("a word").to_owned();
+    let text = |value: &Value| value.as_str().expect("a string").to_owned();
     let line = |it: &Value| [&it["Action"], &it["Kind"], &it["Name"]].map(text).join(" ");
-    response["Changes"].as_array().expect("a list").iter().map(line).collect()
+    response["Changes"].as_array().expect("a JSON array").iter().map(line).collect()
 }
 
 async fn services(node: &Client) -> usize {

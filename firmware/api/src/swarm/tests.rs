@@ -91,7 +91,7 @@ async fn the_unlock_key_can_be_read_and_rotated() {
     let (spec, path) = specification(&node).await;
     assert_eq!(spec["EncryptionConfig"]["AutoLockManagers"], true);
     assert_eq!(node.post(&path, &spec).await.status, 200);
-    assert_eq!(key().await, first, "it stays");
+    assert_eq!(key().await, first, "the key is unchanged");
     let (spec, path) = specification(&node).await;
     assert_eq!(node.post(&(path + "&rotateManagerUnlockKey=true"), &spec).await.status, 200);
     assert_ne!(key().await, first);
@@ -318,7 +318,7 @@ async fn an_invalid_token_is_rejected_with_a_reason() {
 
 #[test]
 fn settings_survive_an_update_that_does_not_name_them() {
-    let pools = vec!["10.20.0.0/16".parse().expect("a subnet")];
+    let pools = vec!["10.20.0.0/16".parse().expect("a valid subnet")];
     let spec = ClusterSpec {
         task_history_limit: 9,
         address_pools: pools,
@@ -353,7 +353,11 @@ async fn node_settings_supply_a_missing_floating_ip() {
     }
     let shared = Ok("172.31.5.50".to_owned());
     assert_eq!(offer_floating_ip(&control, [172, 31, 5, 50].into()).await, shared);
-    assert_eq!(offer_floating_ip(&control, [172, 31, 5, 60].into()).await, shared, "it has one");
+    assert_eq!(
+        offer_floating_ip(&control, [172, 31, 5, 60].into()).await,
+        shared,
+        "the first IP stays"
+    );
     let known = world.state().cluster().and_then(|cluster| cluster.spec.floating_ip);
     assert_eq!(known, Some([172, 31, 5, 50].into()));
 }

@@ -19,7 +19,7 @@ async fn trace(node: &Client, to: &str) -> (Value, String, bool) {
     assert_eq!(response.status, 200, "{}", String::from_utf8_lossy(&response.body));
     let trace = response.json();
     let verdict = trace["verdict"].as_str().expect("a verdict").to_owned();
-    let is_working = trace["is_working"].as_bool().expect("a claim");
+    let is_working = trace["is_working"].as_bool().expect("a boolean");
     (trace, verdict, is_working)
 }
 
@@ -39,7 +39,7 @@ async fn a_trace_succeeds_by_service_and_by_port() {
         let (trace, verdict, is_working) = trace(&world.node(2), to).await;
         assert_eq!((verdict.as_str(), is_working), ("Requests for web succeed.", true));
         assert_eq!(trace["board"], "board2");
-        let steps = trace["steps"].as_array().expect("steps").iter();
+        let steps = trace["steps"].as_array().expect("a JSON array").iter();
         let parts: Vec<&str> = steps.filter_map(|step| step["part"].as_str()).collect();
         assert_eq!(parts, ["service", "name", "task", "task", "port"], "{trace}");
     }

@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 use crate::fixture::World;
 
 fn names(response: &Value) -> Vec<&str> {
-    let volumes = response["Volumes"].as_array().expect("a list");
+    let volumes = response["Volumes"].as_array().expect("a JSON array");
     volumes.iter().filter_map(|volume| volume["Name"].as_str()).collect()
 }
 
@@ -33,7 +33,7 @@ async fn volumes_are_created_listed_inspected_and_removed() {
         assert_eq!(names(&listed).len(), found, "{filter}");
     }
     let usage = node.get("/system/df").await.json();
-    let films = usage["Volumes"].as_array().expect("a list").iter();
+    let films = usage["Volumes"].as_array().expect("a JSON array").iter();
     let films = films.filter(|volume| volume["Name"] == "films").collect::<Vec<_>>();
     assert_eq!(films[0]["UsageData"], json!({"RefCount": 0, "Size": 0}));
     let part = node.get("/system/df?type=volume&type=container").await.json();
@@ -74,7 +74,7 @@ async fn volumes_of_all_nodes_are_reachable_from_any_node() {
     }
     let node = world.node(1);
     let listed = node.get("/bramble/volumes").await.json();
-    let listed = listed.as_array().expect("a list").iter();
+    let listed = listed.as_array().expect("a JSON array").iter();
     let locations: Vec<_> = listed.map(|it| (it["Name"].clone(), it["Hostname"].clone())).collect();
     let expected = [("films", "board1"), ("films", "board2"), ("songs", "board2")];
     assert_eq!(locations, expected.map(|(name, node)| (json!(name), json!(node))));
@@ -92,20 +92,20 @@ async fn a_volume_archive_is_restored_on_another_node() {
         std::path::PathBuf::from(volume["Mountpoint"].as_str().expect("a path")).join("row")
     };
     let created = node.post("/volumes/create", &json!({"Name": "db"})).await.json();
-    std::fs::write(files(&created), "one").expect("written");
+    std::fs::write(files(&created), "one").expect("write the file");
     let archive = node.get("/bramble/volumes/db/archive?compression=zstd").await;
     assert_eq!(archive.status, 200);
     let restore = "/bramble/volumes/db/restore?node=board2";
     let response = node.send("POST", restore, archive.body.clone()).await;
     assert_eq!(response.status, 204, "{}", String::from_utf8_lossy(&response.body));
     let copy = world.node(2).get("/volumes/db").await.json();
-    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "one");
+    assert_eq!(std::fs::read_to_string(files(&copy)).expect("read the file"), "one");
 
     // A truncated archive neither changes nor creates a volume.
-    std::fs::write(files(&copy), "two").expect("written");
+    std::fs::write(files(&copy), "two").expect("write the file");
     let half = archive.body[..archive.body.len() / 2].to_vec();
     assert_eq!(node.send("POST", restore, half.clone()).await.status, 400);
-    assert_eq!(std::fs::read_to_string(files(&copy)).expect("it exists"), "two");
+    assert_eq!(std::fs::read_to_string(files(&copy)).expect("read the file"), "two");
     assert_eq!(node.send("POST", "/bramble/volumes/new/restore", half).await.status, 400);
     assert_eq!(node.get("/volumes/new").await.status, 404);
 

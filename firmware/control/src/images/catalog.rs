@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(images[0].tags().count(), 0);
         assert_eq!(images[0].image.names, ["localhost:5000/app"], "it keeps its repository");
         assert_eq!(images[1].holders, [one, two]);
-        let by_config = find(&images, &map, &"65".repeat(6)).expect("its configuration's ID");
+        let by_config = find(&images, &map, &"65".repeat(6)).expect("the config ID matches");
         assert_eq!(by_config, &images[0]);
         assert!(find(&images, &map, "app:2").is_err() && find(&images, &map, "65").is_err());
     }

@@ -153,7 +153,7 @@ mod tests {
     }
 
     fn refusal(image: &CatalogImage, name: &str, is_forced: bool) -> String {
-        plan(image, name, is_forced).expect_err("it is in use").to_string()
+        plan(image, name, is_forced).expect_err("the image is in use").to_string()
     }
 
     #[test]
@@ -166,7 +166,7 @@ mod tests {
         assert!(
             refused.ends_with("(must be forced) - image is referenced in multiple repositories")
         );
-        let edit = plan(&image(&[]), "010101010101", true).expect("it is forced");
+        let edit = plan(&image(&[]), "010101010101", true).expect("a forced removal succeeds");
         assert_eq!(report(&edit).len(), 3, "{edit:?}");
     }
 
@@ -187,7 +187,7 @@ mod tests {
         assert!(
             refusal(&stopped, "0101010101", false).contains("(must be forced) - image is being")
         );
-        assert!(plan(&stopped, "0101010101", true).expect("it is forced").is_removed);
-        assert!(!plan(&running, "a", true).expect("it is untagged").is_removed);
+        assert!(plan(&stopped, "0101010101", true).expect("a forced removal succeeds").is_removed);
+        assert!(!plan(&running, "a", true).expect("the image is untagged").is_removed);
     }
 }

@@ -26,7 +26,7 @@ use crate::{
 
 /// How many entries are buffered between the readers and the merge.
 const BUFFERED_ENTRIES: usize = 256;
-/// The most tasks in one request to another node; their IDs must fit into its path.
+/// The maximum number of tasks per request to another node. Their IDs must fit into the path.
 const BATCH: usize = 500;
 
 /// Tasks whose logs are on the same node.

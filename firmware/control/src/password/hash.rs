@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn only_the_same_password_is_correct() {
         let password = hash("open sesame").unwrap();
-        assert_ne!(password, hash("open sesame").unwrap(), "it has a salt");
+        assert_ne!(password, hash("open sesame").unwrap(), "hashes are salted");
         assert!(is_correct(&password, "open sesame"));
         assert!(!is_correct(&password, "open sesam") && !is_correct(&password, ""));
     }

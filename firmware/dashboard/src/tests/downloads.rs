@@ -105,6 +105,6 @@ async fn a_browser_can_finish_a_refused_upload_and_read_the_reason() {
         body.len()
     );
     let mut status = [0; 12];
-    client.open(&request).await.read_exact(&mut status).await.expect("a response");
+    client.open(&request).await.read_exact(&mut status).await.expect("read the response");
     assert_eq!(&status, b"HTTP/1.1 404");
 }

@@ -31,8 +31,8 @@ fn concatenated_and_skippable_zstd_frames_are_decoded() {
     let skippable = [&[0x53, 0x2a, 0x4d, 0x18, 5, 0, 0, 0][..], b"aside"].concat();
     let stream = [&skippable[..], &frame, &skippable, &frame, &skippable].concat();
     assert_eq!(decode(&stream).unwrap(), REFERENCE_TEXT.repeat(2).as_bytes());
-    assert!(decode(&stream[..stream.len() - 3]).is_err(), "cut in a skippable frame");
-    assert!(decode(&frame[..frame.len() - 6]).is_err(), "cut in a frame");
+    assert!(decode(&stream[..stream.len() - 3]).is_err(), "truncated in a skippable frame");
+    assert!(decode(&frame[..frame.len() - 6]).is_err(), "truncated in a frame");
 }
 
 #[test]

@@ -134,7 +134,7 @@ async fn a_steps_changes_become_a_cached_layer() {
     let built = workspace.finish(&next, names).await.unwrap();
     drop(workspace);
     let program = fixture.layer(built.layers[1]).join("program");
-    assert_eq!(fs::metadata(program).unwrap().ino(), written, "it was written once");
+    assert_eq!(fs::metadata(program).unwrap().ino(), written, "the file was not copied");
     let copy = fixture.store.mount("copy", built.digest).await.unwrap();
     let names = |files: crate::fixture::Fingerprint| files.into_keys().collect::<Vec<_>>();
     assert_eq!(names(fetch_and_list(&fixture.store, &built).await), names(below(&copy)));
@@ -142,7 +142,7 @@ async fn a_steps_changes_become_a_cached_layer() {
 
     fixture.reopen();
     let workspace = fixture.store.workspace();
-    assert_eq!(workspace.cached(key).await, Some(next), "another process finds it");
+    assert_eq!(workspace.cached(key).await, Some(next), "the cache survives a restart");
     assert_eq!(workspace.cached(built.digest).await, None);
     drop(workspace);
     fixture.remove("built").await;

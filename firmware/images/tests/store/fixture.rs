@@ -29,7 +29,7 @@ impl Fixture {
             rustix::process::geteuid().is_root(),
             "owners, devices and mounts need root: run these tests as root"
         );
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let outside = directory.path().join("outside");
         fs::create_dir_all(outside.join("folder")).expect("the outside directory is created");
         fs::write(outside.join("secret"), "secret").expect("the outside file is written");
@@ -60,7 +60,10 @@ impl Fixture {
     /// Removes an image with all its names.
     pub(crate) async fn remove(&self, name: &str) {
         let image = self.store.resolve(name).expect("an image");
-        self.store.untag_or_remove(image.digest, &image.names, true).await.expect("removes");
+        self.store
+            .untag_or_remove(image.digest, &image.names, true)
+            .await
+            .expect("remove the image");
     }
 
     /// The directory of an unpacked layer.
@@ -95,7 +98,7 @@ pub(crate) fn fingerprint(directory: &Path) -> Fingerprint {
     let mut found = Fingerprint::new();
     let mut directories = vec![directory.to_owned()];
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(&directory).expect("a directory") {
+        for entry in fs::read_dir(&directory).expect("list the directory") {
             let path = entry.expect("an entry").path();
             let metadata = fs::symlink_metadata(&path).expect("an entry");
             let content = if metadata.is_file() {

@@ -22,7 +22,7 @@ struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
     fn new() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let options = c"size=8m,nr_inodes=400,mode=700";
         mount("tmpfs", directory.path(), "tmpfs", MountFlags::empty(), options)
             .expect("mounting requires root");

@@ -12,8 +12,8 @@ use super::AsMirror;
 
 /// Serves a node's registry without authentication, as an upstream registry.
 async fn serve(router: Router) -> (String, JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = format!("http://{}", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
+    let address = format!("http://{}", listener.local_addr().expect("a valid address"));
     let serving = tokio::spawn(async move {
         let connections = Connections::default();
         while let Ok((stream, client)) = listener.accept().await {
@@ -30,12 +30,14 @@ async fn serve(router: Router) -> (String, JoinHandle<()>) {
 fn archive(name: &str) -> Vec<u8> {
     let image = ImageBuilder::new().file("/tool", FileContent::Bytes(vec![b'a'; 300_000]), 0o755);
     let mut archive = Vec::new();
-    image.write_archive(&name.parse().expect("a name"), &mut archive).expect("in-memory write");
+    image
+        .write_archive(&name.parse().expect("a valid name"), &mut archive)
+        .expect("in-memory write");
     archive
 }
 
 async fn send(world: &World, path: &str, is_mirror: bool) -> TestResponse {
-    let mut request = Request::get(path).body(Body::empty()).expect("a request");
+    let mut request = Request::get(path).body(Body::empty()).expect("a valid request");
     if is_mirror {
         request.extensions_mut().insert(AsMirror);
     }
@@ -50,13 +52,13 @@ async fn a_missing_image_is_fetched_from_upstream_and_cached() {
         assert_eq!(upstream.node(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
     let (address, serving) = serve(upstream.router(1)).await;
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     // A dead proxy makes Docker Hub itself unreachable.
-    let proxies = Proxies::new("http://127.0.0.1:1", "", "").expect("an address");
+    let proxies = Proxies::new("http://127.0.0.1:1", "", "").expect("a valid address");
     let registries = RegistryOptions { mirrors: vec![address], proxies, ..Default::default() };
     let registries = Registries::new(registries);
     let options = ImageStoreOptions { registries, ..ImageStoreOptions::new(directory.path()) };
-    let images = ImageStore::open(options).expect("a store");
+    let images = ImageStore::open(options).expect("open the image store");
     let world = World::with_routes(1, &[crate::routes]);
     world.add_node(1, FakeNode { images: Some(images), ..FakeNode::new(1) });
 

@@ -9,11 +9,11 @@ use super::*;
 
 /// Sends a request on a new connection, without TLS, and returns the status code.
 async fn send(server: SocketAddr, request: &str) -> String {
-    let mut stream = TcpStream::connect(server).await.expect("it listens");
+    let mut stream = TcpStream::connect(server).await.expect("connect to the server");
     let request = format!("{request}\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.expect("it is sent");
+    stream.write_all(request.as_bytes()).await.expect("send the request");
     let mut response = String::new();
-    stream.read_to_string(&mut response).await.expect("a response");
+    stream.read_to_string(&mut response).await.expect("read the response");
     response.split_whitespace().nth(1).unwrap_or_default().to_owned()
 }
 
@@ -27,11 +27,11 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
     let (_sender, maps) = watch::channel(Arc::new(map));
     let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
-        .expect("it speaks TLS")
+        .expect("supported TLS versions")
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(ServerCertificate::default()));
-    let directory = tempfile::tempdir().expect("a directory");
-    let clock = Clock::load(directory.path(), Timestamp::default()).expect("a clock");
+    let directory = tempfile::tempdir().expect("create the directory");
+    let clock = Clock::load(directory.path(), Timestamp::default()).expect("load the clock");
     let config = Arc::new(config);
     let mut served = Vec::new();
     for is_trusted in [true, false] {
@@ -43,7 +43,7 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
             Arc::new(move |_, _| is_trusted),
         );
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-        served.push(listener.local_addr().expect("it has one"));
+        served.push(listener.local_addr().expect("the listener has an address"));
         tokio::spawn(async move { server.serve(listener).await });
     }
     let [own, other] = served[..] else { panic!("expected two listeners") };
@@ -63,6 +63,7 @@ async fn plain_http_is_accepted_only_from_the_node_itself() {
 async fn remote_clients_must_use_tls() {
     let refused = needs_tls().await.into_response();
     assert_eq!(refused.status(), StatusCode::FORBIDDEN);
-    let body = axum::body::to_bytes(Body::new(refused.into_body()), 1_024).await.expect("short");
+    let body =
+        axum::body::to_bytes(Body::new(refused.into_body()), 1_024).await.expect("read the body");
     assert!(String::from_utf8_lossy(&body).contains("https"));
 }
