@@ -1,7 +1,8 @@
 //! Runs the manual's guides as printed, each in one shell in an empty network namespace.
 //!
-//! In a `console` block, a line that starts with `# ` is a command and must succeed. Any other line
-//! must appear in the output of the command above it, where `...` matches any text.
+//! In a `console` block, a line that starts with `# ` or `$ ` is a command and must succeed. Any
+//! other line must appear in the output of the command above it, where `...` matches any text.
+//! A line `<!-- test: COMMAND -->` between blocks stands in for an action such as pulling a plug.
 
 use std::{env, fs, path::Path, process::Command};
 
@@ -11,6 +12,7 @@ use crate::lab::{Lab, binary, both};
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const TIMEOUT: &str = "480s";
+const INHERITED: [&str; 5] = ["PATH", "TMPDIR", "BRAMBLE_CADDY", "BRAMBLE_NTFY", "BRAMBLE_SDKS"];
 
 /// Gives the guide its own lab directory, so that it cannot touch a developer's lab.
 const PRELUDE: &str = r#"
@@ -29,12 +31,17 @@ struct Step<'page> {
 
 #[test]
 fn the_lab_guide_works_as_printed() {
-    follow("lab");
+    follow("lab", &[]);
 }
 
 #[test]
 fn the_stack_guide_works_as_printed() {
-    follow("stacks");
+    follow("stacks", &[]);
+}
+
+#[test]
+fn the_walkthrough_works_as_printed() {
+    follow("walkthrough", &[("HAS_BROWSER", "false")]);
 }
 
 #[test]
@@ -68,7 +75,7 @@ fn expected_output_matches_whole_lines() {
     assert!(!matches("order 1", "no order 1"));
 }
 
-fn follow(guide: &str) {
+fn follow(guide: &str, variables: &[(&str, &str)]) {
     let page = fs::read_to_string(format!("{REPOSITORY}/docs/{guide}.md")).unwrap();
     let steps = steps(&page);
     assert!(!steps.is_empty(), "docs/{guide}.md has no commands");
@@ -78,10 +85,12 @@ fn follow(guide: &str) {
     }
     let home = home_with_examples();
     let shell = Command::new("timeout")
-        .args([TIMEOUT, "unshare", "--net", "bash", "-o", "pipefail", "-c", &script])
+        .args([TIMEOUT, "unshare", "--net", "--mount", "bash", "-o", "pipefail", "-c", &script])
         .current_dir(&home)
         .env_clear()
-        .env("PATH", env::var_os("PATH").unwrap())
+        .envs(INHERITED.into_iter().filter_map(|name| Some((name, env::var_os(name)?))))
+        .envs(variables.iter().copied())
+        .env("REPOSITORY", REPOSITORY)
         .env("HOME", home.path())
         .env("BINARY", binary())
         .env("LAB", format!("/run/bramble-guide-{}-{guide}", std::process::id()))
@@ -104,11 +113,18 @@ fn follow(guide: &str) {
 
 fn steps(page: &str) -> Vec<Step<'_>> {
     let mut steps = Vec::new();
-    let blocks = page.split("```").filter_map(|block| block.strip_prefix("console\n"));
-    for line in blocks.flat_map(str::lines) {
-        match line.strip_prefix("# ") {
-            Some(command) => steps.push(Step { command, expected: Vec::new() }),
-            None => steps.last_mut().expect("output follows a command").expected.push(line),
+    for part in page.split("```") {
+        let Some(block) = part.strip_prefix("console\n") else {
+            let comments = part.lines().filter_map(|line| line.strip_prefix("<!-- test: "));
+            let commands = comments.map(|it| it.strip_suffix(" -->").expect("the comment ends"));
+            steps.extend(commands.map(|command| Step { command, expected: Vec::new() }));
+            continue;
+        };
+        for line in block.lines() {
+            match line.strip_prefix("# ").or_else(|| line.strip_prefix("$ ")) {
+                Some(command) => steps.push(Step { command, expected: Vec::new() }),
+                None => steps.last_mut().expect("output follows a command").expected.push(line),
+            }
         }
     }
     steps
@@ -133,4 +149,11 @@ fn home_with_examples() -> TempDir {
     let copied = Command::new("cp").arg("-r").arg(examples).arg(home.path()).status();
     assert!(copied.is_ok_and(|status| status.success()), "failed to copy the examples");
     home
+}
+
+mod extended {
+    #[test]
+    fn the_walkthrough_works_with_a_browser() {
+        super::follow("walkthrough", &[("HAS_BROWSER", "true")]);
+    }
 }
