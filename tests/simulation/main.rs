@@ -9,7 +9,7 @@ const USAGE: &str =
     "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace] [--overtake] [--volumes]";
 
 fn main() -> ExitCode {
-    let Some(parse_arguments) = parse_arguments(env::args().skip(1)) else {
+    let Some(parsed) = parse_arguments(env::args().skip(1)) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
     };

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Builds the agent's transport on top of peering.
-pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Transport {
+pub(crate) fn transport(peering: &Peering, own_session: OwnSession) -> Transport {
     let describing = peering.clone();
     let (me, others) = (peering.node_id(), peering.dial(Protocol::Session));
     Transport {
