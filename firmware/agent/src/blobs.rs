@@ -8,22 +8,22 @@ use bramble_threads::JoinSet;
 use tokio::sync::mpsc;
 
 /// The maximum number of concurrent streams.
-const STREAMS: usize = 32;
+const MAX_STREAMS: usize = 32;
 
 /// Peering has shut down, so no more streams will arrive.
 #[derive(Debug)]
-pub(crate) struct Closed;
+pub(crate) struct PeeringClosed;
 
 /// Serves blob requests until `incoming` closes.
 pub(crate) async fn serve(
     images: ImageStore,
     mut incoming: mpsc::Receiver<PeerStream>,
-) -> Result<Infallible, Closed> {
+) -> Result<Infallible, PeeringClosed> {
     let mut streams = JoinSet::new();
     loop {
         tokio::select! {
-            stream = incoming.recv(), if streams.len() < STREAMS => {
-                let stream = stream.ok_or(Closed)?;
+            stream = incoming.recv(), if streams.len() < MAX_STREAMS => {
+                let stream = stream.ok_or(PeeringClosed)?;
                 let images = images.clone();
                 streams.spawn(async move {
                     let peer = stream.peer();
@@ -32,8 +32,8 @@ pub(crate) async fn serve(
                     }
                 });
             }
-            Some(ended) = streams.join_next() => {
-                if let Err(error) = ended {
+            Some(result) = streams.join_next() => {
+                if let Err(error) = result {
                     tracing::error!(%error, "blob transfer panicked");
                 }
             }

@@ -22,7 +22,7 @@ pub(crate) struct NodeClock {
 
 /// The format of the clock file.
 #[derive(Debug, Serialize, Deserialize)]
-enum Stored {
+enum ClockFile {
     V1 { boot_id: String, booted_at: Timestamp },
 }
 
@@ -44,13 +44,13 @@ pub enum LoadClockError {
 }
 
 impl NodeClock {
-    /// Loads the clock that an earlier daemon of this boot saved in `run`, or creates one.
-    pub(crate) fn load(run: &Path) -> Result<Self, LoadClockError> {
+    /// Loads the clock that an earlier daemon of this boot saved in `run_dir`, or creates one.
+    pub(crate) fn load(run_dir: &Path) -> Result<Self, LoadClockError> {
         let boot_id = bramble_host::boot_id(&bramble_host::Sources::default())
             .map_err(LoadClockError::BootId)?;
-        let path = run.join(FILE);
+        let path = run_dir.join(FILE);
         let stored = fs::read(&path).ok().and_then(|bytes| postcard::from_bytes(&bytes).ok());
-        if let Some(Stored::V1 { boot_id: stored, booted_at }) = stored
+        if let Some(ClockFile::V1 { boot_id: stored, booted_at }) = stored
             && stored == boot_id
         {
             return Ok(Self { booted_at });
@@ -58,7 +58,7 @@ impl NodeClock {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let booted_at = Timestamp::default() + since_epoch.saturating_sub(since_boot());
         let write = |source| LoadClockError::Write { path: path.clone(), source };
-        let bytes = postcard::to_stdvec(&Stored::V1 { boot_id, booted_at })
+        let bytes = postcard::to_stdvec(&ClockFile::V1 { boot_id, booted_at })
             .map_err(|error| write(io::Error::other(error)))?;
         fs::write(&path, bytes).map_err(write)?;
         Ok(Self { booted_at })
@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn a_restarted_daemon_reads_the_same_clock() {
-        let run = tempfile::tempdir().expect("a directory");
-        let first = NodeClock::load(run.path()).expect("a clock");
-        let second = NodeClock::load(run.path()).expect("a clock");
+        let run_dir = tempfile::tempdir().expect("a directory");
+        let first = NodeClock::load(run_dir.path()).expect("a clock");
+        let second = NodeClock::load(run_dir.path()).expect("a clock");
         assert_eq!(first, second);
         assert!(second.now() >= first.now());
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -123,11 +123,11 @@ mod tests {
 
     #[test]
     fn a_clock_from_another_boot_is_ignored() {
-        let run = tempfile::tempdir().expect("a directory");
-        let stored = Stored::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
+        let run_dir = tempfile::tempdir().expect("a directory");
+        let stored = ClockFile::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
         let bytes = postcard::to_stdvec(&stored).expect("encodes");
-        fs::write(run.path().join(FILE), bytes).expect("writes");
-        let clock = NodeClock::load(run.path()).expect("a clock");
+        fs::write(run_dir.path().join(FILE), bytes).expect("writes");
+        let clock = NodeClock::load(run_dir.path()).expect("a clock");
         assert_ne!(clock.booted_at, Timestamp::default());
     }
 }

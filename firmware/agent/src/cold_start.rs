@@ -18,8 +18,8 @@ use bramble_threads::{JoinSet, blocking};
 use tokio::sync::watch;
 
 use crate::{
+    assignment::{AssignmentSnapshot, AssignmentState},
     error::AgentError,
-    orders::{Current, Orders},
 };
 
 /// The record's name in the data directory.
@@ -42,18 +42,23 @@ pub(crate) struct Starter {
     file: RecordFile,
     /// `None` once it exists.
     marker: Option<PathBuf>,
-    orders: Orders,
+    assignments: AssignmentState,
     map: watch::Receiver<Arc<NetworkMap>>,
     has_pinned: bool,
     writes: JoinSet<Option<ColdStartRecord>>,
 }
 
 impl Starter {
-    pub(crate) fn load(node: NodeId, run_dir: &Path, file: RecordFile, orders: Orders) -> Self {
+    pub(crate) fn load(
+        node: NodeId,
+        run_dir: &Path,
+        file: RecordFile,
+        assignments: AssignmentState,
+    ) -> Self {
         let marker = Some(run_dir.join(CONFIRMED)).filter(|path| !path.exists());
-        let state = ColdStart::new(node, file.read(), marker.is_none(), orders.now());
-        let (map, writes) = (orders.map(), JoinSet::new());
-        Self { state, file, marker, orders, map, has_pinned: false, writes }
+        let state = ColdStart::new(node, file.read(), marker.is_none(), assignments.now());
+        let (map, writes) = (assignments.map(), JoinSet::new());
+        Self { state, file, marker, assignments, map, has_pinned: false, writes }
     }
 
     /// The saved tasks, while they replace the leader's assignment.
@@ -64,7 +69,7 @@ impl Starter {
     /// `current` must have been read after `observed.confirmed_at`, which vouches for it.
     pub(crate) fn plan(
         &mut self,
-        current: &Current,
+        current: &AssignmentSnapshot,
         observed: &Observed,
         now: Timestamp,
     ) -> NodePlan {
@@ -87,9 +92,9 @@ impl Starter {
             self.writes.spawn(blocking(move || file.write(&record).then_some(record)));
         }
         if self.state.is_settled() {
-            self.orders.maps().release_to_storage(map);
+            self.assignments.maps().release_to_storage(map);
         }
-        self.orders.maps().route_locally(self.state.map(observed, now));
+        self.assignments.maps().route_locally(self.state.map(observed, now));
         self.state.plan(assignment, observed, now)
     }
 
@@ -98,16 +103,16 @@ impl Starter {
         loop {
             tokio::select! {
                 Some(record) = self.writes.join_next() => {
-                    self.state.written(record?, self.orders.now());
+                    self.state.written(record?, self.assignments.now());
                     return Ok(());
                 }
-                changed = self.map.changed() => changed.map_err(|_| AgentError::Ended)?,
+                changed = self.map.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
             }
             if self.has_pinned || !self.state.is_unused() {
                 return Ok(());
             }
             let map = Arc::clone(&self.map.borrow_and_update());
-            self.orders.maps().release_to_storage(map);
+            self.assignments.maps().release_to_storage(map);
         }
     }
 }

@@ -110,7 +110,7 @@ impl Content<'_> {
     }
 
     fn peers(&self) -> Vec<Peer> {
-        let map = self.images.orders.map();
+        let map = self.images.assignments.map();
         let map = map.borrow();
         let others = map.nodes.iter().filter(|(id, node)| node.is_ready && **id != self.node);
         others.map(|(id, node)| Peer { id: *id, addresses: node.addresses.clone() }).collect()

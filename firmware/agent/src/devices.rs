@@ -8,54 +8,54 @@ use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 
 /// A hotplugged device produces several uevents, and its drivers load afterwards.
-const SETTLE: Duration = Duration::from_millis(300);
+const SETTLE_TIME: Duration = Duration::from_millis(300);
 
 /// This node's current devices.
 pub(crate) type Devices = watch::Receiver<Arc<Vec<NodeDevice>>>;
 
 /// Watches this node's devices.
 pub(crate) struct WatchedDevices {
-    places: Places,
+    paths: Places,
     known: watch::Sender<Arc<Vec<NodeDevice>>>,
 }
 
 impl WatchedDevices {
     /// Performs the initial scan.
     pub(crate) fn scan(sources: &Sources) -> Self {
-        let places = Places { sources: sources.clone(), ..Places::default() };
-        let known = watch::Sender::new(Arc::new(devices::devices(&places)));
-        Self { places, known }
+        let paths = Places { sources: sources.clone(), ..Places::default() };
+        let known = watch::Sender::new(Arc::new(devices::devices(&paths)));
+        Self { paths, known }
     }
 
     pub(crate) fn subscribe(&self) -> Devices {
         self.known.subscribe()
     }
 
-    /// Rescans on each uevent until no subscriber is left. Set `names_them` if there is no udev to
+    /// Rescans on each uevent until no subscriber is left. Set `creates_symlinks` if there is no udev to
     /// create persistent device names. Reading uevents blocks, so it needs a thread.
-    pub(crate) fn watch_uevents(self, names_them: bool) {
+    pub(crate) fn watch_uevents(self, creates_symlinks: bool) {
         let thread = thread::Builder::new().name("devices".to_owned()).stack_size(256 * 1024);
-        let begun = thread.spawn(move || {
-            if let Err(error) = self.listen(names_them) {
+        let spawned = thread.spawn(move || {
+            if let Err(error) = self.listen(creates_symlinks) {
                 tracing::warn!(%error, "failed to watch for hotplugged devices");
             }
         });
-        if let Err(error) = begun {
+        if let Err(error) = spawned {
             tracing::warn!(%error, "hotplugged devices will not be detected");
         }
     }
 
-    fn listen(&self, names_them: bool) -> io::Result<()> {
-        let mut announcements = Uevents::listen()?;
+    fn listen(&self, creates_symlinks: bool) -> io::Result<()> {
+        let mut uevents = Uevents::listen()?;
         while !self.known.is_closed() {
-            let found = Arc::new(devices::devices(&self.places));
-            if names_them && let Err(error) = devices::link(&self.places, &found) {
+            let found = Arc::new(devices::devices(&self.paths));
+            if creates_symlinks && let Err(error) = devices::link(&self.paths, &found) {
                 tracing::warn!(%error, "failed to create persistent device names");
             }
-            let is_news =
+            let replace =
                 |known: &mut Arc<_>| std::mem::replace(known, Arc::clone(&found)) != found;
-            self.known.send_if_modified(is_news);
-            announcements.wait_for_change(SETTLE)?;
+            self.known.send_if_modified(replace);
+            uevents.wait_for_change(SETTLE_TIME)?;
         }
         Ok(())
     }
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_hotplugged_device_is_mapped_to_the_requested_path() {
-        let stick = NodeDevice {
+        let dongle = NodeDevice {
             path: "/dev/ttyUSB3".to_owned(),
             usb: Some(UsbDevice { vendor: 0x10c4, product: 0xea60, serial: String::new() }),
             ..NodeDevice::default()
@@ -100,7 +100,7 @@ mod tests {
             cgroup_permissions: access.to_owned(),
         };
         assert_eq!(
-            resolve(&used, &[stick]).unwrap(),
+            resolve(&used, &[dongle]).unwrap(),
             [device("/dev/ttyUSB3", "/dev/zigbee", "rw"), device("/dev/fuse", "/dev/fuse", "rwm")]
         );
         let missing = resolve(&used, &[]).unwrap_err();

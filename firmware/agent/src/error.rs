@@ -18,7 +18,7 @@ pub enum AgentError {
     SupervisorGone,
     /// A component exited unexpectedly.
     #[error("an agent component exited unexpectedly")]
-    Ended,
+    ComponentExited,
     /// A component panicked.
     #[error("an agent component failed")]
     Failed(#[from] tokio::task::JoinError),

@@ -25,23 +25,22 @@ use tokio::{
 };
 
 use crate::{
+    assignment::{AssignmentSnapshot, AssignmentState},
     blobs,
     clock::NodeClock,
     cold_start::{COLD_START_FILE, RecordFile, Starter},
     devices::{Devices, WatchedDevices},
     error::{AgentError, StartError},
     images::Images,
-    introduction,
-    jobs::{Jobs, Tools},
-    lease,
-    orders::{Current, Orders},
+    jobs::{JobContext, Jobs},
+    lease, manager_list,
     outbox::Outbox,
     reconciler,
     reloads::Reloads,
-    session::{Listing, Managers, Session},
+    session::{ImageListing, Managers, Session},
     tasks::Tasks,
-    template::NodeFacts,
-    transport::{OwnSession, Transport},
+    template::TemplateNode,
+    transport::{LocalSession, Transport},
 };
 
 /// The sensor polling interval.
@@ -76,7 +75,7 @@ pub struct AgentConfig {
     /// The network links of this node's containers. The agent creates those of tasks.
     pub links: ContainerLinks,
     /// Whether to create persistent device names, because the host has no udev.
-    pub names_devices: bool,
+    pub creates_device_links: bool,
 }
 
 /// A task's container on this node.
@@ -99,7 +98,7 @@ struct Inner {
     node: NodeId,
     supervisor: Supervisor,
     images: ImageStore,
-    orders: Orders,
+    assignments: AssignmentState,
     /// The tasks of a cold start, which the assignment may not name.
     saved: Arc<Assignment>,
     outbox: Outbox,
@@ -119,59 +118,64 @@ impl Agent {
     pub fn start(
         config: AgentConfig,
         peering: &Peering,
-        own_session: OwnSession,
+        own_session: LocalSession,
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let transport = introduction::transport(peering, own_session);
-        let agent = Self::start_in(config, transport, supervisor, images)?;
+        let transport = manager_list::transport(peering, own_session);
+        let agent = Self::start_with_transport(config, transport, supervisor, images)?;
         if let Some(incoming) = peering.incoming(Protocol::Blob) {
             let images = agent.images().clone();
             agent.spawn(async {
-                blobs::serve(images, incoming).await.map_err(|_| AgentError::Ended)
+                blobs::serve(images, incoming).await.map_err(|_| AgentError::ComponentExited)
             });
         }
-        let (mut problems, orders) = (peering.problems(), agent.0.orders.clone());
+        let (mut problems, state) = (peering.problems(), agent.0.assignments.clone());
         agent.spawn(async move {
             if problems.wait_for(|it| it.contains(&Problem::Removed)).await.is_ok() {
-                orders.mark_removed();
+                state.mark_removed();
             }
             std::future::pending().await
         });
-        let introducing = introduction::run(peering.directory(), agent.0.managers.clone());
-        agent.spawn(async { match introducing.await {} });
+        let sync = manager_list::run(peering.directory(), agent.0.managers.clone());
+        agent.spawn(async { match sync.await {} });
         Ok(agent)
     }
 
     /// Starts the agent with a transport that the caller provides.
-    pub fn start_in(
+    pub fn start_with_transport(
         config: AgentConfig,
         transport: Transport,
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let (orders, starter) = load(&config, &transport)?;
+        let (assignments, starter) = load(&config, &transport)?;
         let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
         // Scan before sending the node description: a task whose device is missing is evicted.
         let watched = WatchedDevices::scan(&config.sources);
         let devices = watched.subscribe();
         let transport = extend_description(transport, keys.clone(), devices.clone());
-        let described = (transport.describe)();
-        let node = NodeFacts::of(config.node, &described);
-        let (links, map) = (config.links, orders.maps().routing());
+        let description = (transport.describe)();
+        let node = TemplateNode::of(config.node, &description);
+        let (links, map) = (config.links, assignments.maps().routing());
         let reloads =
-            Reloads::new(orders.subscribe(), supervisor.clone(), node.clone(), map.clone());
-        let (dial, platform) = (Arc::clone(&transport.blobs), described.platform.clone());
+            Reloads::new(assignments.subscribe(), supervisor.clone(), node.clone(), map.clone());
+        let (dial, platform) = (Arc::clone(&transport.blobs), description.platform.clone());
         let store = images.clone();
-        let supply =
-            Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
+        let image_source = Images {
+            store,
+            dial,
+            platform,
+            assignments: assignments.clone(),
+            outbox: outbox.clone(),
+        };
 
-        let (runtime, source) = (supervisor.clone(), supply.clone());
-        let tools = Tools::new(runtime, source, node, links.clone(), devices.clone(), map);
-        let jobs = Jobs::new(tools);
+        let (runtime, source) = (supervisor.clone(), image_source.clone());
+        let context = JobContext::new(runtime, source, node, links.clone(), devices.clone(), map);
+        let jobs = Jobs::new(context);
         let containers = (supervisor.containers(), supervisor.health_statuses());
-        let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
+        let runner = Tasks::resume(assignments.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
         let (readings_sender, sensor_readings) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
@@ -183,7 +187,7 @@ impl Agent {
             instance: config.instance,
             managers: managers.clone(),
             outbox: outbox.clone(),
-            orders: orders.clone(),
+            assignments: assignments.clone(),
             describe: Arc::clone(&transport.describe),
             images: listing,
             listed: listed_sender,
@@ -195,23 +199,23 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
-        tasks.spawn(crate::links::follow_gates(orders.subscribe(), links.clone()));
-        tasks.spawn(crate::saved_logs::run(orders.subscribe(), supervisor.clone()));
-        tasks.spawn(session.prefetches.clone().run(supply));
-        tasks.spawn(keep_session(session, keys.clone()));
-        watched.watch_uevents(config.names_devices);
-        tasks.spawn(lease::renew(orders.clone(), supervisor.clone()));
+        tasks.spawn(crate::links::follow_gates(assignments.subscribe(), links.clone()));
+        tasks.spawn(crate::saved_logs::run(assignments.subscribe(), supervisor.clone()));
+        tasks.spawn(session.prefetches.clone().run(image_source));
+        tasks.spawn(run_session(session, keys.clone()));
+        watched.watch_uevents(config.creates_device_links);
+        tasks.spawn(lease::renew(assignments.clone(), supervisor.clone()));
         tasks.spawn(watch_sensors(sensors, readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
-        tasks.spawn(tidy(images.clone(), orders.map()));
+        tasks.spawn(collect_image_garbage(images.clone(), assignments.map()));
         let (problem, address_problem) = watch::channel(None);
-        let routing = (config.node, orders.maps().routing());
+        let routing = (config.node, assignments.maps().routing());
         tasks.spawn(serve_network(routing, links, supervisor.layout().dashboard(), keys, problem));
         Ok(Self(Arc::new(Inner {
             node: config.node,
             supervisor,
             images,
-            orders,
+            assignments,
             saved,
             outbox,
             managers,
@@ -230,17 +234,17 @@ impl Agent {
 
     /// The latest network map: the cluster's addresses and DNS names.
     pub fn network_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
-        self.0.orders.map()
+        self.0.assignments.map()
     }
 
     /// The map that the mesh follows: the leader's, or a local one during a cold start.
     pub fn routing_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
-        self.0.orders.maps().routing()
+        self.0.assignments.maps().routing()
     }
 
     /// The map by which volumes are moved. It shows a migration only once no cold start can use the volume.
     pub fn storage_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
-        self.0.orders.maps().storage()
+        self.0.assignments.maps().storage()
     }
 
     /// The reason why the floating IP is unavailable, if any.
@@ -250,12 +254,12 @@ impl Agent {
 
     /// The leader, while a session is open.
     pub fn leader(&self) -> Option<NodeId> {
-        self.0.orders.subscribe().borrow().leader
+        self.0.assignments.subscribe().borrow().leader
     }
 
     /// The cluster time, once a leader has reported it.
     pub fn cluster_time(&self) -> Option<Timestamp> {
-        self.0.orders.cluster_now()
+        self.0.assignments.cluster_now()
     }
 
     /// The latest sensor readings.
@@ -265,7 +269,7 @@ impl Agent {
 
     /// The containers of this node's tasks, including exited ones.
     pub fn containers(&self) -> Vec<LocalContainer> {
-        let assignment = Arc::clone(&self.0.orders.subscribe().borrow().assignment);
+        let assignment = Arc::clone(&self.0.assignments.subscribe().borrow().assignment);
         let tasks: BTreeMap<TaskId, &AssignedTask> = self
             .0
             .saved
@@ -290,13 +294,13 @@ impl Agent {
         id: SecretOrConfigId,
         known: Option<&Content>,
     ) -> Option<Content> {
-        let newest = |current: &Current| {
+        let newest = |current: &AssignmentSnapshot| {
             let found =
                 current.assignment.secrets_and_configs.iter().rfind(|(source, _)| source.id == id);
             found.map(|(_, object)| object.content.clone())
         };
-        let mut orders = self.0.orders.subscribe();
-        let current = orders.wait_for(|current| newest(current).as_ref() != known).await.ok()?;
+        let mut state = self.0.assignments.subscribe();
+        let current = state.wait_for(|current| newest(current).as_ref() != known).await.ok()?;
         newest(&current)
     }
 
@@ -329,8 +333,8 @@ impl Agent {
     /// runs elsewhere and the final reports have arrived. Returns `false` on timeout.
     pub async fn leave(&self, time_limit: Duration) -> bool {
         self.0.is_leaving.send_replace(true);
-        let mut current = self.0.orders.subscribe();
-        let may_leave = current.wait_for(|current: &Current| current.may_leave);
+        let mut current = self.0.assignments.subscribe();
+        let may_leave = current.wait_for(|current: &AssignmentSnapshot| current.may_leave);
         let left = matches!(timeout(time_limit, may_leave).await, Ok(Ok(_)));
         tracing::info!(left, reports_left = !self.0.outbox.is_empty(), "this node is leaving");
         left
@@ -344,7 +348,7 @@ impl Agent {
                 Poll::Ready(Some(Ok(Ok(never)))) => match never {},
                 Poll::Ready(Some(Ok(Err(error)))) => Poll::Ready(error),
                 Poll::Ready(Some(Err(error))) => Poll::Ready(error.into()),
-                Poll::Ready(None) => Poll::Ready(AgentError::Ended),
+                Poll::Ready(None) => Poll::Ready(AgentError::ComponentExited),
                 Poll::Pending => Poll::Pending,
             }
         })
@@ -365,26 +369,29 @@ impl Agent {
 }
 
 /// Reads the state left by the previous daemon and the previous boot.
-fn load(config: &AgentConfig, transport: &Transport) -> Result<(Orders, Starter), StartError> {
+fn load(
+    config: &AgentConfig,
+    transport: &Transport,
+) -> Result<(AssignmentState, Starter), StartError> {
     let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
-    let orders = Orders::load(run_dir, *cluster, NodeClock::load(run_dir)?);
+    let state = AssignmentState::load(run_dir, *cluster, NodeClock::load(run_dir)?);
     let (path, key) = (data_dir.join(COLD_START_FILE), transport.disk_key.clone());
     let file = RecordFile { path, key, cluster: *cluster };
-    Ok((orders.clone(), Starter::load(*node, run_dir, file, orders)))
+    Ok((state.clone(), Starter::load(*node, run_dir, file, state)))
 }
 
 /// Adds the public key for encrypted networks and the devices to the node description.
 fn extend_description(transport: Transport, keys: TunnelKeys, devices: Devices) -> Transport {
     let describe = transport.describe;
-    let with_more = move || NodeDescription {
+    let extended = move || NodeDescription {
         tunnel_key: keys.public(),
         devices: devices.borrow().to_vec(),
         ..describe()
     };
-    Transport { describe: Arc::new(with_more), ..transport }
+    Transport { describe: Arc::new(extended), ..transport }
 }
 
-async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
+async fn run_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
     // Wait for the key, or peers would conclude that this node has none.
     keys.settled().await;
     match session.run().await {}
@@ -416,39 +423,39 @@ async fn watch_sensors(
 
 async fn watch_images(
     images: ImageStore,
-    listings: watch::Sender<Listing>,
+    listings: watch::Sender<ImageListing>,
 ) -> Result<Infallible, AgentError> {
     let mut changes = images.changes();
     changes.mark_unchanged();
     loop {
         listings.send_replace(listing(&images));
-        changes.changed().await.map_err(|_| AgentError::Ended)?;
+        changes.changed().await.map_err(|_| AgentError::ComponentExited)?;
     }
 }
 
 /// Collects old images, and tells the store which images the cluster's services need.
-async fn tidy(
+async fn collect_image_garbage(
     images: ImageStore,
     mut map: watch::Receiver<Arc<NetworkMap>>,
 ) -> Result<Infallible, AgentError> {
     let mut ticks = interval_at(Instant::now() + IMAGE_GC_INTERVAL, IMAGE_GC_INTERVAL);
     loop {
-        let now = Arc::clone(&map.borrow_and_update());
+        let current = Arc::clone(&map.borrow_and_update());
         // The map is empty until the leader has sent one.
-        if now.generation != Generation::default() {
-            let mut needed = now.images.clone();
+        if current.generation != Generation::default() {
+            let mut needed = current.images.clone();
             images.set_revisions(needed.remove(&NetworkMap::REVISION_IMAGES).unwrap_or_default());
             images.set_services(needed.into_values().flatten().collect());
         }
         tokio::select! {
             _ = ticks.tick() => drop(images.evict_unused(false).await),
-            changed = map.changed() => changed.map_err(|_| AgentError::Ended)?,
+            changed = map.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
         }
     }
 }
 
 /// Lists the images. The list is at least as recent as its change number.
-fn listing(images: &ImageStore) -> Listing {
+fn listing(images: &ImageStore) -> ImageListing {
     let number = *images.changes().borrow();
-    Listing { number, images: Arc::new(images.images()) }
+    ImageListing { number, images: Arc::new(images.images()) }
 }

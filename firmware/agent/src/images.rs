@@ -21,13 +21,13 @@ use bramble_images::{
 use bramble_peering::Dial;
 use tokio::time::{sleep, timeout};
 
-use crate::{orders::Orders, outbox::Outbox};
+use crate::{assignment::AssignmentState, outbox::Outbox};
 
 /// The attempts to fetch from peers before using the registry. The node that pulls the image may
 /// receive its assignment slightly later.
-const NODE_ROUNDS: usize = 4;
+const PEER_ATTEMPTS: usize = 4;
 /// The delay between those attempts.
-const NODE_PAUSE: Duration = Duration::from_secs(1);
+const PEER_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The initial retry delay. It doubles with each failure.
 const RETRY_MIN: Duration = Duration::from_secs(5);
 /// The maximum retry delay.
@@ -43,12 +43,12 @@ pub(crate) struct Images {
     pub(crate) dial: Dial,
     /// This node's platform.
     pub(crate) platform: Platform,
-    pub(crate) orders: Orders,
+    pub(crate) assignments: AssignmentState,
     pub(crate) outbox: Outbox,
 }
 
 /// An image and where to get it.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ImageRequest<'a> {
     pub(crate) name: &'a ImageName,
     /// Whether the local copy gets the name.
     pub(crate) is_named: bool,
@@ -69,7 +69,7 @@ impl Images {
         let mut failures = 0;
         loop {
             // The holders can change between attempts.
-            let task = self.renewed(task);
+            let task = self.latest_task(task);
             let error = match self.fetch(&task, &name).await {
                 Ok(image) => return self.check(text, &image),
                 Err(error) => error,
@@ -80,12 +80,12 @@ impl Images {
             {
                 continue;
             }
-            let may_come = matches!(
+            let is_retryable = matches!(
                 error,
                 PullError::Refused(_)
                     | PullError::Fetch(FetchError::Refused { .. } | FetchError::NoSource { .. })
             );
-            if !may_come {
+            if !is_retryable {
                 return Err(chain(&error));
             }
             let pause = retry_delay(failures);
@@ -110,44 +110,44 @@ impl Images {
         if image.runs_on(&self.platform) {
             return Ok(image.digest);
         }
-        let (of, own) = (&image.platform, &self.platform);
+        let (built_for, native) = (&image.platform, &self.platform);
         Err(format!(
             "image {name} is built for {}/{}, but this node is {}/{}",
-            of.os, of.architecture, own.os, own.architecture
+            built_for.os, built_for.architecture, native.os, native.architecture
         ))
     }
 
     /// Makes one attempt to fetch a task's image.
     async fn fetch(&self, task: &AssignedTask, name: &ImageName) -> Result<StoredImage, PullError> {
-        let wanted = Wanted {
+        let request = ImageRequest {
             name,
             is_named: true,
             image: task.image,
             holders: &task.image_holders,
             login: Some(&task.registry_login),
         };
-        self.download(wanted, || self.progress(task.id, name)).await
+        self.download(request, || self.progress(task.id, name)).await
     }
 
     /// One attempt to get an image from its holders, and then from its registry.
     pub(crate) async fn download<P: FnMut(Progress) + Send + 'static>(
         &self,
-        wanted: Wanted<'_>,
+        request: ImageRequest<'_>,
         progress: impl Fn() -> P,
     ) -> Result<StoredImage, PullError> {
-        let Wanted { name, is_named, image, holders, login } = wanted;
+        let ImageRequest { name, is_named, image, holders, login } = request;
         let (may_pull, login) = (login.is_some(), login.and_then(|it| Credentials::read(it)));
         let Some(image) = image else {
             return Ok(self.store.pull(name, login, |_| Vec::new(), progress()).await?.image);
         };
         let names = BTreeSet::from_iter(is_named.then(|| name.clone()));
         tracing::info!(%name, %image, holders = holders.len(), "pulling image");
-        let rounds = if holders.is_empty() { 0 } else { NODE_ROUNDS };
-        for _ in 0..rounds {
+        let attempts = if holders.is_empty() { 0 } else { PEER_ATTEMPTS };
+        for _ in 0..attempts {
             let sources = holders.iter().map(|holder| self.source(holder)).collect();
             let progress = progress();
             match self.store.fetch(image, names.clone(), sources, progress).await {
-                Err(FetchError::Refused { .. }) if may_pull => sleep(NODE_PAUSE).await,
+                Err(FetchError::Refused { .. }) if may_pull => sleep(PEER_RETRY_DELAY).await,
                 result => return Ok(result?),
             }
         }
@@ -169,33 +169,33 @@ impl Images {
     }
 
     /// The task as it appears in the current assignment.
-    fn renewed(&self, task: &AssignedTask) -> AssignedTask {
-        let assignment = Arc::clone(&self.orders.subscribe().borrow().assignment);
-        let renewed = assignment.tasks.iter().find(|other| other.id == task.id);
-        renewed.unwrap_or(task).clone()
+    fn latest_task(&self, task: &AssignedTask) -> AssignedTask {
+        let assignment = Arc::clone(&self.assignments.subscribe().borrow().assignment);
+        let latest = assignment.tasks.iter().find(|other| other.id == task.id);
+        latest.unwrap_or(task).clone()
     }
 
     /// Waits for `pause`, or until the image's holders or the registry credentials change.
     async fn wait(&self, task: &AssignedTask, pause: Duration) {
-        let mut current = self.orders.subscribe();
-        let others = current.wait_for(|current| {
-            let renewed = current.assignment.tasks.iter().find(|other| other.id == task.id);
-            renewed.is_some_and(|renewed| {
-                renewed.image_holders != task.image_holders
-                    || renewed.registry_login != task.registry_login
+        let mut current = self.assignments.subscribe();
+        let changed = current.wait_for(|current| {
+            let latest = current.assignment.tasks.iter().find(|other| other.id == task.id);
+            latest.is_some_and(|latest| {
+                latest.image_holders != task.image_holders
+                    || latest.registry_login != task.registry_login
             })
         });
-        let _ = timeout(pause, others).await;
+        let _ = timeout(pause, changed).await;
     }
 
     /// Reports the progress of a slow pull.
     fn progress(&self, id: TaskId, name: &ImageName) -> impl FnMut(Progress) + Send + use<> {
         let (images, name) = (self.clone(), name.familiar());
-        let mut told = Instant::now();
+        let mut reported_at = Instant::now();
         move |step| {
             let Progress::Fetching { bytes, total } = step else { return };
-            if told.elapsed() >= PROGRESS_INTERVAL && total > 0 {
-                told = Instant::now();
+            if reported_at.elapsed() >= PROGRESS_INTERVAL && total > 0 {
+                reported_at = Instant::now();
                 let percent = bytes.saturating_mul(100) / total;
                 images.report_wait(
                     id,
@@ -214,7 +214,7 @@ impl Images {
     fn report_wait(&self, id: TaskId, error: String, reason: Option<StatusReason>) {
         let status = TaskStatus {
             state: TaskState::Preparing,
-            since: self.orders.now(),
+            since: self.assignments.now(),
             message: "preparing".into(),
             error: error.into(),
             reason,

@@ -28,19 +28,19 @@ use crate::{
     images::Images,
     links::linked,
     secrets_and_configs::{self, SecretsAndConfigs},
-    template::{self, NodeFacts},
+    task_tracker::tasks,
+    template::{self, TemplateNode},
     volumes,
-    work::tasks,
 };
 
 /// The maximum number of containers that are prepared concurrently.
-const PREPARING: usize = 4;
+const MAX_CONCURRENT_PREPARATIONS: usize = 4;
 /// How long a task waits for the first network map.
 const MAP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A finished job.
 #[derive(Debug)]
-pub(crate) struct Done {
+pub(crate) struct FinishedJob {
     pub(crate) id: TaskId,
     pub(crate) outcome: Outcome,
 }
@@ -53,61 +53,61 @@ pub(crate) enum Outcome {
     /// The result of the start request to the supervisor.
     Started(Result<(), String>),
     /// A stop or release finished, which needs no follow-up.
-    Nothing,
+    NoFollowUp,
     /// The task was removed.
     Removed,
 }
 
 /// The running jobs.
 pub(crate) struct Jobs {
-    tools: Tools,
-    running: JoinSet<Done>,
-    turns: BTreeMap<TaskId, Turn>,
+    context: JobContext,
+    running: JoinSet<FinishedJob>,
+    locks: BTreeMap<TaskId, TaskLock>,
 }
 
 /// The dependencies that jobs share.
 #[derive(Clone)]
-pub(crate) struct Tools {
+pub(crate) struct JobContext {
     pub(crate) runtime: Runtime,
     /// Fetches missing images.
-    pub(crate) supply: Images,
-    pub(crate) node: NodeFacts,
+    pub(crate) image_source: Images,
+    pub(crate) node: TemplateNode,
     pub(crate) links: ContainerLinks,
     pub(crate) devices: Devices,
     pub(crate) map: watch::Receiver<Arc<NetworkMap>>,
-    pub(crate) preparing: Arc<Semaphore>,
+    pub(crate) prepare_permits: Arc<Semaphore>,
 }
 
 /// Serializes a task's jobs, and can cancel the running one.
 #[derive(Debug, Clone, Default)]
-struct Turn {
+struct TaskLock {
     lock: Arc<Mutex<()>>,
-    give_up: CancellationToken,
+    cancel: CancellationToken,
 }
 
-impl Tools {
+impl JobContext {
     pub(crate) fn new(
         supervisor: Supervisor,
-        supply: Images,
-        node: NodeFacts,
+        image_source: Images,
+        node: TemplateNode,
         links: ContainerLinks,
         devices: Devices,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
-        let preparing = Arc::new(Semaphore::new(PREPARING));
-        let runtime = Runtime { supervisor, images: supply.store.clone() };
-        Self { runtime, supply, node, links, devices, map, preparing }
+        let prepare_permits = Arc::new(Semaphore::new(MAX_CONCURRENT_PREPARATIONS));
+        let runtime = Runtime { supervisor, images: image_source.store.clone() };
+        Self { runtime, image_source, node, links, devices, map, prepare_permits }
     }
 }
 
 impl Jobs {
-    pub(crate) fn new(tools: Tools) -> Self {
-        Self { tools, running: JoinSet::new(), turns: BTreeMap::new() }
+    pub(crate) fn new(context: JobContext) -> Self {
+        Self { context, running: JoinSet::new(), locks: BTreeMap::new() }
     }
 
     /// Adopts the links of the tasks that an earlier daemon started.
     pub(crate) fn adopt(&self, assignment: &Assignment) {
-        let Tools { runtime, links, .. } = &self.tools;
+        let JobContext { runtime, links, .. } = &self.context;
         let live = live_tasks(&runtime.supervisor.containers().borrow());
         for task in assignment.tasks.iter().filter(|task| live.contains(&task.id)) {
             if links.namespace(task.id.into()).is_some() {
@@ -119,12 +119,12 @@ impl Jobs {
     /// Removes an earlier daemon's leftovers: the files of task containers that never started, and
     /// the root file systems of those that exited.
     pub(crate) async fn clean(&self, assignment: &Assignment) {
-        let Tools { runtime, links, .. } = &self.tools;
+        let JobContext { runtime, links, .. } = &self.context;
         let known = Arc::clone(&runtime.supervisor.containers().borrow());
         let live = live_tasks(&known);
         for id in links.left_over() {
             if live.iter().all(|task| ContainerId::from(*task) != id) {
-                self.tools.unlink(id).await;
+                self.context.unlink(id).await;
             }
         }
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
@@ -133,17 +133,17 @@ impl Jobs {
         runtime.remove_rootfs(names).await;
         runtime.remove_unstarted(|owner| owner.task().is_some()).await;
         for task in assignment.tasks.iter().filter(|task| known.contains_key(&task.id.into())) {
-            if let Err(error) = self.tools.record_spec(task).await {
+            if let Err(error) = self.context.record_spec(task).await {
                 tracing::warn!(id = %task.id, error, "failed to record the task's effective spec");
             }
         }
     }
 
     /// Waits for the next job to finish; stays pending if there is none. Cancel-safe.
-    pub(crate) async fn next(&mut self) -> Done {
+    pub(crate) async fn next(&mut self) -> FinishedJob {
         loop {
             match self.running.join_next().await {
-                Some(Ok(done)) => return done,
+                Some(Ok(job)) => return job,
                 Some(Err(error)) => tracing::error!(%error, "background job panicked"),
                 None => std::future::pending().await,
             }
@@ -151,10 +151,10 @@ impl Jobs {
     }
 
     /// Returns a finished job without waiting.
-    pub(crate) fn try_next(&mut self) -> Option<Done> {
+    pub(crate) fn try_next(&mut self) -> Option<FinishedJob> {
         loop {
             match self.running.try_join_next()? {
-                Ok(done) => return Some(done),
+                Ok(job) => return Some(job),
                 Err(error) => tracing::error!(%error, "background job panicked"),
             }
         }
@@ -162,110 +162,111 @@ impl Jobs {
 
     /// Creates a task's root file system and bundle.
     pub(crate) fn prepare(&mut self, task: AssignedTask, objects: SecretsAndConfigs) {
-        let (tools, turn, id) = (self.tools.clone(), self.turn(task.id), task.id);
+        let (context, task_lock, id) = (self.context.clone(), self.task_lock(task.id), task.id);
         self.running.spawn(async move {
-            let _turn = turn.take().await;
-            let prepared = tools.prepare(task, objects, &turn.give_up).await;
-            Done { id, outcome: Outcome::Prepared(prepared) }
+            let _guard = task_lock.acquire().await;
+            let prepared = context.prepare(task, objects, &task_lock.cancel).await;
+            FinishedJob { id, outcome: Outcome::Prepared(prepared) }
         });
     }
 
     /// Starts a prepared task.
     pub(crate) fn start(&mut self, id: TaskId) {
-        let supervisor = self.tools.runtime.supervisor.clone();
+        let supervisor = self.context.runtime.supervisor.clone();
         self.running.spawn(async move {
             let started = supervisor.start(id).await.map(|_| ()).map_err(|error| chain(&error));
-            Done { id, outcome: Outcome::Started(started) }
+            FinishedJob { id, outcome: Outcome::Started(started) }
         });
     }
 
     /// Signals a task's container after `pause`. The supervisor kills it after `grace`, which
     /// defaults to the container's stop grace period.
     pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, grace: Option<Duration>) {
-        let supervisor = self.tools.runtime.supervisor.clone();
+        let supervisor = self.context.runtime.supervisor.clone();
         self.running.spawn(async move {
             sleep(pause).await;
             match supervisor.stop(id, grace).await {
                 Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
                 Err(error) => tracing::warn!(%id, error = chain(&error), "failed to stop the task"),
             }
-            Done { id, outcome: Outcome::Nothing }
+            FinishedJob { id, outcome: Outcome::NoFollowUp }
         });
     }
 
     /// Releases the network, secrets and root file system of an exited container.
     pub(crate) fn release(&mut self, id: TaskId) {
-        let (tools, turn) = (self.tools.clone(), self.turn(id));
+        let (context, task_lock) = (self.context.clone(), self.task_lock(id));
         self.running.spawn(async move {
-            let _turn = turn.take().await;
-            tools.unlink(id.into()).await;
-            if let Err(error) = tools.runtime.supervisor.forget_files(id).await {
+            let _guard = task_lock.acquire().await;
+            context.unlink(id.into()).await;
+            if let Err(error) = context.runtime.supervisor.remove_files(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to remove the task's secrets");
             }
-            tools.unmount(id).await;
-            if let Err(error) = tools.runtime.supervisor.release_volumes(id).await {
+            context.unmount(id).await;
+            if let Err(error) = context.runtime.supervisor.release_volumes(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to unmount the task's volumes");
             }
-            Done { id, outcome: Outcome::Nothing }
+            FinishedJob { id, outcome: Outcome::NoFollowUp }
         });
     }
 
     /// Removes a task's container and all its resources.
     pub(crate) fn remove(&mut self, id: TaskId) {
-        let (tools, turn) = (self.tools.clone(), self.turn(id));
-        turn.give_up.cancel();
-        self.turns.remove(&id);
+        let (context, task_lock) = (self.context.clone(), self.task_lock(id));
+        task_lock.cancel.cancel();
+        self.locks.remove(&id);
         self.running.spawn(async move {
-            let _turn = turn.take().await;
-            tools.runtime.remove(id.into()).await;
-            tools.unlink(id.into()).await;
-            tools.unmount(id).await;
-            Done { id, outcome: Outcome::Removed }
+            let _guard = task_lock.acquire().await;
+            context.runtime.remove(id.into()).await;
+            context.unlink(id.into()).await;
+            context.unmount(id).await;
+            FinishedJob { id, outcome: Outcome::Removed }
         });
     }
 
-    fn turn(&mut self, id: TaskId) -> Turn {
-        self.turns.entry(id).or_default().clone()
+    fn task_lock(&mut self, id: TaskId) -> TaskLock {
+        self.locks.entry(id).or_default().clone()
     }
 }
 
-impl Turn {
-    async fn take(&self) -> OwnedMutexGuard<()> {
+impl TaskLock {
+    async fn acquire(&self) -> OwnedMutexGuard<()> {
         Arc::clone(&self.lock).lock_owned().await
     }
 }
 
-impl Tools {
+impl JobContext {
     async fn prepare(
         &self,
         task: AssignedTask,
         objects: SecretsAndConfigs,
-        give_up: &CancellationToken,
+        cancel: &CancellationToken,
     ) -> Result<(), String> {
         // Only the long waits can be cancelled. The other steps are short, and are cleaned up
         // together.
         let image = tokio::select! {
-            image = self.supply.get(&task) => image?,
-            () = give_up.cancelled() => return Err("cancelled".to_owned()),
+            image = self.image_source.get(&task) => image?,
+            () = cancel.cancelled() => return Err("cancelled".to_owned()),
         };
         let mounted = volumes::wait_for_mounts(&self.runtime.supervisor, &task);
-        give_up.run_until_cancelled(mounted).await.ok_or("cancelled")?;
-        let facts = self.facts_for(&task).await;
-        volumes::verify(&self.runtime.supervisor, &facts, &task).await?;
-        let mut spec = template::fill(&task, &facts).map_err(|error| chain(&error))?;
+        cancel.run_until_cancelled(mounted).await.ok_or("cancelled")?;
+        let template_node = self.template_node(&task).await;
+        volumes::verify(&self.runtime.supervisor, &template_node, &task).await?;
+        let mut spec =
+            template::expand_templates(&task, &template_node).map_err(|error| chain(&error))?;
         let content = Content {
-            images: &self.supply,
+            images: &self.image_source,
             supervisor: &self.runtime.supervisor,
             node: self.node.id,
             task: task.id,
             rootfs: rootfs_name(task.id),
-            cancel: give_up,
+            cancel,
         };
         content.provide(&mut spec.mounts).await?;
         self.share_name_files(&task, &mut spec);
         // Take the permit only now, so that quick local work does not queue behind downloads.
-        let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        let files = secrets_and_configs::files(&task, &facts, &spec, &objects);
+        let _permit = self.prepare_permits.acquire().await.map_err(|error| chain(&error))?;
+        let files = secrets_and_configs::files(&task, &template_node, &spec, &objects);
         let files = files.map_err(|error| chain(&error))?;
         let spec = self.effective_spec(&task, spec, image).await?;
         let name = rootfs_name(task.id);
@@ -284,17 +285,17 @@ impl Tools {
             .await
             .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
-        volumes::verify(&self.runtime.supervisor, &facts, &task).await
+        volumes::verify(&self.runtime.supervisor, &template_node, &task).await
     }
 
     /// After a boot, the assignment arrives just before the map that has this node's name.
-    async fn facts_for(&self, task: &AssignedTask) -> NodeFacts {
+    async fn template_node(&self, task: &AssignedTask) -> TemplateNode {
         if task.spec.container.uses_node_name() {
             let mut maps = self.map.clone();
             let listed = maps.wait_for(|map| map.nodes.contains_key(&self.node.id));
             let _ = tokio::time::timeout(MAP_TIMEOUT, listed).await;
         }
-        self.node.named_by(&self.map.borrow())
+        self.node.with_cluster_hostname(&self.map.borrow())
     }
 
     /// Resolves the devices and image defaults of a task whose templates are expanded.
@@ -317,8 +318,8 @@ impl Tools {
         if EffectiveSpec::load(layout, id).is_some() {
             return Ok(());
         }
-        let image = self.supply.find(task).ok_or("image not found on this node")?;
-        let spec = template::fill(task, &self.node).map_err(|error| chain(&error))?;
+        let image = self.image_source.find(task).ok_or("image not found on this node")?;
+        let spec = template::expand_templates(task, &self.node).map_err(|error| chain(&error))?;
         let spec = self.effective_spec(task, spec, image.digest).await?;
         spec.save(layout, id).map_err(|error| chain(&error))
     }
@@ -348,8 +349,8 @@ impl Tools {
     async fn network(&self, task: &AssignedTask) -> Result<NetworkMode, String> {
         if !task.spec.network_of.is_empty() {
             let namespace = task.network_of.and_then(|owner| self.links.namespace(owner.into()));
-            let gone = || format!("the network of {} is not on this node", task.spec.network_of);
-            return Ok(own_network(namespace.ok_or_else(gone)?, None));
+            let missing = || format!("the network of {} is not on this node", task.spec.network_of);
+            return Ok(own_network(namespace.ok_or_else(missing)?, None));
         }
         let container = match task.spec.network() {
             ContainerNetwork::Nothing => LinkedContainer::default(),
@@ -358,7 +359,7 @@ impl Tools {
             ContainerNetwork::Own | ContainerNetwork::Host => return Ok(NetworkMode::Host),
         };
         let primary = container.identity.as_ref().map(|identity| &identity.primary);
-        let ip = primary.or_else(|| container.attachments.first()).map(|place| place.ip);
+        let ip = primary.or_else(|| container.attachments.first()).map(|attachment| attachment.ip);
         let namespace = self.links.link(task.id.into(), container).await;
         let namespace = namespace.map_err(|error| chain(&error))?;
         Ok(own_network(namespace, ip))

@@ -4,23 +4,23 @@ use std::{convert::Infallible, time::Duration};
 
 use bramble_containers::{CallError, Supervisor};
 
-use crate::{error::AgentError, orders::Orders};
+use crate::{assignment::AssignmentState, error::AgentError};
 
 /// Renews the supervisor's lease on each confirmation from the leader.
 pub(crate) async fn renew(
-    orders: Orders,
+    assignments: AssignmentState,
     supervisor: Supervisor,
 ) -> Result<Infallible, AgentError> {
-    let mut leases = orders.lease();
+    let mut leases = assignments.lease();
     loop {
-        leases.changed().await.map_err(|_| AgentError::Ended)?;
+        leases.changed().await.map_err(|_| AgentError::ComponentExited)?;
         let lease = leases.borrow_and_update().clone();
-        let left = lease.until.since(orders.now());
+        let remaining = lease.until.since(assignments.now());
         // A late renewal changes nothing: the previous lease has expired or will expire.
-        if left == Duration::ZERO && !lease.tasks.is_empty() {
+        if remaining == Duration::ZERO && !lease.tasks.is_empty() {
             continue;
         }
-        match supervisor.lease(lease.tasks, left).await {
+        match supervisor.lease(lease.tasks, remaining).await {
             Ok(()) => {}
             Err(CallError::Refused(refusal)) => {
                 tracing::debug!(%refusal, "the supervisor is too old to enforce task leases");

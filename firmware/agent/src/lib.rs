@@ -22,6 +22,7 @@
 
 #![forbid(unsafe_code)]
 
+mod assignment;
 mod blobs;
 mod clock;
 mod cold_start;
@@ -30,11 +31,10 @@ mod devices;
 mod error;
 mod handle;
 mod images;
-mod introduction;
 mod jobs;
 mod lease;
 mod links;
-mod orders;
+mod manager_list;
 mod outbox;
 mod prefetch;
 mod reconciler;
@@ -42,16 +42,16 @@ mod reloads;
 mod saved_logs;
 mod secrets_and_configs;
 mod session;
+mod task_tracker;
 mod tasks;
 mod template;
 mod transport;
 mod volumes;
-mod work;
 
 pub use clock::LoadClockError;
 pub use cold_start::COLD_START_FILE;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
 pub use secrets_and_configs::expand;
-pub use session::{Describe, Managers, witness::keep_witness_session};
-pub use transport::{OwnSession, Transport};
+pub use session::{Describe, Managers, witness::run_witness_session};
+pub use transport::{LocalSession, Transport};

@@ -6,10 +6,10 @@ use bramble_cluster::{AssignedTask, DesiredState, Slot, chain};
 use bramble_network::{ContainerLinks, Identity, LinkedContainer};
 use tokio::{sync::watch, time::sleep};
 
-use crate::{error::AgentError, orders::Current};
+use crate::{assignment::AssignmentSnapshot, error::AgentError};
 
 /// The delay before a failed change of a gate is retried.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) fn linked(task: &AssignedTask) -> LinkedContainer {
     // Spec validation has already rejected invalid addresses.
@@ -28,8 +28,9 @@ pub(crate) fn linked(task: &AssignedTask) -> LinkedContainer {
 fn identity(task: &AssignedTask) -> Option<Identity> {
     let (_ingress, named) =
         task.attachments.split_last().filter(|_| !task.compose_name.is_empty())?;
-    let candidates = named.iter().filter(|place| place.ip.is_ipv4());
-    let primary = *candidates.min_by_key(|place| !task.spec.fixed_addresses.contains(&place.ip))?;
+    let candidates = named.iter().filter(|attachment| attachment.ip.is_ipv4());
+    let primary =
+        *candidates.min_by_key(|attachment| !task.spec.fixed_addresses.contains(&attachment.ip))?;
     let aliases = task.spec.networks.first().into_iter().flat_map(|network| &network.aliases);
     // An alias that only some networks have selects one of them.
     let common =
@@ -45,7 +46,7 @@ fn identity(task: &AssignedTask) -> Option<Identity> {
 ///
 /// Only a task that is still wanted is opened: any other may belong to a trial that was rolled back.
 pub(crate) async fn follow_gates(
-    mut current: watch::Receiver<Current>,
+    mut current: watch::Receiver<AssignmentSnapshot>,
     links: ContainerLinks,
 ) -> Result<Infallible, AgentError> {
     let mut linked = links.subscribe();
@@ -54,9 +55,9 @@ pub(crate) async fn follow_gates(
         let containers = Arc::clone(&linked.borrow_and_update());
         let mut has_failed = false;
         for task in &assignment.tasks {
-            let is_wanted =
+            let should_run =
                 task.desired == DesiredState::Running && !task.status.state.is_terminal();
-            if (is_wanted || task.gate.is_some())
+            if (should_run || task.gate.is_some())
                 && containers.get(&task.id.into()).is_some_and(|it| it.gate != task.gate)
                 && let Err(error) = links.set_gate(task.id.into(), task.gate.clone()).await
             {
@@ -65,9 +66,9 @@ pub(crate) async fn follow_gates(
             }
         }
         tokio::select! {
-            changed = current.changed() => changed.map_err(|_| AgentError::Ended)?,
-            changed = linked.changed() => changed.map_err(|_| AgentError::Ended)?,
-            () = sleep(RETRY), if has_failed => {}
+            changed = current.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
+            changed = linked.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
+            () = sleep(RETRY_DELAY), if has_failed => {}
         }
     }
 }

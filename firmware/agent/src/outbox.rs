@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 const TRANSIENT_STATE_DELAY: Duration = Duration::from_millis(150);
 
 /// An unacknowledged report is resent in the same session after this long.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const RESEND_AFTER: Duration = Duration::from_secs(1);
 
 /// The reports that the leader has not acknowledged. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -21,13 +21,13 @@ pub(crate) struct Outbox(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    waiting: Mutex<Waiting>,
+    pending: Mutex<PendingReports>,
     changed: Notify,
 }
 
 /// At most one pending report per task: a newer one replaces the older.
 #[derive(Debug, Default)]
-struct Waiting {
+struct PendingReports {
     reports: BTreeMap<TaskId, Report>,
     sequence: u64,
 }
@@ -36,11 +36,11 @@ struct Waiting {
 struct Report {
     report: TaskReport,
     due: Instant,
-    sent: Option<Sent>,
+    sent: Option<Transmission>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Sent {
+struct Transmission {
     sequence: u64,
     at: Instant,
 }
@@ -48,44 +48,44 @@ struct Sent {
 impl Outbox {
     /// Queues a report, unless the task's pending one is at least as recent.
     pub(crate) fn put(&self, report: TaskReport, now: Instant) {
-        self.waiting().put(report, now);
+        self.pending().put(report, now);
         self.0.changed.notify_one();
     }
 
     /// Drops the reports of tasks that the cluster has deleted.
     pub(crate) fn retain(&self, is_known: impl Fn(TaskId) -> bool) {
-        self.waiting().reports.retain(|id, _| is_known(*id));
+        self.pending().reports.retain(|id, _| is_known(*id));
     }
 
     /// The next batch and its sequence number; `None` if nothing is due.
     pub(crate) fn collect(&self, now: Instant) -> Option<(u64, Vec<TaskReport>)> {
-        self.waiting().collect(now)
+        self.pending().collect(now)
     }
 
     /// Marks a batch as committed.
     pub(crate) fn acknowledge(&self, sequence: u64) {
-        self.waiting().acknowledge(sequence);
+        self.pending().acknowledge(sequence);
     }
 
     /// Marks all pending reports as unsent, for a new session.
-    pub(crate) fn start_over(&self) {
-        let mut waiting = self.waiting();
-        waiting.sequence = 0;
-        for report in waiting.reports.values_mut() {
+    pub(crate) fn mark_all_unsent(&self) {
+        let mut pending = self.pending();
+        pending.sequence = 0;
+        for report in pending.reports.values_mut() {
             report.sent = None;
         }
-        drop(waiting);
+        drop(pending);
         self.0.changed.notify_one();
     }
 
     /// When [`Self::collect`] will next return a batch, unless more reports are queued.
     pub(crate) fn next_due(&self) -> Option<Instant> {
-        self.waiting().next_due()
+        self.pending().next_due()
     }
 
     /// Whether every report has been acknowledged.
     pub(crate) fn is_empty(&self) -> bool {
-        self.waiting().reports.is_empty()
+        self.pending().reports.is_empty()
     }
 
     /// Waits until a report is queued. Cancel-safe; supports one waiter.
@@ -93,19 +93,20 @@ impl Outbox {
         self.0.changed.notified().await;
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> MutexGuard<'_, PendingReports> {
+        self.0.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Waiting {
+impl PendingReports {
     fn put(&mut self, report: TaskReport, now: Instant) {
-        let is_passing = matches!(report.status.state, TaskState::Preparing | TaskState::Starting);
-        let due = if is_passing { now + TRANSIENT_STATE_DELAY } else { now };
+        let is_transient =
+            matches!(report.status.state, TaskState::Preparing | TaskState::Starting);
+        let due = if is_transient { now + TRANSIENT_STATE_DELAY } else { now };
         match self.reports.get_mut(&report.id) {
-            Some(waiting) if waiting.report.status == report.status => {}
-            Some(waiting) if waiting.report.status.state > report.status.state => {}
-            Some(waiting) => *waiting = Report { report, due, sent: None },
+            Some(pending) if pending.report.status == report.status => {}
+            Some(pending) if pending.report.status.state > report.status.state => {}
+            Some(pending) => *pending = Report { report, due, sent: None },
             None => {
                 self.reports.insert(report.id, Report { report, due, sent: None });
             }
@@ -117,7 +118,7 @@ impl Waiting {
         let mut due = Vec::new();
         for report in self.reports.values_mut() {
             if report.send_at() <= now && due.len() < limits::REPORTS {
-                report.sent = Some(Sent { sequence, at: now });
+                report.sent = Some(Transmission { sequence, at: now });
                 due.push(report.report.clone());
             }
         }
@@ -139,7 +140,7 @@ impl Waiting {
 
 impl Report {
     fn send_at(&self) -> Instant {
-        self.sent.map_or(self.due, |sent| sent.at + TIMEOUT)
+        self.sent.map_or(self.due, |sent| sent.at + RESEND_AFTER)
     }
 }
 

@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     error::AgentError,
-    images::{Images, Wanted, retry_delay},
+    images::{ImageRequest, Images, retry_delay},
 };
 
 /// The failed attempts after which an update's pull is reported as failed.
@@ -88,7 +88,7 @@ impl Prefetches {
                 });
             }
             tokio::select! {
-                changed = orders.changed() => changed.map_err(|_| AgentError::Ended)?,
+                changed = orders.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
                 Some(()) = jobs.next() => {}
             }
         }
@@ -111,9 +111,9 @@ impl Prefetches {
         }
     }
 
-    async fn wait_until(&self, holds: impl Fn(&[PrefetchOrder]) -> bool) {
+    async fn wait_until(&self, predicate: impl Fn(&[PrefetchOrder]) -> bool) {
         let mut orders = self.orders.subscribe();
-        let _ = orders.wait_for(|orders| holds(orders)).await;
+        let _ = orders.wait_for(|orders| predicate(orders)).await;
     }
 }
 
@@ -159,7 +159,7 @@ impl Prefetcher {
         if purpose == PrefetchPurpose::PulledSpare {
             self.shared.wait_until(|orders| !orders.iter().any(is_ahead)).await;
         }
-        let _turn = self.spare_turn.acquire().await;
+        let _guard = self.spare_turn.acquire().await;
         let order = self.shared.order(key).await;
         let free = self.images.store.free_bytes().map_err(|error| chain(&error));
         free.and_then(|free| check_space(purpose, order.size, free))
@@ -170,7 +170,7 @@ impl Prefetcher {
     async fn fetch(&self, order: &PrefetchOrder) -> Result<(), Failure> {
         let permanent = |reason| Failure { reason, is_transient: false };
         let name = order.name.parse::<ImageName>().map_err(|error| permanent(chain(&error)))?;
-        let wanted = Wanted {
+        let request = ImageRequest {
             name: &name,
             is_named: order.is_named,
             image: order.image,
@@ -184,7 +184,7 @@ impl Prefetcher {
             }
             match order.image.and_then(|image| self.images.store.find(image)) {
                 Some(image) => Ok(image),
-                None => self.images.download(wanted, || |_| {}).await,
+                None => self.images.download(request, || |_| {}).await,
             }
         };
         let error = match fetching.await {

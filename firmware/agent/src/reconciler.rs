@@ -12,7 +12,7 @@ use crate::error::AgentError;
 
 /// The maximum number of consecutive rounds. The second schedules the deadlines that result from
 /// the first one's actions.
-const ROUNDS: u32 = 3;
+const MAX_ROUNDS: u32 = 3;
 
 /// Reconciles one kind of resource: tasks, or their reloadable files.
 pub(crate) trait Reconcile: Send {
@@ -27,7 +27,7 @@ pub(crate) trait Reconcile: Send {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
     /// Whether any action was started.
-    pub(crate) has_begun: bool,
+    pub(crate) started_actions: bool,
     /// When to run the next round if nothing changes first.
     pub(crate) wake_at: Option<Instant>,
 }
@@ -36,10 +36,10 @@ pub(crate) struct Step {
 pub(crate) async fn run<R: Reconcile>(mut reconciler: R) -> Result<Infallible, AgentError> {
     loop {
         let mut wake_at = None;
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             let step = reconciler.step();
             wake_at = step.wake_at;
-            if !step.has_begun {
+            if !step.started_actions {
                 break;
             }
         }
@@ -60,8 +60,8 @@ mod tests {
 
     /// Counts up to the desired value, by one per round.
     struct Counter {
-        wanted: watch::Receiver<u32>,
-        begun: u32,
+        desired: watch::Receiver<u32>,
+        count: u32,
         progress: watch::Sender<Progress>,
     }
 
@@ -73,32 +73,32 @@ mod tests {
 
     impl Reconcile for Counter {
         fn step(&mut self) -> Step {
-            let has_begun = self.begun < *self.wanted.borrow_and_update();
-            self.begun += u32::from(has_begun);
-            let wake_at = has_begun.then(|| Instant::now() + Duration::from_millis(1));
+            let started_actions = self.count < *self.desired.borrow_and_update();
+            self.count += u32::from(started_actions);
+            let wake_at = started_actions.then(|| Instant::now() + Duration::from_millis(1));
             self.progress.send_modify(|progress| {
                 progress.rounds += 1;
-                progress.is_settled = !has_begun;
+                progress.is_settled = !started_actions;
             });
-            Step { has_begun, wake_at }
+            Step { started_actions, wake_at }
         }
 
         async fn changed(&mut self) -> Result<(), AgentError> {
-            self.wanted.changed().await.map_err(|_| AgentError::Ended)
+            self.desired.changed().await.map_err(|_| AgentError::ComponentExited)
         }
     }
 
     #[tokio::test]
     async fn a_reconciler_converges_and_resumes_when_the_desired_state_changes() {
-        let (wanted, wants) = watch::channel(10);
+        let (desired, receiver) = watch::channel(10);
         let (sender, mut progress) = watch::channel(Progress::default());
-        let running = tokio::spawn(run(Counter { wanted: wants, begun: 0, progress: sender }));
+        let running = tokio::spawn(run(Counter { desired: receiver, count: 0, progress: sender }));
         let settled = progress.wait_for(|progress| progress.is_settled).await.expect("it runs");
         assert_eq!(settled.rounds, 11, "one round per action, and a final idle round");
         drop(settled);
-        wanted.send_replace(12);
+        desired.send_replace(12);
         progress.wait_for(|progress| progress.rounds > 11 && progress.is_settled).await.unwrap();
-        drop(wanted);
-        assert!(matches!(running.await, Ok(Err(AgentError::Ended))));
+        drop(desired);
+        assert!(matches!(running.await, Ok(Err(AgentError::ComponentExited))));
     }
 }

@@ -10,16 +10,16 @@ use bramble_containers::{
 use bramble_images::ImageStore;
 use tokio::sync::watch;
 
-use crate::{error::AgentError, orders::Current};
+use crate::{assignment::AssignmentSnapshot, error::AgentError};
 
 pub(crate) async fn run(
-    mut current: watch::Receiver<Current>,
+    mut current: watch::Receiver<AssignmentSnapshot>,
     supervisor: Supervisor,
 ) -> Result<Infallible, AgentError> {
     let mut containers = supervisor.containers();
     let (mut recorded, mut retained) = (BTreeSet::new(), None);
     loop {
-        let Current { assignment, session, .. } = current.borrow_and_update().clone();
+        let AssignmentSnapshot { assignment, session, .. } = current.borrow_and_update().clone();
         let known = Arc::clone(&containers.borrow_and_update());
         let assigned: BTreeSet<ContainerId> =
             assignment.tasks.iter().map(|task| task.id.into()).collect();
@@ -48,7 +48,7 @@ pub(crate) async fn run(
             .await;
         }
         tokio::select! {
-            changed = current.changed() => changed.map_err(|_| AgentError::Ended)?,
+            changed = current.changed() => changed.map_err(|_| AgentError::ComponentExited)?,
             changed = containers.changed() => changed.map_err(|_| AgentError::SupervisorGone)?,
         }
     }

@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 use bramble_containers::{ContainerFile, SpecError};
 
-use crate::template::{self, NodeFacts, values};
+use crate::template::{self, TemplateNode, values};
 
 /// A task's secrets and configs.
 pub(crate) type SecretsAndConfigs = BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>;
@@ -32,45 +32,45 @@ pub fn expand(
     (node, description): (NodeId, &NodeDescription),
     objects: &BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>,
 ) -> Result<(ContainerSpec, Vec<ContainerFile>), SpecError> {
-    let facts = NodeFacts::of(node, description);
-    let spec = template::fill(task, &facts)?;
+    let facts = TemplateNode::of(node, description);
+    let spec = template::expand_templates(task, &facts)?;
     files(task, &facts, &spec, objects).map(|files| (spec, files))
 }
 
 /// Builds the files for a task's container. The templates in `spec` must already be expanded.
 pub(crate) fn files(
     task: &AssignedTask,
-    node: &NodeFacts,
+    node: &TemplateNode,
     spec: &ContainerSpec,
     objects: &SecretsAndConfigs,
 ) -> Result<Vec<ContainerFile>, SpecError> {
-    let made = spec.secrets_and_configs.iter().map(|file| {
+    let entries = spec.secrets_and_configs.iter().map(|file| {
         let Some(object) = objects.get(&file.source()) else {
             let (field, reason) = (name_of(file), "not available on this node".to_owned());
             return Err(SpecError { field, reason });
         };
         let content = match object.has_templates {
-            true => fill(task, node, spec, objects, (file, &object.content))?,
+            true => expand_templates(task, node, spec, objects, (file, &object.content))?,
             false => object.content.clone(),
         };
         let SecretOrConfigFile { user, group, mode, .. } = *file;
         Ok(ContainerFile { target: file.path(), content, user, group, mode })
     });
-    made.collect()
+    entries.collect()
 }
 
 /// Expands a templated secret or config. Besides the common placeholders, it can use the task's
 /// environment, secrets and configs: `{{env "NAME"}}`, `{{secret "target"}}`, `{{config
 /// "target"}}`.
-fn fill(
+fn expand_templates(
     task: &AssignedTask,
-    node: &NodeFacts,
+    node: &TemplateNode,
     spec: &ContainerSpec,
     objects: &SecretsAndConfigs,
     (file, content): (&SecretOrConfigFile, &Content),
 ) -> Result<Content, SpecError> {
     let text = read(file, content).map_err(|reason| SpecError { field: name_of(file), reason })?;
-    let filled = values(task, node).expand_with(text, |call| {
+    let expanded = values(task, node).expand_with(text, |call| {
         let (function, argument) = call.split_once(char::is_whitespace)?;
         let argument = argument.trim().strip_prefix(['"', '`'])?.strip_suffix(['"', '`'])?;
         let object = |kind| {
@@ -89,7 +89,7 @@ fn fill(
             _ => return None,
         })
     });
-    match filled.map_err(|reason| SpecError { field: name_of(file), reason }) {
+    match expanded.map_err(|reason| SpecError { field: name_of(file), reason }) {
         Ok(text) => Ok(text.into_bytes().into()),
         // The original reason may quote the secret.
         Err(SpecError { field, .. }) if file.kind == SecretOrConfigKind::Secret => {

@@ -16,10 +16,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
 use self::{
-    open::{Ended, Open},
-    search::{Found, find},
+    open::{ActiveSession, SessionEnd},
+    search::{LeaderConnection, find},
 };
-use crate::{devices::Devices, orders::Orders, outbox::Outbox, prefetch::Prefetches};
+use crate::{assignment::AssignmentState, devices::Devices, outbox::Outbox, prefetch::Prefetches};
 
 /// Returns this node's current description.
 pub type Describe = Arc<dyn Fn() -> NodeDescription + Send + Sync>;
@@ -36,7 +36,7 @@ pub struct Managers {
 impl Managers {
     /// Updates the leader and the managers, ignoring empty values. Returns whether anything
     /// changed.
-    pub(crate) fn learn(&mut self, leader: Option<NodeId>, peers: Vec<Peer>) -> bool {
+    pub(crate) fn update(&mut self, leader: Option<NodeId>, peers: Vec<Peer>) -> bool {
         let before = self.clone();
         if !peers.is_empty() {
             self.peers = peers;
@@ -48,7 +48,7 @@ impl Managers {
 
 /// This node's images as of the store's change `number`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Listing {
+pub(crate) struct ImageListing {
     pub(crate) number: u64,
     pub(crate) images: Arc<Vec<Image>>,
 }
@@ -61,9 +61,9 @@ pub(crate) struct Session {
     pub(crate) managers: watch::Sender<Managers>,
     pub(crate) outbox: Outbox,
     pub(crate) prefetches: Prefetches,
-    pub(crate) orders: Orders,
+    pub(crate) assignments: AssignmentState,
     pub(crate) describe: Describe,
-    pub(crate) images: watch::Receiver<Listing>,
+    pub(crate) images: watch::Receiver<ImageListing>,
     /// The number of the last committed image listing.
     pub(crate) listed: watch::Sender<u64>,
     pub(crate) sensor_readings: watch::Receiver<SensorReadings>,
@@ -71,24 +71,24 @@ pub(crate) struct Session {
     pub(crate) is_leaving: watch::Receiver<bool>,
 }
 
-type Search = BoxFuture<'static, Found>;
+type Search = BoxFuture<'static, LeaderConnection>;
 
 impl Session {
     /// Maintains a session with the current leader.
     pub(crate) async fn run(mut self) -> Infallible {
-        let mut found = self.search().await;
+        let mut connection = self.search().await;
         loop {
-            let leader = found.welcome.leader;
-            tracing::info!(%leader, term = found.welcome.term, "session opened");
-            let ended = Open::new(&mut self, found).run().await;
-            self.orders.session_ended();
-            found = match ended {
-                Ended::Replaced(found) => *found,
-                Ended::Silent(search) => {
+            let leader = connection.welcome.leader;
+            tracing::info!(%leader, term = connection.welcome.term, "session opened");
+            let end = ActiveSession::new(&mut self, connection).run().await;
+            self.assignments.session_closed();
+            connection = match end {
+                SessionEnd::Replaced(connection) => *connection,
+                SessionEnd::TimedOut(search) => {
                     tracing::warn!(%leader, "the leader is unreachable; closing the session");
                     search.await
                 }
-                Ended::Closed(reason) => {
+                SessionEnd::Closed(reason) => {
                     tracing::info!(%leader, reason, "session ended");
                     self.search().await
                 }

@@ -8,7 +8,7 @@ use bramble_containers::SpecError;
 
 /// The node properties available to templates.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct NodeFacts {
+pub(crate) struct TemplateNode {
     /// The node's ID.
     pub(crate) id: NodeId,
     /// Its host name.
@@ -17,39 +17,42 @@ pub(crate) struct NodeFacts {
     pub(crate) platform: Platform,
 }
 
-impl NodeFacts {
+impl TemplateNode {
     /// Extracts them from a node description.
-    pub(crate) fn of(id: NodeId, described: &NodeDescription) -> Self {
-        let (hostname, platform) = (described.hostname.clone(), described.platform.clone());
+    pub(crate) fn of(id: NodeId, description: &NodeDescription) -> Self {
+        let (hostname, platform) = (description.hostname.clone(), description.platform.clone());
         Self { id, hostname, platform }
     }
 
     /// The facts with the host name that the node has in its cluster.
-    pub(crate) fn named_by(&self, map: &NetworkMap) -> Self {
+    pub(crate) fn with_cluster_hostname(&self, map: &NetworkMap) -> Self {
         let hostname = map.nodes.get(&self.id).map_or(&self.hostname, |node| &node.hostname);
         Self { hostname: hostname.clone(), ..self.clone() }
     }
 }
 
 /// A task's container spec, with the templates in its environment, hostname and mounts expanded.
-pub(crate) fn fill(task: &AssignedTask, node: &NodeFacts) -> Result<ContainerSpec, SpecError> {
+pub(crate) fn expand_templates(
+    task: &AssignedTask,
+    node: &TemplateNode,
+) -> Result<ContainerSpec, SpecError> {
     let values = values(task, node);
     let mut spec = task.spec.container.clone();
-    fill_text(&values, "hostname", &mut spec.hostname)?;
+    expand_field(&values, "hostname", &mut spec.hostname)?;
     let is_on_host = task.spec.network() == ContainerNetwork::Host;
     if is_on_host && spec.hostname.is_empty() && !task.compose_name.is_empty() {
         spec.hostname.clone_from(&node.hostname);
     }
     for (index, entry) in spec.environment.iter_mut().enumerate() {
-        fill_text(&values, &format!("environment[{index}]"), entry)?;
+        expand_field(&values, &format!("environment[{index}]"), entry)?;
     }
     for (index, mount) in spec.mounts.iter_mut().enumerate() {
         match &mut mount.kind {
             MountKind::Bind { source, .. } => {
-                fill_text(&values, &format!("mounts[{index}].source"), source)?;
+                expand_field(&values, &format!("mounts[{index}].source"), source)?;
             }
             MountKind::Volume { name, .. } => {
-                fill_text(&values, &format!("mounts[{index}].name"), name)?;
+                expand_field(&values, &format!("mounts[{index}].name"), name)?;
             }
             MountKind::Tmpfs { .. } => {}
         }
@@ -58,7 +61,7 @@ pub(crate) fn fill(task: &AssignedTask, node: &NodeFacts) -> Result<ContainerSpe
 }
 
 /// The values that the templates of a task have on this node.
-pub(crate) fn values(task: &AssignedTask, node: &NodeFacts) -> Context {
+pub(crate) fn values(task: &AssignedTask, node: &TemplateNode) -> Context {
     Context {
         service: (task.service, task.service_name.clone()),
         labels: task.service_labels.clone(),
@@ -69,7 +72,7 @@ pub(crate) fn values(task: &AssignedTask, node: &NodeFacts) -> Context {
     }
 }
 
-fn fill_text(values: &Context, field: &str, text: &mut String) -> Result<(), SpecError> {
+fn expand_field(values: &Context, field: &str, text: &mut String) -> Result<(), SpecError> {
     *text = values.expand(text).map_err(|reason| SpecError { field: field.to_owned(), reason })?;
     Ok(())
 }
@@ -109,7 +112,10 @@ mod tests {
             compose_name: String::new(),
             service_labels: Default::default(),
         };
-        fill(&task, &NodeFacts { hostname: "shed".to_owned(), ..NodeFacts::default() })
+        expand_templates(
+            &task,
+            &TemplateNode { hostname: "shed".to_owned(), ..TemplateNode::default() },
+        )
     }
 
     #[test]
@@ -151,13 +157,14 @@ mod tests {
 
     #[test]
     fn arbitrary_input_is_expanded_or_rejected() {
-        const PIECES: [&str; 8] = ["{{", "}}", " ", ".Task.Slot", ".Task", "ä", "}", "{"];
+        const FRAGMENTS: [&str; 8] = ["{{", "}}", " ", ".Task.Slot", ".Task", "ä", "}", "{"];
         let values =
             Context { slot: Some(bramble_cluster::Slot::Replica(2)), ..Context::default() };
-        for number in 0..PIECES.len().pow(5) {
-            let pieces =
-                (0..5_u32).map(|place| PIECES[number / PIECES.len().pow(place) % PIECES.len()]);
-            let text: String = pieces.collect();
+        for number in 0..FRAGMENTS.len().pow(5) {
+            let fragments = (0..5_u32).map(|position| {
+                FRAGMENTS[number / FRAGMENTS.len().pow(position) % FRAGMENTS.len()]
+            });
+            let text: String = fragments.collect();
             let filled = values.expand(&text);
             assert!(
                 filled.is_err()

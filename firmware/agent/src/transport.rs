@@ -7,7 +7,7 @@ use bramble_peering::{BoxedStream, Dial, DiskKey};
 use crate::session::{Describe, Managers};
 
 /// Opens an in-process session when this node is the leader.
-pub type OwnSession = Arc<dyn Fn() -> std::io::Result<BoxedStream> + Send + Sync>;
+pub type LocalSession = Arc<dyn Fn() -> std::io::Result<BoxedStream> + Send + Sync>;
 
 /// The agent's transport to other nodes.
 #[derive(Clone)]

@@ -6,7 +6,7 @@ use bramble_cluster::AssignedTask;
 use bramble_containers::{Backing, Supervisor, probe_volume};
 use bramble_threads::blocking;
 
-use crate::template::NodeFacts;
+use crate::template::TemplateNode;
 
 const MOUNT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -27,7 +27,7 @@ pub(crate) async fn wait_for_mounts(supervisor: &Supervisor, task: &AssignedTask
 /// Fails unless each of the task's volumes is on the disk with the expected identity.
 pub(crate) async fn verify(
     supervisor: &Supervisor,
-    node: &NodeFacts,
+    node: &TemplateNode,
     task: &AssignedTask,
 ) -> Result<(), String> {
     for expected in &task.volumes {

@@ -149,27 +149,27 @@ async fn run(
         Ok(image) => {
             // Make the image usable on every node before reporting success.
             control.node.images_listed().await;
-            if output.tell(BuildMessage::Image(image.digest)).await.is_err() {
+            if output.send(BuildMessage::Image(image.digest)).await.is_err() {
                 return;
             }
             // Send each line as a separate message: Docker's Python SDK reads the image ID from the
             // first.
             let mut text = format!("Successfully built {}\n", &image.digest.hex()[..12]);
             for name in names {
-                if output.tell(BuildMessage::Text(text)).await.is_err() {
+                if output.send(BuildMessage::Text(text)).await.is_err() {
                     return;
                 }
                 text = format!("Successfully tagged {}\n", name.familiar());
             }
             BuildMessage::Text(text)
         }
-        Err(BuildError::Gone(_)) => {
+        Err(BuildError::Disconnected(_)) => {
             return tracing::info!("build cancelled: the client disconnected");
         }
         Err(error) => BuildMessage::Failure { message: chain(&error), code: error.exit_code() },
     };
     // The client may have disconnected.
-    let _ = output.tell(message).await;
+    let _ = output.send(message).await;
 }
 
 /// `POST /build/prune`

@@ -16,7 +16,7 @@ use std::{
 use bramble_config::{BoardConfig, Config};
 use bramble_containers::{
     Layout,
-    supervisor::{self, SupervisorEnd, SupervisorOptions},
+    supervisor::{self, ShutdownReason, SupervisorOptions},
 };
 use bramble_host::{
     Places,
@@ -56,17 +56,17 @@ pub(crate) fn run() -> ! {
     let end = prepared.and_then(|layout| {
         let mut options =
             SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
-        options.failures_max = report.is_trial.then_some(FAILURES_ON_TRIAL);
+        options.max_failures = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
         Ok(supervisor::run(options)?)
     });
     match &end {
-        Ok(SupervisorEnd::Refused) => Consoles::print("the daemon failed; see the errors above"),
+        Ok(ShutdownReason::Refused) => Consoles::print("the daemon failed; see the errors above"),
         Ok(_) => {}
         Err(error) => Consoles::print(&format!("{error:#}")),
     }
-    let is_power_off = matches!(end, Ok(SupervisorEnd::PowerOff));
-    if matches!(end, Err(_) | Ok(SupervisorEnd::Refused)) {
+    let is_power_off = matches!(end, Ok(ShutdownReason::PowerOff));
+    if matches!(end, Err(_) | Ok(ShutdownReason::Refused)) {
         Consoles::print(&format!("rebooting in {} s", FATAL_REBOOT_DELAY.as_secs()));
         std::thread::sleep(FATAL_REBOOT_DELAY);
     }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 use bramble_config::Config;
 use bramble_containers::{
     Layout,
-    supervisor::{self, SupervisorEnd, SupervisorOptions, exit_code},
+    supervisor::{self, ShutdownReason, SupervisorOptions, exit_code},
 };
 use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
 use bramble_network::firewall::Firewall;
@@ -86,9 +86,9 @@ impl Daemon {
         bramble_storage::disks::detach_all(&self.layout());
         self.clean_network();
         match end {
-            SupervisorEnd::Signal | SupervisorEnd::Daemon => Ok(()),
-            SupervisorEnd::Reboot | SupervisorEnd::PowerOff => Ok(()),
-            SupervisorEnd::Refused => {
+            ShutdownReason::Signal | ShutdownReason::Daemon => Ok(()),
+            ShutdownReason::Reboot | ShutdownReason::PowerOff => Ok(()),
+            ShutdownReason::Refused => {
                 bail!("the daemon cannot run on this host; see the errors above")
             }
         }
@@ -135,7 +135,7 @@ impl Daemon {
             status_file::record_failure(&self.run_dir, &format!("{error:#}"));
         }
         match ended {
-            Ok(node::ExitReason::Shutdown) => end(exit_code::END),
+            Ok(node::ExitReason::Shutdown) => end(exit_code::SHUT_DOWN),
             Ok(node::ExitReason::Restart) => end(exit_code::RESTART),
             Ok(node::ExitReason::Reboot) => end(exit_code::REBOOT),
             Ok(node::ExitReason::PowerOff) => end(exit_code::POWER_OFF),

@@ -25,7 +25,7 @@ type Values = BTreeMap<String, Option<String>>;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Arguments {
     /// The client's `--build-arg` values.
-    given: Values,
+    provided: Values,
     /// The arguments declared before the first stage, and the automatic platform arguments.
     global: Values,
     /// The arguments that this stage has declared.
@@ -36,7 +36,12 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     /// Combines the client's arguments with the automatic ones. `variant` belongs to `target`.
-    pub(crate) fn new(given: Values, native: &Platform, target: &Platform, variant: &str) -> Self {
+    pub(crate) fn new(
+        provided: Values,
+        native: &Platform,
+        target: &Platform,
+        variant: &str,
+    ) -> Self {
         let mut global = Values::new();
         for (kind, platform, variant) in [("TARGET", target, variant), ("BUILD", native, "")] {
             let (os, architecture) = (platform.os.as_str(), platform.architecture.as_str());
@@ -56,7 +61,7 @@ impl Arguments {
                 global.insert(format!("{kind}{name}"), Some(value.to_owned()));
             }
         }
-        Self { given, global, ..Self::default() }
+        Self { provided, global, ..Self::default() }
     }
 
     /// Clears the stage scope.
@@ -97,13 +102,13 @@ impl Arguments {
 
     /// The client's arguments that no `ARG` has declared.
     pub(crate) fn unused(&self) -> Vec<&str> {
-        let names = self.given.keys().map(String::as_str);
+        let names = self.provided.keys().map(String::as_str);
         names.filter(|name| !self.used.contains(*name) && !PREDEFINED.contains(name)).collect()
     }
 
     fn value(&self, name: &str, known: &Values) -> Option<String> {
-        let of = |values: &Values| values.get(name).cloned().flatten();
-        of(&self.given).or_else(|| of(known)).or_else(|| of(&self.global))
+        let lookup = |values: &Values| values.get(name).cloned().flatten();
+        lookup(&self.provided).or_else(|| lookup(known)).or_else(|| lookup(&self.global))
     }
 }
 
@@ -130,9 +135,9 @@ mod tests {
 
     #[test]
     fn a_declared_argument_has_the_given_value_or_its_default() {
-        let given = [("A", some("given")), ("NOBODY", some("1")), ("HTTP_PROXY", some("p"))];
-        let given = given.map(|(name, value)| (name.to_owned(), value)).into();
-        let mut arguments = Arguments::new(given, &linux("arm64"), &linux("arm64"), "");
+        let provided = [("A", some("given")), ("NOBODY", some("1")), ("HTTP_PROXY", some("p"))];
+        let provided = provided.map(|(name, value)| (name.to_owned(), value)).into();
+        let mut arguments = Arguments::new(provided, &linux("arm64"), &linux("arm64"), "");
         arguments.add_global("VERSION".to_owned(), some("1"));
         assert_eq!(arguments.global_value("VERSION"), some("1"));
         assert_eq!(arguments.global_value("TARGETARCH"), some("arm64"));

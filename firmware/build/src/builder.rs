@@ -23,24 +23,24 @@ use tokio::io::AsyncRead;
 
 use crate::{
     arguments::Arguments,
-    building::{Building, FindImage, platform_of, short, shown},
     dependencies::required,
-    dockerfile::{DOCKERFILE_BYTES, Dockerfile, Instruction, Stage, Step},
-    download::{fetch, is_address},
+    dockerfile::{Dockerfile, Instruction, MAX_DOCKERFILE_BYTES, Stage, Step},
+    download::{fetch, is_url},
     error::BuildError,
     output::Output,
     repository::{self, is_repository},
     request::BuildRequest,
     run_config::RunConfig,
-    selection::Origin,
+    selection::SourceRoot,
     stage::StageBuild,
+    state::{BuildState, FindImage, format_platform, platform_of, short_id},
     substitution::Substitution,
 };
 
 /// The empty base image.
 const SCRATCH: &str = "scratch";
 /// The OS and architecture names that are valid as a platform on their own.
-const SYSTEMS: [&str; 4] = ["linux", "windows", "darwin", "freebsd"];
+const OPERATING_SYSTEMS: [&str; 4] = ["linux", "windows", "darwin", "freebsd"];
 const ARCHITECTURES: [&str; 10] =
     ["amd64", "x86_64", "arm64", "aarch64", "arm", "386", "ppc64le", "riscv64", "s390x", "loong64"];
 
@@ -126,21 +126,21 @@ impl Build {
     /// If a step fails or the client disconnects.
     pub async fn run(self, find: FindImage, output: Output) -> Result<StoredImage, BuildError> {
         let Self { builder, request, bench, context, file } = self;
-        let mut others = Vec::new();
+        let mut cache_images = Vec::new();
         for name in &request.cache_from {
             // A missing cache image is not an error: the first build has none.
             if let Ok(image) = builder.images.resolve(name)
                 && let Ok(draft) = bench.open(image.digest).await
             {
-                others.push(draft);
+                cache_images.push(draft);
             }
         }
         let mut stages = file.stages_until(&request.target).unwrap_or_default().to_vec();
         if let (Some(last), false) = (stages.last_mut(), request.labels.is_empty()) {
             last.steps.push(labels(&request.labels, file.escape));
         }
-        let building = Building {
-            others,
+        let state = BuildState {
+            cache_images,
             bench: Arc::clone(&bench),
             engine: builder.engine,
             find,
@@ -148,22 +148,20 @@ impl Build {
             context,
             stages,
             progress: Mutex::default(),
-            made: Mutex::default(),
+            finished_steps: Mutex::default(),
             request,
         };
-        let built = building.build(&file).await;
+        let built = state.build(&file).await;
         // Cache the finished steps, even if a later one failed.
-        let made = std::mem::take(&mut *building.made());
-        let kept = bench.keep(made).await;
-        let listed = match (built, kept) {
-            (Ok(draft), Ok(())) => {
-                list(&builder.images, &bench, &draft, building.request.names).await
-            }
+        let finished_steps = std::mem::take(&mut *state.finished_steps());
+        let cached = bench.keep(finished_steps).await;
+        let registered = match (built, cached) {
+            (Ok(draft), Ok(())) => list(&builder.images, &bench, &draft, state.request.names).await,
             (Err(error), _) => Err(error),
             (_, Err(error)) => Err(error.into()),
         };
         bench.clean().await;
-        listed
+        registered
     }
 }
 
@@ -184,13 +182,14 @@ async fn list(
     Ok(images.find(known.digest).unwrap_or(known))
 }
 
-impl Building {
+impl BuildState {
     async fn build(&self, file: &Dockerfile) -> Result<Draft, BuildError> {
         let platform = self.request.platform.clone().unwrap_or_else(native_platform);
         let globals = self.global_arguments(file, &platform)?;
         let value = |name: &str| globals.global_value(name);
-        let with = Substitution { escape: file.escape, value: &value };
-        let mut pending = required(&self.stages, self.stages.len().saturating_sub(1), &with)?;
+        let substitution = Substitution { escape: file.escape, value: &value };
+        let mut pending =
+            required(&self.stages, self.stages.len().saturating_sub(1), &substitution)?;
         let mut counter = Counter { step: 0, steps: file.arguments.len() + self.steps(&pending) };
         for step in &file.arguments {
             self.output.send_text(counter.next(&step.text)).await?;
@@ -207,7 +206,7 @@ impl Building {
                 // An ONBUILD trigger or a variable named an earlier stage. Build that one first.
                 Err(BuildError::SkippedStage(skipped)) => {
                     pending.insert(index);
-                    pending.extend(required(&self.stages, skipped, &with)?);
+                    pending.extend(required(&self.stages, skipped, &substitution)?);
                     pending.retain(|index| !self.progress().built.contains_key(index));
                     counter.steps = counter.step + self.steps(&pending);
                 }
@@ -263,21 +262,23 @@ impl Building {
         counter: &mut Counter,
     ) -> Result<(Draft, Arguments), BuildError> {
         let value = |name: &str| arguments.global_value(name);
-        let with = Substitution { escape, value: &value };
-        let (base, wanted) = (with.apply(&stage.base)?, with.apply(&stage.platform)?);
-        let wanted = if wanted.is_empty() { platform.clone() } else { parse_platform(&wanted)? };
-        let draft = self.base(&base, &wanted).await?;
+        let substitution = Substitution { escape, value: &value };
+        let (base, requested) =
+            (substitution.apply(&stage.base)?, substitution.apply(&stage.platform)?);
+        let requested =
+            if requested.is_empty() { platform.clone() } else { parse_platform(&requested)? };
+        let draft = self.base(&base, &requested).await?;
         let mut run = RunConfig::of_image(draft.document()).map_err(DocumentError::Json)?;
-        run.complete_path();
+        run.ensure_default_path();
         let triggers = std::mem::take(&mut run.on_build);
         self.output
             .send_text(format!(
                 " ---> {}\n",
-                if base == SCRATCH { String::new() } else { short(&draft) }
+                if base == SCRATCH { String::new() } else { short_id(&draft) }
             ))
             .await?;
         let mut build = StageBuild {
-            building: self,
+            state: self,
             arguments,
             draft,
             run,
@@ -291,13 +292,13 @@ impl Building {
             self.output.send_text(text).await?;
             for step in Step::parse_all(&triggers.join("\n"))? {
                 build.step(&step).await?;
-                self.output.send_text(format!(" ---> {}\n", short(&build.draft))).await?;
+                self.output.send_text(format!(" ---> {}\n", short_id(&build.draft))).await?;
             }
         }
         for step in &stage.steps {
             self.output.send_text(counter.next(&step.text)).await?;
             build.step(step).await?;
-            self.output.send_text(format!(" ---> {}\n", short(&build.draft))).await?;
+            self.output.send_text(format!(" ---> {}\n", short_id(&build.draft))).await?;
         }
         Ok((build.draft, build.arguments))
     }
@@ -316,7 +317,7 @@ impl Building {
         let draft = self.image(name).await?;
         let found = platform_of(&draft)?;
         if found != *platform {
-            let (image, host) = (shown(&found), shown(platform));
+            let (image, host) = (format_platform(&found), format_platform(platform));
             return Err(BuildError::Platform { what: format!("image {name}"), image, host });
         }
         Ok(draft)
@@ -334,12 +335,12 @@ async fn remote_context(
         let (directory, name) = repository::fetch(bench, remote).await?;
         return Ok(directory.join(name));
     }
-    if !is_address(remote) {
+    if !is_url(remote) {
         return Err(BuildError::Remote(remote.clone()));
     }
     let (directory, name) = fetch(bench, remote, "").await?;
-    let (file, unpacking) = (directory.join(&name), Arc::clone(bench));
-    match blocking(move || unpacking.unpack_file(&file)).await.map_err(BuildError::Context)? {
+    let (file, workbench) = (directory.join(&name), Arc::clone(bench));
+    match blocking(move || workbench.unpack_file(&file)).await.map_err(BuildError::Context)? {
         Some(context) => Ok(context),
         None => {
             request.dockerfile = name;
@@ -352,11 +353,11 @@ async fn remote_context(
 /// ignored: they are the only ignored files that the client has to send. Blocks.
 fn read_dockerfile(context: &std::path::Path, path: &str) -> Result<Dockerfile, BuildError> {
     let path = if path.is_empty() { "Dockerfile" } else { path };
-    let origin = Origin::open(context, true).map_err(BuildError::Copy)?;
+    let origin = SourceRoot::open(context, true).map_err(BuildError::Copy)?;
     let read = |path: &str| {
         let file = origin.file(path, OFlags::RDONLY | OFlags::NONBLOCK)?;
         let mut text = Vec::new();
-        fs::File::from(file).take(DOCKERFILE_BYTES as u64 + 1).read_to_end(&mut text)?;
+        fs::File::from(file).take(MAX_DOCKERFILE_BYTES as u64 + 1).read_to_end(&mut text)?;
         io::Result::Ok(String::from_utf8_lossy(&text).into_owned())
     };
     let text = read(path).map_err(|_| BuildError::NoDockerfile(path.to_owned()))?;
@@ -385,13 +386,13 @@ fn labels(labels: &BTreeMap<String, String>, escape: char) -> Step {
 /// # Errors
 /// If the platform is invalid.
 pub fn parse_platform(text: &str) -> Result<Platform, BuildError> {
-    let own = native_platform();
+    let native = native_platform();
     let mut parts = text.split('/');
     let (os, architecture) = match (parts.next().unwrap_or_default(), parts.next()) {
         (os, Some(architecture)) if !os.is_empty() && !architecture.is_empty() => {
             (os, architecture)
         }
-        (os, None) if SYSTEMS.contains(&os) => (os, own.architecture.as_str()),
+        (os, None) if OPERATING_SYSTEMS.contains(&os) => (os, native.architecture.as_str()),
         (architecture, None) if ARCHITECTURES.contains(&architecture) => ("linux", architecture),
         _ => {
             // Docker's message, followed by an example.

@@ -9,7 +9,7 @@ use bramble_workload::{EffectiveSpec, PrepareError, Runtime, Workload};
 
 use crate::{
     dockerfile::RunNetwork,
-    output::{Gone, Output},
+    output::{Disconnected, Output},
 };
 
 /// One `RUN` instruction.
@@ -41,7 +41,7 @@ pub struct RunOptions {
 pub enum RunCommandError {
     /// The client disconnected.
     #[error(transparent)]
-    Gone(#[from] Gone),
+    Disconnected(#[from] Disconnected),
     /// The container could not be created.
     #[error(transparent)]
     Create(#[from] PrepareError),
@@ -81,7 +81,7 @@ impl Command {
         let workload = Workload::new(id, Owner::Build, spec, rootfs, network);
         let result = tokio::select! {
             result = follow(engine.runtime(), workload, output) => result,
-            gone = output.gone() => Err(gone.into()),
+            error = output.disconnected() => Err(error.into()),
         };
         engine.release(id).await;
         result
@@ -110,19 +110,19 @@ async fn forward_output(
     attachment: &mut Attachment,
     output: &Output,
 ) -> Result<(), RunCommandError> {
-    let (mut said, mut complained) = (Vec::new(), Vec::new());
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     while let Some(attached) = attachment.next().await.map_err(RunCommandError::Output)? {
         let Attached::Output(stream, bytes) = attached else { continue };
         let is_stderr = stream == LogStream::Error;
-        let rest = if is_stderr { &mut complained } else { &mut said };
-        rest.extend_from_slice(&bytes);
+        let buffer = if is_stderr { &mut stderr } else { &mut stdout };
+        buffer.extend_from_slice(&bytes);
         // A UTF-8 sequence may be split across chunks.
-        let end = match std::str::from_utf8(rest) {
+        let end = match std::str::from_utf8(buffer) {
             Err(error) if error.error_len().is_none() => error.valid_up_to(),
-            _ => rest.len(),
+            _ => buffer.len(),
         };
-        let text = String::from_utf8_lossy(&rest[..end]).into_owned();
-        rest.drain(..end);
+        let text = String::from_utf8_lossy(&buffer[..end]).into_owned();
+        buffer.drain(..end);
         if !text.is_empty() {
             // Show stderr in red, as Docker's builder does.
             let text = if is_stderr { format!("\x1b[91m{text}\x1b[0m") } else { text };

@@ -20,11 +20,11 @@ use rustix::{
 
 use crate::{
     chmod,
-    selection::{Origin, Selected, kept_parents, kind, names, open_in, path_in, too_deep},
+    selection::{Selection, SourceRoot, kept_parents, kind, names, open_in, path_in, too_deep},
 };
 
 /// The maximum directory depth.
-const DEPTH: usize = 256;
+const MAX_DEPTH: usize = 256;
 /// The mode of implicitly created directories.
 const DIRECTORY_MODE: Mode = Mode::from_raw_mode(0o755);
 /// The kernel's size limit for an xattr list and for one value.
@@ -55,11 +55,11 @@ impl<'a> Copier<'a> {
     /// Blocks.
     pub(crate) fn copy(
         &mut self,
-        origin: &Origin,
-        selected: &Selected,
+        origin: &SourceRoot,
+        selected: &Selection,
         destination: &str,
     ) -> io::Result<()> {
-        let mut destination = plain(destination);
+        let mut destination = normalize_destination(destination);
         let source = fstat(origin.file(&selected.path, OFlags::PATH)?)?;
         if !selected.kept_path.is_empty() {
             let mut parents = kept_parents(&selected.path, &selected.kept_path);
@@ -76,18 +76,18 @@ impl<'a> Copier<'a> {
                 fchown(&to, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
             }
             let from = origin.file(&selected.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-            return self.copy_all(origin, &selected.kept_path, &from, &to, DEPTH);
+            return self.copy_all(origin, &selected.kept_path, &from, &to, MAX_DEPTH);
         }
         let content = origin.file(&selected.path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-        let (directory, name) = self.place(destination, &selected.name)?;
-        self.remove(&directory, name.as_bytes(), DEPTH)?;
+        let (directory, name) = self.resolve_destination(destination, &selected.name)?;
+        self.remove(&directory, name.as_bytes(), MAX_DEPTH)?;
         self.write(File::from(content), &source, &directory, name.as_bytes())
     }
 
     /// Recreates directories below `destination`, without their content. Returns the innermost.
     fn copy_parents(
         &self,
-        origin: &Origin,
+        origin: &SourceRoot,
         parents: &[(&str, &str)],
         destination: &str,
     ) -> io::Result<String> {
@@ -96,14 +96,14 @@ impl<'a> Copier<'a> {
             innermost = format!("{destination}/{kept}/");
             if !self.is_directory(&innermost) {
                 let from = origin.file(source, OFlags::RDONLY | OFlags::DIRECTORY)?;
-                self.finish(&from, self.directory(&innermost, self.owner)?, &fstat(&from)?)?;
+                self.copy_metadata(&from, self.directory(&innermost, self.owner)?, &fstat(&from)?)?;
             }
         }
         Ok(innermost)
     }
 
     /// The destination directory and name of a file.
-    fn place(&self, destination: &str, name: &str) -> io::Result<(OwnedFd, String)> {
+    fn resolve_destination(&self, destination: &str, name: &str) -> io::Result<(OwnedFd, String)> {
         if destination.ends_with('/') || self.is_directory(destination) {
             return Ok((self.directory(destination, self.owner)?, name.to_owned()));
         }
@@ -124,10 +124,10 @@ impl<'a> Copier<'a> {
     pub(crate) fn directory(&self, path: &str, owner: Option<(u32, u32)>) -> io::Result<OwnedFd> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
         let mut directory = open_in(&self.root, "", flags)?;
-        let mut so_far = String::new();
+        let mut prefix = String::new();
         for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
-            so_far = format!("{so_far}/{name}");
-            directory = match open_in(&self.root, &so_far, flags) {
+            prefix = format!("{prefix}/{name}");
+            directory = match open_in(&self.root, &prefix, flags) {
                 Err(Errno::NOENT) => {
                     mkdirat(&directory, name, DIRECTORY_MODE)?;
                     let new = open_directory(&directory, name.as_bytes())?;
@@ -145,13 +145,13 @@ impl<'a> Copier<'a> {
     /// Copies a directory's content. `path` is the directory as `--exclude` patterns see it.
     fn copy_all(
         &mut self,
-        origin: &Origin,
+        origin: &SourceRoot,
         path: &str,
         from: &OwnedFd,
         to: &OwnedFd,
         depth: usize,
     ) -> io::Result<()> {
-        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
+        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(MAX_DEPTH))?;
         for (name, path) in origin.entries(from, path, depth)? {
             self.copy_entry(origin, &path, from, to, &name, depth)?;
         }
@@ -160,7 +160,7 @@ impl<'a> Copier<'a> {
 
     fn copy_entry(
         &mut self,
-        origin: &Origin,
+        origin: &SourceRoot,
         path: &str,
         from: &OwnedFd,
         to: &OwnedFd,
@@ -168,8 +168,8 @@ impl<'a> Copier<'a> {
         depth: usize,
     ) -> io::Result<()> {
         let stat = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let kind_of = kind(&stat);
-        if kind_of == FileType::Directory {
+        let file_type = kind(&stat);
+        if file_type == FileType::Directory {
             let source = open_directory(from, name)?;
             let copy = match open_directory(to, name) {
                 // Directories are merged; any other file type is replaced.
@@ -181,7 +181,7 @@ impl<'a> Copier<'a> {
                 }
             };
             self.copy_all(origin, path, &source, &copy, depth)?;
-            return self.finish(&source, &copy, &stat);
+            return self.copy_metadata(&source, &copy, &stat);
         }
         self.remove(to, name, depth)?;
         let identity = (stat.st_dev, stat.st_ino);
@@ -192,7 +192,7 @@ impl<'a> Copier<'a> {
             }
             self.links.insert(identity, (path_in(self.rootfs, to)?, name.to_vec()));
         }
-        match kind_of {
+        match file_type {
             FileType::RegularFile => {
                 let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 let content = File::from(openat(from, name, flags, Mode::empty())?);
@@ -216,11 +216,11 @@ impl<'a> Copier<'a> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mut copy = File::from(openat(to, name, flags, Mode::RUSR | Mode::WUSR)?);
         io::copy(&mut from, &mut copy)?;
-        self.finish(&from, &copy, stat)
+        self.copy_metadata(&from, &copy, stat)
     }
 
     /// Sets owner, mode, xattrs and times in that order, because each can reset the later ones.
-    fn finish(&self, from: impl AsFd, copy: impl AsFd, stat: &Stat) -> io::Result<()> {
+    fn copy_metadata(&self, from: impl AsFd, copy: impl AsFd, stat: &Stat) -> io::Result<()> {
         let (user, group) = self.owner.unwrap_or((stat.st_uid, stat.st_gid));
         fchown(&copy, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
         let (mode, is_directory) = (stat.st_mode & 0o7777, kind(stat) == FileType::Directory);
@@ -235,7 +235,7 @@ impl<'a> Copier<'a> {
         if matches!(name, b"" | b"." | b"..") {
             return Err(Errno::INVAL.into());
         }
-        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
+        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(MAX_DEPTH))?;
         match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => Ok(()),
             Ok(stat) if kind(&stat) == FileType::Directory => {
@@ -255,7 +255,7 @@ impl<'a> Copier<'a> {
 
 /// Normalizes a destination as Docker does: `..` is resolved lexically and stops at the root. A
 /// path that ends with `/`, `.` or `..` is a directory and gets a trailing slash.
-fn plain(destination: &str) -> String {
+fn normalize_destination(destination: &str) -> String {
     let path = bramble_cluster::normalize_path(destination);
     let is_directory = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
     if is_directory && path != "/" { path + "/" } else { path }

@@ -7,10 +7,10 @@ use crate::{
     substitution::{Substitution, SubstitutionError},
 };
 
-/// Finds a stage by name, or by number if `has_numbers`: `--from` accepts numbers, `FROM` does not.
-pub(crate) fn position(stages: &[Stage], name: &str, has_numbers: bool) -> Option<usize> {
+/// Finds a stage by name, or by number if `allow_index`: `--from` accepts numbers, `FROM` does not.
+pub(crate) fn position(stages: &[Stage], name: &str, allow_index: bool) -> Option<usize> {
     let is_named = |stage: &Stage| !name.is_empty() && stage.name.eq_ignore_ascii_case(name);
-    let number = name.parse::<usize>().ok().filter(|number| has_numbers && *number < stages.len());
+    let number = name.parse::<usize>().ok().filter(|number| allow_index && *number < stages.len());
     stages.iter().position(is_named).or(number)
 }
 

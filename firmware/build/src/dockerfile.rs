@@ -15,9 +15,9 @@ pub(crate) use self::{
 use self::lines::{Line, Lines};
 
 /// The maximum size of a Dockerfile.
-pub(crate) const DOCKERFILE_BYTES: usize = 1 << 20;
+pub(crate) const MAX_DOCKERFILE_BYTES: usize = 1 << 20;
 /// The maximum number of instructions.
-const STEPS: usize = 4_096;
+const MAX_STEPS: usize = 4_096;
 
 /// A Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,14 +70,14 @@ impl Dockerfile {
     /// # Errors
     /// If it is invalid. The error names the first invalid line.
     pub(crate) fn parse(text: &str) -> Result<Self, DockerfileError> {
-        if text.len() > DOCKERFILE_BYTES {
-            let reason = format!("the Dockerfile exceeds {DOCKERFILE_BYTES} bytes");
+        if text.len() > MAX_DOCKERFILE_BYTES {
+            let reason = format!("the Dockerfile exceeds {MAX_DOCKERFILE_BYTES} bytes");
             return Err(DockerfileError { line: 1, reason });
         }
         let Lines { escape, lines } = lines::read(text)?;
         let mut file = Self { escape, arguments: Vec::new(), stages: Vec::new() };
-        if let Some(line) = lines.get(STEPS) {
-            let reason = format!("the Dockerfile has more than {STEPS} instructions");
+        if let Some(line) = lines.get(MAX_STEPS) {
+            let reason = format!("the Dockerfile has more than {MAX_STEPS} instructions");
             return Err(DockerfileError { line: line.number, reason });
         }
         for line in lines {
@@ -98,8 +98,8 @@ impl Dockerfile {
             return Some(&self.stages);
         }
         let is_named = |stage: &Stage| stage.name.eq_ignore_ascii_case(target);
-        let place = self.stages.iter().position(is_named).or_else(|| target.parse().ok())?;
-        self.stages.get(..=place)
+        let index = self.stages.iter().position(is_named).or_else(|| target.parse().ok())?;
+        self.stages.get(..=index)
     }
 
     fn add(&mut self, line: Line) -> Result<(), String> {

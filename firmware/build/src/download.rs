@@ -21,7 +21,7 @@ use crate::{
 const UNNAMED: &str = "__unnamed__";
 
 /// Whether a source is a URL.
-pub(crate) fn is_address(source: &str) -> bool {
+pub(crate) fn is_url(source: &str) -> bool {
     source.starts_with("http://") || source.starts_with("https://")
 }
 
@@ -29,23 +29,23 @@ pub(crate) fn is_address(source: &str) -> bool {
 /// directory and the file name.
 pub(crate) async fn fetch(
     bench: &Arc<BuildWorkspace>,
-    address: &str,
+    url: &str,
     checksum: &str,
 ) -> Result<(PathBuf, String), BuildError> {
-    if is_repository(address) {
-        return repository::fetch(bench, address).await;
+    if is_repository(url) {
+        return repository::fetch(bench, url).await;
     }
-    let path = address.split(['#', '?']).next().unwrap_or_default();
+    let path = url.split(['#', '?']).next().unwrap_or_default();
     let path = path.split_once("://").map_or(path, |(_, path)| path);
     let name = path.split_once('/').and_then(|(_, path)| path.rsplit('/').next());
     let name = name.filter(|name| !matches!(*name, "" | "." | "..")).unwrap_or(UNNAMED).to_owned();
-    let directory = bench.download(address, &name).await?;
+    let directory = bench.download(url, &name).await?;
     if !checksum.is_empty() {
         let file = directory.join(&name);
         let found = blocking(move || digest_of(&file)).await.map_err(BuildError::Copy)?;
         if found != checksum {
-            let (address, checksum) = (address.to_owned(), checksum.to_owned());
-            return Err(BuildError::Checksum { address, checksum, found });
+            let (url, checksum) = (url.to_owned(), checksum.to_owned());
+            return Err(BuildError::Checksum { address: url, checksum, found });
         }
     }
     Ok((directory, name))

@@ -5,7 +5,7 @@ use std::io;
 use bramble_images::{BuildInputError, CommitError, DocumentError, DownloadError, RootfsError};
 
 use crate::{
-    command::RunCommandError, dockerfile::DockerfileError, output::Gone,
+    command::RunCommandError, dockerfile::DockerfileError, output::Disconnected,
     run_config::ChangeConfigError, selection::SelectError, substitution::SubstitutionError,
 };
 
@@ -104,7 +104,7 @@ pub enum BuildError {
     Remote(String),
     /// A `COPY` source is a URL.
     #[error("COPY failed: source can't be a URL for COPY")]
-    Address,
+    UrlSource,
     /// The sources match no files.
     #[error("{keyword} failed: no source files were specified")]
     NoFiles {
@@ -116,7 +116,7 @@ pub enum BuildError {
         "When using {keyword} with more than one source file, the destination must be a directory \
          and end with a /"
     )]
-    ManyFiles {
+    MultipleSources {
         /// The instruction.
         keyword: &'static str,
     },
@@ -134,7 +134,7 @@ pub enum BuildError {
     Describe(#[from] DocumentError),
     /// The client disconnected.
     #[error(transparent)]
-    Gone(#[from] Gone),
+    Disconnected(#[from] Disconnected),
 }
 
 impl BuildError {

@@ -29,7 +29,6 @@ mod substitution;
 
 // Execution.
 mod builder;
-mod building;
 mod command;
 mod copying;
 mod download;
@@ -40,13 +39,14 @@ mod repository;
 mod request;
 mod selection;
 mod stage;
+mod state;
 
 pub use builder::{Build, Builder, parse_platform};
-pub use building::FindImage;
 pub use command::{RunCommandError, RunOptions};
 pub use dockerfile::{DockerfileError, RunNetwork};
 pub use error::BuildError;
-pub use output::{BuildMessage, Gone, Output};
+pub use output::{BuildMessage, Disconnected, Output};
 pub use request::BuildRequest;
 pub use run_config::{ChangeConfigError, RunConfig};
+pub use state::FindImage;
 pub use substitution::SubstitutionError;

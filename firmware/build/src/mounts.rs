@@ -17,11 +17,11 @@ use rustix::{
 };
 
 use crate::{
-    building::Building,
     copying::Copier,
     dockerfile::{MountKind, RunMount},
     error::BuildError,
-    selection::{Origin, Selected, kind},
+    selection::{Selection, SourceRoot, kind},
+    state::BuildState,
 };
 
 /// The mounts of one command.
@@ -32,14 +32,14 @@ pub(crate) struct Mounts {
     /// Environment variables for optional secrets, which are always empty.
     pub(crate) variables: Vec<String>,
     /// Each mount, with the files to copy first if it is a writable part of the build context.
-    mounts: Vec<(Mount, Option<(Origin, Selected)>)>,
+    mounts: Vec<(Mount, Option<(SourceRoot, Selection)>)>,
 }
 
 impl Mounts {
     /// Adds a mount at the absolute path `target`. `names` receives root file systems to unmount.
     pub(crate) async fn add(
         &mut self,
-        building: &Building,
+        state: &BuildState,
         mount: &RunMount,
         target: String,
         names: &mut Vec<String>,
@@ -52,7 +52,7 @@ impl Mounts {
                 }
                 return Ok(());
             }
-            MountKind::Cache => (bind(&cache(building, mount)?), None),
+            MountKind::Cache => (bind(&cache(state, mount)?), None),
             MountKind::Tmpfs => {
                 let RunMount { uid, gid, .. } = mount;
                 let options = vec!["exec".to_owned(), format!("uid={uid}"), format!("gid={gid}")];
@@ -60,19 +60,19 @@ impl Mounts {
                 (Mounted::Tmpfs { size_bytes: mount.size, mode, options }, None)
             }
             MountKind::Bind => {
-                let root = building.source(&mount.from, names).await?;
+                let root = state.source(&mount.from, names).await?;
                 let (source, is_context) = (mount.source.clone(), mount.from.is_empty());
                 let found = blocking(move || {
-                    let origin = Origin::open(&root, is_context).map_err(BuildError::Copy)?;
+                    let origin = SourceRoot::open(&root, is_context).map_err(BuildError::Copy)?;
                     let selected = origin.select(&source)?.into_iter().next();
                     let selected = selected.ok_or(BuildError::NoFiles { keyword: "RUN" })?;
-                    let place = origin.place(&selected).map_err(BuildError::Copy)?;
-                    Ok::<_, BuildError>((place, origin, selected))
+                    let index = origin.host_path(&selected).map_err(BuildError::Copy)?;
+                    Ok::<_, BuildError>((index, origin, selected))
                 });
-                let (place, origin, selected) = found.await?;
+                let (index, origin, selected) = found.await?;
                 self.content.push_str(&selected.digest);
                 // A stage or image needs no copy: its overlay is discarded after the command.
-                (bind(&place), (is_context && !mount.is_read_only).then_some((origin, selected)))
+                (bind(&index), (is_context && !mount.is_read_only).then_some((origin, selected)))
             }
         };
         self.mounts.push((Mount { kind, target, is_read_only: mount.is_read_only }, original));
@@ -80,11 +80,11 @@ impl Mounts {
     }
 
     /// Makes the private copies, which a cached step does not need, and returns the mounts.
-    pub(crate) async fn finish(self, building: &Building) -> Result<Vec<Mount>, BuildError> {
+    pub(crate) async fn finish(self, state: &BuildState) -> Result<Vec<Mount>, BuildError> {
         let mut mounts = Vec::new();
         for (mut mount, original) in self.mounts {
             if let Some((origin, selected)) = original {
-                let directory = building.bench.directory()?;
+                let directory = state.bench.directory()?;
                 let copy = blocking(move || private_copy(&origin, &selected, &directory));
                 mount.kind = bind(&copy.await.map_err(BuildError::Copy)?);
             }
@@ -103,7 +103,7 @@ pub(crate) struct MountPoints {
 impl MountPoints {
     /// Records the targets and parent directories that do not exist yet. Blocks.
     pub(crate) fn missing(rootfs: PathBuf, targets: &[String]) -> io::Result<Self> {
-        let root = Origin::open(&rootfs, false)?;
+        let root = SourceRoot::open(&rootfs, false)?;
         let is_missing = |path: &&str| matches!(root.file(path, OFlags::PATH), Err(Errno::NOENT));
         let paths = targets.iter().flat_map(|target| Path::new(target).ancestors());
         let paths = paths.filter_map(Path::to_str).filter(is_missing).map(str::to_owned).collect();
@@ -112,7 +112,7 @@ impl MountPoints {
 
     /// Removes the recorded paths that are still empty, children first. Blocks.
     pub(crate) fn remove(self) -> io::Result<()> {
-        let root = Origin::open(&self.rootfs, false)?;
+        let root = SourceRoot::open(&self.rootfs, false)?;
         for (parent, name) in self.paths.iter().rev().filter_map(|path| path.rsplit_once('/')) {
             let Ok(parent) = root.file(parent, OFlags::PATH | OFlags::DIRECTORY) else { continue };
             let Ok(stat) = statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW) else { continue };
@@ -135,9 +135,9 @@ pub(crate) fn bind(source: &Path) -> Mounted {
 }
 
 /// The directory of a cache mount. Each combination of ID, owner and mode has its own.
-fn cache(building: &Building, mount: &RunMount) -> Result<PathBuf, BuildError> {
+fn cache(state: &BuildState, mount: &RunMount) -> Result<PathBuf, BuildError> {
     let id = if mount.id.is_empty() { &mount.target } else { &mount.id };
-    let open = |name: &str| building.bench.cache_directory(&digest_of(name.as_bytes()).hex());
+    let open = |name: &str| state.bench.cache_directory(&digest_of(name.as_bytes()).hex());
     if !mount.has_permissions() {
         return Ok(open(id)?);
     }
@@ -150,11 +150,15 @@ fn cache(building: &Building, mount: &RunMount) -> Result<PathBuf, BuildError> {
 }
 
 /// Copies files into an empty directory and returns the path of the copy. Blocks.
-fn private_copy(origin: &Origin, selected: &Selected, directory: &Path) -> io::Result<PathBuf> {
+fn private_copy(
+    origin: &SourceRoot,
+    selected: &Selection,
+    directory: &Path,
+) -> io::Result<PathBuf> {
     let directory = directory.canonicalize()?;
     Copier::open(&directory)?.copy(origin, selected, "/copy")?;
     let copy = directory.join("copy");
-    fs::set_permissions(&copy, fs::metadata(origin.place(selected)?)?.permissions())?;
+    fs::set_permissions(&copy, fs::metadata(origin.host_path(selected)?)?.permissions())?;
     Ok(copy)
 }
 

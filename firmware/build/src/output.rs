@@ -4,7 +4,7 @@ use bramble_cluster::Digest;
 use tokio::sync::mpsc;
 
 /// The number of buffered messages, beyond which a slow client blocks the build.
-const MESSAGES: usize = 256;
+const CHANNEL_CAPACITY: usize = 256;
 
 /// A message to the client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum BuildMessage {
 /// The client disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("Build cancelled")]
-pub struct Gone;
+pub struct Disconnected;
 
 /// The sending end of a build's output.
 #[derive(Debug, Clone)]
@@ -34,23 +34,23 @@ pub struct Output(mpsc::Sender<BuildMessage>);
 impl Output {
     /// Creates an output and its receiver.
     pub fn new() -> (Self, mpsc::Receiver<BuildMessage>) {
-        let (sender, receiver) = mpsc::channel(MESSAGES);
+        let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         (Self(sender), receiver)
     }
 
     /// Sends text.
-    pub async fn send_text(&self, text: impl Into<String> + Send) -> Result<(), Gone> {
-        self.tell(BuildMessage::Text(text.into())).await
+    pub async fn send_text(&self, text: impl Into<String> + Send) -> Result<(), Disconnected> {
+        self.send(BuildMessage::Text(text.into())).await
     }
 
     /// Sends a message.
-    pub async fn tell(&self, told: BuildMessage) -> Result<(), Gone> {
-        self.0.send(told).await.map_err(|_| Gone)
+    pub async fn send(&self, message: BuildMessage) -> Result<(), Disconnected> {
+        self.0.send(message).await.map_err(|_| Disconnected)
     }
 
     /// Waits until the client disconnects.
-    pub async fn gone(&self) -> Gone {
+    pub async fn disconnected(&self) -> Disconnected {
         self.0.closed().await;
-        Gone
+        Disconnected
     }
 }

@@ -26,20 +26,20 @@ pub(crate) fn is_repository(source: &str) -> bool {
 impl Repository {
     /// Reads `https://host/owner/name.git#reference:folder`; `None` if it can only be cloned.
     fn parse(source: &str) -> Option<Self> {
-        let (place, fragment) = source.split_once('#').unwrap_or((source, ""));
+        let (url, fragment) = source.split_once('#').unwrap_or((source, ""));
         let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
-        let place = match place.starts_with("github.com/") {
-            true => format!("https://{place}"),
-            false => place.to_owned(),
+        let url = match url.starts_with("github.com/") {
+            true => format!("https://{url}"),
+            false => url.to_owned(),
         };
-        let place = place.trim_end_matches('/');
-        let place = place.strip_suffix(".git").unwrap_or(place);
+        let url = url.trim_end_matches('/');
+        let url = url.strip_suffix(".git").unwrap_or(url);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/+@".contains(&byte);
-        let is_sound = place.starts_with("http") && reference.bytes().all(is_plain);
+        let is_valid = url.starts_with("http") && reference.bytes().all(is_plain);
         let reference = if reference.is_empty() { "HEAD" } else { reference };
         let names = directory.split('/').filter(|name| !matches!(*name, "" | "."));
         let directory = names.collect::<Vec<_>>().join("/");
-        is_sound.then(|| Self { archive: format!("{place}/archive/{reference}.tar.gz"), directory })
+        is_valid.then(|| Self { archive: format!("{url}/archive/{reference}.tar.gz"), directory })
     }
 }
 
@@ -48,18 +48,18 @@ pub(crate) async fn fetch(
     bench: &Arc<BuildWorkspace>,
     source: &str,
 ) -> Result<(PathBuf, String), BuildError> {
-    let only_git = || BuildError::Repository(source.to_owned());
-    let Repository { archive, directory } = Repository::parse(source).ok_or_else(only_git)?;
+    let requires_git = || BuildError::Repository(source.to_owned());
+    let Repository { archive, directory } = Repository::parse(source).ok_or_else(requires_git)?;
     let downloaded = bench.download(&archive, "archive").await?.join("archive");
-    let unpacking = Arc::clone(bench);
-    let unpacked = blocking(move || unpacking.unpack_file(&downloaded)).await?;
-    let root = unpacked.ok_or_else(only_git)?;
-    blocking(move || below(&root, &directory)).await.map_err(BuildError::Copy)
+    let workbench = Arc::clone(bench);
+    let unpacked = blocking(move || workbench.unpack_file(&downloaded)).await?;
+    let root = unpacked.ok_or_else(requires_git)?;
+    blocking(move || find_subdirectory(&root, &directory)).await.map_err(BuildError::Copy)
 }
 
 /// Finds the selected directory below the archive's single top-level one. Symbolic links cannot
 /// escape the archive.
-fn below(root: &Path, directory: &str) -> io::Result<(PathBuf, String)> {
+fn find_subdirectory(root: &Path, directory: &str) -> io::Result<(PathBuf, String)> {
     let first = fs::read_dir(root)?.next().transpose()?.map(|entry| entry.file_name());
     let first = first.and_then(|name| name.into_string().ok());
     let mut names = vec![first.ok_or_else(|| io::Error::other("the repository is empty"))?];
@@ -78,7 +78,7 @@ fn below(root: &Path, directory: &str) -> io::Result<(PathBuf, String)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Repository, below, is_repository};
+    use super::{Repository, find_subdirectory, is_repository};
 
     #[test]
     fn a_url_selects_the_revision_and_subdirectory() {
@@ -101,11 +101,14 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("d-1/e/f")).unwrap();
         std::os::unix::fs::symlink("/", root.path().join("d-1/out")).unwrap();
-        let found = below(root.path(), "e/f").unwrap();
+        let found = find_subdirectory(root.path(), "e/f").unwrap();
         assert_eq!(found, (root.path().join("d-1/e"), "f".to_owned()));
-        assert_eq!(below(root.path(), "").unwrap(), (root.path().to_owned(), "d-1".to_owned()));
+        assert_eq!(
+            find_subdirectory(root.path(), "").unwrap(),
+            (root.path().to_owned(), "d-1".to_owned())
+        );
         for directory in ["..", "e/../..", "out", "out/etc", "g"] {
-            assert!(below(root.path(), directory).is_err(), "{directory}");
+            assert!(find_subdirectory(root.path(), directory).is_err(), "{directory}");
         }
     }
 }

@@ -147,7 +147,7 @@ impl RunConfig {
     }
 
     /// Sets the default `PATH` if there is none.
-    pub(crate) fn complete_path(&mut self) {
+    pub(crate) fn ensure_default_path(&mut self) {
         if !self.env.iter().any(|entry| entry.starts_with("PATH=")) {
             self.env.push(format!("PATH={DEFAULT_PATH}"));
         }
@@ -156,7 +156,7 @@ impl RunConfig {
     /// A command's argument vector. The shell form is wrapped in the configured shell.
     pub(crate) fn arguments(&self, command: &CommandLine) -> Vec<String> {
         match command {
-            CommandLine::Exec(words) => words.clone(),
+            CommandLine::Exec(arguments) => arguments.clone(),
             CommandLine::Shell(text) => [self.shell(), vec![text.clone()]].concat(),
         }
     }
@@ -230,9 +230,9 @@ impl RunConfig {
                 self.stop_signal.clone_from(signal);
                 format!("STOPSIGNAL {signal}")
             }
-            Instruction::Shell(words) => {
-                self.shell.clone_from(words);
-                format!("SHELL [{}]", words.join(" "))
+            Instruction::Shell(arguments) => {
+                self.shell.clone_from(arguments);
+                format!("SHELL [{}]", arguments.join(" "))
             }
             Instruction::Onbuild(text) => {
                 self.on_build.push(text.clone());
@@ -291,14 +291,17 @@ fn joined(pairs: &[(String, String)]) -> String {
     pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
 }
 
-fn quoted(words: &[String]) -> String {
-    format!("[{}]", words.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" "))
+fn quoted(arguments: &[String]) -> String {
+    format!(
+        "[{}]",
+        arguments.iter().map(|argument| format!("{argument:?}")).collect::<Vec<_>>().join(" ")
+    )
 }
 
 fn health_config(healthcheck: &Healthcheck) -> HealthConfig {
     let test = match &healthcheck.command {
         None => vec!["NONE".to_owned()],
-        Some(CommandLine::Exec(words)) => [&["CMD".to_owned()][..], words].concat(),
+        Some(CommandLine::Exec(arguments)) => [&["CMD".to_owned()][..], arguments].concat(),
         Some(CommandLine::Shell(text)) => vec!["CMD-SHELL".to_owned(), text.clone()],
     };
     let ([interval, timeout, start_period, start_interval], retries) =

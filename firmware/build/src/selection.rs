@@ -17,11 +17,11 @@ use rustix::{
 };
 
 /// The maximum directory depth.
-const DEPTH: usize = 256;
+const MAX_DEPTH: usize = 256;
 
 /// Files to copy, confined to their root.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Selected {
+pub(crate) struct Selection {
     /// The path relative to the root.
     pub(crate) path: String,
     /// The file name as requested.
@@ -74,7 +74,7 @@ pub enum SelectError {
 
 /// The root from which files are selected.
 #[derive(Debug)]
-pub(crate) struct Origin {
+pub(crate) struct SourceRoot {
     root: OwnedFd,
     /// Whether this is the build context. Files from an image keep their owners.
     pub(crate) is_context: bool,
@@ -84,7 +84,7 @@ pub(crate) struct Origin {
     pub(crate) has_parents: bool,
 }
 
-impl Origin {
+impl SourceRoot {
     pub(crate) fn open(root: &Path, is_context: bool) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(root, flags, Mode::empty())?;
@@ -98,15 +98,15 @@ impl Origin {
 
     /// The host path of a selection. Symbolic links are resolved inside the root, so that users of
     /// the path cannot follow one out of it.
-    pub(crate) fn place(&self, selected: &Selected) -> io::Result<PathBuf> {
+    pub(crate) fn host_path(&self, selected: &Selection) -> io::Result<PathBuf> {
         path_of(&self.file(&selected.path, OFlags::PATH)?)
     }
 
     /// Selects the files that match a path or pattern. Blocks.
-    pub(crate) fn select(&self, source: &str) -> Result<Vec<Selected>, SelectError> {
-        let path = self.inside(source)?;
+    pub(crate) fn select(&self, source: &str) -> Result<Vec<Selection>, SelectError> {
+        let path = self.normalize(source)?;
         // `--parents` drops the directories before `/./`.
-        let pivot = self.inside(source.split_once("/./").map_or("", |(pivot, _)| pivot))?;
+        let pivot = self.normalize(source.split_once("/./").map_or("", |(pivot, _)| pivot))?;
         let dropped = pivot.split_terminator('/').count();
         let paths = if has_pattern(&path) { self.expand(&path)? } else { vec![path] };
         let mut found = Vec::new();
@@ -114,7 +114,7 @@ impl Origin {
             let kept: Vec<&str> =
                 if self.has_parents { path.split('/').skip(dropped).collect() } else { Vec::new() };
             let kept_path = kept.join("/");
-            let selected = self.one(path, kept_path)?;
+            let selected = self.select_path(path, kept_path)?;
             if !self.is_excluded(&selected) {
                 found.push(selected);
             }
@@ -123,8 +123,8 @@ impl Origin {
     }
 
     /// Selects one path, in which wildcards have no meaning. Blocks.
-    pub(crate) fn select_literal(&self, source: &str) -> Result<Selected, SelectError> {
-        self.one(self.inside(source)?, String::new())
+    pub(crate) fn select_literal(&self, source: &str) -> Result<Selection, SelectError> {
+        self.select_path(self.normalize(source)?, String::new())
     }
 
     /// The entries of a directory that are not excluded: each name, and that name joined to `path`.
@@ -143,7 +143,7 @@ impl Origin {
                 && kind(&statat(directory, &name[..], AtFlags::SYMLINK_NOFOLLOW)?)
                     == FileType::Directory
             {
-                let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
+                let depth = depth.checked_sub(1).ok_or_else(|| too_deep(MAX_DEPTH))?;
                 let below = self.entries(&open_directory(directory, &name)?, &path, depth)?;
                 is_included = !below.is_empty();
             }
@@ -154,7 +154,7 @@ impl Origin {
         Ok(entries)
     }
 
-    fn is_excluded(&self, selected: &Selected) -> bool {
+    fn is_excluded(&self, selected: &Selection) -> bool {
         let is_file = selected.digest.starts_with("file:");
         match selected.kept_path.as_str() {
             "" => is_file && self.excludes.is_ignored(&selected.name),
@@ -174,7 +174,7 @@ impl Origin {
         // Symbolic links are followed up to the first wildcard, as in `/lib/*.so`.
         let is_literal = |name: &&str| !name.contains(['*', '?', '[', '\\']);
         let start: Vec<&str> = path.split('/').take_while(is_literal).collect();
-        let depth = if is_tree { DEPTH } else { path.matches('/').count() - start.len() };
+        let depth = if is_tree { MAX_DEPTH } else { path.matches('/').count() - start.len() };
         let (start, mut found) = (start.join("/"), Vec::new());
         let walked = match self.file(&start, OFlags::RDONLY | OFlags::DIRECTORY) {
             Ok(directory) => self.walk(&directory, &start, depth, &pattern, &mut found),
@@ -186,7 +186,7 @@ impl Origin {
     }
 
     /// Normalizes a path relative to the root.
-    fn inside(&self, source: &str) -> Result<String, SelectError> {
+    fn normalize(&self, source: &str) -> Result<String, SelectError> {
         let mut names: Vec<&str> = Vec::new();
         for name in source.split('/') {
             match name {
@@ -225,7 +225,7 @@ impl Origin {
         Ok(())
     }
 
-    fn one(&self, path: String, kept_path: String) -> Result<Selected, SelectError> {
+    fn select_path(&self, path: String, kept_path: String) -> Result<Selection, SelectError> {
         let file = match self.file(&path, OFlags::PATH) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) if self.is_context => {
                 return Err(SelectError::NotInContext { path });
@@ -236,10 +236,10 @@ impl Origin {
         let mut hasher = Context::new(&SHA256);
         let digested = file.and_then(|file| {
             let stat = rustix::fs::fstat(&file)?;
-            self.describe(&mut hasher, path.as_bytes(), &stat);
+            self.digest_metadata(&mut hasher, path.as_bytes(), &stat);
             for (source, kept) in kept_parents(&path, &kept_path) {
                 let parent = rustix::fs::fstat(self.file(source, OFlags::PATH)?)?;
-                self.describe(&mut hasher, kept.as_bytes(), &parent);
+                self.digest_metadata(&mut hasher, kept.as_bytes(), &parent);
             }
             hasher.update(kept_path.as_bytes());
             if !matches!(kind(&stat), FileType::Directory | FileType::RegularFile) {
@@ -251,21 +251,21 @@ impl Origin {
                 return Ok("file");
             }
             let directory = self.file(&path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-            self.digest_directory(&mut hasher, &directory, &kept_path, DEPTH)?;
+            self.digest_directory(&mut hasher, &directory, &kept_path, MAX_DEPTH)?;
             Ok("dir")
         });
         match digested {
             Ok(kind) => {
                 let name = path.rsplit('/').next().unwrap_or_default().to_owned();
                 let digest = format!("{kind}:{}", hex(hasher.finish().as_ref()));
-                Ok(Selected { path, name, kept_path, digest })
+                Ok(Selection { path, name, kept_path, digest })
             }
             Err(source) => Err(SelectError::Io { path, source }),
         }
     }
 
     /// Hashes a file's metadata except its times, which change with every checkout.
-    fn describe(&self, hasher: &mut Context, name: &[u8], stat: &Stat) {
+    fn digest_metadata(&self, hasher: &mut Context, name: &[u8], stat: &Stat) {
         let owner = if self.is_context { (0, 0) } else { (stat.st_uid, stat.st_gid) };
         let size = if kind(stat) == FileType::RegularFile { stat.st_size } else { 0 };
         let numbers = [u64::from(stat.st_mode), owner.0.into(), owner.1.into(), stat.st_rdev];
@@ -283,12 +283,12 @@ impl Origin {
         path: &str,
         depth: usize,
     ) -> io::Result<()> {
-        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
+        let depth = depth.checked_sub(1).ok_or_else(|| too_deep(MAX_DEPTH))?;
         let entries = self.entries(directory, path, depth)?;
         hasher.update(&(entries.len() as u64).to_le_bytes());
         for (name, path) in entries {
             let stat = statat(directory, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
-            self.describe(hasher, &name, &stat);
+            self.digest_metadata(hasher, &name, &stat);
             match kind(&stat) {
                 FileType::Directory => {
                     self.digest_directory(

@@ -15,28 +15,28 @@ use futures_util::FutureExt;
 
 use crate::{
     arguments::Arguments,
-    building::{Building, generate_id, rootfs_name},
     chmod,
     command::Command,
     copying::Copier,
     dockerfile::{CommandLine, Copy, Heredoc, Instruction, Run, RunNetwork, Step},
-    download::{fetch, is_address},
+    download::{fetch, is_url},
     error::BuildError,
     mounts::{MountPoints, Mounts, bind},
     repository::is_repository,
     run_config::RunConfig,
-    selection::{Origin, Selected},
+    selection::{Selection, SourceRoot},
+    state::{BuildState, generate_id, rootfs_name},
     substitution::Substitution,
 };
 
 /// The directory in which `RUN` here-document scripts are mounted.
-const SCRIPTS: &str = "/dev/pipes";
+const SCRIPT_DIRECTORY: &str = "/dev/pipes";
 /// Part of every cache key. Increment it when an instruction starts to produce different files.
 const CACHE_VERSION: &str = "2";
 
 /// A stage that is being built.
 pub(crate) struct StageBuild<'a> {
-    pub(crate) building: &'a Building,
+    pub(crate) state: &'a BuildState,
     pub(crate) arguments: Arguments,
     pub(crate) draft: Draft,
     pub(crate) run: RunConfig,
@@ -69,12 +69,12 @@ impl StageBuild<'_> {
         if !matches!(instruction, Instruction::Workdir(_)) {
             let created_by = self.comment(&format!(" {comment}"));
             return match self.find(&created_by, "").await? {
-                CacheLookup::Step => Ok(()),
-                CacheLookup::Nothing(key) => self.add(key, created_by, None),
+                CacheLookup::Hit => Ok(()),
+                CacheLookup::Miss(key) => self.add(key, created_by, None),
             };
         }
         let created_by = self.comment(&comment);
-        let CacheLookup::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
+        let CacheLookup::Miss(key) = self.find(&created_by, "").await? else { return Ok(()) };
         let (path, user) = (self.run.working_dir.clone(), self.run.user.clone());
         let layer = self.write(move |rootfs| create_workdir(&rootfs, &path, &user)).await?;
         self.add(key, created_by, layer)
@@ -92,29 +92,30 @@ impl StageBuild<'_> {
         let parts = [CACHE_VERSION, &*parent, created_by, content, &run.to_string(), &self.author];
         let text = parts.map(|part| format!("{}:{part}", part.len())).concat();
         let key = digest_of(text.as_bytes());
-        if let Some(draft) = self.building.result_of(key) {
+        if let Some(draft) = self.state.result_of(key) {
             self.draft = draft;
-            self.building.output.send_text(" ---> Using cache\n").await?;
-            return Ok(CacheLookup::Step);
+            self.state.output.send_text(" ---> Using cache\n").await?;
+            return Ok(CacheLookup::Hit);
         }
-        if self.building.request.has_no_cache {
-            return Ok(CacheLookup::Nothing(key));
+        if self.state.request.has_no_cache {
+            return Ok(CacheLookup::Miss(key));
         }
-        let own = self.building.bench.cached(key).await;
+        let cached = self.state.bench.cached(key).await;
         // An image's history does not cover mounted files, so such steps cannot use `--cache-from`.
-        let others = if content.is_empty() { &self.building.others[..] } else { &[] };
-        let other = || others.iter().find_map(|it| it.step_after(&self.draft, created_by, &run));
-        let is_new = own.is_none();
-        match own.or_else(other) {
+        let cache_images = if content.is_empty() { &self.state.cache_images[..] } else { &[] };
+        let other =
+            || cache_images.iter().find_map(|it| it.step_after(&self.draft, created_by, &run));
+        let is_new = cached.is_none();
+        match cached.or_else(other) {
             Some(draft) => {
                 self.draft = draft;
                 if is_new {
-                    self.building.note(key, &self.draft);
+                    self.state.record_step(key, &self.draft);
                 }
-                self.building.output.send_text(" ---> Using cache\n").await?;
-                Ok(CacheLookup::Step)
+                self.state.output.send_text(" ---> Using cache\n").await?;
+                Ok(CacheLookup::Hit)
             }
-            None => Ok(CacheLookup::Nothing(key)),
+            None => Ok(CacheLookup::Miss(key)),
         }
     }
 
@@ -128,19 +129,19 @@ impl StageBuild<'_> {
         let (run, author) = (ConfigJson::of(&self.run), self.author.clone());
         let change = Change { run, created_by, author, comment: String::new() };
         self.draft = self.draft.then(change, layer, &Limits::default())?;
-        self.building.note(key, &self.draft);
+        self.state.record_step(key, &self.draft);
         Ok(())
     }
 
-    /// Runs `act` on the draft's root file system, and captures the changes as a layer.
+    /// Runs `action` on the draft's root file system, and captures the changes as a layer.
     async fn write(
         &self,
-        act: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
+        action: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
     ) -> Result<Option<NewLayer>, BuildError> {
         let name = rootfs_name(generate_id()?);
-        let bench = &self.building.bench;
+        let bench = &self.state.bench;
         let rootfs = bench.mount(&name, &self.draft).await?;
-        match blocking(move || act(rootfs)).await {
+        match blocking(move || action(rootfs)).await {
             Ok(()) => Ok(bench.take_layer(&name).await?),
             Err(error) => {
                 bench.unmount(&name).await?;
@@ -150,25 +151,25 @@ impl StageBuild<'_> {
     }
 
     async fn run_command(&mut self, run: &Run) -> Result<(), BuildError> {
-        self.building.check_platform(&self.draft)?;
-        let set = self.run.variables();
+        self.state.check_platform(&self.draft)?;
+        let variables = self.run.variables();
         let mut environment: Vec<_> = self.arguments.visible().into_iter().collect();
-        environment.retain(|(name, _)| !set.contains_key(name));
+        environment.retain(|(name, _)| !variables.contains_key(name));
         let command = self.command_line(run);
-        let shown = |(name, value): &(String, String)| {
+        let build_args = |(name, value): &(String, String)| {
             self.arguments.is_part_of_command(name).then(|| format!("{name}={value}"))
         };
-        let shown: Vec<String> = environment.iter().filter_map(shown).collect();
-        let mut words: Vec<String> = run.mounts.iter().map(ToString::to_string).collect();
-        words.extend_from_slice(&command);
-        let mut created_by = words.join(" ");
-        if !shown.is_empty() {
-            created_by = format!("|{} {} {created_by}", shown.len(), shown.join(" "));
+        let build_args: Vec<String> = environment.iter().filter_map(build_args).collect();
+        let mut parts: Vec<String> = run.mounts.iter().map(ToString::to_string).collect();
+        parts.extend_from_slice(&command);
+        let mut created_by = parts.join(" ");
+        if !build_args.is_empty() {
+            created_by = format!("|{} {} {created_by}", build_args.len(), build_args.join(" "));
         }
         let mut names = Vec::new();
         let result = self.run_mounted(run, command, environment, created_by, &mut names).await;
         for name in names {
-            self.building.bench.unmount(&name).await?;
+            self.state.bench.unmount(&name).await?;
         }
         result
     }
@@ -184,14 +185,14 @@ impl StageBuild<'_> {
     ) -> Result<(), BuildError> {
         let mut mounts = self.mounts(run, names).await?;
         let found = self.find(&created_by, &mounts.content).await?;
-        let CacheLookup::Nothing(key) = found else { return Ok(()) };
+        let CacheLookup::Miss(key) = found else { return Ok(()) };
         let secrets = std::mem::take(&mut mounts.variables);
-        let mut mounts = mounts.finish(self.building).await?;
+        let mut mounts = mounts.finish(self.state).await?;
         let targets: Vec<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
         mounts.extend(self.script(run)?);
         let id = generate_id()?;
         let name = rootfs_name(id);
-        let bench = &self.building.bench;
+        let bench = &self.state.bench;
         let variables = environment.into_iter().map(|(name, value)| format!("{name}={value}"));
         let spec = ContainerSpec {
             arguments: arguments.clone(),
@@ -206,22 +207,22 @@ impl StageBuild<'_> {
             rootfs: bench.mount(&name, &self.draft).await?,
             spec,
             network: match run.network {
-                RunNetwork::Default => self.building.request.network,
+                RunNetwork::Default => self.state.request.network,
                 network => network,
             },
-            run_options: self.building.request.run_options.clone(),
+            run_options: self.state.request.run_options.clone(),
         };
-        let shown = id.to_string()[..12].to_owned();
-        let code = self.execute(command, targets, &shown).await;
+        let short_id = id.to_string()[..12].to_owned();
+        let code = self.execute(command, targets, &short_id).await;
         if !matches!(code, Ok(0)) {
             bench.unmount(&name).await?;
             let (code, command) = (code?, arguments.join(" "));
             return Err(BuildError::Command { command, code });
         }
         let layer = bench.take_layer(&name).await?;
-        self.building
+        self.state
             .output
-            .send_text(format!("Removing intermediate container {shown}\n"))
+            .send_text(format!("Removing intermediate container {short_id}\n"))
             .await?;
         self.add(key, created_by, layer)
     }
@@ -233,11 +234,11 @@ impl StageBuild<'_> {
         targets: Vec<String>,
         short_id: &str,
     ) -> Result<i32, BuildError> {
-        self.building.output.send_text(format!(" ---> Running in {short_id}\n")).await?;
+        self.state.output.send_text(format!(" ---> Running in {short_id}\n")).await?;
         let rootfs = command.rootfs.clone();
         let points = blocking(move || MountPoints::missing(rootfs, &targets));
         let points = points.await.map_err(BuildError::Copy)?;
-        let code = command.run(&self.building.engine, &self.building.output).boxed().await?;
+        let code = command.run(&self.state.engine, &self.state.output).boxed().await?;
         blocking(move || points.remove()).await.map_err(BuildError::Copy)?;
         Ok(code)
     }
@@ -247,13 +248,13 @@ impl StageBuild<'_> {
         let text = match (&run.command, run.heredocs.as_slice()) {
             (CommandLine::Shell(_), [script]) if is_script(run) => {
                 if script.content.starts_with("#!") {
-                    return vec![format!("{SCRIPTS}/{}", script.name)];
+                    return vec![format!("{SCRIPT_DIRECTORY}/{}", script.name)];
                 }
                 script.content.clone()
             }
             (CommandLine::Shell(text), heredocs) => {
-                let below = heredocs.iter().map(|it| format!("\n{}{}", it.content, it.name));
-                text.clone() + &below.collect::<String>()
+                let bodies = heredocs.iter().map(|it| format!("\n{}{}", it.content, it.name));
+                text.clone() + &bodies.collect::<String>()
             }
             (CommandLine::Exec(_), _) => return self.run.arguments(&run.command),
         };
@@ -269,10 +270,10 @@ impl StageBuild<'_> {
         else {
             return Ok(None);
         };
-        let path = written(&self.building.bench, script, 0o755)?.join(&script.name);
+        let path = write_heredoc(&self.state.bench, script, 0o755)?.join(&script.name);
         Ok(Some(Mount {
             kind: bind(&path),
-            target: format!("{SCRIPTS}/{}", script.name),
+            target: format!("{SCRIPT_DIRECTORY}/{}", script.name),
             is_read_only: true,
         }))
     }
@@ -282,7 +283,7 @@ impl StageBuild<'_> {
         let mut mounts = Mounts::default();
         for options in &run.mounts {
             let mount = options.resolve().map_err(BuildError::InvalidFlag)?;
-            mounts.add(self.building, &mount, self.run.absolute(&mount.target), names).await?;
+            mounts.add(self.state, &mount, self.run.absolute(&mount.target), names).await?;
         }
         // A script with an interpreter is mounted too, and its text is not in the command line.
         if is_script(run) && run.heredocs[0].content.starts_with("#!") {
@@ -295,7 +296,7 @@ impl StageBuild<'_> {
         let mut names = Vec::new();
         let result = self.copy_from(keyword, copy, &mut names).await;
         for name in names {
-            self.building.bench.unmount(&name).await?;
+            self.state.bench.unmount(&name).await?;
         }
         result
     }
@@ -311,30 +312,29 @@ impl StageBuild<'_> {
                 format!("invalid --chmod={}: expected a mode such as 644 or u+x", copy.mode);
             return Err(BuildError::InvalidFlag(reason));
         }
-        let root = self.building.source(&copy.from, names).await?;
-        let bench = Arc::clone(&self.building.bench);
+        let root = self.state.source(&copy.from, names).await?;
+        let bench = Arc::clone(&self.state.bench);
         let is_add = keyword == "ADD";
-        let is_remote = |source: &String| is_address(source) || (is_add && is_repository(source));
-        let (addresses, sources): (Vec<_>, Vec<_>) =
-            copy.sources.iter().cloned().partition(is_remote);
-        if !is_add && !addresses.is_empty() {
-            return Err(BuildError::Address);
+        let is_remote = |source: &String| is_url(source) || (is_add && is_repository(source));
+        let (urls, sources): (Vec<_>, Vec<_>) = copy.sources.iter().cloned().partition(is_remote);
+        if !is_add && !urls.is_empty() {
+            return Err(BuildError::UrlSource);
         }
         let mut files = Vec::new();
-        for address in &addresses {
-            files.push(fetch(&bench, address, &copy.checksum).await?);
+        for url in &urls {
+            files.push(fetch(&bench, url, &copy.checksum).await?);
         }
         for heredoc in &copy.heredocs {
-            files.push((written(&bench, heredoc, 0o644)?, heredoc.name.clone()));
+            files.push((write_heredoc(&bench, heredoc, 0o644)?, heredoc.name.clone()));
         }
         let local = Copy { sources, ..copy.clone() };
         let batches = blocking(move || batches(&bench, &root, &local, is_add, files));
         let batches = batches.await.map_err(|error| error.in_copy(keyword))?;
-        let files: Vec<&Selected> = batches.iter().map(|batch| &batch.selected).collect();
-        let is_place_for_many =
+        let files: Vec<&Selection> = batches.iter().map(|batch| &batch.selected).collect();
+        let is_directory =
             matches!(copy.destination.as_str(), "." | "..") || copy.destination.ends_with('/');
-        if files.len() > 1 && !is_place_for_many && !copy.has_parents {
-            return Err(BuildError::ManyFiles { keyword });
+        if files.len() > 1 && !is_directory && !copy.has_parents {
+            return Err(BuildError::MultipleSources { keyword });
         }
         let digests: Vec<&str> = files.iter().map(|file| file.digest.as_str()).collect();
         let digests = match digests.as_slice() {
@@ -344,13 +344,14 @@ impl StageBuild<'_> {
         let options = copy.flags();
         let created_by =
             self.comment(&format!("{keyword} {options}{digests} in {} ", copy.destination));
-        let CacheLookup::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
+        let CacheLookup::Miss(key) = self.find(&created_by, "").await? else { return Ok(()) };
         let mut destination = self.run.absolute(&copy.destination);
         if copy.destination.ends_with('/') && destination != "/" {
             destination.push('/');
         }
         let (owner, mode) = (copy.owner.clone(), copy.mode.clone());
-        let layer = self.write(move |rootfs| place(&rootfs, &batches, &destination, &owner, &mode));
+        let layer =
+            self.write(move |rootfs| host_path(&rootfs, &batches, &destination, &owner, &mode));
         let layer = layer.await?;
         self.add(key, created_by, layer)
     }
@@ -359,17 +360,17 @@ impl StageBuild<'_> {
 /// The result of a cache lookup.
 enum CacheLookup {
     /// A cache hit.
-    Step,
+    Hit,
     /// A cache miss, with the key for the result.
-    Nothing(Digest),
+    Miss(Digest),
 }
 
 /// Files of one origin.
 struct Batch {
-    origin: Arc<Origin>,
-    selected: Selected,
+    origin: Arc<SourceRoot>,
+    selected: Selection,
     /// Whether ownership is preserved, as it is for archives and images.
-    has_owners: bool,
+    preserves_owners: bool,
 }
 
 /// Creates the missing directories of a `WORKDIR`, owned by `user` if that user exists. Blocks.
@@ -382,7 +383,11 @@ fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
 }
 
 /// Writes a here-document into a new directory.
-fn written(bench: &BuildWorkspace, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, BuildError> {
+fn write_heredoc(
+    bench: &BuildWorkspace,
+    heredoc: &Heredoc,
+    mode: u32,
+) -> Result<PathBuf, BuildError> {
     let directory = bench.directory()?;
     let path = directory.join(&heredoc.name);
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
@@ -403,7 +408,7 @@ fn batches(
 ) -> Result<Vec<Batch>, BuildError> {
     let is_context = copy.from.is_empty();
     let open = |root: &Path, is_context: bool| {
-        let mut origin = Origin::open(root, is_context).map_err(BuildError::Copy)?;
+        let mut origin = SourceRoot::open(root, is_context).map_err(BuildError::Copy)?;
         origin.excludes = Ignore::new(copy.excludes.iter().map(String::as_str));
         origin.has_parents = copy.has_parents;
         Ok::<_, BuildError>(Arc::new(origin))
@@ -413,29 +418,35 @@ fn batches(
     for source in &copy.sources {
         for selected in origin.select(source)? {
             let archive = if is_add && selected.digest.starts_with("file:") {
-                bench.unpack_file(&origin.place(&selected).map_err(BuildError::Copy)?)?
+                bench.unpack_file(&origin.host_path(&selected).map_err(BuildError::Copy)?)?
             } else {
                 None
             };
             batches.push(match archive {
                 Some(directory) => {
-                    let selected = Selected { digest: selected.digest, ..Selected::default() };
-                    Batch { origin: open(&directory, is_context)?, selected, has_owners: true }
+                    let selected = Selection { digest: selected.digest, ..Selection::default() };
+                    Batch {
+                        origin: open(&directory, is_context)?,
+                        selected,
+                        preserves_owners: true,
+                    }
                 }
-                None => Batch { origin: Arc::clone(&origin), selected, has_owners: !is_context },
+                None => {
+                    Batch { origin: Arc::clone(&origin), selected, preserves_owners: !is_context }
+                }
             });
         }
     }
     for (directory, name) in files {
         let origin = open(&directory, true)?;
         let selected = origin.select_literal(&name)?;
-        batches.push(Batch { origin, selected, has_owners: false });
+        batches.push(Batch { origin, selected, preserves_owners: false });
     }
     Ok(batches)
 }
 
 /// Copies files into a root file system. Blocks.
-fn place(
+fn host_path(
     rootfs: &Path,
     batches: &[Batch],
     destination: &str,
@@ -449,7 +460,7 @@ fn place(
     };
     copier.mode = mode;
     for batch in batches {
-        let default = if batch.has_owners { None } else { Some((0, 0)) };
+        let default = if batch.preserves_owners { None } else { Some((0, 0)) };
         copier.owner = owner.or(default);
         copier.copy(&batch.origin, &batch.selected, destination)?;
     }

@@ -5,11 +5,11 @@ use std::{iter::Peekable, str::Chars};
 use bramble_units::Pattern;
 
 /// The size limit of a result, equal to Linux's for one argument. It stops exponential growth.
-const TEXT_BYTES: usize = 128 << 10;
+const MAX_TEXT_BYTES: usize = 128 << 10;
 /// The maximum nesting depth.
-const DEPTH: usize = 32;
+const MAX_DEPTH: usize = 32;
 /// The size limit of a value in a pattern operation.
-const CUT_BYTES: usize = 256;
+const MAX_PATTERN_BYTES: usize = 256;
 
 /// Variable expansion failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,23 +43,23 @@ impl Substitution<'_> {
 
     fn read(&self, text: &str, has_quotes: bool) -> Result<String, SubstitutionError> {
         let rest = text.chars().peekable();
-        let mut reader = Reader { rest, with: self, has_quotes, depth: 0 };
+        let mut reader = Reader { rest, substitution: self, has_quotes, depth: 0 };
         reader
-            .until(None, false)
+            .read_until(None, false)
             .map_err(|reason| SubstitutionError { text: text.chars().take(200).collect(), reason })
     }
 }
 
 struct Reader<'a> {
     rest: Peekable<Chars<'a>>,
-    with: &'a Substitution<'a>,
+    substitution: &'a Substitution<'a>,
     has_quotes: bool,
     depth: usize,
 }
 
 impl Reader<'_> {
     /// Reads up to `end` or the end of the input. Patterns keep their escape characters.
-    fn until(&mut self, end: Option<char>, is_pattern: bool) -> Result<String, String> {
+    fn read_until(&mut self, end: Option<char>, is_pattern: bool) -> Result<String, String> {
         let mut text = String::new();
         while let Some(character) = self.rest.next() {
             match character {
@@ -67,7 +67,7 @@ impl Reader<'_> {
                 '\'' if self.has_quotes => self.single_quoted(&mut text)?,
                 '"' if self.has_quotes => self.double_quoted(&mut text)?,
                 '$' => text.push_str(&self.variable()?),
-                _ if character == self.with.escape => {
+                _ if character == self.substitution.escape => {
                     if is_pattern {
                         text.push('\\');
                     }
@@ -75,8 +75,8 @@ impl Reader<'_> {
                 }
                 _ => text.push(character),
             }
-            if text.len() > TEXT_BYTES {
-                return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
+            if text.len() > MAX_TEXT_BYTES {
+                return Err(format!("the result exceeds {MAX_TEXT_BYTES} bytes"));
             }
         }
         match end {
@@ -100,7 +100,7 @@ impl Reader<'_> {
             match self.rest.next().ok_or("unterminated double quote")? {
                 '"' => return Ok(()),
                 '$' => text.push_str(&self.variable()?),
-                character if character == self.with.escape => {
+                character if character == self.substitution.escape => {
                     // Only these can be escaped here; before others, the escape character is
                     // literal.
                     let is_escaped = |it: &char| matches!(it, '"' | '$') || *it == character;
@@ -108,8 +108,8 @@ impl Reader<'_> {
                 }
                 character => text.push(character),
             }
-            if text.len() > TEXT_BYTES {
-                return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
+            if text.len() > MAX_TEXT_BYTES {
+                return Err(format!("the result exceeds {MAX_TEXT_BYTES} bytes"));
             }
         }
     }
@@ -125,43 +125,43 @@ impl Reader<'_> {
             });
         }
         self.depth += 1;
-        if self.depth > DEPTH {
-            return Err(format!("substitutions are nested more than {DEPTH} levels deep"));
+        if self.depth > MAX_DEPTH {
+            return Err(format!("substitutions are nested more than {MAX_DEPTH} levels deep"));
         }
         let name = self.name();
         if name.is_empty() {
             return Err("syntax error: bad substitution".to_owned());
         }
-        let text = self.modified(&name)?;
+        let text = self.apply_modifier(&name)?;
         self.depth -= 1;
         Ok(text)
     }
 
     /// Parses the modifier after the name in `${name…}`.
-    fn modified(&mut self, name: &str) -> Result<String, String> {
+    fn apply_modifier(&mut self, name: &str) -> Result<String, String> {
         let is_empty_unset = self.rest.next_if_eq(&':').is_some();
         let value = self.value(name).filter(|value| !(is_empty_unset && value.is_empty()));
         let modifier = self.rest.next().ok_or("syntax error: missing '}'")?;
         match modifier {
             '}' if !is_empty_unset => Ok(value.unwrap_or_default()),
-            '-' => self.until(Some('}'), false).map(|other| value.unwrap_or(other)),
-            '+' => {
-                self.until(Some('}'), false).map(|other| value.map_or_else(String::new, |_| other))
-            }
+            '-' => self.read_until(Some('}'), false).map(|other| value.unwrap_or(other)),
+            '+' => self
+                .read_until(Some('}'), false)
+                .map(|other| value.map_or_else(String::new, |_| other)),
             '?' => {
-                let message = self.until(Some('}'), false)?;
+                let message = self.read_until(Some('}'), false)?;
                 let message = if message.is_empty() { "is not set" } else { &message };
                 value.ok_or_else(|| format!("{name}: {message}"))
             }
             '#' | '%' if !is_empty_unset => {
                 let is_greedy = self.rest.next_if_eq(&modifier).is_some();
-                let pattern = self.until(Some('}'), true)?;
-                cut(&value.unwrap_or_default(), &pattern, modifier == '#', is_greedy)
+                let pattern = self.read_until(Some('}'), true)?;
+                strip_match(&value.unwrap_or_default(), &pattern, modifier == '#', is_greedy)
             }
             '/' if !is_empty_unset => {
                 let is_all = self.rest.next_if_eq(&'/').is_some();
-                let pattern = self.until(Some('/'), true)?;
-                let other = self.until(Some('}'), false)?;
+                let pattern = self.read_until(Some('/'), true)?;
+                let other = self.read_until(Some('}'), false)?;
                 replace(&value.unwrap_or_default(), &pattern, &other, is_all)
             }
             _ => Err(format!("unsupported modifier ({modifier}) in substitution")),
@@ -169,7 +169,7 @@ impl Reader<'_> {
     }
 
     fn value(&self, name: &str) -> Option<String> {
-        (self.with.value)(name)
+        (self.substitution.value)(name)
     }
 
     /// Reads a variable name. Shell parameters such as `$1` and `$@` parse as names, and are unset.
@@ -190,18 +190,23 @@ impl Reader<'_> {
 }
 
 /// Removes the shortest or longest prefix or suffix that matches a pattern.
-fn cut(value: &str, pattern: &str, is_start: bool, is_greedy: bool) -> Result<String, String> {
+fn strip_match(
+    value: &str,
+    pattern: &str,
+    is_start: bool,
+    is_greedy: bool,
+) -> Result<String, String> {
     let pattern = check(value, pattern)?;
-    let ends = || value.char_indices().map(|(place, _)| place).chain([value.len()]);
-    let is_match = |place: &usize| {
-        let (start, end) = value.split_at(*place);
+    let ends = || value.char_indices().map(|(index, _)| index).chain([value.len()]);
+    let is_match = |index: &usize| {
+        let (start, end) = value.split_at(*index);
         pattern.matches(if is_start { start } else { end })
     };
-    let place =
+    let index =
         if is_start == is_greedy { ends().rev().find(is_match) } else { ends().find(is_match) };
-    Ok(match place {
-        Some(place) if is_start => value[place..].to_owned(),
-        Some(place) => value[..place].to_owned(),
+    Ok(match index {
+        Some(index) if is_start => value[index..].to_owned(),
+        Some(index) => value[..index].to_owned(),
         None => value.to_owned(),
     })
 }
@@ -226,16 +231,18 @@ fn replace(value: &str, pattern: &str, other: &str, is_all: bool) -> Result<Stri
                 rest = &rest[first.len_utf8()..];
             }
         }
-        if text.len() > TEXT_BYTES {
-            return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
+        if text.len() > MAX_TEXT_BYTES {
+            return Err(format!("the result exceeds {MAX_TEXT_BYTES} bytes"));
         }
     }
     Ok(text + rest)
 }
 
 fn check(value: &str, pattern: &str) -> Result<Pattern, String> {
-    if value.len() + pattern.len() > CUT_BYTES {
-        return Err(format!("pattern removal is limited to values of up to {CUT_BYTES} bytes"));
+    if value.len() + pattern.len() > MAX_PATTERN_BYTES {
+        return Err(format!(
+            "pattern removal is limited to values of up to {MAX_PATTERN_BYTES} bytes"
+        ));
     }
     Pattern::text(pattern).ok_or_else(|| format!("invalid pattern ({pattern})"))
 }

@@ -11,15 +11,15 @@ use bramble_cluster::ContainerId;
 
 use crate::{
     ContainerFile, ContainerRequest, Layout, Owner, SpecError, VolumeError, in_root,
-    protocol::{Order, OrderV1},
+    protocol::{SettingsFile, SettingsV1},
     spec::{self, BundleContents, host_resolv_conf},
     unwritable, volumes,
 };
 
 /// Programs detect that they run in a container by this file in their root.
-const MARK: &str = ".dockerenv";
+const DOCKERENV: &str = ".dockerenv";
 /// The extension of the supervisor's settings file while the bundle is being written.
-const UNFINISHED: &str = "new";
+const TEMPORARY_EXTENSION: &str = "new";
 
 /// Marks a container whose files have changed but that has not been signalled yet.
 const SIGNAL_PENDING: &str = "untold";
@@ -53,27 +53,27 @@ pub enum CreateError {
 /// Writes a bundle, replacing any existing one.
 pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), CreateError> {
     let id = request.id;
-    let written = spec::write(layout, request)?;
-    for volume in &written.volumes {
+    let generated = spec::write(layout, request)?;
+    for volume in &generated.volumes {
         volumes::ensure(layout, id, &request.rootfs, volume)?;
     }
     // Like Docker, create the working directory if it is missing.
     let directory = Path::new(&request.spec.directory);
-    in_root::make_directories(&request.rootfs, directory)
+    in_root::create_directories(&request.rootfs, directory)
         .map_err(|source| CreateError::File { path: directory.to_owned(), source })?;
-    in_root::make_file(&request.rootfs, MARK)
-        .map_err(|source| CreateError::File { path: request.rootfs.join(MARK), source })?;
-    for path in written.directories.iter().filter(|path| !path.exists()) {
+    in_root::create_file(&request.rootfs, DOCKERENV)
+        .map_err(|source| CreateError::File { path: request.rootfs.join(DOCKERENV), source })?;
+    for path in generated.directories.iter().filter(|path| !path.exists()) {
         let failed = |source| CreateError::File { path: path.clone(), source };
         fs::create_dir_all(path).map_err(failed)?;
     }
     let bundle = layout.bundle(id);
     drop(fs::remove_dir_all(&bundle));
-    let result =
-        write(layout, id, &bundle, &written).and_then(|()| put(&layout.files(id), &request.files));
+    let result = write(layout, id, &bundle, &generated)
+        .and_then(|()| write_files(&layout.files(id), &request.files));
     if result.is_err() {
         drop(fs::remove_dir_all(&bundle));
-    } else if let Err(error) = unwritable::record(layout, request, &written.config) {
+    } else if let Err(error) = unwritable::record(layout, request, &generated.config) {
         tracing::warn!(%id, %error, "failed to record the permissions of a container's mounts");
     }
     result
@@ -83,35 +83,36 @@ fn write(
     layout: &Layout,
     id: ContainerId,
     bundle: &Path,
-    written: &BundleContents,
+    generated: &BundleContents,
 ) -> Result<(), CreateError> {
     let fail = |path: PathBuf| move |source| CreateError::File { path, source };
     // Only root may read a bundle: the environment and arguments may hold secrets.
     let mut directory = fs::DirBuilder::new();
     directory.recursive(true).mode(0o700);
     directory.create(bundle).map_err(fail(bundle.to_owned()))?;
-    let order = postcard::to_stdvec(&Order::V1(written.order.clone())).unwrap_or_default();
-    let resolv_conf = written.files.resolv_conf.clone().unwrap_or_else(host_resolv_conf);
-    let config = serde_json::to_vec(&written.config).map_err(io::Error::from);
+    let settings =
+        postcard::to_stdvec(&SettingsFile::V1(generated.settings.clone())).unwrap_or_default();
+    let resolv_conf = generated.files.resolv_conf.clone().unwrap_or_else(host_resolv_conf);
+    let config = serde_json::to_vec(&generated.config).map_err(io::Error::from);
     let config = config.map_err(fail(layout.config(id)))?;
-    let unfinished = layout.order(id).with_extension(UNFINISHED);
+    let temporary = layout.settings(id).with_extension(TEMPORARY_EXTENSION);
     for (path, contents) in [
         // Written first, so that cleanup after a crash can find the owner.
-        (unfinished.clone(), order.as_slice()),
-        (bundle.join("hosts"), written.files.hosts.as_bytes()),
-        (bundle.join("hostname"), written.files.hostname.as_bytes()),
+        (temporary.clone(), settings.as_slice()),
+        (bundle.join("hosts"), generated.files.hosts.as_bytes()),
+        (bundle.join("hostname"), generated.files.hostname.as_bytes()),
         (bundle.join("resolv.conf"), resolv_conf.as_bytes()),
         (layout.config(id), config.as_slice()),
     ] {
         fs::write(&path, contents).map_err(fail(path))?;
     }
     // Done last: the final name marks the bundle as complete.
-    fs::rename(&unfinished, layout.order(id)).map_err(fail(unfinished))
+    fs::rename(&temporary, layout.settings(id)).map_err(fail(temporary))
 }
 
 /// Writes the files to mount into a container. The directory is private to root, and each file has
 /// its requested owner.
-fn put(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
+fn write_files(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
     if files.is_empty() {
         return Ok(());
     }
@@ -132,22 +133,22 @@ fn put(directory: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
 
 /// Updates the files of a running container. Returns the marker file if the container still needs
 /// to be signalled, including for a change by an earlier daemon.
-pub(crate) fn renew_files(
+pub(crate) fn update_files(
     directory: &Path,
     files: &[ContainerFile],
 ) -> io::Result<Option<PathBuf>> {
-    let mark = directory.join(SIGNAL_PENDING);
+    let marker = directory.join(SIGNAL_PENDING);
     for (number, file) in files.iter().enumerate() {
         let path = directory.join(number.to_string());
         if fs::read(&path)? != *file.content {
-            fs::write(&mark, "")?;
+            fs::write(&marker, "")?;
             // Write in place, because the bind mount refers to this inode.
             let mounted = fs::File::options().write(true).open(path)?;
             mounted.write_all_at(&file.content, 0)?;
             mounted.set_len(file.content.len() as u64)?;
         }
     }
-    Ok(mark.exists().then_some(mark))
+    Ok(marker.exists().then_some(marker))
 }
 
 /// All bundles, including incomplete ones, with their owners.
@@ -155,15 +156,16 @@ pub(crate) fn list(layout: &Layout) -> Vec<(ContainerId, Owner)> {
     let entries = fs::read_dir(layout.bundles()).into_iter().flatten().flatten();
     let owned = entries.filter_map(|entry| {
         let id = entry.file_name().to_str()?.parse().ok()?;
-        let path = layout.order(id);
-        let order = read_order(&path).or_else(|| read_order(&path.with_extension(UNFINISHED)));
-        Some((id, order?.owner))
+        let path = layout.settings(id);
+        let settings = read_settings(&path)
+            .or_else(|| read_settings(&path.with_extension(TEMPORARY_EXTENSION)));
+        Some((id, settings?.owner))
     });
     owned.collect()
 }
 
 /// Reads the supervisor's settings for a container; `None` if they are missing or invalid.
-pub(crate) fn read_order(path: &Path) -> Option<OrderV1> {
-    let Order::V1(order) = postcard::from_bytes(&fs::read(path).ok()?).ok()?;
-    Some(order)
+pub(crate) fn read_settings(path: &Path) -> Option<SettingsV1> {
+    let SettingsFile::V1(settings) = postcard::from_bytes(&fs::read(path).ok()?).ok()?;
+    Some(settings)
 }

@@ -28,9 +28,9 @@ const ROOT: &str = "/sys/fs/cgroup";
 /// The cgroup for processes that must leave a root cgroup.
 const LEAF: &str = "init";
 /// The maximum number of hierarchies taken from the mount table.
-const HIERARCHIES: usize = 32;
+const MAX_HIERARCHIES: usize = 32;
 /// The maximum depth of the nested cgroups that a container may have created.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// Whether this node uses cgroup v2 rather than v1.
 pub(crate) fn is_unified() -> bool {
@@ -58,7 +58,7 @@ pub fn enter_delegated_cgroup() -> io::Result<Option<PathBuf>> {
     let memberships = fs::read_to_string("/proc/self/cgroup")?;
     let own = memberships.lines().find_map(|line| line.strip_prefix("0::"));
     let Some(own) = own.filter(|_| is_unified()).map(Path::new) else { return Ok(None) };
-    vacate(&below(Path::new(ROOT), own))?;
+    move_processes_to_leaf(&cgroup_path(Path::new(ROOT), own))?;
     Ok(Some(own.join("containers")))
 }
 
@@ -70,14 +70,14 @@ pub(crate) fn prepare_parent(parent: &Path) -> io::Result<()> {
 /// Creates the parent in advance. If two containers start at once and both try to create it,
 /// libcontainer fails the second.
 fn prepare_parent_in(root: &Path, parent: &Path) -> io::Result<()> {
-    fs::create_dir_all(below(root, parent))?;
-    vacate(root)
+    fs::create_dir_all(cgroup_path(root, parent))?;
+    move_processes_to_leaf(root)
 }
 
 /// Moves all processes of `root` to a leaf, unless it is the real root cgroup. Any other cgroup,
 /// such as a container's, cannot both hold processes and enable controllers for its children
 /// (cgroups(7), "no internal processes").
-fn vacate(root: &Path) -> io::Result<()> {
+fn move_processes_to_leaf(root: &Path) -> io::Result<()> {
     // Only the real root cgroup, which is exempt from the rule, lacks this file.
     if !root.join("cgroup.type").exists() {
         return Ok(());
@@ -85,7 +85,7 @@ fn vacate(root: &Path) -> io::Result<()> {
     let leaf = root.join(LEAF);
     match fs::create_dir(&leaf) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        made => made?,
+        created => created?,
     }
     for process in fs::read_to_string(root.join("cgroup.procs"))?.lines() {
         match fs::write(leaf.join("cgroup.procs"), process) {
@@ -108,12 +108,12 @@ impl Hierarchies {
     pub(crate) fn find() -> io::Result<Self> {
         let mounts = MountTable::read()?.mount_points(&["cgroup", "cgroup2"]);
         Ok(Self {
-            mounts: mounts.filter(|mount| mount.starts_with(ROOT)).take(HIERARCHIES).collect(),
+            mounts: mounts.filter(|mount| mount.starts_with(ROOT)).take(MAX_HIERARCHIES).collect(),
         })
     }
 
     /// The number of OOM kills in a cgroup.
-    pub(crate) fn memory_kills(&self, cgroup: &Path) -> u64 {
+    pub(crate) fn oom_kills(&self, cgroup: &Path) -> u64 {
         let count = |file: PathBuf| {
             let text = fs::read_to_string(file).ok()?;
             let line = text.lines().find_map(|line| line.strip_prefix("oom_kill "))?;
@@ -136,7 +136,7 @@ impl Hierarchies {
 
     /// A cgroup's directories in all hierarchies.
     pub(crate) fn directories(&self, cgroup: &Path) -> Vec<PathBuf> {
-        self.mounts.iter().map(|mount| below(mount, cgroup)).collect()
+        self.mounts.iter().map(|mount| cgroup_path(mount, cgroup)).collect()
     }
 
     /// Kills every process in a cgroup and its descendants. Returns whether there were any.
@@ -156,7 +156,7 @@ impl Hierarchies {
     /// Calls `action` with each PID in a cgroup and its descendants, in every hierarchy.
     fn visit_processes(&self, cgroup: &Path, mut action: impl FnMut(i32)) {
         for directory in self.directories(cgroup) {
-            visit(&directory, DEPTH, &mut |path| {
+            visit(&directory, MAX_DEPTH, &mut |path| {
                 let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
                 text.lines().filter_map(|line| line.parse().ok()).for_each(&mut action);
             });
@@ -166,18 +166,18 @@ impl Hierarchies {
     /// Removes a cgroup and its descendants from every hierarchy. Returns whether all are gone. A
     /// cgroup whose last process has just exited may need a retry.
     pub(crate) fn remove(&self, cgroup: &Path) -> bool {
-        let mut is_gone = true;
+        let mut is_removed = true;
         for mount in &self.mounts {
-            let path = below(mount, cgroup);
+            let path = cgroup_path(mount, cgroup);
             match fs::remove_dir(&path) {
                 Ok(()) => continue,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(_) => {}
             }
-            visit(&path, DEPTH, &mut |path| drop(fs::remove_dir(path)));
-            is_gone &= !path.exists();
+            visit(&path, MAX_DEPTH, &mut |path| drop(fs::remove_dir(path)));
+            is_removed &= !path.exists();
         }
-        is_gone
+        is_removed
     }
 
     /// The direct children of a cgroup.
@@ -185,7 +185,7 @@ impl Hierarchies {
         let mut names: Vec<PathBuf> = self
             .mounts
             .iter()
-            .filter_map(|mount| fs::read_dir(below(mount, cgroup)).ok())
+            .filter_map(|mount| fs::read_dir(cgroup_path(mount, cgroup)).ok())
             .flatten()
             .flatten()
             .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
@@ -198,22 +198,22 @@ impl Hierarchies {
 }
 
 /// A cgroup's directory in a hierarchy. The cgroup is absolute within it.
-fn below(mount: &Path, cgroup: &Path) -> PathBuf {
+fn cgroup_path(mount: &Path, cgroup: &Path) -> PathBuf {
     mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
 }
 
-/// Calls `with` for every directory below `path`, then for `path` itself.
-fn visit(path: &Path, depth: usize, with: &mut impl FnMut(&Path)) {
+/// Calls `action` for every directory below `path`, then for `path` itself.
+fn visit(path: &Path, depth: usize, action: &mut impl FnMut(&Path)) {
     if depth == 0 {
         return;
     }
     let Ok(entries) = fs::read_dir(path) else { return };
     for entry in entries.flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            visit(&entry.path(), depth - 1, with);
+            visit(&entry.path(), depth - 1, action);
         }
     }
-    with(path);
+    action(path);
 }
 
 #[cfg(test)]
@@ -233,11 +233,11 @@ mod tests {
     fn oom_kills_are_counted_on_v1_and_v2() {
         let unified = "low 0\nhigh 0\nmax 7\noom 2\noom_kill 3\noom_group_kill 0\n";
         let (_mount, hierarchies) = hierarchy("memory.events", unified);
-        assert_eq!(hierarchies.memory_kills(Path::new("/bramble/one")), 3);
+        assert_eq!(hierarchies.oom_kills(Path::new("/bramble/one")), 3);
         let legacy = "oom_kill_disable 0\nunder_oom 0\noom_kill 4\n";
         let (_mount, hierarchies) = hierarchy("memory.oom_control", legacy);
-        assert_eq!(hierarchies.memory_kills(Path::new("/bramble/one")), 4);
-        assert_eq!(hierarchies.memory_kills(Path::new("/bramble/two")), 0);
+        assert_eq!(hierarchies.oom_kills(Path::new("/bramble/one")), 4);
+        assert_eq!(hierarchies.oom_kills(Path::new("/bramble/two")), 0);
     }
 
     #[test]
@@ -254,14 +254,14 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         fs::write(root.join("cgroup.procs"), "1\n").unwrap();
-        vacate(root).unwrap();
+        move_processes_to_leaf(root).unwrap();
         assert!(
             !root.join(LEAF).exists(),
             "the real root cgroup may have both processes and controllers"
         );
         fs::write(root.join("cgroup.type"), "domain\n").unwrap();
         for _ in 0..2 {
-            vacate(root).unwrap();
+            move_processes_to_leaf(root).unwrap();
             assert_eq!(fs::read_to_string(root.join(LEAF).join("cgroup.procs")).unwrap(), "1");
         }
     }

@@ -34,28 +34,28 @@ use tokio::{
 pub use self::{
     attach::{Attached, Attachment, Input},
     exec::{ExecIo, RunningExec},
-    hold::{HeldVolume, HoldError, VisitedVolume},
-    relocation::ArrivingVolume,
+    hold::{HoldError, LockedVolume, TemporaryMount},
+    relocation::IncomingVolume,
     terminal::{Terminal, TerminalStream},
 };
 use self::{
     hold::VolumeLocks,
-    wire::{Outgoing, Waiting},
+    wire::{QueuedRequest, Waiters},
 };
 use crate::{
     ContainerRequest, ContainerStatus, CreateError, ExecId, ExecRequest, HealthStatuses, Layout,
     LogError, LogQuery, LogReader, Owner, Refusal, Share, SupervisorEvent, VolumeError, bundle,
     cgroups::Hierarchies,
-    protocol::{Answer, Request, VERSION},
+    protocol::{Request, Response, VERSION},
     volumes,
 };
 
 /// The capacity of the request queue.
-const CALLS: usize = 64;
+const REQUEST_QUEUE_CAPACITY: usize = 64;
 /// The daemon's heartbeat interval.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// How many events a subscriber may lag behind before it misses some.
-const EVENTS: usize = 1_024;
+const EVENT_CAPACITY: usize = 1_024;
 
 /// All containers that the supervisor knows, by id.
 pub type Containers = Arc<BTreeMap<ContainerId, ContainerStatus>>;
@@ -71,14 +71,14 @@ pub struct Supervisor {
 #[derive(Debug)]
 struct Shared {
     layout: Layout,
-    calls: mpsc::Sender<Outgoing>,
+    calls: mpsc::Sender<QueuedRequest>,
     number: AtomicU64,
-    waiting: Arc<Mutex<Waiting>>,
+    waiters: Arc<Mutex<Waiters>>,
     containers: watch::Receiver<Containers>,
     events: broadcast::Sender<SupervisorEvent>,
     tasks: Vec<AbortHandle>,
     health_statuses: watch::Sender<HealthStatuses>,
-    holds: VolumeLocks,
+    volume_locks: VolumeLocks,
 }
 
 impl Drop for Shared {
@@ -142,14 +142,14 @@ impl Supervisor {
         let path = || socket.to_owned();
         let stream = wire::connect(socket)
             .map_err(|source| ConnectError::Connect { path: path(), source })?;
-        let waiting = Arc::new(Mutex::new(Waiting::default()));
-        let (calls, outgoing) = mpsc::channel(CALLS);
+        let waiters = Arc::new(Mutex::new(Waiters::default()));
+        let (calls, outgoing) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let (containers_sender, containers) = watch::channel(Containers::default());
-        let (events, _) = broadcast::channel(EVENTS);
+        let (events, _) = broadcast::channel(EVENT_CAPACITY);
         let writer = bramble_threads::spawn(wire::write(Arc::clone(&stream), outgoing));
         let reader = wire::Reader {
             stream,
-            waiting: Arc::clone(&waiting),
+            waiters: Arc::clone(&waiters),
             containers: containers_sender,
             events: events.clone(),
         };
@@ -159,16 +159,16 @@ impl Supervisor {
             layout: Layout::new("", "", ""),
             calls,
             number: AtomicU64::new(1),
-            waiting,
+            waiters,
             containers,
             events,
             health_statuses: watch::Sender::default(),
             tasks,
-            holds: VolumeLocks::default(),
+            volume_locks: VolumeLocks::default(),
         };
-        let greeting = |source| ConnectError::Greeting { path: path(), source };
+        let handshake_error = |source| ConnectError::Greeting { path: path(), source };
         match shared.call(Request::Hello { version: VERSION }, Vec::new()).await {
-            Ok(Answer::Hello { run_dir, data_dir, cgroup, .. }) => {
+            Ok(Response::Hello { run_dir, data_dir, cgroup, .. }) => {
                 shared.layout = Layout::new(run_dir, data_dir, cgroup);
                 hold::resume_all(&shared.layout);
 
@@ -176,8 +176,8 @@ impl Supervisor {
                 bramble_threads::spawn(send_heartbeats(Arc::downgrade(&shared)));
                 Ok(Self { shared })
             }
-            Ok(_) => Err(greeting(CallError::Gone)),
-            Err(error) => Err(greeting(error)),
+            Ok(_) => Err(handshake_error(CallError::Gone)),
+            Err(error) => Err(handshake_error(error)),
         }
     }
 
@@ -187,18 +187,18 @@ impl Supervisor {
         let (calls, _) = mpsc::channel(1);
         let (_, containers) = watch::channel(Containers::default());
         let (events, _) = broadcast::channel(1);
-        let waiting = Arc::default();
+        let waiters = Arc::default();
         let number = AtomicU64::new(1);
         let shared = Shared {
             layout,
             calls,
             number,
-            waiting,
+            waiters,
             containers,
             events,
             health_statuses: watch::Sender::default(),
             tasks: vec![],
-            holds: VolumeLocks::default(),
+            volume_locks: VolumeLocks::default(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -225,7 +225,7 @@ impl Supervisor {
         self.shared.containers.clone()
     }
 
-    /// Watches the health of running containers, as determined by [`attend`](crate::attend).
+    /// Watches the health of running containers, as determined by [`run_health_checks`](crate::run_health_checks).
     pub fn health_statuses(&self) -> watch::Receiver<HealthStatuses> {
         self.shared.health_statuses.subscribe()
     }
@@ -246,16 +246,24 @@ impl Supervisor {
         if self.shared.containers.borrow().contains_key(&request.id) {
             return Err(CreateError::Exists { id: request.id });
         }
-        let _pass = self.shared.holds.pass(|| mounted::Mounted::requested(&request)).await?;
+        let _guard = self
+            .shared
+            .volume_locks
+            .wait_until_unlocked(|| mounted::Mounted::requested(&request))
+            .await?;
         self.blocking(move |layout| bundle::create(layout, &request)).await
     }
 
     /// Starts a created container, and returns its PID once it is running.
     pub async fn start(&self, id: impl Into<ContainerId>) -> Result<u32, CallError> {
         let id = id.into();
-        let _pass = self.shared.holds.pass(|| mounted::Mounted::of(self.layout(), id)).await?;
+        let _guard = self
+            .shared
+            .volume_locks
+            .wait_until_unlocked(|| mounted::Mounted::of(self.layout(), id))
+            .await?;
         match self.shared.call(Request::Start { id }, Vec::new()).await? {
-            Answer::Started { pid } => Ok(pid),
+            Response::Started { pid } => Ok(pid),
             _ => Err(CallError::Gone),
         }
     }
@@ -273,10 +281,10 @@ impl Supervisor {
         self.shared.call(Request::Stop { id, grace_milliseconds }, Vec::new()).await.map(|_| ())
     }
 
-    /// Leases these tasks for `left`. The supervisor kills them unless the lease is renewed, so
+    /// Leases these tasks for `remaining`. The supervisor kills them unless the lease is renewed, so
     /// they never run alongside their replacements, even if this daemon fails.
-    pub async fn lease(&self, tasks: Vec<TaskId>, left: Duration) -> Result<(), CallError> {
-        let milliseconds = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+    pub async fn lease(&self, tasks: Vec<TaskId>, remaining: Duration) -> Result<(), CallError> {
+        let milliseconds = u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX);
         self.shared.call(Request::Lease { tasks, milliseconds }, Vec::new()).await.map(|_| ())
     }
 
@@ -385,7 +393,7 @@ impl Supervisor {
     }
 
     /// Updates the files mounted into a container, and sends it `signal` if any has changed.
-    pub async fn renew_files(
+    pub async fn update_files(
         &self,
         id: impl Into<ContainerId>,
         files: Vec<crate::ContainerFile>,
@@ -395,15 +403,15 @@ impl Supervisor {
         let directory = self.layout().files(id);
         let failed = |source| CallError::File { path: directory.clone(), source };
         // The files are on tmpfs, so this does not block.
-        let Some(mark) = bundle::renew_files(&directory, &files).map_err(failed)? else {
+        let Some(marker) = bundle::update_files(&directory, &files).map_err(failed)? else {
             return Ok(());
         };
         self.signal(id, signal).await?;
-        std::fs::remove_file(mark).map_err(failed)
+        std::fs::remove_file(marker).map_err(failed)
     }
 
     /// Removes the files that were mounted into an exited container. Its log is kept.
-    pub async fn forget_files(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
+    pub async fn remove_files(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
         let path = self.layout().files(id.into());
         blocking(move || {
             let removed = if_exists(std::fs::remove_dir_all(&path));
@@ -431,26 +439,26 @@ async fn send_heartbeats(shared: Weak<Shared>) {
 }
 
 impl Shared {
-    async fn call(&self, request: Request, files: Vec<OwnedFd>) -> Result<Answer, CallError> {
+    async fn call(&self, request: Request, files: Vec<OwnedFd>) -> Result<Response, CallError> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
-        let (answer, answered) = oneshot::channel();
+        let (response, receiver) = oneshot::channel();
         let is_closed = {
-            let mut waiting = self.waiting();
-            waiting.answers.insert(number, answer);
-            waiting.is_closed
+            let mut waiters = self.waiters();
+            waiters.responses.insert(number, response);
+            waiters.is_closed
         };
         if is_closed {
             return Err(CallError::Gone);
         }
-        let outgoing = Outgoing { number, request, files };
+        let outgoing = QueuedRequest { number, request, files };
         if self.calls.send(outgoing).await.is_err() {
-            self.waiting().answers.remove(&number);
+            self.waiters().responses.remove(&number);
             return Err(CallError::Gone);
         }
-        answered.await.map_err(|_| CallError::Gone)?.map_err(CallError::Refused)
+        receiver.await.map_err(|_| CallError::Gone)?.map_err(CallError::Refused)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn waiters(&self) -> MutexGuard<'_, Waiters> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,8 +3,8 @@
 //! The daemon schedules the checks, and the supervisor runs their processes. A restarted daemon
 //! starts from scratch: a container is healthy again after its first passing check.
 
-mod course;
 mod probe;
+mod tracker;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
@@ -12,20 +12,20 @@ use bramble_cluster::{ContainerId, Healthcheck, Timestamp};
 use bramble_threads::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 
-use self::course::HealthTracker;
+use self::tracker::HealthTracker;
 use crate::{
     CallError, ContainerState, Health, HealthStatus, Layout, Supervisor, runtime_spec::RuntimeSpec,
     spec, supervisor::clock::now,
 };
 
 /// The number of results kept per container, as in Docker.
-const PROBES: usize = 5;
+const MAX_RESULTS: usize = 5;
 /// How often to poll a paused container.
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs the health checks of all running containers and publishes the results to
 /// [`Supervisor::health_statuses`]. Returns when the supervisor is gone. Run it once per daemon.
-pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
+pub async fn run_health_checks(supervisor: Supervisor) -> Result<Infallible, CallError> {
     let mut containers = supervisor.containers();
     // One task per checked container, which ends after the container exits.
     let mut check_tasks = JoinSet::new();
@@ -41,18 +41,18 @@ pub async fn attend(supervisor: Supervisor) -> Result<Infallible, CallError> {
         let inspected = Arc::clone(&supervisor.health_statuses().borrow());
         let is_new = |id: &ContainerId| !inspected.contains_key(id);
         let new: Vec<_> = running.iter().filter(|(id, _)| is_new(id)).map(|it| *it.0).collect();
-        let is_over = inspected.keys().any(|id| !running.contains_key(id));
-        if is_over || !new.is_empty() {
-            let tests = healthchecks_of(&supervisor, new).await;
+        let has_exited = inspected.keys().any(|id| !running.contains_key(id));
+        if has_exited || !new.is_empty() {
+            let checks = healthchecks_of(&supervisor, new).await;
             supervisor.health_status_sender().send_modify(|health_statuses| {
                 let all = Arc::make_mut(health_statuses);
                 all.retain(|id, _| running.contains_key(id));
-                all.extend(tests.iter().map(|(id, test)| {
+                all.extend(checks.iter().map(|(id, test)| {
                     let health = if test.is_some() { Health::Starting } else { Health::Untested };
                     (*id, Arc::new(HealthStatus { health, ..HealthStatus::default() }))
                 }));
             });
-            for (id, test) in tests {
+            for (id, test) in checks {
                 if let (Some(test), Some(since)) = (test, running.get(&id)) {
                     check_tasks.spawn(run_checks(supervisor.clone(), id, *since, test));
                 }
@@ -83,8 +83,8 @@ async fn run_checks(supervisor: Supervisor, id: ContainerId, since: Timestamp, t
     let Some(command) = probe::command(&test) else { return };
     let age = now().since(since);
     let started = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
-    let mut course = HealthTracker::new(&test);
-    let mut next = course.next(age);
+    let mut tracker = HealthTracker::new(&test);
+    let mut next = tracker.next(age);
     loop {
         sleep_until(started + next).await;
         // A paused container cannot respond.
@@ -92,28 +92,28 @@ async fn run_checks(supervisor: Supervisor, id: ContainerId, since: Timestamp, t
             next = started.elapsed() + PAUSED_POLL_INTERVAL;
             continue;
         }
-        let probe = probe::run(&supervisor, id, command.clone(), course.timeout()).await;
+        let probe = probe::run(&supervisor, id, command.clone(), tracker.timeout()).await;
         if probe.exit_code != 0 && supervisor.is_paused(id) {
             next = started.elapsed() + PAUSED_POLL_INTERVAL;
             continue;
         }
         let age = started.elapsed();
-        course.record_result(age, probe.exit_code == 0);
-        next = course.next(age);
-        let is_there = supervisor.health_status_sender().send_if_modified(|health_statuses| {
+        tracker.record_result(age, probe.exit_code == 0);
+        next = tracker.next(age);
+        let is_running = supervisor.health_status_sender().send_if_modified(|health_statuses| {
             if !health_statuses.contains_key(&id) {
                 return false;
             }
             let Some(health) = Arc::make_mut(health_statuses).get_mut(&id) else { return false };
             let health = Arc::make_mut(health);
-            (health.health, health.failures) = (course.health(), course.failures());
-            if health.probes.len() == PROBES {
+            (health.health, health.failures) = (tracker.health(), tracker.failures());
+            if health.probes.len() == MAX_RESULTS {
                 health.probes.pop_front();
             }
             health.probes.push_back(probe);
             true
         });
-        if !is_there {
+        if !is_running {
             return;
         }
     }

@@ -15,7 +15,7 @@ const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 /// A resolved bind mount source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HostPath {
-    There(PathBuf),
+    Existing(PathBuf),
     /// Missing; a directory on the data partition is to be created in its place.
     ToCreate(PathBuf),
     /// The path is on a share. The server is not queried to check that it exists.
@@ -33,26 +33,26 @@ pub(crate) enum HostPath {
 /// administrator decides which paths exist.
 pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
     if DOCKER_SOCKETS.iter().any(|socket| Path::new(socket) == source) {
-        return HostPath::There(layout.api_socket());
+        return HostPath::Existing(layout.api_socket());
     }
     if source == Path::new(MappedIngress::DASHBOARD_DIR) {
-        return HostPath::There(layout.dashboard());
+        return HostPath::Existing(layout.dashboard());
     }
     if let Some(DiskPath { path, is_share, outage, .. }) = DiskPath::of(layout, source) {
         return match outage {
             Some(outage) => HostPath::Unavailable(outage),
             None if is_share => HostPath::Remote(path),
-            None if path.exists() => HostPath::There(path),
+            None if path.exists() => HostPath::Existing(path),
             None => HostPath::ToCreate(path),
         };
     }
     if source.exists() {
-        return HostPath::There(source.to_owned());
+        return HostPath::Existing(source.to_owned());
     }
-    let kept = layout.paths().join(source.strip_prefix("/").unwrap_or(source));
-    match (kept.exists(), layout.paths().is_dir()) {
-        (true, _) => HostPath::There(kept),
-        (false, true) => HostPath::ToCreate(kept),
+    let redirected = layout.paths().join(source.strip_prefix("/").unwrap_or(source));
+    match (redirected.exists(), layout.paths().is_dir()) {
+        (true, _) => HostPath::Existing(redirected),
+        (false, true) => HostPath::ToCreate(redirected),
         (false, false) => HostPath::Missing,
     }
 }
@@ -60,7 +60,7 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> HostPath {
 /// The host path of a bind mount source, if it exists.
 pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
     match find(layout, source) {
-        HostPath::There(path) | HostPath::Remote(path) => Some(path),
+        HostPath::Existing(path) | HostPath::Remote(path) => Some(path),
         HostPath::ToCreate(_) | HostPath::Unavailable(_) | HostPath::Missing => None,
     }
 }
@@ -72,7 +72,7 @@ pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
 pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
     match find(layout, source) {
         // A directory on a share is created when the container starts.
-        HostPath::There(_) | HostPath::Remote(_) => Ok(()),
+        HostPath::Existing(_) | HostPath::Remote(_) => Ok(()),
         HostPath::Unavailable(outage) => Err(io::Error::new(io::ErrorKind::NotConnected, outage)),
         HostPath::ToCreate(path) => bramble_durable::create_dir_all(&path),
         HostPath::Missing => Err(io::Error::new(
@@ -98,11 +98,12 @@ mod tests {
         let source = &directory.path().join("missing/data");
         assert_eq!(find(&layout, source), HostPath::Missing);
         fs::create_dir(layout.paths()).expect("made");
-        let kept = directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
-        assert_eq!(find(&layout, source), HostPath::ToCreate(kept.clone()));
-        fs::create_dir_all(&kept).expect("made");
-        assert_eq!(find(&layout, source), HostPath::There(kept));
-        assert_eq!(find(&layout, directory.path()), HostPath::There(directory.path().into()));
+        let redirected =
+            directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
+        assert_eq!(find(&layout, source), HostPath::ToCreate(redirected.clone()));
+        fs::create_dir_all(&redirected).expect("made");
+        assert_eq!(find(&layout, source), HostPath::Existing(redirected));
+        assert_eq!(find(&layout, directory.path()), HostPath::Existing(directory.path().into()));
     }
 
     #[test]
@@ -110,7 +111,7 @@ mod tests {
         let layout = Layout::new("/run/b", "/data/b", "/bramble");
         for socket in DOCKER_SOCKETS {
             let found = find(&layout, Path::new(socket));
-            assert_eq!(found, HostPath::There("/run/b/bramble.sock".into()));
+            assert_eq!(found, HostPath::Existing("/run/b/bramble.sock".into()));
         }
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn read(root: &Path, path: &Path, limit: u64) -> io::Result<Vec<u8>> 
 }
 
 /// Creates a directory and any missing parents below `root`.
-pub(crate) fn make_directories(root: &Path, path: &Path) -> io::Result<()> {
+pub(crate) fn create_directories(root: &Path, path: &Path) -> io::Result<()> {
     let (root, path) = (open_root(root)?, Path::new("/").join(path));
     if root.open_subpath(&path, OpenFlags::O_PATH | OpenFlags::O_DIRECTORY).is_ok() {
         return Ok(());
@@ -44,7 +44,7 @@ pub(crate) fn make_directories(root: &Path, path: &Path) -> io::Result<()> {
 }
 
 /// Creates an empty file directly in `root`, unless the name exists.
-pub(crate) fn make_file(root: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn create_file(root: &Path, name: &str) -> io::Result<()> {
     let flags = OpenFlags::O_EXCL | OpenFlags::O_WRONLY;
     let created = open_root(root)?.create_file(name, flags, &Permissions::from_mode(MODE));
     match created.map_err(os_error) {
@@ -93,16 +93,16 @@ mod tests {
         symlink("/var", root.join("link")).unwrap();
         std::fs::create_dir(root.join("var")).unwrap();
         for _ in 0..2 {
-            make_directories(&root, Path::new("/link/new/er")).unwrap();
+            create_directories(&root, Path::new("/link/new/er")).unwrap();
             assert!(root.join("var/new/er").is_dir());
         }
-        make_directories(&root, Path::new("/missing/../../../made")).unwrap();
+        create_directories(&root, Path::new("/missing/../../../made")).unwrap();
         assert!(root.join("made").is_dir() && !base.path().join("made").exists());
         let missing = read(&root, Path::new("/nothing"), 1).unwrap_err();
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
         assert_eq!(read(&root, Path::new("/secret"), 2).unwrap(), b"in");
-        make_file(&root, "secret").unwrap();
-        make_file(&root, "new").unwrap();
+        create_file(&root, "secret").unwrap();
+        create_file(&root, "new").unwrap();
         let written = ["secret", "new"].map(|name| std::fs::read(root.join(name)).unwrap());
         assert_eq!(written, [b"inside".to_vec(), Vec::new()]);
     }

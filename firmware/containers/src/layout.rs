@@ -154,7 +154,7 @@ impl Layout {
         self.bundle(id).join("config.json")
     }
 
-    pub(crate) fn order(&self, id: ContainerId) -> PathBuf {
+    pub(crate) fn settings(&self, id: ContainerId) -> PathBuf {
         self.bundle(id).join("order")
     }
 

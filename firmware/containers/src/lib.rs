@@ -83,13 +83,13 @@ pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
 pub use client::port_probe::tcp_listeners;
 pub use client::{
-    ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
-    HoldError, Input, RunningExec, Supervisor, Terminal, TerminalStream, VisitedVolume,
+    Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HoldError, IncomingVolume,
+    Input, LockedVolume, RunningExec, Supervisor, TemporaryMount, Terminal, TerminalStream,
     delivery::Delivery,
 };
 pub use disk_paths::DiskPath;
 pub use file_system::FileSystem;
-pub use health::attend;
+pub use health::run_health_checks;
 pub use health_status::{Health, HealthStatus, HealthStatuses, Probe};
 pub use host_paths::{create_host_path, host_path};
 pub use layout::{DATA_DISK_PREFIX, Layout};

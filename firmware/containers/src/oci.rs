@@ -50,8 +50,8 @@ struct Arguments {
 enum Task {
     /// Creates the container and starts it.
     Start,
-    /// Starts an exec. `first` is a pidfd of the container's PID 1.
-    Exec { name: String, has_terminal: bool, first: OwnedFd },
+    /// Starts an exec. `init_pidfd` is a pidfd of the container's PID 1.
+    Exec { name: String, has_terminal: bool, init_pidfd: OwnedFd },
 }
 
 /// The helper's entry point; `arguments` are those after `oci`. The exit code matters only if no
@@ -66,8 +66,8 @@ pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     umask(Mode::from_bits_truncate(0o022));
     let report = match &arguments.task {
         Task::Start => start(&arguments),
-        Task::Exec { name, has_terminal, first } => {
-            exec::run(&arguments, name, first, *has_terminal)
+        Task::Exec { name, has_terminal, init_pidfd } => {
+            exec::run(&arguments, name, init_pidfd, *has_terminal)
         }
     };
     let report = report.unwrap_or_else(|reason| HelperReport::Failed { reason });
@@ -94,7 +94,7 @@ impl Arguments {
         let task = match (verb.as_str(), name) {
             ("start", _) => Task::Start,
             ("exec" | "exec-terminal", Some(name)) => {
-                Task::Exec { name, has_terminal: verb == "exec-terminal", first: file()? }
+                Task::Exec { name, has_terminal: verb == "exec-terminal", init_pidfd: file()? }
             }
             _ => return None,
         };

@@ -70,14 +70,14 @@ pub(crate) mod attached {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// The response to the request with this number.
-    Answer { number: u64, result: Result<Answer, Refusal> },
+    Answer { number: u64, result: Result<Response, Refusal> },
     /// Broadcast to all connected daemons.
     Event(SupervisorEvent),
 }
 
 /// A successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// Success without a result.
     Done,
     /// The handshake response, with the supervisor's layout.
@@ -151,13 +151,13 @@ pub(crate) enum HelperReport {
 
 /// A bundle file with the supervisor's settings that are not in the OCI specification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Order {
-    V1(OrderV1),
+pub(crate) enum SettingsFile {
+    V1(SettingsV1),
 }
 
-/// The first version of [`Order`].
+/// The first version of [`SettingsFile`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OrderV1 {
+pub(crate) struct SettingsV1 {
     pub(crate) owner: Owner,
     pub(crate) stop_signal: i32,
     pub(crate) grace_milliseconds: u64,

@@ -67,22 +67,22 @@ fn limit(directories: &[PathBuf], bytes: u64) -> io::Result<()> {
             quota.as_ptr(),
         )
     })?;
-    directories.iter().try_for_each(|directory| enter(directory, project))?;
-    let seen = fstatvfs(first)?;
-    match seen.f_blocks.saturating_mul(seen.f_frsize) <= bytes {
+    directories.iter().try_for_each(|directory| assign_project(directory, project))?;
+    let stats = fstatvfs(first)?;
+    match stats.f_blocks.saturating_mul(stats.f_frsize) <= bytes {
         true => Ok(()),
         false => Err(io::Error::other("the file system does not enforce project quotas")),
     }
 }
 
-fn enter(directory: &File, project: u32) -> io::Result<()> {
-    let ask = |request, attributes: &mut Attributes| {
+fn assign_project(directory: &File, project: u32) -> io::Result<()> {
+    let ioctl = |request, attributes: &mut Attributes| {
         // SAFETY: both requests take one `struct fsxattr`.
         Errno::result(unsafe { libc::ioctl(directory.as_raw_fd(), request, &raw mut *attributes) })
     };
     let mut attributes = Attributes::default();
-    ask(nix::request_code_read!(b'X', 31, size_of::<Attributes>()), &mut attributes)?;
+    ioctl(nix::request_code_read!(b'X', 31, size_of::<Attributes>()), &mut attributes)?;
     (attributes.flags, attributes.project) = (attributes.flags | INHERITED, project);
-    ask(nix::request_code_write!(b'X', 32, size_of::<Attributes>()), &mut attributes)?;
+    ioctl(nix::request_code_write!(b'X', 32, size_of::<Attributes>()), &mut attributes)?;
     Ok(())
 }

@@ -48,7 +48,7 @@ pub struct Share {
     /// The NUMA nodes that the container may use.
     pub memory_nodes: String,
     /// The memory reservation (soft limit).
-    pub kept_memory_bytes: i64,
+    pub memory_reservation_bytes: i64,
     /// The limit on memory plus swap; -1 is unlimited.
     pub memory_and_swap_bytes: i64,
 }

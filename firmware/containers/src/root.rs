@@ -16,7 +16,7 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::{
     Layout,
-    in_root::{make_directories, open_at},
+    in_root::{create_directories, open_at},
     runtime_spec::{Bind, RuntimeSpec},
 };
 
@@ -43,9 +43,9 @@ pub(crate) fn of_running(pid: u32) -> io::Result<ContainerRoot> {
 }
 
 /// The root of an exited container, reconstructed from its specification.
-pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<ContainerRoot> {
+pub(crate) fn of_exited(layout: &Layout, id: ContainerId) -> io::Result<ContainerRoot> {
     let spec = RuntimeSpec::load(layout, id)?;
-    ContainerRoot::at_rest(spec.rootfs(), spec.binds().collect())
+    ContainerRoot::of_stopped(spec.rootfs(), spec.binds().collect())
 }
 
 impl ContainerRoot {
@@ -59,40 +59,40 @@ impl ContainerRoot {
     }
 
     /// The root of a stopped container, with `binds` mounted in a private mount namespace. Blocks.
-    pub fn at_rest(rootfs: impl Into<PathBuf>, mut binds: Vec<Bind>) -> io::Result<Self> {
+    pub fn of_stopped(rootfs: impl Into<PathBuf>, mut binds: Vec<Bind>) -> io::Result<Self> {
         // Parents go first, as in a running container.
         binds.sort_by_key(|bind| Path::new(&bind.target).components().count());
         let rootfs = rootfs.into();
         // A dedicated thread unshares the namespace, so the other threads do not see the mounts.
         let thread = thread::Builder::new().name("mounts".to_owned());
-        let mounting = thread.spawn(move || mounted(&rootfs, &binds))?;
-        mounting.join().unwrap_or_else(|_| Err(io::Error::other("the volumes were not mounted")))
+        let handle = thread.spawn(move || mount_binds(&rootfs, &binds))?;
+        handle.join().unwrap_or_else(|_| Err(io::Error::other("the volumes were not mounted")))
     }
 }
 
-fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
+fn mount_binds(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
     unshare(CloneFlags::CLONE_NEWNS)?;
-    let nothing = None::<&str>;
-    mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing)?;
+    let none = None::<&str>;
+    mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_PRIVATE, none)?;
     let directory = crate::in_root::directory(root)?;
     for Bind { source, target, is_read_only } in binds {
         if source.is_dir() {
-            make_directories(root, Path::new(target))?;
+            create_directories(root, Path::new(target))?;
         }
-        let place = match open_at(root, Path::new(target), OFlags::PATH) {
+        let mount_point = match open_at(root, Path::new(target), OFlags::PATH) {
             // The mount point for a file does not exist until the container starts.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             result => result?,
         };
-        let place = format!("/proc/self/fd/{}", place.as_raw_fd());
+        let mount_point = format!("/proc/self/fd/{}", mount_point.as_raw_fd());
         let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
-        mount(Some(source), place.as_str(), nothing, flags, nothing)?;
+        mount(Some(source), mount_point.as_str(), none, flags, none)?;
         if *is_read_only {
             // The earlier descriptor refers to the covered directory, so open the path again.
-            let above = open_at(root, Path::new(target), OFlags::PATH)?;
-            let above = format!("/proc/self/fd/{}", above.as_raw_fd());
+            let top = open_at(root, Path::new(target), OFlags::PATH)?;
+            let top = format!("/proc/self/fd/{}", top.as_raw_fd());
             let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-            mount(nothing, above.as_str(), nothing, flags, nothing)?;
+            mount(none, top.as_str(), none, flags, none)?;
         }
     }
     let mounts = fs::File::open("/proc/thread-self/ns/mnt")?;

@@ -28,7 +28,7 @@ pub(crate) use self::{
     process::write_exec,
 };
 use crate::{
-    ContainerRequest, Layout, Namespace, protocol::OrderV1, runtime_spec::RuntimeSpec,
+    ContainerRequest, Layout, Namespace, protocol::SettingsV1, runtime_spec::RuntimeSpec,
     volumes::NewVolume,
 };
 
@@ -78,7 +78,7 @@ pub(crate) struct BundleContents {
     /// The OCI runtime specification.
     pub(crate) config: RuntimeSpec,
     /// The supervisor's additional settings.
-    pub(crate) order: OrderV1,
+    pub(crate) settings: SettingsV1,
     /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
     pub(crate) files: HostFiles,
     /// Volumes that may have to be created.
@@ -95,11 +95,11 @@ pub fn check_request(mut request: ContainerRequest) -> Result<(), SpecError> {
     (spec.user, spec.groups, spec.entrypoint) = (String::new(), Vec::new(), vec!["/".to_owned()]);
     let hostname = names::hostname(spec, request.id)?;
     let capabilities =
-        capabilities::effective(capabilities::own(), &[], &spec.capabilities_dropped)?;
+        capabilities::effective(capabilities::permitted(), &[], &spec.capabilities_dropped)?;
     names::files(spec, &hostname, &request.network)?;
     process::write(&request, &hostname, capabilities)?;
     linux::write(&Layout::new("/", "/", "/"), &request)?;
-    order(&request).map(drop)
+    settings(&request).map(drop)
 }
 
 /// Writes the specification of a container.
@@ -111,8 +111,8 @@ pub(crate) fn write(
     let hostname = names::hostname(spec, request.id)?;
     let (added, dropped) = (&spec.capabilities_added, &spec.capabilities_dropped);
     let capabilities = match request.privileges.is_privileged {
-        true => capabilities::own(),
-        false => capabilities::effective(capabilities::own(), added, dropped)?,
+        true => capabilities::permitted(),
+        false => capabilities::effective(capabilities::permitted(), added, dropped)?,
     };
     let process = process::write(request, &hostname, capabilities)?;
     let Mounts { entries, volumes, directories } = mounts::write(layout, request)?;
@@ -129,7 +129,7 @@ pub(crate) fn write(
     config.set_hostname((request.sharing.hostname == Namespace::Own).then_some(hostname));
     Ok(BundleContents {
         config: RuntimeSpec(config),
-        order: order(request)?,
+        settings: settings(request)?,
         files,
         volumes,
         directories,
@@ -144,8 +144,8 @@ pub(crate) fn healthcheck(spec: &RuntimeSpec) -> Option<Healthcheck> {
 fn annotations(request: &ContainerRequest) -> HashMap<String, String> {
     let ContainerSpec { labels, has_init, healthcheck, .. } = &request.spec;
     // Labels must not set these annotations.
-    let own = [UNCONFINED, WITH_INIT, HEALTHCHECK, EXPOSED_PORTS];
-    let labels = labels.iter().filter(|(key, _)| !own.contains(&key.as_str()));
+    let reserved = [UNCONFINED, WITH_INIT, HEALTHCHECK, EXPOSED_PORTS];
+    let labels = labels.iter().filter(|(key, _)| !reserved.contains(&key.as_str()));
     let mut all: HashMap<_, _> = labels.map(|(key, value)| (key.clone(), value.clone())).collect();
     if request.privileges.is_privileged || request.privileges.is_unconfined {
         all.insert(UNCONFINED.to_owned(), "1".to_owned());
@@ -163,7 +163,7 @@ fn annotations(request: &ContainerRequest) -> HashMap<String, String> {
     all
 }
 
-fn order(request: &ContainerRequest) -> Result<OrderV1, SpecError> {
+fn settings(request: &ContainerRequest) -> Result<SettingsV1, SpecError> {
     let spec = &request.spec;
     let stop_signal = match spec.stop_signal.as_str() {
         "" => nix::libc::SIGTERM,
@@ -180,7 +180,7 @@ fn order(request: &ContainerRequest) -> Result<OrderV1, SpecError> {
         .stop_grace_period
         .map_or(GRACE_MILLISECONDS, |grace| u64::try_from(grace.as_millis()).unwrap_or(u64::MAX));
     let (segment_bytes, segments) = ring(request.log_driver.as_ref())?;
-    Ok(OrderV1 {
+    Ok(SettingsV1 {
         owner: request.owner,
         stop_signal,
         grace_milliseconds: grace,

@@ -9,26 +9,26 @@
 
 mod api_socket;
 mod attachments;
-mod cleaning;
+mod cleanup;
 pub(crate) mod clock;
 mod containers;
 mod daemon;
-mod ending;
+mod event_loop;
 mod execs;
 mod executable;
 mod helper;
 mod lease;
-mod life;
+mod liveness;
 mod outputs;
 mod poller;
 mod previous;
 mod reaping;
 mod sessions;
-mod turn;
+mod shutdown;
 
 use std::{ffi::OsString, fs, io, path::PathBuf, sync::Arc, time::Duration};
 
-use self::turn::State;
+use self::event_loop::State;
 use crate::Layout;
 
 /// The supervisor's configuration.
@@ -45,7 +45,7 @@ pub struct SupervisorOptions {
     pub daemon_grace: Duration,
     /// The maximum delay before the daemon is restarted. The delay starts at 0.1 s and doubles with
     /// each failure.
-    pub longest_restart_delay: Duration,
+    pub max_restart_delay: Duration,
     /// The maximum number of concurrent helpers.
     pub helpers: usize,
     /// The heartbeat timeout, after which the daemon is killed and restarted.
@@ -56,7 +56,7 @@ pub struct SupervisorOptions {
     pub node_timeout: Duration,
     /// How many startup failures of the daemon cause a reboot. Set during a trial boot, so that the
     /// previous system is restored.
-    pub failures_max: Option<u32>,
+    pub max_failures: Option<u32>,
     /// The armed hardware watchdog, which reboots the node unless it is fed. Shared so that the
     /// caller can disarm it at shutdown.
     pub watchdog: Option<Arc<fs::File>>,
@@ -71,12 +71,12 @@ impl SupervisorOptions {
             daemon,
             helper: vec!["/proc/self/exe".into(), "oci".into()],
             daemon_grace: Duration::from_secs(45),
-            longest_restart_delay: Duration::from_secs(10),
+            max_restart_delay: Duration::from_secs(10),
             helpers: cores + 2,
             daemon_timeout: Duration::from_secs(20),
             start_timeout: Duration::from_secs(90),
             node_timeout: Duration::from_secs(600),
-            failures_max: None,
+            max_failures: None,
             watchdog: None,
         }
     }
@@ -85,12 +85,12 @@ impl SupervisorOptions {
 /// Exit codes with which the daemon requests a shutdown or a restart.
 pub mod exit_code {
     /// Shut down: the supervisor stops all containers and exits.
-    pub const END: i32 = 0;
+    pub const SHUT_DOWN: i32 = 0;
     /// Restart the daemon immediately, without backoff.
     pub const RESTART: i32 = 64;
-    /// As [`END`], then the node reboots.
+    /// As [`SHUT_DOWN`], then the node reboots.
     pub const REBOOT: i32 = 65;
-    /// As [`END`], then the node powers off.
+    /// As [`SHUT_DOWN`], then the node powers off.
     pub const POWER_OFF: i32 = 66;
     /// The configuration is invalid, so a restart would not help (`EX_CONFIG`).
     pub const REFUSED: i32 = 78;
@@ -98,7 +98,7 @@ pub mod exit_code {
 
 /// Why the supervisor exited. All containers have been stopped and cleaned up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SupervisorEnd {
+pub enum ShutdownReason {
     /// It received a termination signal.
     Signal,
     /// The daemon requested a shutdown.
@@ -144,11 +144,11 @@ pub enum SupervisorError {
 ///
 /// Must be called while this process is single-threaded. Cleans up after the previous supervisor,
 /// then starts the daemon.
-pub fn run(options: SupervisorOptions) -> Result<SupervisorEnd, SupervisorError> {
-    let mut state = State::begin(options)?;
+pub fn run(options: SupervisorOptions) -> Result<ShutdownReason, SupervisorError> {
+    let mut state = State::new(options)?;
     loop {
-        if let Some(end) = state.turn()? {
-            return Ok(end);
+        if let Some(reason) = state.run_once()? {
+            return Ok(reason);
         }
     }
 }

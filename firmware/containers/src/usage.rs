@@ -31,9 +31,9 @@ pub struct Usage {
     /// The CPU time in kernel mode.
     pub cpu_in_kernel: Duration,
     /// The CPU time in user mode.
-    pub cpu_in_programs: Duration,
+    pub cpu_in_user_mode: Duration,
     /// The CPU time per CPU, if available.
-    pub cpu_by_processor: Vec<Duration>,
+    pub per_cpu: Vec<Duration>,
     /// The total time of all the node's CPUs, including idle time.
     pub host_cpu: Duration,
     /// The number of CPUs on the node.
@@ -96,7 +96,7 @@ pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<Contain
 }
 
 /// Samples a container whose PID 1 is `pid`.
-pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
+pub(crate) fn sample(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let cgroup = layout.container_cgroup(id);
     let directories = Hierarchies::find().map(|all| all.directories(&cgroup)).unwrap_or_default();
     let mut usage = Files(directories).usage(cgroups::is_unified());
@@ -158,7 +158,7 @@ impl Files {
             is_unified: true,
             cpu: microseconds("usage_usec"),
             cpu_in_kernel: microseconds("system_usec"),
-            cpu_in_programs: microseconds("user_usec"),
+            cpu_in_user_mode: microseconds("user_usec"),
             periods: amount("nr_periods"),
             throttled_periods: amount("nr_throttled"),
             throttled: microseconds("throttled_usec"),
@@ -189,8 +189,8 @@ impl Files {
         Usage {
             cpu: nanoseconds(self.read("cpuacct.usage").trim()),
             cpu_in_kernel: ticks("system"),
-            cpu_in_programs: ticks("user"),
-            cpu_by_processor: self
+            cpu_in_user_mode: ticks("user"),
+            per_cpu: self
                 .read("cpuacct.usage_percpu")
                 .split_whitespace()
                 .map(nanoseconds)
@@ -213,8 +213,8 @@ impl Files {
 /// Parses `name value` lines.
 fn values(text: &str) -> BTreeMap<String, u64> {
     let lines = text.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        Some((words.next()?.to_owned(), words.next()?.parse().ok()?))
+        let mut fields = line.split_whitespace();
+        Some((fields.next()?.to_owned(), fields.next()?.parse().ok()?))
     });
     lines.collect()
 }
@@ -237,10 +237,10 @@ fn device(text: &str) -> Option<(u32, u32)> {
 /// Parses lines such as `8:0 rbytes=1 wbytes=2 rios=3 wios=4 …`.
 fn disks(text: &str) -> BTreeMap<(u32, u32), Traffic> {
     let lines = text.lines().filter_map(|line| {
-        let mut words = line.split_whitespace();
-        let device = device(words.next()?)?;
+        let mut fields = line.split_whitespace();
+        let device = device(fields.next()?)?;
         let mut traffic = Traffic::default();
-        for (name, value) in words.filter_map(|word| word.split_once('=')) {
+        for (name, value) in fields.filter_map(|field| field.split_once('=')) {
             let value = value.parse().unwrap_or(0);
             match name {
                 "rbytes" => traffic.read_bytes = value,
@@ -258,8 +258,8 @@ fn disks(text: &str) -> BTreeMap<(u32, u32), Traffic> {
 /// Parses lines such as `8:0 Read 1`.
 fn legacy_disks(text: &str, is_bytes: bool, disks: &mut BTreeMap<(u32, u32), Traffic>) {
     for line in text.lines().take(DEVICES * 8) {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let &[number, kind, value] = words.as_slice() else { continue };
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let &[number, kind, value] = fields.as_slice() else { continue };
         let (Some(device), Ok(value)) = (device(number), value.parse()) else { continue };
         let traffic: &mut Traffic = disks.entry(device).or_default();
         match (kind, is_bytes) {
@@ -339,7 +339,7 @@ mod tests {
             assert_eq!((usage.throttled_periods, usage.memory_limit_bytes), (4, u64::MAX));
         }
         assert_eq!((unified.pids_limit, legacy.pids_limit), (None, Some(100)));
-        assert_eq!((unified.memory["inactive_file"], legacy.cpu_by_processor.len()), (2, 2));
+        assert_eq!((unified.memory["inactive_file"], legacy.per_cpu.len()), (2, 2));
     }
 
     #[test]

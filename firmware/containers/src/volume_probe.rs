@@ -37,7 +37,7 @@ pub fn probe_volume(
 }
 
 fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
-    if !volumes::is_name(&copy.name) {
+    if !volumes::is_valid_name(&copy.name) {
         return Err(io::ErrorKind::NotFound.into());
     }
     let home = layout.volumes().join(&copy.name);

@@ -91,11 +91,11 @@ impl VolumeStore {
     ) -> Result<Volume, CreateVolumeError> {
         let (mut name, mut labels) = (name.to_owned(), labels);
         if name.is_empty() {
-            let draw = || getrandom::u64().unwrap_or_default();
-            name = (0..4).map(|_| format!("{:016x}", draw())).collect();
+            let random = || getrandom::u64().unwrap_or_default();
+            name = (0..4).map(|_| format!("{:016x}", random())).collect();
             labels.entry(ANONYMOUS_LABEL.to_owned()).or_default();
         }
-        if !volumes::is_name(&name) {
+        if !volumes::is_valid_name(&name) {
             return Err(CreateVolumeError::Name { name });
         }
         volumes::check(&options)?;
@@ -111,7 +111,7 @@ impl VolumeStore {
     ///
     /// # Errors
     /// On an I/O error.
-    pub async fn make(
+    pub async fn create_populated(
         &self,
         name: &str,
         labels: Labels,
@@ -119,9 +119,9 @@ impl VolumeStore {
         target: Option<PathBuf>,
     ) -> Result<Volume, VolumeError> {
         let (name, options) = (name.to_owned(), Labels::new());
-        let volume = NewVolume { name, labels, options, fill_from: target };
+        let volume = NewVolume { name, labels, options, populate_from: target };
         self.run(move |layout| {
-            volumes::make(&layout.volumes(), &rootfs, &volume)?;
+            volumes::create_populated(&layout.volumes(), &rootfs, &volume)?;
             Ok(read(&layout.volumes(), &volume.name))
         })
         .await
@@ -144,10 +144,10 @@ impl VolumeStore {
         let name = name.to_owned();
         self.run(move |layout| {
             let directory = layout.volumes();
-            let is_there = volumes::is_name(&name)
+            let exists = volumes::is_valid_name(&name)
                 && directory.join(&name).exists()
                 && Backing::of(&directory.join(&name)) != Backing::Unmounted;
-            is_there.then(|| read(&directory, &name))
+            exists.then(|| read(&directory, &name))
         })
         .await
     }
@@ -157,8 +157,8 @@ impl VolumeStore {
     /// # Errors
     /// If the volume does not exist or the disk fails.
     pub async fn identity(&self, name: &str) -> io::Result<VolumeIdentity> {
-        let home = self.home(name)?;
-        blocking(move || VolumeIdentity::of(&home)).await
+        let volume_dir = self.volume_dir(name)?;
+        blocking(move || VolumeIdentity::of(&volume_dir)).await
     }
 
     /// Adds the disk that currently has the volume's device name to its accepted disks.
@@ -166,10 +166,10 @@ impl VolumeStore {
     /// # Errors
     /// If the node's own disk fails.
     pub async fn accept_disk(&self, name: &str) -> io::Result<()> {
-        let home = self.home(name)?;
+        let volume_dir = self.volume_dir(name)?;
         blocking(move || {
-            let device = VolumeMetadata::read(&home).options.remove("device");
-            device.map_or(Ok(()), |device| volumes::disk::accept(&home, &device))
+            let device = VolumeMetadata::read(&volume_dir).options.remove("device");
+            device.map_or(Ok(()), |device| volumes::disk::accept(&volume_dir, &device))
         })
         .await
     }
@@ -179,13 +179,13 @@ impl VolumeStore {
     /// # Errors
     /// As for [`Self::identity`].
     pub async fn reidentify(&self, name: &str) -> io::Result<VolumeIdentity> {
-        let home = self.home(name)?;
-        blocking(move || VolumeIdentity::generate(&home)).await
+        let volume_dir = self.volume_dir(name)?;
+        blocking(move || VolumeIdentity::generate(&volume_dir)).await
     }
 
-    fn home(&self, name: &str) -> io::Result<PathBuf> {
-        let home = volumes::is_name(name).then(|| self.layout.volumes().join(name));
-        home.ok_or_else(|| io::ErrorKind::NotFound.into())
+    fn volume_dir(&self, name: &str) -> io::Result<PathBuf> {
+        let volume_dir = volumes::is_valid_name(name).then(|| self.layout.volumes().join(name));
+        volume_dir.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     /// The containers that use each volume, including exited ones whose bundles still exist.
@@ -212,14 +212,14 @@ impl VolumeStore {
         if !volume.options.is_empty() {
             return None;
         }
-        let (path, began) = (volume.path.clone(), Instant::now());
+        let (path, started_at) = (volume.path.clone(), Instant::now());
         self.run(move |_| match path.parent().and_then(replicated::mount_point) {
             // Reading directories would block while the volume is frozen.
             Some(image) => {
                 let usage = rustix::fs::statvfs(image).ok()?;
                 Some(usage.f_blocks.saturating_sub(usage.f_bfree) * usage.f_frsize)
             }
-            None => size(path, || began.elapsed() <= time),
+            None => size(path, || started_at.elapsed() <= time),
         })
         .await
     }
@@ -233,11 +233,11 @@ impl VolumeStore {
     ///
     /// # Errors
     /// On an I/O error.
-    pub async fn note_backup(&self, name: &str, record: BackupRecord) -> io::Result<()> {
+    pub async fn record_backup(&self, name: &str, record: BackupRecord) -> io::Result<()> {
         let name = name.to_owned();
         self.run(move |layout| {
-            let home = layout.volumes().join(name);
-            if home.exists() { record.write(&home) } else { Ok(()) }
+            let volume_dir = layout.volumes().join(name);
+            if volume_dir.exists() { record.write(&volume_dir) } else { Ok(()) }
         })
         .await
     }
@@ -249,7 +249,7 @@ impl VolumeStore {
     /// If it is in use, or on an I/O error.
     pub async fn remove(&self, name: &str) -> Result<bool, VolumeError> {
         let name = name.to_owned();
-        self.run(move |layout| match volumes::is_name(&name) {
+        self.run(move |layout| match volumes::is_valid_name(&name) {
             true => volumes::remove(&layout, &name),
             false => Ok(false),
         })
@@ -263,9 +263,9 @@ impl VolumeStore {
 }
 
 fn read(directory: &Path, name: &str) -> Volume {
-    let home = directory.join(name);
-    let VolumeMetadata { labels, options, created_at } = VolumeMetadata::read(&home);
-    let (path, backup) = (volumes::data(directory, name), BackupRecord::read(&home));
+    let volume_dir = directory.join(name);
+    let VolumeMetadata { labels, options, created_at } = VolumeMetadata::read(&volume_dir);
+    let (path, backup) = (volumes::data(directory, name), BackupRecord::read(&volume_dir));
     let is_unused_copy = volumes::relocation::is_unused_copy(directory, name);
     Volume { name: name.to_owned(), labels, options, created_at, path, backup, is_unused_copy }
 }
@@ -275,8 +275,8 @@ pub(crate) fn mounted(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
     let Ok(spec) = RuntimeSpec::load(layout, id) else { return BTreeSet::new() };
     let directory = layout.volumes();
     let name = |bind: Bind| {
-        let below = bind.source.strip_prefix(&directory).ok()?;
-        Some(below.iter().next()?.to_str()?.to_owned())
+        let relative = bind.source.strip_prefix(&directory).ok()?;
+        Some(relative.iter().next()?.to_str()?.to_owned())
     };
     spec.binds().filter_map(name).collect()
 }
@@ -340,25 +340,25 @@ mod tests {
     async fn a_volume_keeps_its_creation_settings() {
         let base = tempfile::tempdir().unwrap();
         let store = VolumeStore::new(Layout::new(base.path(), base.path(), ""));
-        let made = store.create("music", labels("room", "kitchen"), Labels::new()).await.unwrap();
+        let volume = store.create("music", labels("room", "kitchen"), Labels::new()).await.unwrap();
         let again = store.create("music", Labels::new(), Labels::new()).await.unwrap();
-        assert_eq!(again, made, "creating an existing volume returns it");
-        let nameless = store.create("", Labels::new(), Labels::new()).await.unwrap();
-        assert_eq!(nameless.name.len(), 64);
-        assert!(nameless.labels.contains_key(ANONYMOUS_LABEL));
-        fs::write(made.path.join("song"), "la la").unwrap();
-        fs::hard_link(made.path.join("song"), made.path.join("copy")).unwrap();
-        assert_eq!(store.size(&made).await, Some(5));
-        assert_eq!(store.size_within(&made, Duration::ZERO).await, None);
+        assert_eq!(again, volume, "creating an existing volume returns it");
+        let anonymous = store.create("", Labels::new(), Labels::new()).await.unwrap();
+        assert_eq!(anonymous.name.len(), 64);
+        assert!(anonymous.labels.contains_key(ANONYMOUS_LABEL));
+        fs::write(volume.path.join("song"), "la la").unwrap();
+        fs::hard_link(volume.path.join("song"), volume.path.join("copy")).unwrap();
+        assert_eq!(store.size(&volume).await, Some(5));
+        assert_eq!(store.size_within(&volume, Duration::ZERO).await, None);
         assert_eq!(store.list().await.len(), 2);
         let record = BackupRecord { bytes: 7, ..BackupRecord::default() };
         for _ in 0..2 {
-            store.note_backup("music", record.clone()).await.unwrap();
+            store.record_backup("music", record.clone()).await.unwrap();
         }
         assert_eq!(store.find("music").await.unwrap().backup, Some(record));
         assert!(store.remove("music").await.unwrap());
         assert!(!store.remove("music").await.unwrap());
-        assert_eq!(store.list().await, [nameless]);
+        assert_eq!(store.list().await, [anonymous]);
         for name in ["../x", "", "."] {
             assert_eq!(store.find(name).await, None);
             assert!(!store.remove(name).await.unwrap());

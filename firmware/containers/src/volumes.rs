@@ -4,13 +4,13 @@
 //! volume is created atomically, by renaming. Populating, mounting and removing one require a lock
 //! on its directory.
 
-mod about;
 mod copy;
 pub(crate) mod delivery;
 mod device;
 pub(crate) mod disk;
 mod identity;
 pub(crate) mod initial_mode;
+mod metadata;
 pub(crate) mod relocation;
 pub(crate) mod replacement;
 pub(crate) mod replicated;
@@ -28,26 +28,26 @@ use bramble_cluster::{
 use rustix::fs::OFlags;
 
 use crate::{Layout, in_root, layout::DISKLESS};
-pub use about::BackupRecord;
-pub(crate) use about::VolumeMetadata;
 pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError, mount_source};
 pub use identity::VolumeIdentity;
+pub use metadata::BackupRecord;
+pub(crate) use metadata::VolumeMetadata;
 use replicated::{Backing, state_directory};
 pub use subpath::prepare_subpath;
 
 /// Docker's label for anonymous volumes.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 /// The maximum length of a volume name, in bytes.
-const NAME_BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 /// The prefix of volumes being created or removed. No valid name starts with it.
-const UNFINISHED: char = '.';
+const TEMPORARY_PREFIX: char = '.';
 /// The staging directory of a restore inside a replicated volume. The previous release used it for
 /// all volumes.
 const REPLACEMENT: &str = "replacement";
 /// The marker file that exists while a volume is populated from an image.
-const FILLING: &str = "filling";
+const POPULATING_MARKER: &str = "filling";
 
 /// A volume that must exist before the container starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +59,7 @@ pub(crate) struct NewVolume {
     /// The mount options of Docker's `local` driver; empty for a plain directory.
     pub(crate) options: Labels,
     /// The image path from which the volume is populated while empty.
-    pub(crate) fill_from: Option<PathBuf>,
+    pub(crate) populate_from: Option<PathBuf>,
 }
 
 /// A volume cannot be used.
@@ -126,20 +126,20 @@ pub enum VolumeError {
 }
 
 /// Whether a volume name is valid by Docker's rule, `[a-zA-Z0-9][a-zA-Z0-9_.-]*`.
-pub(crate) fn is_name(name: &str) -> bool {
-    let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    name.len() <= NAME_BYTES
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    name.len() <= MAX_NAME_BYTES
         && name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric())
-        && name.bytes().all(is_inner)
+        && name.bytes().all(is_allowed)
 }
 
 /// The name of an anonymous volume: 64 hexadecimal digits, as in Docker, derived from the
 /// container's ID.
 pub fn anonymous_name(id: ContainerId, number: usize) -> String {
-    format!("{}{number:032x}", own_prefix(id))
+    format!("{}{number:032x}", anonymous_prefix(id))
 }
 
-fn own_prefix(id: ContainerId) -> String {
+fn anonymous_prefix(id: ContainerId) -> String {
     format!("{:032x}", id.bits())
 }
 
@@ -161,12 +161,12 @@ pub(crate) fn ensure(
     volume: &NewVolume,
 ) -> Result<(), VolumeError> {
     let (volumes, name) = (layout.volumes(), &volume.name);
-    let _turn = taken(&volumes, volume)?;
+    let _guard = create_and_lock(&volumes, volume)?;
     apply_options(&volumes, volume)?;
     mount(layout, id, name)?;
     // The volume no longer counts as an unused migrated copy.
-    let home = volumes.join(name);
-    drop(fs::remove_file(home.join(relocation::ARRIVED)));
+    let volume_dir = volumes.join(name);
+    drop(fs::remove_file(volume_dir.join(relocation::ARRIVED)));
     let files = data(&volumes, name);
     let mode = volume.labels.get(initial_mode::DIRECTORY_MODE_LABEL);
     if let Some(mode) = mode.and_then(|it| initial_mode::parse_directory_mode(it)) {
@@ -175,7 +175,7 @@ pub(crate) fn ensure(
     }
     let prepared = match volume.labels.get(SUBPATH_LABEL) {
         Some(subpath) => prepare_subpath(&files, subpath).map(drop),
-        None => fill(rootfs, volume, &home, &files),
+        None => populate(rootfs, volume, &volume_dir, &files),
     };
     prepared.map_err(fail(name, &files))
 }
@@ -189,116 +189,127 @@ pub(crate) fn deliver(
     content: Option<&Path>,
 ) -> Result<DeliveryStatus, VolumeError> {
     let (volumes, name) = (layout.volumes(), &volume.name);
-    let _turn = taken(&volumes, volume)?;
+    let _guard = create_and_lock(&volumes, volume)?;
     mount(layout, id, name)?;
-    let (home, files) = (state_directory(&volumes.join(name)), data(&volumes, name));
+    let (volume_dir, files) = (state_directory(&volumes.join(name)), data(&volumes, name));
     if let Some(content) = content {
-        delivery::deliver(&home, &files, image, content).map_err(fail(name, &files))?;
+        delivery::deliver(&volume_dir, &files, image, content).map_err(fail(name, &files))?;
     }
-    delivery::status(&home, &files, image).map_err(fail(name, &files))
+    delivery::status(&volume_dir, &files, image).map_err(fail(name, &files))
 }
 
 /// Gives an existing volume the options of a mount. That is safe only for an unmounted volume that
 /// keeps no data on this node. A mount without options takes the volume as it is.
 fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> {
     let NewVolume { name, options, .. } = volume;
-    let home = volumes.join(name);
-    let about = VolumeMetadata::read(&home);
+    let volume_dir = volumes.join(name);
+    let metadata = VolumeMetadata::read(&volume_dir);
     // A volume on a lost node's disk is restored as a plain one, which its services must accept.
-    let is_restored = about.options.is_empty()
-        && about.labels.contains_key(RESTORED_FROM_LABEL)
+    let is_restored = metadata.options.is_empty()
+        && metadata.labels.contains_key(RESTORED_FROM_LABEL)
         && !has_shared_options(options);
-    if options.is_empty() || *options == about.options || is_restored {
+    if options.is_empty() || *options == metadata.options || is_restored {
         return Ok(());
     }
-    let is_in_use = is_mounted(&data(volumes, name)).map_err(fail(name, &home))?;
-    if is_in_use || !has_shared_options(options) || !has_shared_options(&about.options) {
+    let is_in_use = is_mounted(&data(volumes, name)).map_err(fail(name, &volume_dir))?;
+    if is_in_use || !has_shared_options(options) || !has_shared_options(&metadata.options) {
         return Err(VolumeError::Options { name: name.clone() });
     }
-    VolumeMetadata { options: options.clone(), ..about }.write(&home).map_err(fail(name, &home))
+    VolumeMetadata { options: options.clone(), ..metadata }
+        .write(&volume_dir)
+        .map_err(fail(name, &volume_dir))
 }
 
 /// Creates a missing volume and populates it from the image, before any container uses it.
-pub(crate) fn make(volumes: &Path, rootfs: &Path, volume: &NewVolume) -> Result<(), VolumeError> {
-    let _turn = taken(volumes, volume)?;
-    let (home, files) = (volumes.join(&volume.name), data(volumes, &volume.name));
-    fill(rootfs, volume, &home, &files).map_err(fail(&volume.name, &files))
+pub(crate) fn create_populated(
+    volumes: &Path,
+    rootfs: &Path,
+    volume: &NewVolume,
+) -> Result<(), VolumeError> {
+    let _guard = create_and_lock(volumes, volume)?;
+    let (volume_dir, files) = (volumes.join(&volume.name), data(volumes, &volume.name));
+    populate(rootfs, volume, &volume_dir, &files).map_err(fail(&volume.name, &files))
 }
 
 /// Creates a volume if it is missing, and locks it.
-fn taken(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
-    let (name, home) = (&volume.name, volumes.join(&volume.name));
+fn create_and_lock(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
+    let (name, volume_dir) = (&volume.name, volumes.join(&volume.name));
     loop {
         create(volumes, name, &VolumeMetadata::new(volume.labels.clone(), volume.options.clone()))?;
-        let turn = lock(&home).map_err(fail(name, &home))?;
+        let guard = lock(&volume_dir).map_err(fail(name, &volume_dir))?;
         // The volume may have been removed while waiting for the lock.
-        if home.exists() {
-            return Ok(turn);
+        if volume_dir.exists() {
+            return Ok(guard);
         }
     }
 }
 
 /// Mounts a volume with driver options for a container. The caller holds the lock.
 fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError> {
-    let home = layout.volumes().join(name);
+    let volume_dir = layout.volumes().join(name);
     let files = data(&layout.volumes(), name);
-    replicated::check_usable(&home, name)?;
+    replicated::check_usable(&volume_dir, name)?;
     let failed = |source| VolumeError::Mount { name: name.to_owned(), source };
-    let options = VolumeMetadata::options(&home).map_err(fail(name, &home))?;
+    let options = VolumeMetadata::options(&volume_dir).map_err(fail(name, &volume_dir))?;
     let device = Device::of(&options).map_err(|it| failed(it.into()))?;
     let Some(device) = device else { return Ok(()) };
     let user = users(layout, name).join(id.to_string());
     fs::create_dir_all(users(layout, name)).map_err(fail(name, &user))?;
     fs::write(&user, "").map_err(fail(name, &user))?;
     if !is_mounted(&files).map_err(fail(name, &files))? {
-        device.mount(layout, &home, &files).map_err(failed)?;
+        device.mount(layout, &volume_dir, &files).map_err(failed)?;
     }
     Ok(())
 }
 
 /// Mounts a volume outside any container, until [`release`].
-pub(crate) fn visit(layout: &Layout, visitor: ContainerId, name: &str) -> Result<(), VolumeError> {
-    let home = layout.volumes().join(name);
-    let _turn = lock(&home).map_err(fail(name, &home))?;
-    mount(layout, visitor, name)
+pub(crate) fn mount_temporarily(
+    layout: &Layout,
+    user_id: ContainerId,
+    name: &str,
+) -> Result<(), VolumeError> {
+    let volume_dir = layout.volumes().join(name);
+    let _guard = lock(&volume_dir).map_err(fail(name, &volume_dir))?;
+    mount(layout, user_id, name)
 }
 
 /// Creates an empty volume unless it exists. Returns whether it is new.
 pub(crate) fn create(
     volumes: &Path,
     name: &str,
-    about: &VolumeMetadata,
+    metadata: &VolumeMetadata,
 ) -> Result<bool, VolumeError> {
-    let home = volumes.join(name);
-    if home.exists() {
+    let volume_dir = volumes.join(name);
+    if volume_dir.exists() {
         return Ok(false);
     }
-    let is_lasting = about.options.is_empty() && !about.labels.contains_key(ANONYMOUS_LABEL);
-    if is_lasting && volumes.with_file_name(DISKLESS).exists() {
+    let is_persistent =
+        metadata.options.is_empty() && !metadata.labels.contains_key(ANONYMOUS_LABEL);
+    if is_persistent && volumes.with_file_name(DISKLESS).exists() {
         return Err(VolumeError::Diskless { name: name.to_owned() });
     }
-    let unfinished = volumes.join(unfinished_name(name));
-    let files = unfinished.join("data");
+    let staging = volumes.join(temporary_name(name));
+    let files = staging.join("data");
     fs::create_dir_all(&files).map_err(fail(name, &files))?;
-    let mut about = about.clone();
+    let mut metadata = metadata.clone();
     // These describe the mount that caused the volume to be created.
-    about.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
-    let made = about.write(&unfinished).and_then(|()| match fs::rename(&unfinished, &home) {
+    metadata.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
+    let created = metadata.write(&staging).and_then(|()| match fs::rename(&staging, &volume_dir) {
         // The volume was created concurrently.
-        Err(_) if home.exists() => fs::remove_dir_all(&unfinished).map(|()| false),
+        Err(_) if volume_dir.exists() => fs::remove_dir_all(&staging).map(|()| false),
         result => result.map(|()| true),
     });
-    if made.is_err() {
-        drop(fs::remove_dir_all(&unfinished));
+    if created.is_err() {
+        drop(fs::remove_dir_all(&staging));
     }
-    made.map_err(fail(name, &home))
+    created.map_err(fail(name, &volume_dir))
 }
 
-fn unfinished_name(name: &str) -> String {
-    let draw = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
+fn temporary_name(name: &str) -> String {
+    let random = getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()));
     // A volume name may already have the maximum file name length.
-    let beginning = &name[..name.len().min(NAME_BYTES / 2)];
-    format!("{UNFINISHED}{beginning}-{draw:x}")
+    let prefix = &name[..name.len().min(MAX_NAME_BYTES / 2)];
+    format!("{TEMPORARY_PREFIX}{prefix}-{random:x}")
 }
 
 fn fail(name: &str, path: &Path) -> impl FnOnce(io::Error) -> VolumeError {
@@ -306,8 +317,8 @@ fn fail(name: &str, path: &Path) -> impl FnOnce(io::Error) -> VolumeError {
     move |source| VolumeError::File { name, path, source }
 }
 
-fn lock(home: &Path) -> io::Result<File> {
-    let file = File::open(home)?;
+fn lock(volume_dir: &Path) -> io::Result<File> {
+    let file = File::open(volume_dir)?;
     file.lock()?;
     Ok(file)
 }
@@ -319,11 +330,12 @@ fn users(layout: &Layout, name: &str) -> PathBuf {
 }
 
 /// Populates an empty volume from the image. An interrupted copy starts over.
-fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Result<()> {
-    let Some(target) = &volume.fill_from else { return Ok(()) };
+fn populate(rootfs: &Path, volume: &NewVolume, volume_dir: &Path, files: &Path) -> io::Result<()> {
+    let Some(target) = &volume.populate_from else { return Ok(()) };
     // A mount may hold foreign data, so it is never cleared.
-    let (is_ours, filling) = (!is_mounted(files)?, state_directory(home).join(FILLING));
-    if is_ours && filling.exists() {
+    let (is_local, marker) =
+        (!is_mounted(files)?, state_directory(volume_dir).join(POPULATING_MARKER));
+    if is_local && marker.exists() {
         clear(files)?;
     } else if fs::read_dir(files)?.next().is_some() {
         return Ok(());
@@ -336,15 +348,15 @@ fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Res
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => return Ok(()),
         Err(error) => return Err(error),
     };
-    if is_ours {
-        fs::write(&filling, "")?;
+    if is_local {
+        fs::write(&marker, "")?;
     }
     copy::tree(&source, &in_root::directory(files)?)?;
-    if Backing::of(home) == Backing::Mounted {
+    if Backing::of(volume_dir) == Backing::Mounted {
         // After a failover, files that were not flushed would be empty.
         rustix::fs::syncfs(File::open(files)?)?;
     }
-    if is_ours { fs::remove_file(&filling) } else { Ok(()) }
+    if is_local { fs::remove_file(&marker) } else { Ok(()) }
 }
 
 fn clear(files: &Path) -> io::Result<()> {
@@ -366,8 +378,8 @@ pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeErro
         if fs::remove_file(users.join(id.to_string())).is_err() {
             continue;
         }
-        let home = layout.volumes().join(&name);
-        let _turn = lock(&home).map_err(fail(&name, &home))?;
+        let volume_dir = layout.volumes().join(&name);
+        let _guard = lock(&volume_dir).map_err(fail(&name, &volume_dir))?;
         // The directory is empty if this container was the last user.
         if fs::remove_dir(&users).is_ok() {
             let unmounted = device::unmount(&data(&layout.volumes(), &name));
@@ -380,12 +392,12 @@ pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeErro
 /// Removes a volume and its files, but not the source of a mount. Returns whether it existed.
 pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
     let volumes = layout.volumes();
-    let home = volumes.join(name);
-    let _turn = match lock(&home) {
+    let volume_dir = volumes.join(name);
+    let _guard = match lock(&volume_dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        locked => locked.map_err(fail(name, &home))?,
+        locked => locked.map_err(fail(name, &volume_dir))?,
     };
-    if Backing::of(&home) != Backing::Plain {
+    if Backing::of(&volume_dir) != Backing::Plain {
         return Err(VolumeError::Replicated { name: name.to_owned() });
     }
     let files = data(&volumes, name);
@@ -395,15 +407,15 @@ pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
     }
     drop(fs::remove_dir_all(users(layout, name)));
     // The rename makes the removal atomic.
-    let unfinished = volumes.join(unfinished_name(name));
-    fs::rename(&home, &unfinished).map_err(fail(name, &home))?;
-    fs::remove_dir_all(&unfinished).map_err(fail(name, &unfinished))?;
+    let staging = volumes.join(temporary_name(name));
+    fs::rename(&volume_dir, &staging).map_err(fail(name, &volume_dir))?;
+    fs::remove_dir_all(&staging).map_err(fail(name, &staging))?;
     Ok(true)
 }
 
 /// Removes a container's anonymous volumes.
 pub(crate) fn remove_anonymous(layout: &Layout, id: ContainerId) -> Result<(), VolumeError> {
-    let prefix = own_prefix(id);
+    let prefix = anonymous_prefix(id);
     for name in names(&layout.volumes()).iter().filter(|name| name.starts_with(&prefix)) {
         remove(layout, name)?;
     }
@@ -417,10 +429,10 @@ pub(crate) fn clean(volumes: &Path) {
         drop(fs::remove_dir_all(entry.path()));
     }
     for name in names(volumes) {
-        let home = volumes.join(name);
-        drop(fs::remove_dir_all(home.join(REPLACEMENT)));
+        let volume_dir = volumes.join(name);
+        drop(fs::remove_dir_all(volume_dir.join(REPLACEMENT)));
         // Reports a corrupt record at startup. Otherwise only a deployment reads it.
-        delivery::Record::read(&home);
+        delivery::Record::read(&volume_dir);
     }
 }
 
@@ -428,7 +440,7 @@ pub(crate) fn clean(volumes: &Path) {
 pub(crate) fn names(volumes: &Path) -> Vec<String> {
     let entries = fs::read_dir(volumes).into_iter().flatten().flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| is_name(name)).collect()
+    names.filter(|name| is_valid_name(name)).collect()
 }
 
 #[cfg(test)]

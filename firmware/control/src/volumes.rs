@@ -269,7 +269,7 @@ fn with_replication(control: &Control, volume: Volume) -> Volume {
 /// Emits a volume event on this node.
 pub(crate) fn emit(control: &Control, action: &str, name: &str) {
     let attributes = BTreeMap::from([("driver".to_owned(), DRIVER.to_owned())]);
-    control.engine.tell(Event::new("volume", action, name, attributes));
+    control.engine.emit(Event::new("volume", action, name, attributes));
 }
 
 fn missing(name: &str) -> ControlError {

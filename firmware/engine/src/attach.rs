@@ -14,14 +14,14 @@ pub struct AttachStream {
     pub has_terminal: bool,
     supervisor: Supervisor,
     run: ContainerId,
-    is_input_once: bool,
+    stdin_once: bool,
 }
 
 impl AttachStream {
     /// Handles the end of the client's input: closes stdin if `StdinOnce` is set and there is no
     /// TTY.
-    pub async fn end_input(&self) {
-        if self.is_input_once && !self.has_terminal {
+    pub async fn close_input(&self) {
+        if self.stdin_once && !self.has_terminal {
             // The container may already have exited.
             drop(self.supervisor.close_input(self.run).await);
         }
@@ -37,8 +37,8 @@ impl Engine {
         let container = self.get(id)?;
         let (supervisor, run) = (self.supervisor().clone(), container.state.run);
         let attachment = supervisor.attach(run).await?;
-        self.tell(Event::of(&container, "attach"));
-        let (has_terminal, is_input_once) = (container.config.tty, container.config.stdin_once);
-        Ok(AttachStream { attachment, has_terminal, supervisor, run, is_input_once })
+        self.emit(Event::of(&container, "attach"));
+        let (has_terminal, stdin_once) = (container.config.tty, container.config.stdin_once);
+        Ok(AttachStream { attachment, has_terminal, supervisor, run, stdin_once })
     }
 }

@@ -8,11 +8,11 @@ use crate::{
     engine::Engine,
     error::EngineError,
     id::Id,
-    networks::{Joining, NetworkRequest},
+    networks::{JoinRequest, NetworkRequest},
 };
 
 /// The network request of a running or starting container.
-pub(crate) fn joining(container: &Container) -> Result<Joining, EngineError> {
+pub(crate) fn join_request(container: &Container) -> Result<JoinRequest, EngineError> {
     let Container { id, name, config, host, endpoints, .. } = container;
     let mut names = vec![name.clone(), id.short()];
     if !config.hostname.is_empty() && !names.contains(&config.hostname) {
@@ -21,7 +21,7 @@ pub(crate) fn joining(container: &Container) -> Result<Joining, EngineError> {
     let run: ContainerId = container.state.run;
     let resolvers = host.dns.iter().filter_map(|server| server.parse().ok()).collect();
     let (container, request) = (id.to_string(), NetworkRequest::read(config, host, endpoints)?);
-    Ok(Joining { run, container, names, request, resolvers })
+    Ok(JoinRequest { run, container, names, request, resolvers })
 }
 
 impl Engine {
@@ -36,7 +36,7 @@ impl Engine {
         network: &str,
         endpoint: Endpoint,
     ) -> Result<(), EngineError> {
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         let container = self.get(id)?;
         match container.host.network_mode.as_str() {
             "none" => {
@@ -55,16 +55,16 @@ impl Engine {
             }
             _ => {}
         }
-        if self.place_on(&container, network).is_some() {
+        if self.endpoint_key(&container, network).is_some() {
             return Err(EngineError::Forbidden(format!(
                 "endpoint with name {} already exists in network {network}",
                 container.name
             )));
         }
-        let place = |container: &mut Container| {
+        let add_endpoint = |container: &mut Container| {
             container.endpoints.insert(network.to_owned(), endpoint);
         };
-        self.rearrange(&container, place).await
+        self.update_endpoints(&container, add_endpoint).await
     }
 
     /// Disconnects a container from a network.
@@ -72,18 +72,18 @@ impl Engine {
     /// # Errors
     /// If it is not connected.
     pub async fn disconnect(&self, id: Id, network: &str) -> Result<(), EngineError> {
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         let container = self.get(id)?;
-        let Some(key) = self.place_on(&container, network) else {
+        let Some(key) = self.endpoint_key(&container, network) else {
             return Err(EngineError::Forbidden(format!(
                 "container {} is not connected to network {network}",
                 container.name
             )));
         };
-        let leave = |container: &mut Container| {
+        let remove_endpoint = |container: &mut Container| {
             container.endpoints.remove(&key);
         };
-        self.rearrange(&container, leave).await
+        self.update_endpoints(&container, remove_endpoint).await
     }
 
     /// Removes the link that a container has under `alias`.
@@ -91,7 +91,7 @@ impl Engine {
     /// # Errors
     /// If it has no such link.
     pub async fn remove_link(&self, id: Id, alias: &str) -> Result<(), EngineError> {
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         let container = self.get(id)?;
         // A link is `name`, `name:alias` or `/name:/container/alias`.
         let has_alias = |link: &String| link.rsplit([':', '/']).next() == Some(alias);
@@ -106,32 +106,33 @@ impl Engine {
                 endpoint.links.retain(|link| !has_alias(link));
             }
         };
-        self.rearrange(&container, unlink).await
+        self.update_endpoints(&container, unlink).await
     }
 
     /// The key (name or ID) under which a container's record lists a network.
-    fn place_on(&self, container: &Container, network: &str) -> Option<String> {
+    fn endpoint_key(&self, container: &Container, network: &str) -> Option<String> {
         let networks = self.networks();
         let id = |name: &str| {
-            let own = networks.find(name).map(|network| network.id);
-            own.or_else(|| networks.shared(name).map(|(id, _)| id))
+            let local = networks.find(name).map(|network| network.id);
+            local.or_else(|| networks.shared(name).map(|(id, _)| id))
         };
-        let meant = id(network);
-        let is_it = |key: &&String| *key == network || (meant.is_some() && id(key) == meant);
-        container.endpoints.keys().find(is_it).cloned()
+        let network_id = id(network);
+        let is_match =
+            |key: &&String| *key == network || (network_id.is_some() && id(key) == network_id);
+        container.endpoints.keys().find(is_match).cloned()
     }
 
     /// Changes a container's endpoints, immediately if it is running. A failure changes nothing.
-    async fn rearrange(
+    async fn update_endpoints(
         &self,
         container: &Container,
         change: impl FnOnce(&mut Container),
     ) -> Result<(), EngineError> {
         let mut changed = container.clone();
         change(&mut changed);
-        let wanted = joining(&changed)?;
+        let request = join_request(&changed)?;
         if container.is_running() {
-            self.networks().change(wanted).await?;
+            self.networks().change(request).await?;
         }
         let (endpoints, links) = (changed.endpoints, changed.host.links);
         self.change(container.id, |it| (it.endpoints, it.host.links) = (endpoints, links))

@@ -110,7 +110,7 @@ pub struct State {
     pub was_stopped: bool,
     /// Suppresses `--rm` during a restart.
     #[serde(skip)]
-    pub(crate) is_kept: bool,
+    pub(crate) skips_auto_remove: bool,
     /// The number of automatic restarts since the last manual start.
     pub restarts: u32,
     /// The current or last restart delay, in milliseconds.

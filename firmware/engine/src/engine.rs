@@ -26,13 +26,13 @@ use crate::{
 };
 
 /// The number of events that a subscriber can lag behind before it misses some.
-const EVENTS: usize = 1_024;
+const EVENT_CAPACITY: usize = 1_024;
 /// The number of past events that are kept for new subscribers.
-const RECENT: usize = 256;
+const RECENT_EVENTS: usize = 256;
 /// The maximum number of containers per node, including exited ones.
-const CONTAINERS: usize = 1_000;
+const MAX_CONTAINERS: usize = 1_000;
 /// The subdirectory of the data directory for container records.
-const RECORDS: &str = "containers";
+const RECORD_DIRECTORY: &str = "containers";
 
 /// The engine's dependencies.
 #[derive(Debug, Clone)]
@@ -57,7 +57,7 @@ pub(crate) struct Inner {
     pub(crate) runtime: Runtime,
     pub(crate) networks: Networks,
     store: Store,
-    members: RwLock<BTreeMap<Id, Member>>,
+    entries: RwLock<BTreeMap<Id, Entry>>,
     events: broadcast::Sender<Event>,
     recent: std::sync::Mutex<VecDeque<Event>>,
     /// Wakes the supervision loop.
@@ -66,16 +66,16 @@ pub(crate) struct Inner {
 
 /// A container with its lock and exit notifications.
 #[derive(Debug)]
-struct Member {
+struct Entry {
     container: Arc<Container>,
     /// Serializes long operations on the container.
-    turn: Arc<Mutex<()>>,
-    ended: watch::Sender<Ended>,
+    lock: Arc<Mutex<()>>,
+    exit: watch::Sender<ExitStatus>,
 }
 
 /// A container's exit count since the daemon started, and its last exit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Ended {
+pub struct ExitStatus {
     pub(crate) count: u64,
     /// Its exit code.
     pub code: i32,
@@ -106,12 +106,12 @@ impl Engine {
         let Options { supervisor, images, networks } = options;
         let layout = supervisor.layout();
         VolumeStore::new(layout.clone()).clean();
-        let (store, containers) = Store::open(layout.data_dir().join(RECORDS))?;
-        let members = containers.into_iter().map(|it| (it.id, Member::new(it))).collect();
-        let (events, _) = broadcast::channel(EVENTS);
-        let (members, wake, recent) = (RwLock::new(members), Notify::new(), Default::default());
+        let (store, containers) = Store::open(layout.data_dir().join(RECORD_DIRECTORY))?;
+        let entries = containers.into_iter().map(|it| (it.id, Entry::new(it))).collect();
+        let (events, _) = broadcast::channel(EVENT_CAPACITY);
+        let (entries, wake, recent) = (RwLock::new(entries), Notify::new(), Default::default());
         let runtime = Runtime { supervisor, images };
-        let inner = Inner { runtime, networks, store, members, events, recent, wake };
+        let inner = Inner { runtime, networks, store, entries, events, recent, wake };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -132,14 +132,14 @@ impl Engine {
     /// # Errors
     /// If there is no match, or more than one.
     pub fn find(&self, name: &str) -> Result<Arc<Container>, EngineError> {
-        let members = self.read();
-        if let Some(member) = name.parse().ok().and_then(|id: Id| members.get(&id)) {
-            return Ok(Arc::clone(&member.container));
+        let entries = self.read();
+        if let Some(entry) = name.parse().ok().and_then(|id: Id| entries.get(&id)) {
+            return Ok(Arc::clone(&entry.container));
         }
-        let plain = name.trim_start_matches('/');
-        let named = members.values().find(|member| member.container.name == plain);
-        let begins = |member: &&Member| member.container.id.to_string().starts_with(plain);
-        let mut others = members.values().filter(begins).filter(|_| !plain.is_empty());
+        let bare_name = name.trim_start_matches('/');
+        let named = entries.values().find(|entry| entry.container.name == bare_name);
+        let has_prefix = |entry: &&Entry| entry.container.id.to_string().starts_with(bare_name);
+        let mut others = entries.values().filter(has_prefix).filter(|_| !bare_name.is_empty());
         let found = named.or_else(|| others.next());
         let found = found.ok_or_else(|| EngineError::not_found(name))?;
         match named.is_none() && others.next().is_some() {
@@ -153,7 +153,7 @@ impl Engine {
     /// # Errors
     /// If it does not exist.
     pub fn get(&self, id: Id) -> Result<Arc<Container>, EngineError> {
-        let found = self.read().get(&id).map(|member| Arc::clone(&member.container));
+        let found = self.read().get(&id).map(|entry| Arc::clone(&entry.container));
         found.ok_or_else(|| EngineError::not_found(id))
     }
 
@@ -175,13 +175,13 @@ impl Engine {
         let log = self.supervisor().layout().persistent_log(&id.to_string());
         // The directory is missing before the first run and after a reboot.
         let directory = log.parent().unwrap_or(&log);
-        let made = std::fs::create_dir_all(directory);
-        made.map_err(|source| LogError::Read { path: directory.to_owned(), source })?;
-        let runs = self.get(id).is_ok_and(|it| !matches!(it.state.phase, Phase::Exited));
+        let created = std::fs::create_dir_all(directory);
+        created.map_err(|source| LogError::Read { path: directory.to_owned(), source })?;
+        let is_active = self.get(id).is_ok_and(|it| !matches!(it.state.phase, Phase::Exited));
         LogReader::with_saved(
             self.supervisor().layout(),
             &log,
-            LogQuery { follow: query.follow && runs, ..query },
+            LogQuery { follow: query.follow && is_active, ..query },
         )
     }
 
@@ -193,9 +193,9 @@ impl Engine {
     }
 
     /// Emits an event.
-    pub fn tell(&self, event: Event) {
+    pub fn emit(&self, event: Event) {
         let mut recent = self.inner.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        if recent.len() >= RECENT {
+        if recent.len() >= RECENT_EVENTS {
             recent.pop_front();
         }
         recent.push_back(event.clone());
@@ -219,15 +219,15 @@ impl Engine {
     ///
     /// # Errors
     /// If the request is invalid, the image is missing, or the name is in use.
-    pub async fn create(&self, asked: CreateOptions) -> Result<Arc<Container>, EngineError> {
-        let CreateOptions { name, image, mut config, host, endpoints } = asked;
+    pub async fn create(&self, options: CreateOptions) -> Result<Arc<Container>, EngineError> {
+        let CreateOptions { name, image, mut config, host, endpoints } = options;
         let image = image.map_or_else(|| config.image.clone(), |digest| digest.to_string());
         let image = self.runtime().images.resolve(&image);
         let image =
             image.map_err(|source| EngineError::NoImage { name: config.image.clone(), source })?;
         config.merge(self.runtime().images.config(image.digest).await?.into());
         check(&config, &host)?;
-        let id = Id::draw();
+        let id = Id::generate();
         if config.hostname.is_empty() {
             config.hostname = match host.network_mode.as_str() {
                 "host" => node_name(),
@@ -236,22 +236,22 @@ impl Engine {
         }
         let others = |name: &str| Ok(self.find(name)?.mounts.clone());
         let mounts = mounts::read(self.supervisor().layout(), &config, &host, others)?;
-        let endpoints = networks::places(&host, endpoints);
+        let endpoints = networks::initial_endpoints(&host, endpoints);
         NetworkRequest::read(&config, &host, &endpoints)?;
         let container = new(id, &image, config, host, endpoints, mounts);
-        let container = self.enter(container, name)?;
-        let made = async {
+        let container = self.register(container, name)?;
+        let created = async {
             let (name, host) = (id.to_string(), &container.host);
             self.runtime().create_rootfs(&name, image.digest, !host.auto_remove, host).await?;
             self.change(id, |_| {}).await.map(drop)
         };
-        if let Err(error) = made.await {
-            self.forget(id);
+        if let Err(error) = created.await {
+            self.unregister(id);
             self.inner.store.lock().await.remove(id).await?;
             self.runtime().images.unmount(&id.to_string()).await?;
             return Err(error);
         }
-        self.tell(Event::of(&container, "create"));
+        self.emit(Event::of(&container, "create"));
         Ok(container)
     }
 
@@ -264,39 +264,44 @@ impl Engine {
         check_name(&name)?;
         let old = self.get(id)?.name.clone();
         {
-            let mut members = self.write();
-            check_free(&members, &name)?;
-            let member = members.get_mut(&id).ok_or_else(|| EngineError::not_found(id))?;
-            Arc::make_mut(&mut member.container).name = name;
+            let mut entries = self.write();
+            check_free(&entries, &name)?;
+            let entry = entries.get_mut(&id).ok_or_else(|| EngineError::not_found(id))?;
+            Arc::make_mut(&mut entry.container).name = name;
         }
         let container = self.change(id, |_| {}).await?;
-        self.tell(Event::of(&container, "rename").with("oldName", format!("/{old}")));
+        self.emit(Event::of(&container, "rename").with("oldName", format!("/{old}")));
         Ok(())
     }
 
     /// Registers a new container under `name`, or under a generated name.
-    fn enter(&self, mut container: Container, name: String) -> Result<Arc<Container>, EngineError> {
+    fn register(
+        &self,
+        mut container: Container,
+        name: String,
+    ) -> Result<Arc<Container>, EngineError> {
         let name = name.trim_start_matches('/');
-        let mut members = self.write();
-        if members.len() >= CONTAINERS {
+        let mut entries = self.write();
+        if entries.len() >= MAX_CONTAINERS {
             let reason = format!(
-                "this node has reached its limit of {CONTAINERS} containers: remove unused ones"
+                "this node has reached its limit of {MAX_CONTAINERS} containers: remove unused ones"
             );
             return Err(EngineError::Conflict(reason));
         }
         if name.is_empty() {
-            let draw =
-                |tries| names::draw(getrandom::u64().unwrap_or_else(|_| u64::from(tries)), tries);
-            let free = (0..).map(draw).find(|name| check_free(&members, name).is_ok());
+            let generate_name = |tries| {
+                names::generate(getrandom::u64().unwrap_or_else(|_| u64::from(tries)), tries)
+            };
+            let free = (0..).map(generate_name).find(|name| check_free(&entries, name).is_ok());
             container.name = free.unwrap_or_default();
         } else {
             check_name(name)?;
-            check_free(&members, name)?;
+            check_free(&entries, name)?;
             container.name = name.to_owned();
         }
-        let member = Member::new(container);
-        let container = Arc::clone(&member.container);
-        members.insert(container.id, member);
+        let entry = Entry::new(container);
+        let container = Arc::clone(&entry.container);
+        entries.insert(container.id, entry);
         Ok(container)
     }
 
@@ -308,41 +313,44 @@ impl Engine {
     ) -> Result<Arc<Container>, EngineError> {
         let writer = self.inner.store.lock().await;
         let container = {
-            let mut members = self.write();
-            let member = members.get_mut(&id).ok_or_else(|| EngineError::not_found(id))?;
-            change(Arc::make_mut(&mut member.container));
-            Arc::clone(&member.container)
+            let mut entries = self.write();
+            let entry = entries.get_mut(&id).ok_or_else(|| EngineError::not_found(id))?;
+            change(Arc::make_mut(&mut entry.container));
+            Arc::clone(&entry.container)
         };
         writer.save(&container).await?;
         Ok(container)
     }
 
     /// Acquires a container's lock.
-    pub(crate) async fn turn(&self, id: Id) -> Result<OwnedMutexGuard<()>, EngineError> {
-        let turn = self.read().get(&id).map(|member| Arc::clone(&member.turn));
-        let turn = turn.ok_or_else(|| EngineError::not_found(id))?.lock_owned().await;
+    pub(crate) async fn lock(&self, id: Id) -> Result<OwnedMutexGuard<()>, EngineError> {
+        let guard = self.read().get(&id).map(|entry| Arc::clone(&entry.lock));
+        let guard = guard.ok_or_else(|| EngineError::not_found(id))?.lock_owned().await;
         // The container may have been removed during the wait.
-        self.get(id).map(|_| turn)
+        self.get(id).map(|_| guard)
     }
 
     /// Subscribes to a container's exits.
-    pub(crate) fn subscribe_exits(&self, id: Id) -> Result<watch::Receiver<Ended>, EngineError> {
-        let ended = self.read().get(&id).map(|member| member.ended.subscribe());
-        ended.ok_or_else(|| EngineError::not_found(id))
+    pub(crate) fn subscribe_exits(
+        &self,
+        id: Id,
+    ) -> Result<watch::Receiver<ExitStatus>, EngineError> {
+        let exit = self.read().get(&id).map(|entry| entry.exit.subscribe());
+        exit.ok_or_else(|| EngineError::not_found(id))
     }
 
     /// Notifies waiters of an exit.
-    pub(crate) fn has_ended(&self, id: Id, code: i32) {
-        if let Some(member) = self.read().get(&id) {
-            member.ended.send_modify(|ended| (ended.count, ended.code) = (ended.count + 1, code));
+    pub(crate) fn notify_exit(&self, id: Id, code: i32) {
+        if let Some(entry) = self.read().get(&id) {
+            entry.exit.send_modify(|exit| (exit.count, exit.code) = (exit.count + 1, code));
         }
     }
 
     /// Removes a container's record.
-    pub(crate) async fn erase(&self, id: Id) -> Result<(), EngineError> {
+    pub(crate) async fn remove_record(&self, id: Id) -> Result<(), EngineError> {
         let writer = self.inner.store.lock().await;
         writer.remove(id).await?;
-        self.forget(id);
+        self.unregister(id);
         Ok(())
     }
 
@@ -351,28 +359,28 @@ impl Engine {
         self.supervisor().containers().borrow().get(&run).cloned()
     }
 
-    fn forget(&self, id: Id) {
-        if let Some(member) = self.write().remove(&id) {
-            member.ended.send_modify(|ended| ended.is_removed = true);
+    fn unregister(&self, id: Id) {
+        if let Some(entry) = self.write().remove(&id) {
+            entry.exit.send_modify(|exit| exit.is_removed = true);
         }
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<Id, Member>> {
-        self.inner.members.read().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<Id, Entry>> {
+        self.inner.entries.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<Id, Member>> {
-        self.inner.members.write().unwrap_or_else(PoisonError::into_inner)
+    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<Id, Entry>> {
+        self.inner.entries.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Member {
+impl Entry {
     fn new(container: Container) -> Self {
-        let ended = Ended { code: container.state.exit_code, ..Ended::default() };
+        let exit = ExitStatus { code: container.state.exit_code, ..ExitStatus::default() };
         Self {
             container: Arc::new(container),
-            turn: Arc::default(),
-            ended: watch::Sender::new(ended),
+            lock: Arc::default(),
+            exit: watch::Sender::new(exit),
         }
     }
 }
@@ -404,7 +412,7 @@ pub(crate) fn generate_run_id() -> ContainerId {
 }
 
 fn check_name(name: &str) -> Result<(), EngineError> {
-    match names::is_name(name) {
+    match names::is_valid_name(name) {
         true => Ok(()),
         false => Err(EngineError::invalid(format!(
             "Invalid container name ({name}), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed"
@@ -412,10 +420,10 @@ fn check_name(name: &str) -> Result<(), EngineError> {
     }
 }
 
-fn check_free(members: &BTreeMap<Id, Member>, name: &str) -> Result<(), EngineError> {
-    match members.values().find(|member| member.container.name == name) {
-        Some(member) => {
-            Err(EngineError::NameTaken { name: name.to_owned(), id: member.container.id })
+fn check_free(entries: &BTreeMap<Id, Entry>, name: &str) -> Result<(), EngineError> {
+    match entries.values().find(|entry| entry.container.name == name) {
+        Some(entry) => {
+            Err(EngineError::NameTaken { name: name.to_owned(), id: entry.container.id })
         }
         None => Ok(()),
     }

@@ -15,7 +15,7 @@ pub struct ParseIdError;
 
 impl Id {
     /// Generates a random ID.
-    pub fn draw() -> Self {
+    pub fn generate() -> Self {
         let mut bytes = [0; 32];
         if getrandom::fill(&mut bytes).is_err() {
             // This fails only if the kernel is not initialized, and then no container can run.
@@ -70,10 +70,10 @@ mod tests {
 
     #[test]
     fn an_id_round_trips() {
-        let id = Id::draw();
+        let id = Id::generate();
         assert_eq!(id.to_string().len(), 64);
         assert_eq!(id.to_string().parse(), Ok(id));
-        assert_ne!(id, Id::draw());
+        assert_ne!(id, Id::generate());
         assert!("abc".parse::<Id>().is_err());
     }
 }

@@ -28,16 +28,16 @@
 #![forbid(unsafe_code)]
 
 mod attach;
+mod build_network;
 mod connection;
 mod container;
 mod endpoint;
 mod engine;
 mod error;
 mod event;
+mod file_system;
 mod id;
-mod inside;
-mod lending;
-mod linked;
+mod legacy_links;
 mod mounts;
 mod names;
 mod networks;
@@ -46,12 +46,12 @@ mod run;
 mod store;
 mod supervision;
 mod volumes;
-mod waiting;
+mod wait;
 
 pub use attach::AttachStream;
 pub use container::{Container, MountPoint, MountType, Phase, State};
 pub use endpoint::{Endpoint, IpamConfig};
-pub use engine::{CreateOptions, Ended, Engine, Options, is_ignored_log_driver};
+pub use engine::{CreateOptions, Engine, ExitStatus, Options, is_ignored_log_driver};
 pub use error::EngineError;
 pub use event::Event;
 pub use id::Id;
@@ -61,4 +61,4 @@ pub use networks::{
 };
 
 pub use run::Change;
-pub use waiting::Condition;
+pub use wait::Condition;

@@ -34,26 +34,27 @@ impl MountPoint {
     }
 }
 
-/// Parses all mounts of a container. `others` looks up another container's mounts by name.
+/// Parses all mounts of a container. `mounts_of` looks up another container's mounts by name.
 pub(crate) fn read(
     layout: &Layout,
     config: &Config,
     host: &HostConfig,
-    others: impl Fn(&str) -> Result<Vec<MountPoint>, EngineError>,
+    mounts_of: impl Fn(&str) -> Result<Vec<MountPoint>, EngineError>,
 ) -> Result<Vec<MountPoint>, EngineError> {
     // Keyed by target. Explicit mounts win, and the image's volumes have the lowest precedence.
     let mut mounts: BTreeMap<String, MountPoint> = BTreeMap::new();
     for name in &host.volumes_from {
         let (name, mode) = name.split_once(':').unwrap_or((name, ""));
-        for mount in others(name)?.into_iter().filter(|mount| mount.kind != MountType::Tmpfs) {
+        for mount in mounts_of(name)?.into_iter().filter(|mount| mount.kind != MountType::Tmpfs) {
             let is_read_only = mount.is_read_only || mode == "ro";
             mounts.insert(mount.target.clone(), MountPoint { is_read_only, ..mount });
         }
     }
     let binds = host.binds.iter().map(|text| bind(text));
-    let said = host.mounts.iter().map(|asked| parse_long_syntax(layout, asked)).chain(binds);
+    let explicit =
+        host.mounts.iter().map(|request| parse_long_syntax(layout, request)).chain(binds);
     let mut targets = Vec::new();
-    for mount in said {
+    for mount in explicit {
         let mount = mount?;
         if targets.contains(&mount.target) {
             return Err(EngineError::invalid(format!("Duplicate mount point: {}", mount.target)));
@@ -83,16 +84,16 @@ fn bind(text: &str) -> Result<MountPoint, EngineError> {
     };
     let mut mount =
         MountPoint { target: clean(target)?, mode: mode.into(), ..MountPoint::default() };
-    for word in mode.split(',').filter(|word| !word.is_empty() && !IGNORED.contains(word)) {
-        match word {
+    for option in mode.split(',').filter(|option| !option.is_empty() && !IGNORED.contains(option)) {
+        match option {
             "ro" => mount.is_read_only = true,
             "nocopy" => mount.no_copy = true,
-            word if propagation(word).is_some() => {
-                mount.propagation = propagation(word).unwrap_or_default();
+            option if propagation(option).is_some() => {
+                mount.propagation = propagation(option).unwrap_or_default();
             }
-            word => {
+            option => {
                 let reason =
-                    format!("invalid volume specification: '{text}': invalid mode: {word}");
+                    format!("invalid volume specification: '{text}': invalid mode: {option}");
                 return Err(EngineError::invalid(reason));
             }
         }
@@ -105,44 +106,44 @@ fn bind(text: &str) -> Result<MountPoint, EngineError> {
     Ok(mount)
 }
 
-fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, EngineError> {
+fn parse_long_syntax(layout: &Layout, request: &MountRequest) -> Result<MountPoint, EngineError> {
     let mut mount = MountPoint {
-        target: clean(&asked.target)?,
-        is_read_only: asked.read_only,
+        target: clean(&request.target)?,
+        is_read_only: request.read_only,
         ..MountPoint::default()
     };
-    match asked.kind.as_str() {
+    match request.kind.as_str() {
         "bind" => {
-            if !asked.source.starts_with('/') {
+            if !request.source.starts_with('/') {
                 let reason = "invalid mount config for type \"bind\": invalid mount path: \
                               mount path must be absolute";
                 return Err(EngineError::invalid(reason));
             }
-            let options = asked.bind_options.clone().unwrap_or_default();
-            (mount.kind, mount.source) = (MountType::Bind, asked.source.clone());
+            let options = request.bind_options.clone().unwrap_or_default();
+            (mount.kind, mount.source) = (MountType::Bind, request.source.clone());
             mount.is_made = options.create_mountpoint;
             mount.propagation = propagation(&options.propagation).ok_or_else(|| {
-                let word = &options.propagation;
-                EngineError::invalid(format!("invalid propagation mode: {word}"))
+                let option = &options.propagation;
+                EngineError::invalid(format!("invalid propagation mode: {option}"))
             })?;
-            let on_disk = DiskPath::of(layout, Path::new(&asked.source));
+            let on_disk = DiskPath::of(layout, Path::new(&request.source));
             if let Some(outage) = on_disk.and_then(|it| it.outage) {
                 return Err(EngineError::invalid(outage));
             }
-            if !mount.is_made && host_path(layout, Path::new(&asked.source)).is_none() {
+            if !mount.is_made && host_path(layout, Path::new(&request.source)).is_none() {
                 let reason = format!(
                     "invalid mount config for type \"bind\": bind source path does not exist: {}",
-                    asked.source
+                    request.source
                 );
                 return Err(EngineError::invalid(reason));
             }
         }
         "volume" => {
-            let options = asked.volume_options.clone().unwrap_or_default();
-            if asked.source.is_empty() {
-                mount = MountPoint { is_read_only: asked.read_only, ..anonymous(mount.target) };
+            let options = request.volume_options.clone().unwrap_or_default();
+            if request.source.is_empty() {
+                mount = MountPoint { is_read_only: request.read_only, ..anonymous(mount.target) };
             } else {
-                mount.source = volume_name(&asked.source)?;
+                mount.source = volume_name(&request.source)?;
             }
             (mount.no_copy, mount.labels) = (options.no_copy, options.labels);
             mount.options = options.driver_config.and_then(|it| it.options).unwrap_or_default();
@@ -157,10 +158,10 @@ fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint
             }
         }
         "tmpfs" => {
-            let options = asked.tmpfs_options.clone().unwrap_or_default();
-            let words: Vec<String> = options.options.iter().map(|it| it.join("=")).collect();
-            mount = tmpfs(mount.target, &words.join(","))?;
-            mount.is_read_only |= asked.read_only;
+            let options = request.tmpfs_options.clone().unwrap_or_default();
+            let flags: Vec<String> = options.options.iter().map(|it| it.join("=")).collect();
+            mount = tmpfs(mount.target, &flags.join(","))?;
+            mount.is_read_only |= request.read_only;
             if options.size_bytes > 0 {
                 mount.size_bytes = options.size_bytes.unsigned_abs();
             }
@@ -174,8 +175,8 @@ fn parse_long_syntax(layout: &Layout, asked: &MountRequest) -> Result<MountPoint
 }
 
 /// Parses a propagation mode. Bind mounts are always recursive, so the `r` prefix is ignored.
-fn propagation(word: &str) -> Option<Propagation> {
-    match word {
+fn propagation(option: &str) -> Option<Propagation> {
+    match option {
         "" | "private" | "rprivate" => Some(Propagation::Private),
         "slave" | "rslave" => Some(Propagation::Slave),
         "shared" | "rshared" => Some(Propagation::Shared),
@@ -211,14 +212,14 @@ fn subpath(path: String) -> Result<String, EngineError> {
 }
 
 fn anonymous(target: String) -> MountPoint {
-    let source = Id::draw().to_string();
+    let source = Id::generate().to_string();
     MountPoint { source, target, is_anonymous: true, ..MountPoint::default() }
 }
 
 fn volume_name(name: &str) -> Result<String, EngineError> {
-    let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let begins = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if begins && name.len() > 1 && name.bytes().all(is_inner) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let has_valid_start = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+    if has_valid_start && name.len() > 1 && name.bytes().all(is_allowed) {
         return Ok(name.to_owned());
     }
     Err(EngineError::invalid(format!(

@@ -1,7 +1,7 @@
 //! Validates and generates container names.
 
 /// The maximum length of a name.
-const BYTES: usize = 255;
+const MAX_NAME_BYTES: usize = 255;
 
 const ADJECTIVES: [&str; 64] = [
     "amber", "ample", "ancient", "brave", "breezy", "bright", "brisk", "calm", "candid", "careful",
@@ -81,15 +81,15 @@ const SURNAMES: [&str; 64] = [
 ];
 
 /// Whether a container name is valid by Docker's rule.
-pub(crate) fn is_name(name: &str) -> bool {
-    let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    (2..=BYTES).contains(&name.len())
+pub(crate) fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    (2..=MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric())
-        && name.bytes().all(is_inner)
+        && name.bytes().all(is_allowed)
 }
 
 /// Derives a name from a random number. Retries get a numeric suffix.
-pub(crate) fn draw(random: u64, tries: u32) -> String {
+pub(crate) fn generate(random: u64, tries: u32) -> String {
     let pick = |words: &[&'static str], random: u64| {
         let index = usize::try_from(random % words.len() as u64).unwrap_or(0);
         words.get(index).copied().unwrap_or("quiet")
@@ -105,16 +105,20 @@ mod tests {
     #[test]
     fn generated_names_are_valid() {
         for random in (0..64_u64).map(|number| number | number << 32) {
-            assert!(is_name(&draw(random, 0)) && is_name(&draw(random, 1)), "{}", draw(random, 1));
+            assert!(
+                is_valid_name(&generate(random, 0)) && is_valid_name(&generate(random, 1)),
+                "{}",
+                generate(random, 1)
+            );
         }
-        assert_eq!(draw(3 | 5 << 32, 0), "brave_bell");
+        assert_eq!(generate(3 | 5 << 32, 0), "brave_bell");
     }
 
     #[test]
     fn names_follow_dockers_rule() {
         for name in ["", "a", "-a", "a b", "a/b", "é1", &"a".repeat(256)] {
-            assert!(!is_name(name), "{name}");
+            assert!(!is_valid_name(name), "{name}");
         }
-        assert!(is_name("web.1_a-B"));
+        assert!(is_valid_name("web.1_a-B"));
     }
 }

@@ -4,7 +4,7 @@
 //! removal. Endpoints live in the kernel, with a copy in the run directory for the next daemon.
 
 mod addresses;
-mod arrangement;
+mod allocation;
 mod attached_containers;
 mod cluster;
 mod listeners;
@@ -34,10 +34,10 @@ pub use self::{
     ports::PortError,
 };
 pub(crate) use self::{
-    arrangement::Joining,
-    request::{InvalidNetworkRequest, NetworkRequest, places},
+    allocation::JoinRequest,
+    request::{InvalidNetworkRequest, NetworkRequest, initial_endpoints},
 };
-use self::{arrangement::NodeNetworks, attached_containers::AttachedContainers, store::Store};
+use self::{allocation::NodeNetworks, attached_containers::AttachedContainers, store::Store};
 
 /// The subdirectory of the run directory for network namespaces.
 pub const LINKS: &str = "own-networks";
@@ -71,7 +71,7 @@ struct Inner {
     attached_containers: AttachedContainers,
     environment: EnvironmentSource,
     /// Serializes the allocation of addresses and ports.
-    turn: tokio::sync::Mutex<()>,
+    lock: tokio::sync::Mutex<()>,
 }
 
 /// A network could not be created.
@@ -182,7 +182,7 @@ impl Networks {
         let store = Store::new(data_dir, run_dir);
         let networks = Mutex::new(store.read()?);
         let links = links.with_directory(run_dir.join(LINKS));
-        let turn = tokio::sync::Mutex::default();
+        let lock = tokio::sync::Mutex::default();
         let attached_containers = AttachedContainers::new();
         let networks = Self(Arc::new(Inner {
             networks,
@@ -190,23 +190,23 @@ impl Networks {
             links,
             attached_containers,
             environment,
-            turn,
+            lock,
         }));
         networks.ensure_bridge();
         Ok(networks)
     }
 
     /// Adopts an earlier daemon's endpoints, and releases those of exited containers.
-    pub(crate) async fn take_over(&self, is_live: impl Fn(ContainerId) -> bool) {
+    pub(crate) async fn recover(&self, is_live: impl Fn(ContainerId) -> bool) {
         let Inner { store, links, attached_containers, .. } = &*self.0;
         let mut known = BTreeMap::new();
         for (run, container) in store.containers().into_iter().filter(|(run, _)| is_live(*run)) {
             known.extend(container.attached_container.clone().map(|attached| (run, attached)));
             links.register(run, container);
         }
-        attached_containers.take_over(known);
+        attached_containers.recover(known);
         for run in links.left_over().into_iter().filter(|run| !is_live(*run)) {
-            self.leave(run).await;
+            self.disconnect(run).await;
         }
     }
 
@@ -235,7 +235,7 @@ impl Networks {
     /// If its name or subnets are in use.
     pub fn create(&self, spec: NetworkSpec) -> Result<Network, CreateNetworkError> {
         let NetworkEnvironment { map, subnets: own, .. } = (self.0.environment)();
-        let draw = || getrandom::u64().unwrap_or_default();
+        let random = || getrandom::u64().unwrap_or_default();
         let mut networks = self.networks();
         if networks.values().any(|network| network.spec.name == spec.name) {
             return Err(CreateNetworkError::NameTaken { name: spec.name });
@@ -243,10 +243,10 @@ impl Networks {
         let shared = map.networks.values().flat_map(|network| &network.subnets);
         let taken = networks.values().flat_map(|network| &network.subnets);
         let taken: Vec<Subnet> = taken.chain(shared).chain(&own).copied().collect();
-        let subnets = addresses::choose_subnets(&spec, &taken, draw())?;
+        let subnets = addresses::choose_subnets(&spec, &taken, random())?;
         let id = match spec.name.as_str() {
             BRIDGE => BRIDGE_ID.parse().unwrap_or_default(),
-            _ => NetworkId::from_random((u128::from(draw()) << 64) | u128::from(draw())),
+            _ => NetworkId::from_random((u128::from(random()) << 64) | u128::from(random())),
         };
         let network = Network { id, version: Version(0), created_at: now(), spec, subnets };
         networks.insert(id, network.clone());
@@ -284,8 +284,9 @@ impl Networks {
         let containers = Arc::clone(&self.0.links.subscribe().borrow());
         let users = containers.iter().filter_map(|(run, container)| {
             let name = container.own_networks.get(&id)?.names.first()?.clone();
-            let places = container.attachments.iter().filter(|place| place.network == id);
-            Some((name, (*run, places.map(|place| place.ip).collect())))
+            let attachments =
+                container.attachments.iter().filter(|attachment| attachment.network == id);
+            Some((name, (*run, attachments.map(|attachment| attachment.ip).collect())))
         });
         users.collect()
     }
@@ -309,20 +310,23 @@ impl Networks {
     ///
     /// # Errors
     /// If allocation or link setup fails. Partial changes are rolled back.
-    pub(crate) async fn join(&self, container: Joining) -> Result<ContainerNetwork, JoinError> {
-        let joined = self.enter(&container).await;
+    pub(crate) async fn join(&self, container: JoinRequest) -> Result<ContainerNetwork, JoinError> {
+        let joined = self.allocate_and_link(&container).await;
         if joined.is_err() {
             self.0.attached_containers.remove(container.run);
         }
         joined
     }
 
-    async fn enter(&self, container: &Joining) -> Result<ContainerNetwork, JoinError> {
+    async fn allocate_and_link(
+        &self,
+        container: &JoinRequest,
+    ) -> Result<ContainerNetwork, JoinError> {
         let attached = self.attached_container(container).await?;
         let shared = self.request_addresses(attached.clone()).await?;
-        let _turn = self.0.turn.lock().await;
-        let wanted = self.arrange(container, None, attached, &shared)?;
-        self.link(container.run, wanted).await
+        let _guard = self.0.lock.lock().await;
+        let desired = self.allocate(container, None, attached, &shared)?;
+        self.link(container.run, desired).await
     }
 
     /// Creates a network namespace with only a loopback interface.
@@ -336,14 +340,14 @@ impl Networks {
     async fn link(
         &self,
         run: ContainerId,
-        wanted: LinkedContainer,
+        desired: LinkedContainer,
     ) -> Result<ContainerNetwork, JoinError> {
-        let ip = wanted.attachments.last().map(|place| place.ip);
-        self.0.store.remember(run, &wanted);
-        match self.0.links.link(run, wanted).await {
+        let ip = desired.attachments.last().map(|attachment| attachment.ip);
+        self.0.store.save_endpoints(run, &desired);
+        match self.0.links.link(run, desired).await {
             Ok(namespace) => Ok(own_network(namespace, ip)),
             Err(error) => {
-                self.0.store.forget(run);
+                self.0.store.remove_endpoints(run);
                 Err(error.into())
             }
         }
@@ -353,14 +357,14 @@ impl Networks {
     ///
     /// # Errors
     /// If allocation or link setup fails.
-    pub(crate) async fn change(&self, container: Joining) -> Result<(), JoinError> {
+    pub(crate) async fn change(&self, container: JoinRequest) -> Result<(), JoinError> {
         let before = self.container(container.run);
-        let had = before.as_ref().and_then(|before| before.attached_container.clone());
-        let changed = self.change_places(&container, before.as_ref()).await;
+        let previous = before.as_ref().and_then(|before| before.attached_container.clone());
+        let changed = self.update_endpoints(&container, before.as_ref()).await;
         // Release addresses last, so that none is reassigned while the container still has it.
         let attached = match &changed {
             Ok(attached) => attached.clone(),
-            Err(_) => had,
+            Err(_) => previous,
         };
         match attached {
             Some(attached) => self.0.attached_containers.put(attached),
@@ -370,11 +374,11 @@ impl Networks {
     }
 
     /// Releases a container's endpoints, if any.
-    pub(crate) async fn leave(&self, run: ContainerId) {
-        let cut = self.0.links.unlink(run).await;
+    pub(crate) async fn disconnect(&self, run: ContainerId) {
+        let result = self.0.links.unlink(run).await;
         self.0.attached_containers.remove(run);
-        match cut {
-            Ok(()) => self.0.store.forget(run),
+        match result {
+            Ok(()) => self.0.store.remove_endpoints(run),
             Err(error) => {
                 let error = bramble_cluster::chain(&error);
                 tracing::warn!(%run, error, "failed to remove a container's network interface");
@@ -394,9 +398,9 @@ impl Networks {
         }
     }
 
-    fn arrange(
+    fn allocate(
         &self,
-        container: &Joining,
+        container: &JoinRequest,
         before: Option<&LinkedContainer>,
         attached_container: Option<AttachedContainer>,
         shared: &[Attachment],
@@ -406,12 +410,16 @@ impl Networks {
         let others: BTreeMap<_, _> =
             containers.iter().filter(|(run, _)| **run != container.run).collect();
         let networks = self.networks().clone();
-        let arranger =
+        let allocator =
             NodeNetworks { node, map: &map, networks: &networks, others: &others, shared };
-        Ok(LinkedContainer { attached_container, ..arranger.arrange(container, before)? })
+        Ok(LinkedContainer { attached_container, ..allocator.allocate(container, before)? })
     }
 }
 
 fn taken_addresses(others: &BTreeMap<&ContainerId, &LinkedContainer>) -> BTreeSet<IpAddr> {
-    others.values().flat_map(|container| &container.attachments).map(|place| place.ip).collect()
+    others
+        .values()
+        .flat_map(|container| &container.attachments)
+        .map(|attachment| attachment.ip)
+        .collect()
 }

@@ -10,7 +10,7 @@ use crate::{
     error::EngineError,
     event::Event,
     id::Id,
-    waiting::Condition,
+    wait::Condition,
 };
 
 impl Engine {
@@ -25,10 +25,10 @@ impl Engine {
         is_forced: bool,
         with_volumes: bool,
     ) -> Result<(), EngineError> {
-        let mut turn = self.turn(id).await?;
+        let mut guard = self.lock(id).await?;
         let container = self.get(id)?;
-        let restarts = container.state.phase == Phase::Restarting;
-        if container.is_running() || (restarts && !is_forced) {
+        let is_restarting = container.state.phase == Phase::Restarting;
+        if container.is_running() || (is_restarting && !is_forced) {
             if !is_forced {
                 let (status, name) = (container.state.status(), &container.name);
                 let advice = match status {
@@ -40,22 +40,22 @@ impl Engine {
                      before removing or force remove"
                 )));
             }
-            drop(turn);
-            let gone = self.wait(id, Condition::Removed)?;
-            let ended = self.wait(id, Condition::NextExit)?;
+            drop(guard);
+            let removal = self.wait(id, Condition::Removed)?;
+            let exited = self.wait(id, Condition::NextExit)?;
             match self.kill(id, 9).await {
                 Err(EngineError::Conflict(_)) | Ok(()) => {}
                 Err(error) => return Err(error),
             }
-            ended.await;
+            exited.await;
             if container.host.auto_remove {
-                gone.await;
+                removal.await;
                 return Ok(());
             }
-            turn = self.turn(id).await?;
+            guard = self.lock(id).await?;
         }
         let removed = self.remove_stopped(id, with_volumes).await;
-        drop(turn);
+        drop(guard);
         removed
     }
 
@@ -74,26 +74,26 @@ impl Engine {
         unmounted?;
         removed?;
         if with_volumes {
-            for name in self.own_volumes(&container) {
+            for name in self.exclusive_anonymous_volumes(&container) {
                 self.volumes().remove(&name).await?;
             }
         }
-        self.erase(id).await?;
-        self.tell(Event::of(&container, "destroy"));
+        self.remove_record(id).await?;
+        self.emit(Event::of(&container, "destroy"));
         Ok(())
     }
 
     /// Removes the stopped containers that match the filter. Returns their IDs and the bytes
     /// reclaimed.
-    pub async fn prune(&self, is_meant: impl Fn(&Container) -> bool) -> (Vec<Id>, u64) {
-        let (mut gone, mut bytes) = (Vec::new(), 0);
-        let ended = |it: &Container| matches!(it.state.phase, Phase::Created | Phase::Exited);
-        for container in self.list().into_iter().filter(|it| ended(it) && is_meant(it)) {
+    pub async fn prune(&self, filter: impl Fn(&Container) -> bool) -> (Vec<Id>, u64) {
+        let (mut removed, mut bytes) = (Vec::new(), 0);
+        let exited = |it: &Container| matches!(it.state.phase, Phase::Created | Phase::Exited);
+        for container in self.list().into_iter().filter(|it| exited(it) && filter(it)) {
             let written =
                 self.inner.runtime.images.writable_layer_size(&container.id.to_string()).await;
             match self.remove(container.id, false, false).await {
                 Ok(()) => {
-                    gone.push(container.id);
+                    removed.push(container.id);
                     bytes += written;
                 }
                 Err(error) => {
@@ -102,7 +102,7 @@ impl Engine {
                 }
             }
         }
-        (gone, bytes)
+        (removed, bytes)
     }
 }
 

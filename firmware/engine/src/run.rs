@@ -12,17 +12,17 @@ use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_n
 use tokio::time::timeout;
 
 use crate::{
-    connection::joining,
+    connection::join_request,
     container::{Container, MountPoint, MountType, Phase},
     engine::{Engine, generate_run_id},
     error::EngineError,
     event::Event,
     id::Id,
-    waiting::Condition,
+    wait::Condition,
 };
 
 /// The default stop grace period.
-const GRACE: Duration = Duration::from_secs(10);
+const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// How long to wait for an exit after SIGKILL before reporting an error.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// SIGKILL.
@@ -57,7 +57,7 @@ impl Engine {
     /// # Errors
     /// If its program cannot be executed, a resource is unavailable, or it is paused.
     pub async fn start(&self, id: Id) -> Result<Change, EngineError> {
-        let turn = self.turn(id).await?;
+        let guard = self.lock(id).await?;
         let container = self.get(id)?;
         if container.state.is_paused {
             let reason = "cannot start a paused container, try unpause instead";
@@ -66,12 +66,12 @@ impl Engine {
         if container.is_running() {
             return Ok(Change::None);
         }
-        let fresh = |container: &mut Container| {
+        let reset_restarts = |container: &mut Container| {
             (container.state.restarts, container.state.restart_delay) = (0, 0);
         };
-        self.change(id, fresh).await?;
+        self.change(id, reset_restarts).await?;
         let started = self.run(id).await;
-        drop(turn);
+        drop(guard);
         if started.is_err() && container.host.auto_remove {
             self.remove(id, true, true).await?;
         }
@@ -91,7 +91,7 @@ impl Engine {
                     (state.started_at, state.error) = (Some(now()), String::new());
                 });
                 let container = container.await?;
-                self.tell(Event::of(&container, "start"));
+                self.emit(Event::of(&container, "start"));
                 // The container may already have exited.
                 self.inner.wake.notify_one();
                 Ok(())
@@ -109,7 +109,7 @@ impl Engine {
                     };
                 })
                 .await?;
-                self.has_ended(id, code);
+                self.notify_exit(id, code);
                 Err(error)
             }
         }
@@ -117,13 +117,13 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
-        make_directories(self.supervisor().layout().clone(), container).await?;
+        create_directories(self.supervisor().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
         let Container { config, host, .. } = container;
         let mut spec = container.effective_spec();
         // The container's own variables come last and take precedence.
-        spec.config.env.splice(..0, self.linked(container));
+        spec.config.env.splice(..0, self.link_variables(container));
         let workload = Workload {
             gateway: self.networks().node(run),
             peers: self.peers(host)?,
@@ -155,20 +155,21 @@ impl Engine {
             "host" => NetworkMode::Host,
             mode => match mode.strip_prefix("container:") {
                 Some(name) => self.network_of(name)?,
-                None => networks.join(joining(container)?).await?,
+                None => networks.join(join_request(container)?).await?,
             },
         })
     }
 
     /// The network of another container.
     fn network_of(&self, name: &str) -> Result<NetworkMode, EngineError> {
-        let other = self.running_other(name)?;
+        let other = self.find_running(name)?;
         if other.host.network_mode == "host" {
             return Ok(NetworkMode::Host);
         }
         let namespace = format!("/proc/{}/ns/net", other.state.pid).into();
-        let has = self.networks().container(other.state.run);
-        let ip = has.and_then(|has| has.attachments.last().map(|place| place.ip));
+        let linked = self.networks().container(other.state.run);
+        let ip =
+            linked.and_then(|linked| linked.attachments.last().map(|attachment| attachment.ip));
         Ok(own_network(namespace, ip))
     }
 
@@ -176,10 +177,10 @@ impl Engine {
     fn peers(&self, host: &HostConfig) -> Result<BTreeMap<String, u32>, EngineError> {
         let modes = [&host.pid_mode, &host.ipc_mode, &host.uts_mode].into_iter();
         let names = modes.filter_map(|mode| mode.strip_prefix("container:"));
-        names.map(|name| Ok((name.to_owned(), self.running_other(name)?.state.pid))).collect()
+        names.map(|name| Ok((name.to_owned(), self.find_running(name)?.state.pid))).collect()
     }
 
-    fn running_other(&self, name: &str) -> Result<std::sync::Arc<Container>, EngineError> {
+    fn find_running(&self, name: &str) -> Result<std::sync::Arc<Container>, EngineError> {
         let other = self.find(name)?;
         match other.is_running() {
             true => Ok(other),
@@ -192,7 +193,7 @@ impl Engine {
 
     /// Removes the container and the network endpoints of a run or a build step.
     pub async fn release(&self, run: ContainerId) {
-        tokio::join!(self.runtime().remove(run), self.networks().leave(run));
+        tokio::join!(self.runtime().remove(run), self.networks().disconnect(run));
     }
 
     /// Signals a container, kills it after `seconds`, and waits for the exit. Both arguments
@@ -207,8 +208,8 @@ impl Engine {
         seconds: Option<i64>,
     ) -> Result<Change, EngineError> {
         // Let a start in progress finish first.
-        drop(self.turn(id).await?);
-        let ended = self.wait(id, Condition::NextExit)?;
+        drop(self.lock(id).await?);
+        let exit = self.wait(id, Condition::NextExit)?;
         if !self.get(id)?.is_running() {
             return self.cancel_restart(id).await;
         }
@@ -216,7 +217,7 @@ impl Engine {
         let run = container.state.run;
         let grace = match seconds {
             Some(seconds) => u64::try_from(seconds).map_or(Duration::MAX, Duration::from_secs),
-            None => container.config.stop_grace_period().unwrap_or(GRACE),
+            None => container.config.stop_grace_period().unwrap_or(DEFAULT_GRACE_PERIOD),
         };
         match signal {
             Some(signal) => ignore_missing(self.supervisor().signal(run, signal).await)?,
@@ -224,15 +225,15 @@ impl Engine {
             None => ignore_missing(self.supervisor().stop(run, Some(grace)).await)?,
         }
         self.thaw(&container).await?;
-        let mut ended = Box::pin(ended);
-        if timeout(grace, &mut ended).await.is_err() {
+        let mut exit = Box::pin(exit);
+        if timeout(grace, &mut exit).await.is_err() {
             ignore_missing(self.supervisor().signal(run, KILL).await)?;
-            if timeout(KILL_TIMEOUT, &mut ended).await.is_err() {
+            if timeout(KILL_TIMEOUT, &mut exit).await.is_err() {
                 let reason = format!("container {id} was killed but has not exited");
                 return Err(EngineError::Conflict(reason));
             }
         }
-        self.tell(Event::of(&container, "stop"));
+        self.emit(Event::of(&container, "stop"));
         Ok(Change::Done)
     }
 
@@ -241,27 +242,27 @@ impl Engine {
     /// # Errors
     /// If the container is not running.
     pub async fn kill(&self, id: Id, signal: i32) -> Result<(), EngineError> {
-        drop(self.turn(id).await?);
+        drop(self.lock(id).await?);
         let container = self.get(id)?;
         if !container.is_running() {
             let reason = format!("cannot kill container: {id}: container {id} is not running");
             return Err(EngineError::Conflict(reason));
         }
-        let own = signal_number(&container.config.stop_signal);
-        let ends = signal == KILL || signal == own.unwrap_or(15);
-        let ended = self.wait(id, Condition::NextExit)?;
-        if ends {
+        let stop_signal = signal_number(&container.config.stop_signal);
+        let terminates = signal == KILL || signal == stop_signal.unwrap_or(15);
+        let exit = self.wait(id, Condition::NextExit)?;
+        if terminates {
             self.mark_stopped(id).await?;
         }
         // Emit this first: on a busy node, the `die` event can precede the supervisor's response.
-        self.tell(Event::of(&container, "kill").with("signal", signal));
+        self.emit(Event::of(&container, "kill").with("signal", signal));
         ignore_missing(self.supervisor().signal(container.state.run, signal).await)?;
-        if ends {
+        if terminates {
             self.thaw(&container).await?;
         }
         if signal == KILL {
             // Wait so that the next request sees the exit. A timeout is not an error.
-            drop(timeout(KILL_TIMEOUT, ended).await);
+            drop(timeout(KILL_TIMEOUT, exit).await);
         }
         Ok(())
     }
@@ -277,13 +278,14 @@ impl Engine {
         seconds: Option<i64>,
     ) -> Result<(), EngineError> {
         // Suppress `--rm` for this exit.
-        let keep = |is_kept| self.change(id, move |it| it.state.is_kept = is_kept);
-        keep(true).await?;
+        let skip_removal =
+            |is_kept| self.change(id, move |it| it.state.skips_auto_remove = is_kept);
+        skip_removal(true).await?;
         let stopped = self.stop(id, signal, seconds).await;
-        let container = keep(false).await?;
+        let container = skip_removal(false).await?;
         stopped?;
         self.start(id).await?;
-        self.tell(Event::of(&container, "restart"));
+        self.emit(Event::of(&container, "restart"));
         Ok(())
     }
 
@@ -292,7 +294,7 @@ impl Engine {
     /// # Errors
     /// If it is not running, or is already in the requested state.
     pub async fn pause(&self, id: Id, is_paused: bool) -> Result<(), EngineError> {
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         let container = self.get(id)?;
         let reason = match (container.is_running(), container.state.is_paused == is_paused) {
             (false, _) => format!("container {id} is not running"),
@@ -305,7 +307,7 @@ impl Engine {
         }
         self.supervisor().pause(container.state.run, is_paused).await?;
         self.change(id, |container| container.state.is_paused = is_paused).await?;
-        self.tell(Event::of(&container, if is_paused { "pause" } else { "unpause" }));
+        self.emit(Event::of(&container, if is_paused { "pause" } else { "unpause" }));
         Ok(())
     }
 
@@ -316,10 +318,10 @@ impl Engine {
     pub async fn update(
         &self,
         id: Id,
-        asked: &HostConfig,
+        update: &HostConfig,
         policy: Option<RestartPolicy>,
     ) -> Result<(), EngineError> {
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         let container = self.get(id)?;
         if policy.as_ref().is_some_and(|it| !it.name.is_empty() && it.name != "no")
             && container.host.auto_remove
@@ -328,9 +330,9 @@ impl Engine {
                           container";
             return Err(EngineError::Conflict(reason.to_owned()));
         }
-        let host = container.host.updated(asked);
+        let host = container.host.updated(update);
         // Validate the merged settings, or the next start could fail.
-        let (limits, share) = (asked.limits(), host.share()?);
+        let (limits, share) = (update.limits(), host.share()?);
         if container.is_running() {
             self.supervisor().limit(container.state.run, limits, share).await?;
         }
@@ -341,7 +343,7 @@ impl Engine {
             }
         });
         let container = container.await?;
-        self.tell(Event::of(&container, "update"));
+        self.emit(Event::of(&container, "update"));
         Ok(())
     }
 
@@ -358,7 +360,7 @@ impl Engine {
         if self.get(id)?.state.phase != Phase::Restarting {
             return Ok(Change::None);
         }
-        let _turn = self.turn(id).await?;
+        let _guard = self.lock(id).await?;
         self.change(id, |container| {
             if container.state.phase == Phase::Restarting {
                 (container.state.phase, container.state.was_stopped) = (Phase::Exited, true);
@@ -387,7 +389,7 @@ fn ignore_missing(result: Result<(), CallError>) -> Result<(), EngineError> {
 
 /// Creates missing bind mount sources, as Docker does. An appliance's root is in memory, so there
 /// they are created on the data partition.
-async fn make_directories(layout: Layout, container: &Container) -> Result<(), EngineError> {
+async fn create_directories(layout: Layout, container: &Container) -> Result<(), EngineError> {
     let binds = container.mounts.iter().filter(|it| it.kind == MountType::Bind && it.is_made);
     let paths: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
     blocking(move || {

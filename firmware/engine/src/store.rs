@@ -136,7 +136,7 @@ mod tests {
         let (store, none) = Store::open(directory.path().to_owned()).unwrap();
         assert!(none.is_empty());
         let mut container =
-            Container { id: Id::draw(), name: "web".into(), ..Container::default() };
+            Container { id: Id::generate(), name: "web".into(), ..Container::default() };
         container.config.env = vec!["A=1".to_owned()];
         container.host.memory = 1 << 30;
         container.host.rest = serde_json::from_str(r#"{"BlkioWeight":300}"#).unwrap();
@@ -156,7 +156,7 @@ mod tests {
     async fn concurrent_writes_to_one_record_all_succeed() {
         let directory = tempfile::tempdir().unwrap();
         let (store, _) = Store::open(directory.path().to_owned()).unwrap();
-        let id = Id::draw();
+        let id = Id::generate();
         let save = async |name: &str| {
             let container = Container { id, name: name.into(), ..Container::default() };
             for _ in 0..20 {

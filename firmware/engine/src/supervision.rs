@@ -25,22 +25,22 @@ use crate::{
 const UNOBSERVED_EXIT_CODE: i32 = 255;
 /// A marker directory that the supervisor removes at startup. If it exists, the previous daemon's
 /// containers may still be running.
-const MARK: &str = "engine";
+const BOOT_MARKER: &str = "engine";
 
 impl Engine {
     /// Keeps the records current and applies restart policies until the future is dropped.
     /// Containers keep running after that.
     pub async fn supervise(self) -> Infallible {
         let mut runs = self.supervisor().containers();
-        self.take_over().await;
+        self.recover().await;
         // The task is aborted when this future is dropped.
         let mut health = JoinSet::new();
         health.spawn(self.clone().emit_health_events());
-        let (mut jobs, mut at_work) = (JoinSet::new(), BTreeSet::new());
+        let (mut jobs, mut in_progress) = (JoinSet::new(), BTreeSet::new());
         loop {
             runs.borrow_and_update();
             for container in self.list().into_iter().filter(|it| self.has_exited(it)) {
-                if at_work.insert(container.id) {
+                if in_progress.insert(container.id) {
                     let engine = self.clone();
                     jobs.spawn(async move {
                         engine.check_exit(container.id).await;
@@ -55,10 +55,10 @@ impl Engine {
                 },
                 () = self.inner.wake.notified() => {}
                 Some(done) = jobs.join_next(), if !jobs.is_empty() => match done {
-                    Ok(id) => drop(at_work.remove(&id)),
+                    Ok(id) => drop(in_progress.remove(&id)),
                     Err(error) => {
                         tracing::error!(%error, "container supervision failed");
-                        at_work.clear();
+                        in_progress.clear();
                     }
                 },
             }
@@ -77,13 +77,13 @@ impl Engine {
                 .collect();
             for container in self.list() {
                 let run = container.state.run;
-                let word = match found.get(&run) {
+                let status = match found.get(&run) {
                     Some(Health::Healthy) => "healthy",
                     Some(Health::Unhealthy) => "unhealthy",
                     _ => continue,
                 };
                 if before.get(&run) != found.get(&run) {
-                    self.tell(Event::of(&container, format!("health_status: {word}")));
+                    self.emit(Event::of(&container, format!("health_status: {status}")));
                 }
             }
             before = found;
@@ -95,10 +95,10 @@ impl Engine {
     }
 
     /// Resumes after a daemon restart, or applies the restart policies after a reboot.
-    async fn take_over(&self) {
-        let mark = self.supervisor().layout().bundles().join(MARK);
-        let is_new_node = !mark.is_dir();
-        if let Err(error) = fs::create_dir_all(&mark) {
+    async fn recover(&self) {
+        let marker = self.supervisor().layout().bundles().join(BOOT_MARKER);
+        let has_rebooted = !marker.is_dir();
+        if let Err(error) = fs::create_dir_all(&marker) {
             tracing::warn!(%error, "failed to write the boot marker; the next daemon start will be treated as a \
                  reboot");
         }
@@ -108,11 +108,13 @@ impl Engine {
             .filter(|it| it.is_running() && self.status(it.state.run).is_some())
             .map(|it| it.state.run)
             .collect();
-        self.networks().take_over(|run| live.contains(&run)).await;
+        self.networks().recover(|run| live.contains(&run)).await;
         for container in self.list() {
-            if is_new_node {
+            if has_rebooted {
                 let engine = self.clone();
-                bramble_threads::spawn(async move { engine.begin_with_node(&container).await });
+                bramble_threads::spawn(
+                    async move { engine.recover_after_reboot(&container).await },
+                );
             } else if container.state.phase == Phase::Restarting {
                 self.restart_later(
                     container.id,
@@ -120,22 +122,22 @@ impl Engine {
                 );
             } else if container.state.phase == Phase::Created && container.host.auto_remove {
                 // The client that created it lost its connection and will not return.
-                self.drop_left_over(container.id).await;
+                self.remove_abandoned(container.id).await;
             }
         }
     }
 
     /// Recovers a container after a reboot, when nothing is running.
-    async fn begin_with_node(&self, container: &Container) {
+    async fn recover_after_reboot(&self, container: &Container) {
         let id = container.id;
-        let ran = matches!(container.state.phase, Phase::Running | Phase::Restarting);
+        let was_running = matches!(container.state.phase, Phase::Running | Phase::Restarting);
         if container.host.auto_remove {
-            return self.drop_left_over(id).await;
+            return self.remove_abandoned(id).await;
         }
-        let begun = async {
-            let turn = self.turn(id).await?;
-            if ran {
-                self.end(container, unobserved_exit(container), None).await?;
+        let recovery = async {
+            let guard = self.lock(id).await?;
+            if was_running {
+                self.record_exit(container, unobserved_exit(container), None).await?;
             }
             let run = FinishedRun {
                 code: container.state.exit_code,
@@ -144,26 +146,26 @@ impl Engine {
                 ..FinishedRun::default()
             };
             let was_started = container.state.phase != Phase::Created;
-            if !was_started || !starts_with_node(container.restart_rule(), &run, ran) {
+            if !was_started || !starts_with_node(container.restart_rule(), &run, was_running) {
                 return Ok(());
             }
             // Allow other operations on the container while waiting for its networks.
-            drop(turn);
-            self.networks().until_known(container.endpoints.keys()).await;
-            let _turn = self.turn(id).await?;
+            drop(guard);
+            self.networks().wait_for_network(container.endpoints.keys()).await;
+            let _guard = self.lock(id).await?;
             match self.get(id)?.is_running() {
                 true => Ok(()),
                 false => self.run(id).await,
             }
         };
-        if let Err(error) = begun.await {
+        if let Err(error) = recovery.await {
             tracing::warn!(%id, error = chain(&error), "failed to start a container at boot");
         }
     }
 
-    async fn drop_left_over(&self, id: Id) {
+    async fn remove_abandoned(&self, id: Id) {
         let removed = async {
-            let _turn = self.turn(id).await?;
+            let _guard = self.lock(id).await?;
             self.remove_stopped(id, true).await
         };
         if let Err(error) = removed.await {
@@ -178,8 +180,8 @@ impl Engine {
     }
 
     async fn check_exit(&self, id: Id) {
-        let looked = async {
-            let turn = self.turn(id).await?;
+        let check = async {
+            let guard = self.lock(id).await?;
             let container = self.get(id)?;
             if !self.has_exited(&container) {
                 return Ok(());
@@ -198,18 +200,18 @@ impl Engine {
                 delay: Duration::from_millis(state.restart_delay),
             };
             let restart = restart_after(container.restart_rule(), &ended);
-            self.end(&container, exit, restart).await?;
+            self.record_exit(&container, exit, restart).await?;
             match restart {
                 Some(delay) => self.restart_later(id, delay),
-                None if container.host.auto_remove && !state.is_kept => {
+                None if container.host.auto_remove && !state.skips_auto_remove => {
                     self.remove_stopped(id, true).await?;
                 }
                 None => {}
             }
-            drop(turn);
+            drop(guard);
             Ok::<_, EngineError>(())
         };
-        match looked.await {
+        match check.await {
             Ok(()) | Err(EngineError::NotFound { .. }) => {}
             Err(error) => {
                 tracing::warn!(%id, error = chain(&error), "failed to handle a container's exit")
@@ -218,14 +220,14 @@ impl Engine {
     }
 
     /// Records a run's exit and releases its resources.
-    async fn end(
+    async fn record_exit(
         &self,
         container: &Container,
         exit: ContainerExit,
         restart: Option<Duration>,
     ) -> Result<(), EngineError> {
         let id = container.id;
-        let noted = self.change(id, |container| {
+        let saved = self.change(id, |container| {
             let state = &mut container.state;
             (state.exit_code, state.is_out_of_memory) = (exit.code, exit.is_out_of_memory);
             (state.finished_at, state.is_paused) = (Some(exit.at), false);
@@ -235,14 +237,14 @@ impl Engine {
                 state.restart_delay = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
             }
         });
-        let noted = noted.await;
+        let saved = saved.await;
         if exit.is_out_of_memory {
-            self.tell(Event::of(container, "oom"));
+            self.emit(Event::of(container, "oom"));
         }
         let length = exit.at.since(exit.started_at).as_secs();
         let died = Event::of(container, "die").with("exitCode", exit.code);
-        self.tell(died.with("execDuration", length));
-        self.has_ended(id, exit.code);
+        self.emit(died.with("execDuration", length));
+        self.notify_exit(id, exit.code);
         if exit.code != 0 && !container.state.was_stopped && !container.host.auto_remove {
             let (logs, name) = (self.runtime().logs(), id.to_string());
             let log = self.supervisor().layout().persistent_log(&name);
@@ -253,7 +255,7 @@ impl Engine {
             }
         }
         self.release(container.state.run).await;
-        noted.map(drop)
+        saved.map(drop)
     }
 
     /// Restarts a container after `delay`, unless its phase changes first.
@@ -263,8 +265,8 @@ impl Engine {
             sleep(delay).await;
             let started = async {
                 let endpoints = engine.get(id)?.endpoints.clone();
-                engine.networks().until_known(endpoints.keys()).await;
-                let _turn = engine.turn(id).await?;
+                engine.networks().wait_for_network(endpoints.keys()).await;
+                let _guard = engine.lock(id).await?;
                 if engine.get(id)?.state.phase != Phase::Restarting {
                     return Ok(());
                 }

@@ -27,11 +27,11 @@ impl Engine {
     }
 
     /// A container's anonymous volumes that no other container mounts.
-    pub(crate) fn own_volumes(&self, container: &Container) -> Vec<String> {
+    pub(crate) fn exclusive_anonymous_volumes(&self, container: &Container) -> Vec<String> {
         let users = self.volume_users();
-        let own = container.mounts.iter();
-        let own = own.filter(|it| it.kind == MountType::Volume && it.is_anonymous);
-        let is_alone = |name: &&String| users.get(*name).is_none_or(|users| users.len() <= 1);
-        own.map(|mount| &mount.source).filter(is_alone).cloned().collect()
+        let anonymous = container.mounts.iter();
+        let anonymous = anonymous.filter(|it| it.kind == MountType::Volume && it.is_anonymous);
+        let is_exclusive = |name: &&String| users.get(*name).is_none_or(|users| users.len() <= 1);
+        anonymous.map(|mount| &mount.source).filter(is_exclusive).cloned().collect()
     }
 }

@@ -75,7 +75,7 @@ impl Witness {
             self.confirm_role().await?;
             let manager = manager.clone();
             let own = Arc::new(move || Ok(Box::new(manager.session()?) as BoxedStream));
-            Ok(bramble_agent::keep_witness_session(peering, own, publisher.clone()).await)
+            Ok(bramble_agent::run_witness_session(peering, own, publisher.clone()).await)
         };
         let mut problems = peering.problems();
         let (_, is_merging) = tokio::sync::watch::channel(false);

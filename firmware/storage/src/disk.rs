@@ -4,7 +4,7 @@ use std::{io, path::Path};
 
 use bramble_cluster::{Labels, NetworkMap, NodeId, VolumeCopy, chain, path_on_node};
 use bramble_containers::{
-    ANONYMOUS_LABEL, CreateVolumeError, HeldVolume, HoldError, VolumeError, VolumeIdentity,
+    ANONYMOUS_LABEL, CreateVolumeError, HoldError, LockedVolume, VolumeError, VolumeIdentity,
     create_host_path, is_disk_missing, probe_volume,
 };
 use bramble_engine::{Engine, Event};
@@ -106,7 +106,7 @@ impl Disk {
         &self,
         copy: &VolumeCopy,
         epoch: u64,
-    ) -> Result<(HeldVolume, Outgoing), DiskError> {
+    ) -> Result<(LockedVolume, Outgoing), DiskError> {
         let lock = self.lock(copy).await?;
         let volume = self.engine.volumes().find(&copy.name).await;
         let volume = volume.ok_or_else(|| DiskError::Replaced(copy.name.clone()))?;
@@ -116,14 +116,14 @@ impl Disk {
 
     pub(crate) async fn delete(&self, copy: &VolumeCopy) -> Result<(), DiskError> {
         let lock = self.lock(copy).await?;
-        blocking(move || lock.go()).await?;
+        blocking(move || lock.remove_migrated()).await?;
         let attributes = [("driver".to_owned(), "local".to_owned())].into();
-        self.engine.tell(Event::new("volume", "destroy", &copy.name, attributes));
+        self.engine.emit(Event::new("volume", "destroy", &copy.name, attributes));
         Ok(())
     }
 
     /// Locks exactly this copy, provided that no container uses it.
-    async fn lock(&self, copy: &VolumeCopy) -> Result<HeldVolume, DiskError> {
+    async fn lock(&self, copy: &VolumeCopy) -> Result<LockedVolume, DiskError> {
         let lock = self.engine.supervisor().hold_volume(&copy.name).await?;
         if !self.probe(&copy.name).await?.is_some_and(|found| found.holds(copy)) {
             return Err(DiskError::Replaced(copy.name.clone()));

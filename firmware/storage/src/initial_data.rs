@@ -8,7 +8,7 @@ use std::{
 
 use bramble_api_types::initial_data::SuppliedData;
 use bramble_cluster::{FILE_LABEL, Labels};
-use bramble_containers::ArrivingVolume;
+use bramble_containers::IncomingVolume;
 use bramble_images::{Files, UnpackOptions, decompressed};
 use flate2::CrcReader;
 
@@ -44,10 +44,10 @@ impl InitialData {
     /// If the upload is invalid or incomplete, or the disk fails.
     pub fn write(
         &self,
-        volume: &ArrivingVolume,
+        volume: &IncomingVolume,
         upload: impl Read,
     ) -> Result<SuppliedData, FileError> {
-        let ((home, directory), mut upload) = (volume.place(), CrcReader::new(upload));
+        let ((home, directory), mut upload) = (volume.destination(), CrcReader::new(upload));
         let (root, file) = (home.join(directory), self.labels.get(FILE_LABEL));
         if file.is_some_and(|name| Path::new(name).file_name() != Some(name.as_ref())) {
             return Err(FileError::Invalid("the label bramble.file is not a file name"));

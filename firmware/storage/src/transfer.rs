@@ -7,7 +7,7 @@ use std::{
 
 use bramble_cluster::{DIRECTORY_LABEL, Labels, Timestamp};
 use bramble_containers::{
-    ArrivingVolume, Volume, VolumeError, VolumeIdentity, directory_size, dump_marker,
+    IncomingVolume, Volume, VolumeError, VolumeIdentity, directory_size, dump_marker,
 };
 use bramble_images::{Files, FilesError, UnpackOptions};
 use serde::{Deserialize, Serialize};
@@ -99,7 +99,7 @@ impl Outgoing {
 ///
 /// # Errors
 /// If the stream is incomplete, the name is taken or the disk fails.
-pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), ReceiveError> {
+pub fn receive(arriving: IncomingVolume, stream: impl Read) -> Result<(), ReceiveError> {
     let (mut stream, mut line) = (BufReader::new(stream), Vec::new());
     stream.by_ref().take(HEADER_BYTES).read_until(b'\n', &mut line)?;
     let header: Header = serde_json::from_slice(&line).map_err(io::Error::from)?;
@@ -113,7 +113,7 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
         (Some(_), _) => return Err(ReceiveError::Taken),
     }
     if header.options.is_empty() {
-        let (home, directory) = arriving.place();
+        let (home, directory) = arriving.destination();
         let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
         Files::of_volume(&home)?.unpack(directory, stream, options)?;
         if header.bytes.is_some_and(|bytes| bytes != directory_size(&home.join(directory))) {
@@ -121,7 +121,7 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
         }
     }
     if header.is_awaiting_dump
-        && let Some(marker) = dump_marker(&arriving.place().0)
+        && let Some(marker) = dump_marker(&arriving.destination().0)
     {
         bramble_durable::write(&marker, b"")?;
     }

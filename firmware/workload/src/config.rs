@@ -39,7 +39,7 @@ pub struct Config {
     /// Environment variables, as `NAME=value`.
     pub env: Vec<String>,
     /// The arguments, or the whole command if there is no entrypoint.
-    #[serde(deserialize_with = "words")]
+    #[serde(deserialize_with = "string_or_list")]
     pub cmd: Option<Vec<String>>,
     /// The health check.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,7 +52,7 @@ pub struct Config {
     /// The working directory.
     pub working_dir: String,
     /// The entrypoint. `None` selects the image's, and `[""]` clears it.
-    #[serde(deserialize_with = "words")]
+    #[serde(deserialize_with = "string_or_list")]
     pub entrypoint: Option<Vec<String>>,
     /// Whether networking is disabled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -112,7 +112,7 @@ impl Config {
             self.cmd = self.cmd.take().and_then(non_empty).or(defaults.cmd);
             self.entrypoint = self.entrypoint.take().or(defaults.entrypoint);
         }
-        self.entrypoint.take_if(|words| *words == [""]);
+        self.entrypoint.take_if(|arguments| *arguments == [""]);
         // A bare `NAME` also counts: it unsets the variable.
         let names: BTreeSet<&str> = self.env.iter().map(|entry| variable_name(entry)).collect();
         let mut inherited = defaults.env;
@@ -201,8 +201,8 @@ impl From<HealthConfig> for Healthcheck {
     }
 }
 
-pub(crate) fn non_empty(words: Vec<String>) -> Option<Vec<String>> {
-    (!words.is_empty()).then_some(words)
+pub(crate) fn non_empty(arguments: Vec<String>) -> Option<Vec<String>> {
+    (!arguments.is_empty()).then_some(arguments)
 }
 
 fn inherit<T: Default + PartialEq>(value: &mut T, default: T) {
@@ -220,16 +220,18 @@ fn is_zero(number: &i64) -> bool {
 }
 
 /// Reads a command: a list of words, or a string that stands for a list of one.
-fn words<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<String>>, D::Error> {
+fn string_or_list<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Words {
+    enum StringOrList {
         One(String),
         List(Vec<String>),
     }
-    Ok(Option::<Words>::deserialize(deserializer)?.map(|words| match words {
-        Words::One(word) => vec![word],
-        Words::List(list) => list,
+    Ok(Option::<StringOrList>::deserialize(deserializer)?.map(|arguments| match arguments {
+        StringOrList::One(argument) => vec![argument],
+        StringOrList::List(list) => list,
     }))
 }
 

@@ -280,8 +280,8 @@ impl HostConfig {
 
     /// The CPU weight, CPU set and soft memory limits.
     pub fn share(&self) -> Result<Share, InvalidConfig> {
-        let (memory, kept, swap) = (self.memory, self.memory_reservation, self.memory_swap);
-        let wrong = if memory > 0 && kept > memory {
+        let (memory, reservation, swap) = (self.memory, self.memory_reservation, self.memory_swap);
+        let error = if memory > 0 && reservation > memory {
             "Minimum memory limit can not be less than memory reservation limit, see usage"
         } else if memory == 0 && swap > 0 {
             "You should always set the Memory limit when using Memoryswap limit, see usage"
@@ -290,19 +290,19 @@ impl HostConfig {
         } else {
             ""
         };
-        if !wrong.is_empty() {
-            return Err(InvalidConfig(wrong.to_owned()));
+        if !error.is_empty() {
+            return Err(InvalidConfig(error.to_owned()));
         }
-        for (what, list) in [("cpus", &self.cpuset_cpus), ("mems", &self.cpuset_mems)] {
+        for (field, list) in [("cpus", &self.cpuset_cpus), ("mems", &self.cpuset_mems)] {
             if !list.split(',').all(is_range) && !list.is_empty() {
-                return Err(InvalidConfig(format!("Invalid value {list} for cpuset {what}")));
+                return Err(InvalidConfig(format!("Invalid value {list} for cpuset {field}")));
             }
         }
         Ok(Share {
             cpu_weight: u64::try_from(self.cpu_shares).unwrap_or(0),
             cpus: self.cpuset_cpus.clone(),
             memory_nodes: self.cpuset_mems.clone(),
-            kept_memory_bytes: kept,
+            memory_reservation_bytes: reservation,
             memory_and_swap_bytes: swap,
         })
     }

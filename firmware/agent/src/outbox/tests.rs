@@ -23,7 +23,7 @@ fn a_report_is_kept_until_acknowledged() {
     outbox.put(report(1, TaskState::Running), now);
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running])));
     assert_eq!(sent(&outbox, now), None, "it is in flight");
-    assert_eq!(sent(&outbox, now + TIMEOUT), Some((2, vec![TaskState::Running])));
+    assert_eq!(sent(&outbox, now + RESEND_AFTER), Some((2, vec![TaskState::Running])));
     outbox.acknowledge(1);
     assert!(!outbox.is_empty(), "a stale acknowledgement is ignored");
     outbox.acknowledge(2);
@@ -38,7 +38,7 @@ fn a_new_session_resends_pending_reports() {
     outbox.put(report(1, TaskState::Running), now);
     outbox.put(report(2, TaskState::Failed), now);
     assert_eq!(sent(&outbox, now).map(|(sequence, _)| sequence), Some(1));
-    outbox.start_over();
+    outbox.mark_all_unsent();
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running, TaskState::Failed])));
 }
 

@@ -54,8 +54,11 @@ fn known(objects: &[(&SecretOrConfigFile, &str, bool)]) -> SecretsAndConfigs {
     objects.iter().map(entry).collect()
 }
 
-fn made(task: &AssignedTask, known: &SecretsAndConfigs) -> Result<Vec<ContainerFile>, SpecError> {
-    let node = NodeFacts { hostname: "shed".to_owned(), ..NodeFacts::default() };
+fn render_files(
+    task: &AssignedTask,
+    known: &SecretsAndConfigs,
+) -> Result<Vec<ContainerFile>, SpecError> {
+    let node = TemplateNode { hostname: "shed".to_owned(), ..TemplateNode::default() };
     files(task, &node, &task.spec.container, known)
 }
 
@@ -74,7 +77,7 @@ fn secrets_and_configs_are_where_docker_puts_them() {
     let names = [("key", "/run/secrets/key"), ("/etc/ssl/key", "/etc/ssl/key")];
     for (target, path) in names {
         let secret = file(SecretOrConfigKind::Secret, 1, target);
-        let files = made(&task(vec![secret.clone()]), &known(&[(&secret, "{{raw", false)]));
+        let files = render_files(&task(vec![secret.clone()]), &known(&[(&secret, "{{raw", false)]));
         let file = files.unwrap().remove(0);
         assert_eq!((file.target.as_str(), &*file.content), (path, &b"{{raw"[..]));
         assert_eq!((file.user, file.group, file.mode), (1_000, 100, 0o440));
@@ -88,7 +91,8 @@ fn templates_can_use_the_task_environment_and_secrets() {
     let config = file(SecretOrConfigKind::Config, 2, "/etc/site.conf");
     let task = task(vec![secret.clone(), config.clone()]);
     let text = r#"{{.Node.Hostname}} {{ env "COLOUR" }} {{secret "key"}} {{env "NONE"}}."#;
-    let files = made(&task, &known(&[(&secret, "s3", false), (&config, text, true)])).unwrap();
+    let files =
+        render_files(&task, &known(&[(&secret, "s3", false), (&config, text, true)])).unwrap();
     assert_eq!(&*files[1].content, b"shed green s3 .");
 }
 
@@ -96,9 +100,9 @@ fn templates_can_use_the_task_environment_and_secrets() {
 fn errors_do_not_leak_secret_content() {
     let (secret, config) =
         (file(SecretOrConfigKind::Secret, 1, "a"), file(SecretOrConfigKind::Config, 1, "a"));
-    let refused = |file: &SecretOrConfigFile| {
-        made(&task(vec![file.clone()]), &known(&[(file, "{{hunter2}}", true)])).unwrap_err()
+    let error_for = |file: &SecretOrConfigFile| {
+        render_files(&task(vec![file.clone()]), &known(&[(file, "{{hunter2}}", true)])).unwrap_err()
     };
-    assert!(refused(&config).to_string().contains("unknown placeholder"));
-    assert!(!refused(&secret).to_string().contains("hunter2"));
+    assert!(error_for(&config).to_string().contains("unknown placeholder"));
+    assert!(!error_for(&secret).to_string().contains("hunter2"));
 }

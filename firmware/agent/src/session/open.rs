@@ -10,7 +10,7 @@ use bramble_peering::{
 use bramble_planner::timing::HEARTBEAT;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Found, Listing, Search, Session, search::learn};
+use super::{ImageListing, LeaderConnection, Search, Session, search::update};
 
 /// After this long without a heartbeat response, other managers are tried in parallel.
 const SEARCH_AFTER: Duration = Duration::from_millis(500);
@@ -19,33 +19,33 @@ const SEARCH_AFTER: Duration = Duration::from_millis(500);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A message that cannot be sent for this long ends the session.
-const SEND: Duration = Duration::from_secs(2);
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of outstanding heartbeats that are tracked.
-const HEARTBEATS_KEPT: usize = 50;
+const MAX_PENDING_HEARTBEATS: usize = 50;
 
 /// How a session ended.
-pub(super) enum Ended {
+pub(super) enum SessionEnd {
     /// A new leader has already opened a session.
-    Replaced(Box<Found>),
+    Replaced(Box<LeaderConnection>),
     /// The leader timed out. The search in progress continues.
-    Silent(Search),
+    TimedOut(Search),
     /// The connection failed or the peer lost leadership.
     Closed(String),
 }
 
 /// An established session.
-pub(super) struct Open<'a> {
+pub(super) struct ActiveSession<'a> {
     session: &'a mut Session,
     welcome: Welcome,
     /// The description that this leader last received.
-    described: NodeDescription,
+    sent_description: NodeDescription,
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
     /// The last heartbeat's number. `sent` holds the send times of outstanding heartbeats.
     number: u64,
     sent: VecDeque<(u64, Timestamp)>,
-    answered_at: Instant,
+    last_response_at: Instant,
     search: Option<Search>,
     /// The last assignment received, which is the base for the next delta.
     assignment: Arc<Assignment>,
@@ -59,20 +59,20 @@ enum Event {
     Images,
     Devices,
     Leaving,
-    Found(Box<Found>),
+    LeaderFound(Box<LeaderConnection>),
 }
 
-impl<'a> Open<'a> {
-    pub(super) fn new(session: &'a mut Session, found: Found) -> Self {
+impl<'a> ActiveSession<'a> {
+    pub(super) fn new(session: &'a mut Session, connection: LeaderConnection) -> Self {
         Self {
             session,
-            welcome: found.welcome,
-            described: found.description,
-            sender: found.sender,
-            receiver: found.receiver,
+            welcome: connection.welcome,
+            sent_description: connection.description,
+            sender: connection.sender,
+            receiver: connection.receiver,
             number: 0,
             sent: VecDeque::new(),
-            answered_at: Instant::now(),
+            last_response_at: Instant::now(),
             search: None,
             assignment: Arc::default(),
             map: Arc::default(),
@@ -80,19 +80,19 @@ impl<'a> Open<'a> {
     }
 
     /// Runs until the session ends.
-    pub(super) async fn run(mut self) -> Ended {
+    pub(super) async fn run(mut self) -> SessionEnd {
         let pulse = match Pulse::every(HEARTBEAT) {
             Ok(pulse) => pulse,
             Err(error) => return closed(error),
         };
-        if let Err(ended) = self.begin().await {
-            return ended;
+        if let Err(end) = self.send_initial_state().await {
+            return end;
         }
         loop {
             let event = self.next(&pulse).await;
             let outcome = match event {
-                Event::Found(found) => return Ended::Replaced(found),
-                Event::Received(Ok(Some(message))) => self.received(message),
+                Event::LeaderFound(connection) => return SessionEnd::Replaced(connection),
+                Event::Received(Ok(Some(message))) => self.handle_message(message),
                 Event::Received(Ok(None)) => Err(closed("the leader closed the connection")),
                 Event::Received(Err(error)) => Err(closed(error)),
                 Event::Heartbeat(Ok(())) => self.beat().await,
@@ -100,26 +100,26 @@ impl<'a> Open<'a> {
                 Event::Reports => self.report().await,
                 Event::Images => self.report_images().await,
                 Event::Devices => self.describe().await,
-                Event::Leaving => self.leave().await,
+                Event::Leaving => self.announce_leaving().await,
             };
-            if let Err(ended) = outcome {
-                return ended;
+            if let Err(end) = outcome {
+                return end;
             }
         }
     }
 
     /// Sends all state that a new leader needs, even if an earlier leader received it.
-    async fn begin(&mut self) -> Result<(), Ended> {
+    async fn send_initial_state(&mut self) -> Result<(), SessionEnd> {
         let managers = std::mem::take(&mut self.welcome.managers);
         let leader = Some(self.welcome.leader);
-        self.session.managers.send_if_modified(|known| known.learn(leader, managers));
-        self.session.orders.session_began(&self.welcome);
-        self.session.outbox.start_over();
+        self.session.managers.send_if_modified(|known| known.update(leader, managers));
+        self.session.assignments.session_opened(&self.welcome);
+        self.session.outbox.mark_all_unsent();
         self.session.prefetches.set_orders(Vec::new());
         // Heartbeat first: the leader's liveness timer depends on it.
         self.beat().await?;
         self.report_images().await?;
-        self.leave().await
+        self.announce_leaving().await
     }
 
     /// Waits for the next event. Every arm is cancel-safe.
@@ -140,27 +140,29 @@ impl<'a> Open<'a> {
             Ok(()) = session.images.changed() => Event::Images,
             Ok(()) = session.devices.changed() => Event::Devices,
             Ok(()) = session.is_leaving.changed() => Event::Leaving,
-            found = search => Event::Found(Box::new(found)),
+            connection = search => Event::LeaderFound(Box::new(connection)),
         }
     }
 
-    fn received(&mut self, message: LeaderMessage) -> Result<(), Ended> {
+    fn handle_message(&mut self, message: LeaderMessage) -> Result<(), SessionEnd> {
         match message {
             LeaderMessage::Assignment(change) => {
-                let told = self.assignment.changed(*change);
-                let told = told.ok_or_else(|| closed("missed an assignment from the leader"))?;
-                self.assignment = Arc::new(told);
-                self.session.orders.take(Arc::clone(&self.assignment));
+                let updated = self.assignment.changed(*change);
+                let updated =
+                    updated.ok_or_else(|| closed("missed an assignment from the leader"))?;
+                self.assignment = Arc::new(updated);
+                self.session.assignments.take(Arc::clone(&self.assignment));
             }
             LeaderMessage::NetworkMap(change) => {
-                let told = self.map.changed(&change);
-                let told = told.ok_or_else(|| closed("missed a network map from the leader"))?;
-                self.map = Arc::new(told);
-                self.session.orders.take_map(Arc::clone(&self.map));
+                let updated = self.map.changed(&change);
+                let updated =
+                    updated.ok_or_else(|| closed("missed a network map from the leader"))?;
+                self.map = Arc::new(updated);
+                self.session.assignments.accept_map(Arc::clone(&self.map));
             }
             LeaderMessage::ReportsTaken { sequence } => self.session.outbox.acknowledge(sequence),
             LeaderMessage::HeartbeatAnswer { number, now, quorum_age } => {
-                self.answered(number, now, quorum_age);
+                self.handle_heartbeat_response(number, now, quorum_age);
             }
             LeaderMessage::ImagesTaken { sequence } => {
                 self.session.listed.send_if_modified(|listed| {
@@ -169,11 +171,11 @@ impl<'a> Open<'a> {
                     is_newer
                 });
             }
-            LeaderMessage::Prefetches(orders) => self.session.prefetches.set_orders(orders),
-            LeaderMessage::MayLeave => self.session.orders.let_leave(),
-            LeaderMessage::Managers(managers) => learn(&self.session.managers, None, managers),
+            LeaderMessage::Prefetches(prefetches) => self.session.prefetches.set_orders(prefetches),
+            LeaderMessage::MayLeave => self.session.assignments.allow_leave(),
+            LeaderMessage::Managers(managers) => update(&self.session.managers, None, managers),
             LeaderMessage::NotLeader { leader, managers } => {
-                learn(&self.session.managers, leader, managers);
+                update(&self.session.managers, leader, managers);
                 return Err(closed("the manager is no longer the leader"));
             }
             LeaderMessage::Refused { reason } => {
@@ -185,35 +187,35 @@ impl<'a> Open<'a> {
         Ok(())
     }
 
-    fn answered(&mut self, number: u64, now: Timestamp, quorum_age: Duration) {
+    fn handle_heartbeat_response(&mut self, number: u64, now: Timestamp, quorum_age: Duration) {
         while let Some((sent, at)) = self.sent.pop_front() {
             if sent == number {
-                self.session.orders.confirm(at, quorum_age, now);
+                self.session.assignments.confirm(at, quorum_age, now);
                 break;
             }
         }
-        self.answered_at = Instant::now();
+        self.last_response_at = Instant::now();
         self.search = None;
         // Repeat this on every response, since peers may have named another leader meanwhile.
         let leader = Some(self.welcome.leader);
-        self.session.managers.send_if_modified(|known| known.learn(leader, Vec::new()));
+        self.session.managers.send_if_modified(|known| known.update(leader, Vec::new()));
     }
 
-    async fn beat(&mut self) -> Result<(), Ended> {
-        let silence = self.answered_at.elapsed();
-        if silence >= SEARCH_AFTER && self.search.is_none() {
+    async fn beat(&mut self) -> Result<(), SessionEnd> {
+        let since_response = self.last_response_at.elapsed();
+        if since_response >= SEARCH_AFTER && self.search.is_none() {
             tracing::info!(leader = %self.welcome.leader, "the leader is not responding; trying other managers");
             self.search = Some(self.session.search());
         }
-        if silence >= RESPONSE_TIMEOUT
+        if since_response >= RESPONSE_TIMEOUT
             && let Some(search) = self.search.take()
         {
-            return Err(Ended::Silent(search));
+            return Err(SessionEnd::TimedOut(search));
         }
         let is_first = self.number == 0;
         let sensor_readings = &mut self.session.sensor_readings;
-        let has_news = is_first || sensor_readings.has_changed().unwrap_or(false);
-        let sensor_readings = has_news.then(|| sensor_readings.borrow_and_update().clone());
+        let has_changed = is_first || sensor_readings.has_changed().unwrap_or(false);
+        let sensor_readings = has_changed.then(|| sensor_readings.borrow_and_update().clone());
         if sensor_readings.is_some() {
             self.describe().await?;
         }
@@ -221,50 +223,50 @@ impl<'a> Open<'a> {
             self.send(NodeMessage::Prefetched(report)).await?;
         }
         self.number += 1;
-        self.sent.push_back((self.number, self.session.orders.now()));
-        if self.sent.len() > HEARTBEATS_KEPT {
+        self.sent.push_back((self.number, self.session.assignments.now()));
+        if self.sent.len() > MAX_PENDING_HEARTBEATS {
             self.sent.pop_front();
         }
         self.send(NodeMessage::Heartbeat { number: self.number, sensor_readings }).await
     }
 
     /// Sends the node description if it has changed, for example its addresses.
-    async fn describe(&mut self) -> Result<(), Ended> {
+    async fn describe(&mut self) -> Result<(), SessionEnd> {
         let description = (self.session.describe)();
-        if description == self.described {
+        if description == self.sent_description {
             return Ok(());
         }
-        self.described.clone_from(&description);
+        self.sent_description.clone_from(&description);
         self.send(NodeMessage::Describe(description)).await
     }
 
-    async fn report(&mut self) -> Result<(), Ended> {
+    async fn report(&mut self) -> Result<(), SessionEnd> {
         let Some((sequence, mut reports)) = self.session.outbox.collect(std::time::Instant::now())
         else {
             return Ok(());
         };
-        let orders = &self.session.orders;
+        let state = &self.session.assignments;
         let in_cluster_time = |report: &mut TaskReport| {
-            report.status.since = orders.cluster_time(report.status.since);
+            report.status.since = state.cluster_time(report.status.since);
         };
         reports.iter_mut().for_each(in_cluster_time);
         self.send(NodeMessage::Reports { sequence, reports }).await
     }
 
-    async fn report_images(&mut self) -> Result<(), Ended> {
-        let Listing { number, images } = self.session.images.borrow_and_update().clone();
+    async fn report_images(&mut self) -> Result<(), SessionEnd> {
+        let ImageListing { number, images } = self.session.images.borrow_and_update().clone();
         self.send(NodeMessage::Images { sequence: number, images: images.to_vec() }).await
     }
 
-    async fn leave(&mut self) -> Result<(), Ended> {
+    async fn announce_leaving(&mut self) -> Result<(), SessionEnd> {
         if *self.session.is_leaving.borrow_and_update() {
             self.send(NodeMessage::Leaving).await?;
         }
         Ok(())
     }
 
-    async fn send(&mut self, message: NodeMessage) -> Result<(), Ended> {
-        match timeout(SEND, self.sender.send(message)).await {
+    async fn send(&mut self, message: NodeMessage) -> Result<(), SessionEnd> {
+        match timeout(SEND_TIMEOUT, self.sender.send(message)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(closed(error)),
             Err(_) => Err(closed("timed out sending a message")),
@@ -272,6 +274,6 @@ impl<'a> Open<'a> {
     }
 }
 
-fn closed(reason: impl ToString) -> Ended {
-    Ended::Closed(reason.to_string())
+fn closed(reason: impl ToString) -> SessionEnd {
+    SessionEnd::Closed(reason.to_string())
 }

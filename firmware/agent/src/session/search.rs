@@ -18,19 +18,19 @@ use tokio::{
 use super::Managers;
 
 /// The delay before dialing the next manager while an attempt is pending.
-const STAGGER: Duration = Duration::from_millis(60);
+const DIAL_STAGGER: Duration = Duration::from_millis(60);
 
 /// The timeout per attempt. A manager delays its response until it knows a leader.
-const ATTEMPT: Duration = Duration::from_secs(3);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The initial delay before retrying a manager that redirected or failed.
-const PAUSE_FIRST: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The maximum retry delay. The delay doubles with each consecutive failure.
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// A newly opened session.
-pub(super) struct Found {
+pub(super) struct LeaderConnection {
     pub(super) welcome: Welcome,
     /// The description in its hello.
     pub(super) description: NodeDescription,
@@ -39,39 +39,43 @@ pub(super) struct Found {
 }
 
 /// The result of one attempt.
-enum Answer {
-    Opened(Box<Found>),
-    Elsewhere { leader: Option<Peer>, managers: Vec<Peer> },
+enum DialOutcome {
+    Opened(Box<LeaderConnection>),
+    Redirected { leader: Option<Peer>, managers: Vec<Peer> },
     Refused { reason: String },
     Failed { reason: String },
 }
 
 /// Finds the leader and opens a session, without a timeout. Cancel-safe.
-pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Managers>) -> Found {
-    let mut news = managers.subscribe();
-    let mut asking =
+pub(super) async fn find(
+    dial: Dial,
+    hello: Hello,
+    managers: watch::Sender<Managers>,
+) -> LeaderConnection {
+    let mut updates = managers.subscribe();
+    let mut search =
         SearchState { dial, hello, in_flight: FuturesUnordered::new(), nodes: BTreeMap::new() };
     let mut next_start = Instant::now();
     loop {
-        let known = news.borrow_and_update().clone();
-        let candidate = asking.candidate(&known);
+        let known = updates.borrow_and_update().clone();
+        let candidate = search.candidate(&known);
         let start_at = candidate.as_ref().map(|(_, at)| next_start.max(*at));
         tokio::select! {
-            Some((node, answer)) = asking.in_flight.next(), if !asking.in_flight.is_empty() => {
-                if let Some(found) = asking.answered(node, answer, &managers) {
-                    return found;
+            Some((node, outcome)) = search.in_flight.next(), if !search.in_flight.is_empty() => {
+                if let Some(connection) = search.handle_outcome(node, outcome, &managers) {
+                    return connection;
                 }
                 // Follow a redirect immediately.
                 next_start = Instant::now();
             }
             () = sleep_until(start_at.unwrap_or_else(Instant::now)), if start_at.is_some() => {
                 if let Some((peer, _)) = candidate {
-                    asking.ask(peer);
-                    next_start = Instant::now() + STAGGER;
+                    search.connect(peer);
+                    next_start = Instant::now() + DIAL_STAGGER;
                 }
             }
             // The session holds the sender, so this never fails.
-            _ = news.changed() => {}
+            _ = updates.changed() => {}
         }
     }
 }
@@ -80,7 +84,7 @@ pub(super) async fn find(dial: Dial, hello: Hello, managers: watch::Sender<Manag
 struct SearchState {
     dial: Dial,
     hello: Hello,
-    in_flight: FuturesUnordered<BoxFuture<'static, (NodeId, Answer)>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, (NodeId, DialOutcome)>>,
     nodes: BTreeMap<NodeId, RetryState>,
 }
 
@@ -89,7 +93,7 @@ struct SearchState {
 struct RetryState {
     is_in_flight: bool,
     retry_at: Instant,
-    pause: Duration,
+    backoff: Duration,
 }
 
 impl SearchState {
@@ -100,84 +104,90 @@ impl SearchState {
             .peers
             .iter()
             .filter_map(|peer| match self.nodes.get(&peer.id) {
-                Some(asked) if asked.is_in_flight => None,
-                Some(asked) => Some((peer, asked.retry_at.max(now))),
+                Some(retry) if retry.is_in_flight => None,
+                Some(retry) => Some((peer, retry.retry_at.max(now))),
                 None => Some((peer, now)),
             })
             .min_by_key(|(peer, at)| (*at, known.leader != Some(peer.id)))
             .map(|(peer, at)| (peer.clone(), at))
     }
 
-    fn ask(&mut self, peer: Peer) {
-        let asked = RetryState { is_in_flight: true, retry_at: Instant::now(), pause: PAUSE_FIRST };
+    fn connect(&mut self, peer: Peer) {
+        let retry =
+            RetryState { is_in_flight: true, retry_at: Instant::now(), backoff: INITIAL_BACKOFF };
         let id = peer.id;
-        self.nodes.entry(id).or_insert(asked).is_in_flight = true;
+        self.nodes.entry(id).or_insert(retry).is_in_flight = true;
         let (dial, hello) = (Arc::clone(&self.dial), self.hello.clone());
         self.in_flight.push(Box::pin(async move {
-            let answer = match timeout(ATTEMPT, ask(dial, peer, hello)).await {
-                Ok(answer) => answer,
-                Err(_) => Answer::Failed { reason: "no response".to_owned() },
+            let outcome = match timeout(ATTEMPT_TIMEOUT, connect(dial, peer, hello)).await {
+                Ok(outcome) => outcome,
+                Err(_) => DialOutcome::Failed { reason: "no response".to_owned() },
             };
-            (id, answer)
+            (id, outcome)
         }));
     }
 
     /// Handles a response. A manager that did not open a session is retried after a delay.
-    fn answered(
+    fn handle_outcome(
         &mut self,
         node: NodeId,
-        answer: Answer,
+        outcome: DialOutcome,
         managers: &watch::Sender<Managers>,
-    ) -> Option<Found> {
+    ) -> Option<LeaderConnection> {
         let now = Instant::now();
-        let asked = self.nodes.get_mut(&node)?;
-        asked.is_in_flight = false;
-        asked.retry_at = now + asked.pause;
-        match answer {
-            Answer::Opened(found) => return Some(*found),
-            Answer::Elsewhere { leader, managers: peers } => {
-                asked.pause = PAUSE_FIRST;
+        let retry = self.nodes.get_mut(&node)?;
+        retry.is_in_flight = false;
+        retry.retry_at = now + retry.backoff;
+        match outcome {
+            DialOutcome::Opened(connection) => return Some(*connection),
+            DialOutcome::Redirected { leader, managers: peers } => {
+                retry.backoff = INITIAL_BACKOFF;
                 let hint = leader.as_ref().map(|leader| leader.id);
-                learn(managers, leader, peers);
-                if let Some(asked) = hint.and_then(|hint| self.nodes.get_mut(&hint)) {
-                    asked.retry_at = asked.retry_at.min(now + PAUSE_FIRST / 4);
+                update(managers, leader, peers);
+                if let Some(retry) = hint.and_then(|hint| self.nodes.get_mut(&hint)) {
+                    retry.retry_at = retry.retry_at.min(now + INITIAL_BACKOFF / 4);
                 }
             }
-            Answer::Refused { reason } => {
+            DialOutcome::Refused { reason } => {
                 tracing::warn!(board = %node, reason, "the leader refused a session");
-                asked.pause = (asked.pause * 2).min(PAUSE_MAX);
+                retry.backoff = (retry.backoff * 2).min(MAX_BACKOFF);
             }
-            Answer::Failed { reason } => {
+            DialOutcome::Failed { reason } => {
                 tracing::debug!(board = %node, reason, "failed to contact a manager");
-                asked.pause = (asked.pause * 2).min(PAUSE_MAX);
+                retry.backoff = (retry.backoff * 2).min(MAX_BACKOFF);
             }
         }
         None
     }
 }
 
-async fn ask(dial: Dial, peer: Peer, hello: Hello) -> Answer {
+async fn connect(dial: Dial, peer: Peer, hello: Hello) -> DialOutcome {
     let stream = match dial(peer).await {
         Ok(stream) => stream,
-        Err(error) => return Answer::Failed { reason: error.to_string() },
+        Err(error) => return DialOutcome::Failed { reason: error.to_string() },
     };
     let (mut sender, mut receiver) = node_side(stream);
     let description = hello.description.clone();
-    match greet(&mut sender, &mut receiver, hello).await {
+    match handshake(&mut sender, &mut receiver, hello).await {
         Ok(Some(LeaderMessage::Welcome(welcome))) => {
-            Answer::Opened(Box::new(Found { welcome, description, sender, receiver }))
+            DialOutcome::Opened(Box::new(LeaderConnection {
+                welcome,
+                description,
+                sender,
+                receiver,
+            }))
         }
         Ok(Some(LeaderMessage::NotLeader { leader, managers })) => {
-            Answer::Elsewhere { leader, managers }
+            DialOutcome::Redirected { leader, managers }
         }
-        Ok(Some(LeaderMessage::Refused { reason })) => Answer::Refused { reason },
-        Ok(Some(_)) => Answer::Failed { reason: "expected a welcome message".to_owned() },
-        Ok(None) => Answer::Failed { reason: "the manager closed the connection".to_owned() },
-        Err(error) => Answer::Failed { reason: error.to_string() },
+        Ok(Some(LeaderMessage::Refused { reason })) => DialOutcome::Refused { reason },
+        Ok(Some(_)) => DialOutcome::Failed { reason: "expected a welcome message".to_owned() },
+        Ok(None) => DialOutcome::Failed { reason: "the manager closed the connection".to_owned() },
+        Err(error) => DialOutcome::Failed { reason: error.to_string() },
     }
 }
 
-async fn greet(
+async fn handshake(
     sender: &mut Sender<NodeMessage>,
     receiver: &mut Receiver<LeaderMessage>,
     hello: Hello,
@@ -187,10 +197,10 @@ async fn greet(
 }
 
 /// Records the leader and the managers from a redirect.
-pub(super) fn learn(managers: &watch::Sender<Managers>, leader: Option<Peer>, peers: Vec<Peer>) {
+pub(super) fn update(managers: &watch::Sender<Managers>, leader: Option<Peer>, peers: Vec<Peer>) {
     managers.send_if_modified(|known| {
         let before = known.clone();
-        known.learn(leader.as_ref().map(|leader| leader.id), peers);
+        known.update(leader.as_ref().map(|leader| leader.id), peers);
         if let Some(leader) = leader
             && known.peers.iter().all(|peer| peer.id != leader.id)
         {

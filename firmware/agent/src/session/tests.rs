@@ -29,20 +29,20 @@ struct StubManager {
 }
 
 /// The leader's end of one session.
-struct Leading {
+struct LeaderSession {
     sender: Sender<LeaderMessage>,
     receiver: Receiver<NodeMessage>,
     hello: Hello,
 }
 
 /// The node under test and its stub managers.
-struct World {
+struct Fixture {
     nodes: Vec<StubManager>,
     outbox: Outbox,
-    orders: Orders,
+    assignments: AssignmentState,
     managers: watch::Sender<Managers>,
     is_leaving: watch::Sender<bool>,
-    images: watch::Sender<Listing>,
+    images: watch::Sender<ImageListing>,
     listed: watch::Receiver<u64>,
     running: JoinHandle<Infallible>,
     _run: tempfile::TempDir,
@@ -50,7 +50,7 @@ struct World {
     description: watch::Sender<NodeDescription>,
 }
 
-impl Drop for World {
+impl Drop for Fixture {
     fn drop(&mut self) {
         self.running.abort();
     }
@@ -61,35 +61,35 @@ fn peer(number: u128) -> Peer {
 }
 
 /// A node that knows managers 1 to `count`; those from `dead` on never respond.
-fn world(count: u128, dead: u128) -> World {
+fn fixture(count: u128, dead: u128) -> Fixture {
     let mut nodes = Vec::new();
-    let mut doors = BTreeMap::new();
+    let mut listeners = BTreeMap::new();
     for number in 1..=count {
         let (sender, incoming) = mpsc::channel(8);
         nodes.push(StubManager { id: NodeId::from_random(number), incoming });
-        doors.insert(NodeId::from_random(number), sender);
+        listeners.insert(NodeId::from_random(number), sender);
     }
     let dead = NodeId::from_random(dead);
     let dial: Dial = Arc::new(move |peer| {
-        let door = doors.get(&peer.id).cloned();
+        let listener = listeners.get(&peer.id).cloned();
         Box::pin(async move {
             if peer.id >= dead {
                 std::future::pending::<()>().await;
             }
-            let (near, far) = tokio::io::duplex(64 * 1024);
-            let door = door.ok_or(io::ErrorKind::HostUnreachable)?;
-            door.send(far).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
-            Ok(Box::new(near) as BoxedStream)
+            let (client, server) = tokio::io::duplex(64 * 1024);
+            let listener = listener.ok_or(io::ErrorKind::HostUnreachable)?;
+            listener.send(server).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
+            Ok(Box::new(client) as BoxedStream)
         })
     });
-    let run = tempfile::tempdir().expect("a directory");
-    let clock = NodeClock::load(run.path()).expect("a clock");
-    let orders = Orders::load(run.path(), ClusterId::from_random(9), clock);
+    let run_dir = tempfile::tempdir().expect("a directory");
+    let clock = NodeClock::load(run_dir.path()).expect("a clock");
+    let assignments = AssignmentState::load(run_dir.path(), ClusterId::from_random(9), clock);
     let outbox = Outbox::default();
     let managers =
         watch::Sender::new(Managers { leader: None, peers: (1..=count).map(peer).collect() });
     let (sensor_readings_sender, sensor_readings) = watch::channel(SensorReadings::default());
-    let (images, images_receiver) = watch::channel(Listing::default());
+    let (images, images_receiver) = watch::channel(ImageListing::default());
     let (listed_sender, listed) = watch::channel(0);
     let (leaving, is_leaving) = watch::channel(false);
     let (description, described) = watch::channel(NodeDescription::default());
@@ -99,7 +99,7 @@ fn world(count: u128, dead: u128) -> World {
         instance: 77,
         managers: managers.clone(),
         outbox: outbox.clone(),
-        orders: orders.clone(),
+        assignments: assignments.clone(),
         describe: Arc::new(move || described.borrow().clone()),
         images: images_receiver,
         listed: listed_sender,
@@ -107,24 +107,24 @@ fn world(count: u128, dead: u128) -> World {
         devices: watch::channel(Arc::default()).1,
         is_leaving,
     };
-    World {
+    Fixture {
         nodes,
         outbox,
-        orders,
+        assignments,
         managers,
         is_leaving: leaving,
         images,
         listed,
         running: tokio::spawn(session.run()),
-        _run: run,
+        _run: run_dir,
         sensor_readings: sensor_readings_sender,
         description,
     }
 }
 
-impl World {
+impl Fixture {
     /// Accepts the next connection to manager `number` and reads its hello.
-    async fn asked(&mut self, number: usize) -> Leading {
+    async fn accept(&mut self, number: usize) -> LeaderSession {
         let incoming = &mut self.nodes[number - 1].incoming;
         let stream =
             timeout(TIMEOUT, incoming.recv()).await.expect("in time").expect("a connection");
@@ -133,28 +133,28 @@ impl World {
             Ok(Some(NodeMessage::Hello(hello))) => hello,
             other => panic!("expected a hello, got {other:?}"),
         };
-        Leading { sender, receiver, hello }
+        LeaderSession { sender, receiver, hello }
     }
 
     /// Accepts the node's session with manager `number` as the leader.
-    async fn welcomed(&mut self, number: usize, term: u64) -> Leading {
-        let mut leading = self.asked(number).await;
+    async fn accept_as_leader(&mut self, number: usize, term: u64) -> LeaderSession {
+        let mut session = self.accept(number).await;
         let leader = self.nodes[number - 1].id;
         let now = Timestamp::from_millis(1_000_000);
         let welcome = Welcome { leader, term, now, managers: Vec::new() };
-        leading.send(LeaderMessage::Welcome(welcome)).await;
-        leading
+        session.send(LeaderMessage::Welcome(welcome)).await;
+        session
     }
 
-    async fn until_led_by(&self, number: usize) {
+    async fn wait_for_leader(&self, number: usize) {
         let id = self.nodes[number - 1].id;
-        let mut current = self.orders.subscribe();
-        let led = current.wait_for(|current| current.leader == Some(id));
-        timeout(TIMEOUT, led).await.expect("in time").expect("open");
+        let mut current = self.assignments.subscribe();
+        let connected = current.wait_for(|current| current.leader == Some(id));
+        timeout(TIMEOUT, connected).await.expect("in time").expect("open");
     }
 }
 
-impl Leading {
+impl LeaderSession {
     async fn send(&mut self, message: LeaderMessage) {
         self.sender.send(message).await.expect("the node listens");
     }
@@ -169,13 +169,13 @@ impl Leading {
         loop {
             match self.receive().await {
                 NodeMessage::Reports { sequence, reports } => return (sequence, reports),
-                NodeMessage::Heartbeat { number, .. } => self.answer(number).await,
+                NodeMessage::Heartbeat { number, .. } => self.ack_heartbeat(number).await,
                 _ => {}
             }
         }
     }
 
-    async fn answer(&mut self, number: u64) {
+    async fn ack_heartbeat(&mut self, number: u64) {
         let now = Timestamp::from_millis(1_000_000);
         let quorum_age = Duration::ZERO;
         self.send(LeaderMessage::HeartbeatAnswer { number, now, quorum_age }).await;
@@ -203,139 +203,139 @@ fn assignment(term: u64, version: u64) -> LeaderMessage {
 
 #[tokio::test]
 async fn any_manager_redirects_to_the_leader() {
-    let mut world = world(3, 99);
-    let mut lost = world.asked(1).await;
-    assert_eq!(lost.hello.instance, 77);
-    let to = LeaderMessage::NotLeader { leader: Some(peer(3)), managers: Vec::new() };
-    lost.send(to).await;
-    let _leading = world.welcomed(3, 1).await;
-    world.until_led_by(3).await;
-    assert_eq!(world.managers.borrow().leader, Some(NodeId::from_random(3)));
+    let mut fixture = fixture(3, 99);
+    let mut follower = fixture.accept(1).await;
+    assert_eq!(follower.hello.instance, 77);
+    let redirect = LeaderMessage::NotLeader { leader: Some(peer(3)), managers: Vec::new() };
+    follower.send(redirect).await;
+    let _session = fixture.accept_as_leader(3, 1).await;
+    fixture.wait_for_leader(3).await;
+    assert_eq!(fixture.managers.borrow().leader, Some(NodeId::from_random(3)));
 }
 
 #[tokio::test]
 async fn an_unknown_leader_is_found_through_a_redirect() {
-    let mut world = world(2, 99);
-    world.managers.send_modify(|known| known.peers.truncate(1));
-    let mut lost = world.asked(1).await;
-    lost.send(LeaderMessage::NotLeader { leader: Some(peer(2)), managers: Vec::new() }).await;
-    let _leading = world.welcomed(2, 1).await;
-    world.until_led_by(2).await;
+    let mut fixture = fixture(2, 99);
+    fixture.managers.send_modify(|known| known.peers.truncate(1));
+    let mut follower = fixture.accept(1).await;
+    follower.send(LeaderMessage::NotLeader { leader: Some(peer(2)), managers: Vec::new() }).await;
+    let _session = fixture.accept_as_leader(2, 1).await;
+    fixture.wait_for_leader(2).await;
 }
 
 #[tokio::test]
 async fn unresponsive_managers_add_little_delay() {
-    let mut world = world(3, 99);
-    drop(std::mem::replace(&mut world.nodes[0].incoming, mpsc::channel(1).1));
+    let mut fixture = fixture(3, 99);
+    drop(std::mem::replace(&mut fixture.nodes[0].incoming, mpsc::channel(1).1));
     let started = Instant::now();
-    let _silent = world.asked(2).await;
-    let _leading = world.welcomed(3, 1).await;
-    world.until_led_by(3).await;
+    let _silent = fixture.accept(2).await;
+    let _session = fixture.accept_as_leader(3, 1).await;
+    fixture.wait_for_leader(3).await;
     assert!(started.elapsed() < Duration::from_millis(2_500), "{:?}", started.elapsed());
 }
 
 #[tokio::test]
 async fn a_broken_session_reconnects_and_resends_reports() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    world.outbox.put(report(1, TaskState::Running), Instant::now());
-    world.outbox.put(report(2, TaskState::Running), Instant::now());
-    let (sequence, reports) = leading.reports().await;
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    fixture.outbox.put(report(1, TaskState::Running), Instant::now());
+    fixture.outbox.put(report(2, TaskState::Running), Instant::now());
+    let (sequence, reports) = session.reports().await;
     if reports.len() == 2 {
-        leading.send(LeaderMessage::ReportsTaken { sequence: sequence + 5 }).await;
+        session.send(LeaderMessage::ReportsTaken { sequence: sequence + 5 }).await;
     }
-    drop(leading);
-    let mut leading = world.welcomed(1, 1).await;
-    let (sequence, reports) = leading.reports().await;
+    drop(session);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    let (sequence, reports) = session.reports().await;
     assert_eq!((sequence, reports.len()), (1, 2), "nothing was acknowledged");
-    leading.send(LeaderMessage::ReportsTaken { sequence }).await;
-    drop(leading);
-    let mut leading = world.welcomed(1, 1).await;
-    world.outbox.put(report(3, TaskState::Failed), Instant::now());
-    let (_, reports) = leading.reports().await;
+    session.send(LeaderMessage::ReportsTaken { sequence }).await;
+    drop(session);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    fixture.outbox.put(report(3, TaskState::Failed), Instant::now());
+    let (_, reports) = session.reports().await;
     assert_eq!(reports.len(), 1, "acknowledged reports are not resent: {reports:?}");
 }
 
 #[tokio::test]
 async fn reports_are_resent_until_acknowledged() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    world.outbox.put(report(1, TaskState::Running), Instant::now());
-    assert_eq!(leading.reports().await.0, 1);
-    let (sequence, reports) = leading.reports().await;
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    fixture.outbox.put(report(1, TaskState::Running), Instant::now());
+    assert_eq!(session.reports().await.0, 1);
+    let (sequence, reports) = session.reports().await;
     assert_eq!((sequence, reports.len()), (2, 1));
-    leading.send(LeaderMessage::ReportsTaken { sequence }).await;
-    leading.heartbeat().await;
-    leading.heartbeat().await;
-    assert!(world.outbox.is_empty());
+    session.send(LeaderMessage::ReportsTaken { sequence }).await;
+    session.heartbeat().await;
+    session.heartbeat().await;
+    assert!(fixture.outbox.is_empty());
 }
 
 #[tokio::test]
 async fn a_deposed_leader_redirects_the_node() {
-    let mut world = world(2, 99);
-    let mut first = world.asked(1).await;
-    let mut second = world.asked(2).await;
+    let mut fixture = fixture(2, 99);
+    let mut first = fixture.accept(1).await;
+    let mut second = fixture.accept(2).await;
     second.send(LeaderMessage::NotLeader { leader: Some(peer(1)), managers: Vec::new() }).await;
     let now = Timestamp::from_millis(1_000_000);
     let welcome = Welcome { leader: peer(1).id, term: 1, now, managers: Vec::new() };
     first.send(LeaderMessage::Welcome(welcome)).await;
-    world.until_led_by(1).await;
+    fixture.wait_for_leader(1).await;
     first.send(LeaderMessage::NotLeader { leader: Some(peer(2)), managers: Vec::new() }).await;
-    let _leading = world.welcomed(2, 2).await;
-    world.until_led_by(2).await;
+    let _session = fixture.accept_as_leader(2, 2).await;
+    fixture.wait_for_leader(2).await;
 }
 
 #[tokio::test]
 async fn a_silent_leader_is_replaced_as_soon_as_another_answers() {
-    let mut world = world(2, 99);
-    world.managers.send_modify(|known| known.leader = Some(peer(1).id));
-    let mut first = world.welcomed(1, 1).await;
-    world.until_led_by(1).await;
+    let mut fixture = fixture(2, 99);
+    fixture.managers.send_modify(|known| known.leader = Some(peer(1).id));
+    let mut first = fixture.accept_as_leader(1, 1).await;
+    fixture.wait_for_leader(1).await;
     let number = first.heartbeat().await;
-    first.answer(number).await;
+    first.ack_heartbeat(number).await;
     let silent_since = Instant::now();
     // The node also redials the old leader, which still does not respond.
-    let _again = world.asked(1).await;
-    let _second = world.welcomed(2, 2).await;
-    world.until_led_by(2).await;
-    let took = silent_since.elapsed();
-    assert!(took < Duration::from_millis(1_000), "{took:?}");
-    assert!(took > Duration::from_millis(400), "too early: {took:?}");
+    let _redial = fixture.accept(1).await;
+    let _second = fixture.accept_as_leader(2, 2).await;
+    fixture.wait_for_leader(2).await;
+    let elapsed = silent_since.elapsed();
+    assert!(elapsed < Duration::from_millis(1_000), "{elapsed:?}");
+    assert!(elapsed > Duration::from_millis(400), "too early: {elapsed:?}");
 }
 
 #[tokio::test]
 async fn a_leader_that_responds_again_is_kept() {
-    let mut world = world(2, 99);
-    world.managers.send_modify(|known| known.leader = Some(peer(1).id));
-    let mut first = world.welcomed(1, 1).await;
-    world.until_led_by(1).await;
-    let _again = world.asked(1).await;
-    let other = world.asked(2).await;
+    let mut fixture = fixture(2, 99);
+    fixture.managers.send_modify(|known| known.leader = Some(peer(1).id));
+    let mut first = fixture.accept_as_leader(1, 1).await;
+    fixture.wait_for_leader(1).await;
+    let _redial = fixture.accept(1).await;
+    let other = fixture.accept(2).await;
     // Catch up with every heartbeat: the search is dropped, and with it the other connections.
     for _ in 0..4 {
         let number = first.heartbeat().await;
-        first.answer(number).await;
+        first.ack_heartbeat(number).await;
     }
-    let Leading { mut receiver, .. } = other;
-    let hung_up = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
-    assert!(matches!(hung_up, Ok(None)), "{hung_up:?}");
-    assert_eq!(world.orders.subscribe().borrow().leader, Some(peer(1).id));
+    let LeaderSession { mut receiver, .. } = other;
+    let received = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
+    assert!(matches!(received, Ok(None)), "{received:?}");
+    assert_eq!(fixture.assignments.subscribe().borrow().leader, Some(peer(1).id));
 }
 
 #[tokio::test]
 async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
-    let mut world = world(1, 99);
-    let mut leader = world.welcomed(1, 1).await;
+    let mut fixture = fixture(1, 99);
+    let mut leader = fixture.accept_as_leader(1, 1).await;
     leader.heartbeat().await;
-    world.description.send_modify(|description| description.hostname = "renamed".to_owned());
-    let search = world.asked(1).await;
+    fixture.description.send_modify(|description| description.hostname = "renamed".to_owned());
+    let search = fixture.accept(1).await;
     assert_eq!(search.hello.description.hostname, "renamed");
-    world.sensor_readings.send_modify(|_| {});
+    fixture.sensor_readings.send_modify(|_| {});
     let described = async {
         loop {
             match leader.receive().await {
                 NodeMessage::Describe(description) => return description.hostname,
-                NodeMessage::Heartbeat { number, .. } => leader.answer(number).await,
+                NodeMessage::Heartbeat { number, .. } => leader.ack_heartbeat(number).await,
                 _ => {}
             }
         }
@@ -345,30 +345,31 @@ async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
 
 #[tokio::test]
 async fn a_heartbeat_response_overrides_other_leader_hints() {
-    let mut world = world(2, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    world.until_led_by(1).await;
-    let mut managers = world.managers.subscribe();
-    world.managers.send_modify(|known| known.leader = Some(peer(2).id));
-    let number = leading.heartbeat().await;
-    leading.answer(number).await;
+    let mut fixture = fixture(2, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    fixture.wait_for_leader(1).await;
+    let mut managers = fixture.managers.subscribe();
+    fixture.managers.send_modify(|known| known.leader = Some(peer(2).id));
+    let number = session.heartbeat().await;
+    session.ack_heartbeat(number).await;
     let is_first = |known: &Managers| known.leader == Some(peer(1).id);
     timeout(TIMEOUT, managers.wait_for(is_first)).await.expect("in time").expect("open");
 }
 
 #[tokio::test]
 async fn a_stale_assignment_is_rejected_from_any_leader() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 2).await;
-    leading.send(assignment(2, 10)).await;
-    let mut current = world.orders.subscribe();
-    let is_second = |current: &crate::orders::Current| current.assignment.generation.term == 2;
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 2).await;
+    session.send(assignment(2, 10)).await;
+    let mut current = fixture.assignments.subscribe();
+    let is_second =
+        |current: &crate::assignment::AssignmentSnapshot| current.assignment.generation.term == 2;
     timeout(TIMEOUT, current.wait_for(is_second)).await.expect("in time").expect("open");
-    drop(leading);
-    let mut deposed = world.welcomed(1, 1).await;
+    drop(session);
+    let mut deposed = fixture.accept_as_leader(1, 1).await;
     deposed.send(assignment(1, 99)).await;
     deposed.send(assignment(2, 11)).await;
-    let is_eleventh = |current: &crate::orders::Current| {
+    let is_eleventh = |current: &crate::assignment::AssignmentSnapshot| {
         let generation = current.assignment.generation;
         assert_eq!(generation.term, 2, "a stale assignment was accepted");
         generation.version == Version(11)
@@ -378,39 +379,39 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
 
 #[tokio::test]
 async fn a_heartbeat_response_confirms_the_send_time() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    let before = world.orders.now();
-    let first = leading.heartbeat().await;
-    let second = leading.heartbeat().await;
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    let before = fixture.assignments.now();
+    let first = session.heartbeat().await;
+    let second = session.heartbeat().await;
     assert_eq!((first, second), (1, 2));
-    assert_eq!(world.orders.confirmed_at(), None);
+    assert_eq!(fixture.assignments.confirmed_at(), None);
     let now = Timestamp::from_millis(5_000_000);
     let quorum_age = Duration::from_millis(30);
-    leading.send(LeaderMessage::HeartbeatAnswer { number: 2, now, quorum_age }).await;
-    leading.heartbeat().await;
-    let confirmed_at = world.orders.confirmed_at().expect("confirmed");
+    session.send(LeaderMessage::HeartbeatAnswer { number: 2, now, quorum_age }).await;
+    session.heartbeat().await;
+    let confirmed_at = fixture.assignments.confirmed_at().expect("confirmed");
     let after = confirmed_at.since(before - quorum_age);
     assert!((150..400).contains(&after.as_millis()), "{after:?}");
-    assert!(world.orders.cluster_time(world.orders.now()) >= now);
+    assert!(fixture.assignments.cluster_time(fixture.assignments.now()) >= now);
 }
 
 #[tokio::test]
 async fn a_leaving_node_notifies_every_leader() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    world.is_leaving.send_replace(true);
-    while leading.receive().await != NodeMessage::Leaving {}
-    drop(leading);
-    let mut leading = world.welcomed(1, 1).await;
-    while leading.receive().await != NodeMessage::Leaving {}
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    fixture.is_leaving.send_replace(true);
+    while session.receive().await != NodeMessage::Leaving {}
+    drop(session);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    while session.receive().await != NodeMessage::Leaving {}
 }
 
 #[tokio::test]
 async fn images_are_reported_initially_and_on_change() {
-    let mut world = world(1, 99);
-    let mut leading = world.welcomed(1, 1).await;
-    while leading.receive().await != (NodeMessage::Images { sequence: 0, images: Vec::new() }) {}
+    let mut fixture = fixture(1, 99);
+    let mut session = fixture.accept_as_leader(1, 1).await;
+    while session.receive().await != (NodeMessage::Images { sequence: 0, images: Vec::new() }) {}
     let image = Image {
         digest: bramble_cluster::Digest::from_bytes([1; 32]),
         names: ["whoami".to_owned()].into(),
@@ -419,11 +420,11 @@ async fn images_are_reported_initially_and_on_change() {
         holders: [].into(),
     };
     let images = vec![image];
-    world.images.send_replace(Listing { number: 3, images: Arc::new(images.clone()) });
-    while leading.receive().await != (NodeMessage::Images { sequence: 3, images: images.clone() }) {
+    fixture.images.send_replace(ImageListing { number: 3, images: Arc::new(images.clone()) });
+    while session.receive().await != (NodeMessage::Images { sequence: 3, images: images.clone() }) {
     }
-    leading.send(LeaderMessage::ImagesTaken { sequence: 3 }).await;
-    timeout(TIMEOUT, world.listed.wait_for(|listed| *listed == 3))
+    session.send(LeaderMessage::ImagesTaken { sequence: 3 }).await;
+    timeout(TIMEOUT, fixture.listed.wait_for(|listed| *listed == 3))
         .await
         .expect("in time")
         .expect("open");

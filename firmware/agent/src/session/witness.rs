@@ -15,46 +15,46 @@ use tokio::{
 
 use super::{
     Managers,
-    search::{Found, find, learn},
+    search::{LeaderConnection, find, update},
 };
-use crate::{introduction, transport::OwnSession};
+use crate::{manager_list, transport::LocalSession};
 
 /// The session is closed after this long without a heartbeat response.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps a session with the current leader, and publishes its network map to `maps`.
-pub async fn keep_witness_session(
+pub async fn run_witness_session(
     peering: &Peering,
-    own_session: OwnSession,
+    own_session: LocalSession,
     maps: watch::Sender<Arc<NetworkMap>>,
 ) -> Infallible {
-    let surroundings = introduction::surroundings(peering, own_session);
-    let managers = watch::Sender::new(surroundings.managers);
+    let transport = manager_list::transport(peering, own_session);
+    let managers = watch::Sender::new(transport.managers);
     let sessions = async {
         loop {
             let description = peering.description();
             let hello = Hello { instance: peering.instance().0, description };
-            let found = find(Arc::clone(&surroundings.sessions), hello, managers.clone()).await;
-            let leader = found.welcome.leader;
+            let connection = find(Arc::clone(&transport.sessions), hello, managers.clone()).await;
+            let leader = connection.welcome.leader;
             tracing::info!(%leader, "session opened");
-            let Err(reason) = attend(found, peering, &managers, &maps).await;
+            let Err(reason) = run_session(connection, peering, &managers, &maps).await;
             tracing::info!(%leader, %reason, "session ended");
         }
     };
     tokio::select! {
-        never = introduction::run(peering.directory(), managers.clone()) => never,
+        never = manager_list::run(peering.directory(), managers.clone()) => never,
         never = sessions => never,
     }
 }
 
-async fn attend(
-    Found { welcome, description, mut sender, mut receiver }: Found,
+async fn run_session(
+    LeaderConnection { welcome, description, mut sender, mut receiver }: LeaderConnection,
     peering: &Peering,
     managers: &watch::Sender<Managers>,
     maps: &watch::Sender<Arc<NetworkMap>>,
 ) -> io::Result<Infallible> {
-    managers.send_if_modified(|known| known.learn(Some(welcome.leader), welcome.managers));
-    let (mut ticks, mut number, mut answered_at) = (interval(HEARTBEAT), 0, Instant::now());
+    managers.send_if_modified(|known| known.update(Some(welcome.leader), welcome.managers));
+    let (mut ticks, mut number, mut last_response_at) = (interval(HEARTBEAT), 0, Instant::now());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut map = Arc::<NetworkMap>::default();
     loop {
@@ -65,7 +65,9 @@ async fn attend(
             _ = ticks.tick() => None,
         };
         match message {
-            None if answered_at.elapsed() >= TIMEOUT => return Err(io::ErrorKind::TimedOut.into()),
+            None if last_response_at.elapsed() >= TIMEOUT => {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
             None if peering.description() != description => {
                 return Err(io::Error::other("the address or certificate has changed"));
             }
@@ -74,14 +76,14 @@ async fn attend(
                 let sent = sender.send(NodeMessage::Heartbeat { number, sensor_readings: None });
                 timeout(TIMEOUT, sent).await?.map_err(io::Error::other)?;
             }
-            Some(LeaderMessage::HeartbeatAnswer { .. }) => answered_at = Instant::now(),
+            Some(LeaderMessage::HeartbeatAnswer { .. }) => last_response_at = Instant::now(),
             Some(LeaderMessage::NetworkMap(change)) => {
                 map = Arc::new(map.changed(&change).ok_or(io::ErrorKind::InvalidData)?);
                 maps.send_replace(Arc::clone(&map));
             }
-            Some(LeaderMessage::Managers(peers)) => learn(managers, None, peers),
+            Some(LeaderMessage::Managers(peers)) => update(managers, None, peers),
             Some(LeaderMessage::NotLeader { leader, managers: peers }) => {
-                learn(managers, leader, peers);
+                update(managers, leader, peers);
                 return Err(io::Error::other("the manager is no longer the leader"));
             }
             Some(LeaderMessage::Refused { reason }) => return Err(io::Error::other(reason)),

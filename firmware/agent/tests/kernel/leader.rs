@@ -32,20 +32,20 @@ pub(crate) struct SessionListener {
 
 /// A session with the agent, served in the background.
 pub(crate) struct Leader {
-    orders: mpsc::Sender<LeaderMessage>,
+    outgoing: mpsc::Sender<LeaderMessage>,
     pub(crate) reported: watch::Receiver<BTreeMap<TaskId, TaskStatus>>,
     pub(crate) images: watch::Receiver<Vec<Image>>,
     pub(crate) is_leaving: watch::Receiver<bool>,
     /// Whether heartbeats are answered.
-    pub(crate) answers: Arc<AtomicBool>,
+    pub(crate) acks_heartbeats: Arc<AtomicBool>,
     term: u64,
     version: u64,
-    serving: JoinHandle<()>,
+    server: JoinHandle<()>,
 }
 
 impl Drop for Leader {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.server.abort();
     }
 }
 
@@ -54,47 +54,48 @@ struct ReceivedState {
     reported: watch::Sender<BTreeMap<TaskId, TaskStatus>>,
     images: watch::Sender<Vec<Image>>,
     is_leaving: watch::Sender<bool>,
-    answers: Arc<AtomicBool>,
+    acks_heartbeats: Arc<AtomicBool>,
 }
 
 impl Leader {
     /// Accepts the agent's next session.
-    pub(crate) async fn welcome(door: &mut SessionListener) -> Self {
-        Self::welcome_in(door, 1).await
+    pub(crate) async fn accept(listener: &mut SessionListener) -> Self {
+        Self::accept_in_term(listener, 1).await
     }
 
     /// Accepts the agent's next session in `term`.
-    pub(crate) async fn welcome_in(door: &mut SessionListener, term: u64) -> Self {
-        let stream = timeout(TIMEOUT, door.incoming.recv()).await.expect("in time").expect("open");
+    pub(crate) async fn accept_in_term(listener: &mut SessionListener, term: u64) -> Self {
+        let stream =
+            timeout(TIMEOUT, listener.incoming.recv()).await.expect("in time").expect("open");
         let (mut sender, mut receiver) = leader_side(stream);
         let hello = receiver.receive().await.expect("valid").expect("a hello");
         assert!(matches!(hello, NodeMessage::Hello(_)), "{hello:?}");
         let now = Timestamp::from_millis(1_000_000);
         let welcome = Welcome { leader: NodeId::from_random(1), term, now, managers: Vec::new() };
         sender.send(LeaderMessage::Welcome(welcome)).await.expect("sends");
-        let (orders, queue) = mpsc::channel(64);
+        let (outgoing, queue) = mpsc::channel(64);
         let (reported_sender, reported) = watch::channel(BTreeMap::new());
         let (images_sender, images) = watch::channel(Vec::new());
         let (leaving_sender, is_leaving) = watch::channel(false);
-        let answers = Arc::new(AtomicBool::new(true));
-        let heard = ReceivedState {
+        let acks_heartbeats = Arc::new(AtomicBool::new(true));
+        let received = ReceivedState {
             reported: reported_sender,
             images: images_sender,
             is_leaving: leaving_sender,
-            answers: Arc::clone(&answers),
+            acks_heartbeats: Arc::clone(&acks_heartbeats),
         };
-        let serving = tokio::spawn(serve(sender, receiver, queue, heard));
-        Self { orders, reported, images, is_leaving, answers, term, version: 0, serving }
+        let server = tokio::spawn(serve(sender, receiver, queue, received));
+        Self { outgoing, reported, images, is_leaving, acks_heartbeats, term, version: 0, server }
     }
 
     /// Sends an assignment with these tasks.
     pub(crate) async fn assign(&mut self, tasks: &[AssignedTask]) {
         self.version += 1;
-        self.assign_as(self.version, tasks).await;
+        self.assign_with_version(self.version, tasks).await;
     }
 
     /// Sends an assignment with an explicit state version.
-    pub(crate) async fn assign_as(&mut self, version: u64, tasks: &[AssignedTask]) {
+    pub(crate) async fn assign_with_version(&mut self, version: u64, tasks: &[AssignedTask]) {
         self.version = version;
         let generation = Generation { term: self.term, version: Version(version) };
         let mut tasks = tasks.to_vec();
@@ -106,15 +107,15 @@ impl Leader {
             }
         }
         let assignment = Assignment { generation, tasks, ..Assignment::default() };
-        self.say(LeaderMessage::Assignment(Box::new(assignment.change_from(None)))).await;
+        self.send(LeaderMessage::Assignment(Box::new(assignment.change_from(None)))).await;
     }
 
-    pub(crate) async fn say(&self, message: LeaderMessage) {
-        self.orders.send(message).await.expect("the session is open");
+    pub(crate) async fn send(&self, message: LeaderMessage) {
+        self.outgoing.send(message).await.expect("the session is open");
     }
 
     /// Waits until each of these tasks has reported this state.
-    pub(crate) async fn until(&self, tasks: &[AssignedTask], state: TaskState) {
+    pub(crate) async fn wait_for_state(&self, tasks: &[AssignedTask], state: TaskState) {
         let mut reported = self.reported.clone();
         let all = reported.wait_for(|reported| {
             tasks.iter().all(|task| reported.get(&task.id).is_some_and(|it| it.state == state))
@@ -125,11 +126,11 @@ impl Leader {
     }
 
     /// Waits until a task reports an error.
-    pub(crate) async fn until_error(&self, task: &AssignedTask) -> String {
+    pub(crate) async fn wait_for_error(&self, task: &AssignedTask) -> String {
         let mut reported = self.reported.clone();
-        let says = |status: &TaskStatus| !status.error.is_empty();
-        let told = reported.wait_for(|reported| reported.get(&task.id).is_some_and(says));
-        timeout(TIMEOUT, told).await.expect("in time").expect("open")[&task.id].error.to_string()
+        let has_error = |status: &TaskStatus| !status.error.is_empty();
+        let failed = reported.wait_for(|reported| reported.get(&task.id).is_some_and(has_error));
+        timeout(TIMEOUT, failed).await.expect("in time").expect("open")[&task.id].error.to_string()
     }
 
     pub(crate) fn status(&self, task: &AssignedTask) -> TaskStatus {
@@ -141,35 +142,36 @@ async fn serve(
     mut sender: Sender<LeaderMessage>,
     mut receiver: Receiver<NodeMessage>,
     mut queue: mpsc::Receiver<LeaderMessage>,
-    heard: ReceivedState,
+    received: ReceivedState,
 ) {
     loop {
-        let answer = tokio::select! {
+        let response = tokio::select! {
             order = queue.recv() => order,
             message = receiver.receive() => match message {
-                Ok(Some(message)) => hear(&heard, message),
+                Ok(Some(message)) => handle_message(&received, message),
                 Ok(None) | Err(_) => return,
             },
         };
-        if let Some(answer) = answer
-            && sender.send(answer).await.is_err()
+        if let Some(response) = response
+            && sender.send(response).await.is_err()
         {
             return;
         }
     }
 }
 
-fn hear(heard: &ReceivedState, message: NodeMessage) -> Option<LeaderMessage> {
+fn handle_message(received: &ReceivedState, message: NodeMessage) -> Option<LeaderMessage> {
     match message {
-        NodeMessage::Heartbeat { number, .. } => {
-            heard.answers.load(Ordering::SeqCst).then_some(LeaderMessage::HeartbeatAnswer {
+        NodeMessage::Heartbeat { number, .. } => received
+            .acks_heartbeats
+            .load(Ordering::SeqCst)
+            .then_some(LeaderMessage::HeartbeatAnswer {
                 number,
                 now: Timestamp::from_millis(1_000_000),
                 quorum_age: Duration::ZERO,
-            })
-        }
+            }),
         NodeMessage::Reports { sequence, reports } => {
-            heard.reported.send_modify(|known| {
+            received.reported.send_modify(|known| {
                 for report in reports {
                     let status = known.entry(report.id).or_default();
                     assert!(status.state <= report.status.state, "{status:?} {report:?}");
@@ -179,11 +181,11 @@ fn hear(heard: &ReceivedState, message: NodeMessage) -> Option<LeaderMessage> {
             Some(LeaderMessage::ReportsTaken { sequence })
         }
         NodeMessage::Images { sequence, images } => {
-            heard.images.send_replace(images);
+            received.images.send_replace(images);
             Some(LeaderMessage::ImagesTaken { sequence })
         }
         NodeMessage::Leaving => {
-            heard.is_leaving.send_replace(true);
+            received.is_leaving.send_replace(true);
             None
         }
         NodeMessage::Prefetched(_) | NodeMessage::Describe(_) | NodeMessage::Hello(_) => None,

@@ -27,71 +27,71 @@ fn kill_container(pid: u32) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fifty_tasks_start_quickly_and_are_cleaned_up() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let tasks: Vec<AssignedTask> = (1..=50).map(|number| node.sleeper(number)).collect();
-    let begin = Instant::now();
+    let started_at = Instant::now();
     leader.assign(&tasks).await;
-    leader.until(&tasks, TaskState::Running).await;
-    let took = begin.elapsed();
-    println!("50 tasks assigned -> all Running: {took:?}");
+    leader.wait_for_state(&tasks, TaskState::Running).await;
+    let elapsed = started_at.elapsed();
+    println!("50 tasks assigned -> all Running: {elapsed:?}");
     assert_eq!(agent.containers().len(), 50);
     assert!(agent.containers().iter().all(|container| container.task.is_some()));
-    let begin = Instant::now();
+    let started_at = Instant::now();
     leader.assign(&[]).await;
     node.assert_clean().await;
-    println!("50 tasks withdrawn -> nothing left: {:?}", begin.elapsed());
+    println!("50 tasks withdrawn -> nothing left: {:?}", started_at.elapsed());
     assert!(agent.containers().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_container_is_reported_at_once() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(std::slice::from_ref(&task), TaskState::Running).await;
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(leader.status(&task).pid, pid(agent.supervisor(), 1));
-    let begin = Instant::now();
+    let started_at = Instant::now();
     kill_container(pid(agent.supervisor(), 1).expect("it runs"));
-    leader.until(std::slice::from_ref(&task), TaskState::Failed).await;
-    let took = begin.elapsed();
-    println!("container killed -> reported: {took:?}");
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Failed).await;
+    let elapsed = started_at.elapsed();
+    println!("container killed -> reported: {elapsed:?}");
     let status = leader.status(&task);
     assert_eq!(status.exit_code, Some(137));
     // A task runs once: its replacement is another task.
-    let begin = Instant::now();
+    let started_at = Instant::now();
     let replacement = node.sleeper(2);
     leader.assign(&[task, replacement.clone()]).await;
-    leader.until(&[replacement], TaskState::Running).await;
-    println!("replacement assigned -> Running: {:?}", begin.elapsed());
+    leader.wait_for_state(&[replacement], TaskState::Running).await;
+    println!("replacement assigned -> Running: {:?}", started_at.elapsed());
     assert_eq!(pid(agent.supervisor(), 1), None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopped_task_keeps_its_log() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let task = node.task(1, "trap 'exit 3' TERM; echo hello; while :; do sleep 0.02; done");
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(std::slice::from_ref(&task), TaskState::Running).await;
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     let follow = LogQuery { follow: true, ..LogQuery::default() };
     let mut log = agent.logs(task.id, follow).expect("a log");
     log.next().await.expect("reads").expect("it handles the stop signal");
     let stopped = AssignedTask { desired: DesiredState::Shutdown, ..task.clone() };
     leader.assign(std::slice::from_ref(&stopped)).await;
-    leader.until(&[stopped], TaskState::Shutdown).await;
+    leader.wait_for_state(&[stopped], TaskState::Shutdown).await;
     assert_eq!(leader.status(&task).exit_code, Some(3));
     let mut log = agent.logs(task.id, LogQuery::default()).expect("a log");
     let entry = log.next().await.expect("reads").expect("a line");
     assert_eq!(entry.line, b"hello");
     // The root file system is released, but the log stays until the task is deleted.
-    let begin = Instant::now();
+    let started_at = Instant::now();
     while node.leftovers().iter().any(|left| left.contains("overlay")) {
-        assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", node.leftovers());
+        assert!(started_at.elapsed() < Duration::from_secs(5), "{:?}", node.leftovers());
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     leader.assign(&[]).await;
@@ -100,25 +100,25 @@ async fn a_stopped_task_keeps_its_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_exited_task_is_complete_or_failed() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let _agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let good = node.task(1, "exit 0");
     let bad = node.task(2, "exit 7");
     leader.assign(&[good.clone(), bad.clone()]).await;
-    leader.until(&[good], TaskState::Complete).await;
-    leader.until(std::slice::from_ref(&bad), TaskState::Failed).await;
+    leader.wait_for_state(&[good], TaskState::Complete).await;
+    leader.wait_for_state(std::slice::from_ref(&bad), TaskState::Failed).await;
     assert_eq!(leader.status(&bad).exit_code, Some(7));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_daemon_reattaches_to_its_containers() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let first = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let tasks: Vec<AssignedTask> = (1..=5).map(|number| node.sleeper(number)).collect();
     leader.assign(&tasks).await;
-    leader.until(&tasks, TaskState::Running).await;
+    leader.wait_for_state(&tasks, TaskState::Running).await;
     let pids: Vec<_> = (1..=5).map(|number| pid(first.supervisor(), number)).collect();
     first.shut_down();
     drop((first, leader));
@@ -133,10 +133,10 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
     assert!(containers.iter().all(|container| container.task.is_some()), "its assignment is known");
     assert_eq!(pid(second.supervisor(), 1), pids[0]);
 
-    let mut leader = Leader::welcome_in(&mut door, 2).await;
+    let mut leader = Leader::accept_in_term(&mut listener, 2).await;
     leader.assign(&tasks).await;
-    leader.until(&tasks[..4], TaskState::Running).await;
-    leader.until(&tasks[4..], TaskState::Failed).await;
+    leader.wait_for_state(&tasks[..4], TaskState::Running).await;
+    leader.wait_for_state(&tasks[4..], TaskState::Failed).await;
     let now: Vec<_> = (1..=4).map(|number| pid(second.supervisor(), number)).collect();
     assert_eq!(now, pids[..4], "nothing was started again");
 }
@@ -144,25 +144,25 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
 /// The leader may have received the failure and be starting a replacement.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_daemon_does_not_start_rejected_tasks() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let first = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let mut task = node.sleeper(1);
     Arc::make_mut(&mut task.spec).container.hostname = "{{.Nosuch}}".to_owned();
     leader.assign(std::slice::from_ref(&task)).await;
-    let error = leader.until_error(&task).await;
+    let error = leader.wait_for_error(&task).await;
     assert_eq!(leader.status(&task).state, TaskState::Rejected);
     // The next daemon finds an assignment in which the task could start.
     let tasks = [node.sleeper(1), node.sleeper(2)];
     leader.assign(&tasks).await;
-    leader.until(&tasks[1..], TaskState::Running).await;
+    leader.wait_for_state(&tasks[1..], TaskState::Running).await;
     first.shut_down();
     drop((first, leader));
 
     let _second = node.agent().await;
-    let mut leader = Leader::welcome_in(&mut door, 2).await;
+    let mut leader = Leader::accept_in_term(&mut listener, 2).await;
     leader.assign(&tasks).await;
-    leader.until(std::slice::from_ref(&task), TaskState::Rejected).await;
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Rejected).await;
     assert_eq!(leader.status(&task).error.to_string(), error);
     leader.assign(&[]).await;
     node.assert_clean().await;
@@ -170,20 +170,20 @@ async fn a_restarted_daemon_does_not_start_rejected_tasks() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn standalone_containers_survive_an_empty_assignment() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let supervisor = node.connect().await;
-    let running = node.create_own(&supervisor, 1).await;
-    let created = node.create_own(&supervisor, 2).await;
+    let running = node.create_standalone(&supervisor, 1).await;
+    let created = node.create_standalone(&supervisor, 2).await;
     supervisor.start(running).await.expect("starts");
     let before = supervisor.list();
 
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     leader.assign(&[]).await;
     // Assign and remove a task, to prove that the agent's cleanup has run.
     let task = node.sleeper(3);
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(std::slice::from_ref(&task), TaskState::Running).await;
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(agent.containers().len(), 1, "the others are not the agent's");
     leader.assign(&[]).await;
     let mut containers = supervisor.containers();
@@ -202,44 +202,44 @@ async fn standalone_containers_survive_an_empty_assignment() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_shutdown_unmounts_task_root_file_systems() {
-    let (mut node, mut door) = TestNode::start().await;
+    let (mut node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(&[task], TaskState::Running).await;
+    leader.wait_for_state(&[task], TaskState::Running).await;
     // The daemon always exits first, so the supervisor has to unmount.
     agent.shut_down();
     drop(agent);
     let is_mounted = |node: &TestNode| node.leftovers().iter().any(|it| it.contains(" - overlay "));
     assert!(is_mounted(&node));
-    node.end_supervisor();
+    node.stop_supervisor();
     assert!(!is_mounted(&node), "{:?}", node.leftovers());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deposed_leaders_assignment_stops_nothing() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = Leader::welcome_in(&mut door, 5).await;
+    let mut leader = Leader::accept_in_term(&mut listener, 5).await;
     let task = node.sleeper(1);
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(std::slice::from_ref(&task), TaskState::Running).await;
+    leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     let before = pid(agent.supervisor(), 1);
     agent.shut_down();
     drop((agent, leader));
     let agent = node.agent().await;
-    let mut deposed = Leader::welcome_in(&mut door, 4).await;
-    deposed.assign_as(1_000, &[]).await;
+    let mut deposed = Leader::accept_in_term(&mut listener, 4).await;
+    deposed.assign_with_version(1_000, &[]).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(pid(agent.supervisor(), 1), before);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let _agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let name = "localhost:1/nosuch".to_owned();
     let mut pinned = AssignedTask { image: Some(Digest::from_bytes([3; 32])), ..node.sleeper(1) };
     let mut unpinned = AssignedTask { image: None, ..node.sleeper(2) };
@@ -248,7 +248,7 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
     }
     leader.assign(&[pinned.clone(), unpinned.clone()]).await;
     for task in [&pinned, &unpinned] {
-        let error = leader.until_error(task).await;
+        let error = leader.wait_for_error(task).await;
         assert!(error.contains("localhost:1") && error.contains("; retrying in "), "{error}");
         assert_eq!(leader.status(task).state, TaskState::Preparing);
     }
@@ -258,7 +258,7 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_image_is_fetched_from_a_peer() {
-    let (mut node, mut door) = TestNode::start().await;
+    let (mut node, mut listener) = TestNode::start().await;
     let directory = tempfile::tempdir().expect("a directory");
     let holder = store(directory.path().join("images"));
     let builder = ImageBuilder::new()
@@ -273,13 +273,13 @@ async fn a_missing_image_is_fetched_from_a_peer() {
         let holder = holder.clone();
         Box::pin(async move {
             assert_eq!(peer.id, NodeId::from_random(3));
-            let (near, far) = tokio::io::duplex(64 * 1024);
-            tokio::spawn(async move { holder.serve(far).await });
-            Ok(Box::new(near) as BoxedStream)
+            let (client, server) = tokio::io::duplex(64 * 1024);
+            tokio::spawn(async move { holder.serve(server).await });
+            Ok(Box::new(client) as BoxedStream)
         })
     });
     let _agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let mut task = node.sleeper(1);
     task.image = Some(other);
     task.image_holders = vec![Peer { id: NodeId::from_random(3), addresses: Vec::new() }];
@@ -287,16 +287,16 @@ async fn a_missing_image_is_fetched_from_a_peer() {
     "docker.io/library/other:1".clone_into(&mut container.image.name);
     container.arguments = Vec::new();
     leader.assign(std::slice::from_ref(&task)).await;
-    leader.until(&[task], TaskState::Running).await;
+    leader.wait_for_state(&[task], TaskState::Running).await;
     let listed = leader.images.borrow().iter().map(|image| image.digest).collect::<BTreeSet<_>>();
     assert!(listed.contains(&other), "the fetched image was reported");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn images_listed_waits_for_the_leaders_acknowledgement() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let leader = session(&mut door).await;
+    let leader = session(&mut listener).await;
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().iter().any(|image| image.names.contains(IMAGE)));
     let image = agent.images().resolve(IMAGE).expect("an image");
@@ -310,30 +310,30 @@ async fn images_listed_waits_for_the_leaders_acknowledgement() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leaving_node_waits_for_permission() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let leader = session(&mut door).await;
+    let leader = session(&mut listener).await;
     let leaving = tokio::spawn({
         let agent = agent.clone();
         async move { agent.leave(Duration::from_secs(10)).await }
     });
-    let mut told = leader.is_leaving.clone();
-    told.wait_for(|told| *told).await.expect("open");
+    let mut is_leaving = leader.is_leaving.clone();
+    is_leaving.wait_for(|is_leaving| *is_leaving).await.expect("open");
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!leaving.is_finished());
-    leader.say(LeaderMessage::MayLeave).await;
+    leader.send(LeaderMessage::MayLeave).await;
     assert!(leaving.await.expect("ends"));
     assert!(!node.agent().await.leave(Duration::from_millis(50)).await, "no permission");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_store() {
-    let (node, mut door) = TestNode::start().await;
+    let (node, mut listener) = TestNode::start().await;
     let agent = node.agent().await;
-    let mut leader = session(&mut door).await;
+    let mut leader = session(&mut listener).await;
     let tasks = [node.sleeper(1)];
     leader.assign(&tasks).await;
-    leader.until(&tasks, TaskState::Running).await;
+    leader.wait_for_state(&tasks, TaskState::Running).await;
     let (layout, id) = (agent.supervisor().layout().clone(), tasks[0].id.into());
     let load = || bramble_workload::EffectiveSpec::load(&layout, id);
     let stored = load().expect("it is stored at creation");

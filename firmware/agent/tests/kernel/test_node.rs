@@ -39,7 +39,7 @@ use crate::leader::{Leader, SessionListener};
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The BusyBox image that every test node has.
 pub(crate) const IMAGE: &str = "docker.io/library/sleeper:latest";
-const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-agent-stand-in");
+const STUB_BINARY: &str = env!("CARGO_BIN_EXE_bramble-agent-stand-in");
 
 static NODES: AtomicU32 = AtomicU32::new(0);
 
@@ -64,7 +64,7 @@ impl TestNode {
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
         let layout =
             Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
-        let mut command = Command::new(STAND_IN);
+        let mut command = Command::new(STUB_BINARY);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
         let supervisor = command.spawn().expect("a supervisor");
         let images = store(directory.path().join("data/images"));
@@ -79,11 +79,11 @@ impl TestNode {
     }
 
     pub(crate) async fn connect(&self) -> Supervisor {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
             match Supervisor::connect(&self.layout.socket()).await {
                 Ok(supervisor) => return supervisor,
-                Err(error) if begin.elapsed() > TIMEOUT => panic!("no supervisor: {error:?}"),
+                Err(error) if started_at.elapsed() > TIMEOUT => panic!("no supervisor: {error:?}"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
@@ -92,17 +92,17 @@ impl TestNode {
     /// Starts an agent, as a new daemon would.
     pub(crate) async fn agent(&self) -> Agent {
         let supervisor = self.connect().await;
-        let door = self.listener.clone();
+        let listener = self.listener.clone();
         let sessions: Dial = Arc::new(move |_| {
-            let door = door.clone();
+            let listener = listener.clone();
             Box::pin(async move {
-                let (near, far) = tokio::io::duplex(256 * 1024);
-                door.send(far).await.map_err(|_| std::io::ErrorKind::ConnectionRefused)?;
-                Ok(Box::new(near) as BoxedStream)
+                let (client, server) = tokio::io::duplex(256 * 1024);
+                listener.send(server).await.map_err(|_| std::io::ErrorKind::ConnectionRefused)?;
+                Ok(Box::new(client) as BoxedStream)
             })
         });
         let leader = Peer { id: NodeId::from_random(1), addresses: Vec::new() };
-        let surroundings = Transport {
+        let transport = Transport {
             sessions,
             blobs: Arc::clone(&self.blobs),
             describe: Arc::new(|| NodeDescription {
@@ -120,10 +120,11 @@ impl TestNode {
             instance: 5,
             sources: Sources::default(),
             links: ContainerLinks::new(self.layout.run_dir().join(LINKS)),
-            names_devices: false,
+            creates_device_links: false,
         };
-        tokio::spawn(bramble_containers::attend(supervisor.clone()));
-        Agent::start_in(config, surroundings, supervisor, self.images.clone()).expect("an agent")
+        tokio::spawn(bramble_containers::run_health_checks(supervisor.clone()));
+        Agent::start_with_transport(config, transport, supervisor, self.images.clone())
+            .expect("an agent")
     }
 
     /// A task that runs a shell command.
@@ -171,7 +172,11 @@ impl TestNode {
     }
 
     /// Creates a sleeping standalone container without starting it.
-    pub(crate) async fn create_own(&self, supervisor: &Supervisor, number: u128) -> ContainerId {
+    pub(crate) async fn create_standalone(
+        &self,
+        supervisor: &Supervisor,
+        number: u128,
+    ) -> ContainerId {
         let id = ContainerId::from_random(number);
         let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mounts");
         let request = ContainerRequest {
@@ -197,7 +202,7 @@ impl TestNode {
     }
 
     /// Stops the supervisor and all containers, as a node shutdown does.
-    pub(crate) fn end_supervisor(&mut self) {
+    pub(crate) fn stop_supervisor(&mut self) {
         let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
         kill(pid, Signal::SIGTERM).expect("a supervisor");
         assert!(self.supervisor.wait().expect("waits").success());
@@ -216,8 +221,8 @@ impl TestNode {
 
     /// Waits until no task mounts or bundles remain.
     pub(crate) async fn assert_clean(&self) {
-        let begin = Instant::now();
-        while !self.leftovers().is_empty() && begin.elapsed() < TIMEOUT {
+        let started_at = Instant::now();
+        while !self.leftovers().is_empty() && started_at.elapsed() < TIMEOUT {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(self.leftovers(), Vec::<String>::new());
@@ -233,9 +238,9 @@ impl Drop for TestNode {
                 let _ = kill(pid, Signal::SIGTERM);
             }
         }
-        let begin = Instant::now();
+        let started_at = Instant::now();
         while self.supervisor.try_wait().expect("waits").is_none() {
-            if begin.elapsed() > TIMEOUT {
+            if started_at.elapsed() > TIMEOUT {
                 drop(self.supervisor.kill());
                 drop(self.supervisor.wait());
                 break;
@@ -297,6 +302,6 @@ pub(crate) async fn load_image(images: &ImageStore, builder: &ImageBuilder, name
 }
 
 /// Accepts the agent's next session with a stub leader.
-pub(crate) async fn session(door: &mut SessionListener) -> Leader {
-    Leader::welcome(door).await
+pub(crate) async fn session(listener: &mut SessionListener) -> Leader {
+    Leader::accept(listener).await
 }

@@ -12,7 +12,7 @@ fn main() -> ExitCode {
     let role = arguments.next().and_then(|role| role.into_string().ok()).unwrap_or_default();
     match role.as_str() {
         "oci" => oci::main(arguments),
-        "keep" => keep(arguments),
+        "keep" => supervise(arguments),
         "idle" => loop {
             std::thread::park();
         },
@@ -24,7 +24,7 @@ fn main() -> ExitCode {
 }
 
 /// `keep RUN_DIR DATA_DIR CGROUP`: runs a supervisor with an idle daemon.
-fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+fn supervise(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut next = || arguments.next().unwrap_or_default();
     let layout = Layout::new(next(), next(), next());
     let Ok(program) = std::env::current_exe() else { return ExitCode::FAILURE };

@@ -164,7 +164,7 @@ async fn run_session(
                         return;
                     }
                     input_task = None;
-                    streams.end_input().await;
+                    streams.close_input().await;
                     continue;
                 }
             },

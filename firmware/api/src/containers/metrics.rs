@@ -79,7 +79,7 @@ fn of_container(
     let seconds = |at: bramble_cluster::Timestamp| to_f64(at.as_millis()) / 1_000.0;
     let counters = [
         ("cpu_usage_seconds", "Total CPU time in seconds.", usage.cpu.as_secs_f64()),
-        ("cpu_user_seconds", "User CPU time in seconds.", usage.cpu_in_programs.as_secs_f64()),
+        ("cpu_user_seconds", "User CPU time in seconds.", usage.cpu_in_user_mode.as_secs_f64()),
         ("cpu_system_seconds", "System CPU time in seconds.", usage.cpu_in_kernel.as_secs_f64()),
         ("cpu_cfs_periods", "Elapsed CPU quota periods.", to_f64(usage.periods)),
         (

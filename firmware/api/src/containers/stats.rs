@@ -117,7 +117,7 @@ fn cpu(sample: &Sample) -> Value {
         "cpu_usage": {
             "total_usage": nanoseconds(usage.cpu),
             "usage_in_kernelmode": nanoseconds(usage.cpu_in_kernel),
-            "usage_in_usermode": nanoseconds(usage.cpu_in_programs),
+            "usage_in_usermode": nanoseconds(usage.cpu_in_user_mode),
         },
         "throttling_data": {
             "periods": usage.periods,
@@ -125,8 +125,8 @@ fn cpu(sample: &Sample) -> Value {
             "throttled_time": nanoseconds(usage.throttled),
         },
     });
-    if !usage.cpu_by_processor.is_empty() {
-        let processors = usage.cpu_by_processor.iter().copied().map(nanoseconds);
+    if !usage.per_cpu.is_empty() {
+        let processors = usage.per_cpu.iter().copied().map(nanoseconds);
         cpu["cpu_usage"]["percpu_usage"] = processors.collect();
     }
     if sample.at.is_some() {

@@ -110,7 +110,7 @@ pub(crate) async fn run(
     let parts = corruption::start(&daemon.data_dir, daemon.recover, &warnings, start).await?;
     let was_member = parts.peering.membership().borrow().member().is_some();
     let supervisor = parts.supervisor.clone();
-    tasks.spawn(async { Ok(bramble_containers::attend(supervisor).await?) });
+    tasks.spawn(async { Ok(bramble_containers::run_health_checks(supervisor).await?) });
     let (requests, discovers) =
         start_discovery(daemon, &config, &parts, network.clone(), &mut tasks)?;
     let trial = trial::record_start(&parts.os).await;
@@ -320,7 +320,7 @@ async fn run_agent(daemon: &Daemon, parts: &Components) -> Result<ExitReason> {
         sources: Sources::default(),
         links: parts.links.clone(),
         // An appliance has no udev.
-        names_devices: daemon.appliance,
+        creates_device_links: daemon.appliance,
     };
     let manager = parts.manager.clone();
     let own_session = Arc::new(move || Ok(Box::new(manager.session()?) as BoxedStream));

@@ -13,14 +13,14 @@ use proptest::{
 };
 use tempfile::TempDir;
 
-use super::{Copier, plain};
-use crate::selection::{Origin, SelectError};
+use super::{Copier, normalize_destination};
+use crate::selection::{SelectError, SourceRoot};
 
 /// A build context, a root file system, and a file outside both that must stay unreachable.
-fn scene() -> TempDir {
+fn fixture() -> TempDir {
     assert!(rustix::process::geteuid().is_root(), "owners need root: run these tests as root");
-    let scene = tempfile::tempdir().expect("a directory");
-    let at = |name: &str| scene.path().join(name);
+    let fixture = tempfile::tempdir().expect("a directory");
+    let at = |name: &str| fixture.path().join(name);
     for directory in ["context/folder/sub", "root/usr/lib", "root/folder/sub"] {
         fs::create_dir_all(at(directory)).expect("a directory");
     }
@@ -36,13 +36,18 @@ fn scene() -> TempDir {
     symlink("file", at("context/link")).expect("a link");
     symlink("usr/lib", at("root/lib")).expect("a link");
     symlink("../../../../old", at("root/folder/to-old")).expect("a link");
-    scene
+    fixture
 }
 
-fn copy(scene: &TempDir, source: &str, destination: &str, owner: (u32, u32)) -> Result<(), String> {
-    let origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+fn copy(
+    fixture: &TempDir,
+    source: &str,
+    destination: &str,
+    owner: (u32, u32),
+) -> Result<(), String> {
+    let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
     let selected = origin.select(source).map_err(|error| error.to_string())?;
-    let rootfs = scene.path().join("root");
+    let rootfs = fixture.path().join("root");
     let mut copier = Copier::open(&rootfs).expect("a root");
     copier.owner = Some(owner);
     for selected in &selected {
@@ -54,8 +59,8 @@ fn copy(scene: &TempDir, source: &str, destination: &str, owner: (u32, u32)) -> 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn files_and_directories_go_where_docker_puts_them() {
-    let scene = scene();
-    let at = |name: &str| scene.path().join("root").join(name);
+    let fixture = fixture();
+    let at = |name: &str| fixture.path().join("root").join(name);
     let text = |name: &str| fs::read_to_string(at(name)).unwrap_or_default();
     for (source, destination, result) in [
         ("file", "/new/deep/name", "new/deep/name"),
@@ -66,7 +71,7 @@ fn files_and_directories_go_where_docker_puts_them() {
         ("file", "/folder/to-old", "old"),
         ("fi*", "/by-pattern/", "by-pattern/file"),
     ] {
-        copy(&scene, source, destination, (7, 8)).expect(source);
+        copy(&fixture, source, destination, (7, 8)).expect(source);
         assert_eq!(text(result), "context/file", "{source} to {destination}");
     }
     let file = fs::metadata(at("new/deep/name")).expect("a file");
@@ -77,7 +82,7 @@ fn files_and_directories_go_where_docker_puts_them() {
         "created parents have the same owner"
     );
 
-    copy(&scene, "folder", "/folder", (0, 0)).expect("a directory");
+    copy(&fixture, "folder", "/folder", (0, 0)).expect("a directory");
     assert_eq!(
         (text("folder/sub/kept"), text("folder/sub/b")),
         ("kept".into(), "context/folder/sub/b".into())
@@ -85,9 +90,9 @@ fn files_and_directories_go_where_docker_puts_them() {
     assert_eq!(fs::metadata(at("folder/second")).expect("a file").nlink(), 2);
     // A directory replaces a file, and vice versa.
     fs::write(at("old"), "").expect("a file");
-    fs::create_dir_all(scene.path().join("context/swap/old/x")).expect("a directory");
-    fs::write(scene.path().join("context/swap/folder"), "now a file").expect("a file");
-    copy(&scene, "swap", "/", (0, 0)).expect("a directory");
+    fs::create_dir_all(fixture.path().join("context/swap/old/x")).expect("a directory");
+    fs::write(fixture.path().join("context/swap/folder"), "now a file").expect("a file");
+    copy(&fixture, "swap", "/", (0, 0)).expect("a directory");
     assert!(at("old/x").is_dir());
     assert_eq!(text("folder"), "now a file");
 }
@@ -95,9 +100,9 @@ fn files_and_directories_go_where_docker_puts_them() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_path_leaves_the_context_or_the_image() {
-    let scene = scene();
+    let fixture = fixture();
     let select = |source: &str| {
-        let origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+        let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
         origin.select(source).map(|selected| selected.len())
     };
     assert!(matches!(select("../secret"), Err(SelectError::Outside { .. })));
@@ -105,18 +110,18 @@ fn no_path_leaves_the_context_or_the_image() {
     assert!(matches!(select("out"), Err(SelectError::NotInContext { .. })), "its link is confined");
     assert_eq!(select("folder/../file").ok(), Some(1));
     assert_eq!(select("none*").ok(), Some(0));
-    symlink("/../../..", scene.path().join("root/up")).expect("a link");
-    copy(&scene, "file", "/up/secret", (0, 0)).expect("it stays inside");
-    assert_eq!(fs::read_to_string(scene.path().join("secret")).expect("a file"), "secret");
-    assert!(Path::new(&scene.path().join("root/secret")).exists());
+    symlink("/../../..", fixture.path().join("root/up")).expect("a link");
+    copy(&fixture, "file", "/up/secret", (0, 0)).expect("it stays inside");
+    assert_eq!(fs::read_to_string(fixture.path().join("secret")).expect("a file"), "secret");
+    assert!(Path::new(&fixture.path().join("root/secret")).exists());
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn digests_are_equal_only_for_equal_files() {
-    let (one, other) = (scene(), scene());
-    let digest = |scene: &TempDir, source: &str| {
-        let origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+    let (one, other) = (fixture(), fixture());
+    let digest = |fixture: &TempDir, source: &str| {
+        let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
         origin.select(source).expect(source).remove(0).digest
     };
     for source in ["folder", "file", "."] {
@@ -134,34 +139,34 @@ fn digests_are_equal_only_for_equal_files() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn copying_to_a_parent_directory_removes_nothing() {
-    let scene = scene();
+    let fixture = fixture();
     for destination in ["new/..", "/new/../..", "..", "new/../../..", "/folder/sub/.."] {
-        copy(&scene, "link", destination, (0, 0)).expect(destination);
-        let there = ["secret", "context/file", "root/old", "root/folder/sub/kept"];
-        let is_there = |name: &&str| scene.path().join(name).exists();
-        assert_eq!(there.iter().filter(|name| !is_there(name)).count(), 0, "{destination}");
+        copy(&fixture, "link", destination, (0, 0)).expect(destination);
+        let expected = ["secret", "context/file", "root/old", "root/folder/sub/kept"];
+        let exists = |name: &&str| fixture.path().join(name).exists();
+        assert_eq!(expected.iter().filter(|name| !exists(name)).count(), 0, "{destination}");
     }
-    assert_eq!(plain("/a/./b/../c"), "/a/c");
-    assert_eq!(plain("../a/b/."), "/a/b/");
-    assert_eq!(plain(".."), "/");
+    assert_eq!(normalize_destination("/a/./b/../c"), "/a/c");
+    assert_eq!(normalize_destination("../a/b/."), "/a/b/");
+    assert_eq!(normalize_destination(".."), "/");
 }
 
 /// Mounts and archives are accessed by host path, where symbolic links resolve differently.
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_symlink_in_the_context_cannot_reach_host_files() {
-    let scene = scene();
-    let context = scene.path().canonicalize().expect("a directory").join("context");
+    let fixture = fixture();
+    let context = fixture.path().canonicalize().expect("a directory").join("context");
     symlink("/", context.join("all")).expect("a link");
     symlink("/folder", context.join("inside")).expect("a link");
-    let origin = Origin::open(&context, true).expect("a context");
-    let place = |source: &str| {
+    let origin = SourceRoot::open(&context, true).expect("a context");
+    let host_path = |source: &str| {
         let selected = origin.select(source).expect(source).remove(0);
-        origin.place(&selected).expect(source)
+        origin.host_path(&selected).expect(source)
     };
-    assert_eq!(place("all"), context);
-    assert_eq!(place("inside"), context.join("folder"));
-    assert_eq!(place("all/inside/a.txt"), context.join("folder/a.txt"));
+    assert_eq!(host_path("all"), context);
+    assert_eq!(host_path("inside"), context.join("folder"));
+    assert_eq!(host_path("all/inside/a.txt"), context.join("folder/a.txt"));
 }
 
 #[test]
@@ -171,25 +176,25 @@ fn no_source_or_destination_escapes_its_root() {
         "..", "..", "/", "/", ".", "out", "link", "folder", "up", "to-old", "*", "?", "[a-z]*",
         "\\", "secret", "~",
     ];
-    let scene = scene();
+    let fixture = fixture();
     // Symbolic links that try to escape each root.
-    fs::write(scene.path().join("context/secret"), "inside").expect("a file");
-    symlink("..", scene.path().join("context/up")).expect("a link");
-    symlink("/../../..", scene.path().join("root/up")).expect("a link");
+    fs::write(fixture.path().join("context/secret"), "inside").expect("a file");
+    symlink("..", fixture.path().join("context/up")).expect("a link");
+    symlink("/../../..", fixture.path().join("root/up")).expect("a link");
     let path = || vec(select(&NAMES[..]), 1..8);
     let mut runner = TestRunner::new(Config { cases: 300, ..Config::default() });
-    let ran = runner.run(&(path(), path()), |(source, destination)| {
-        let _ = copy(&scene, &source.join("/"), &destination.join("/"), (0, 0));
-        let secret = fs::read_to_string(scene.path().join("secret")).unwrap_or_default();
+    let result = runner.run(&(path(), path()), |(source, destination)| {
+        let _ = copy(&fixture, &source.join("/"), &destination.join("/"), (0, 0));
+        let secret = fs::read_to_string(fixture.path().join("secret")).unwrap_or_default();
         prop_assert_eq!(secret, "secret");
-        prop_assert_eq!(fs::read_dir(scene.path()).map(Iterator::count).unwrap_or(0), 3);
+        prop_assert_eq!(fs::read_dir(fixture.path()).map(Iterator::count).unwrap_or(0), 3);
         Ok(())
     });
-    ran.unwrap_or_else(|error| panic!("{error}"));
+    result.unwrap_or_else(|error| panic!("{error}"));
     // The outside file was not copied in.
     let found = std::process::Command::new("grep")
         .args(["--recursive", "--no-messages", "--line-regexp", "secret", "root"])
-        .current_dir(scene.path())
+        .current_dir(fixture.path())
         .output();
     assert_eq!(found.expect("grep runs").stdout, b"");
 }
@@ -207,11 +212,12 @@ fn parents_and_excludes_decide_which_paths_are_created() {
         ("folder", false, "*\n!sub/b", "sub/b", "second"),
         ("alias/*.txt", false, "", "a.txt", "second"),
     ] {
-        let scene = scene();
-        symlink("folder", scene.path().join("context/alias")).expect("a link");
-        let mut origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+        let fixture = fixture();
+        symlink("folder", fixture.path().join("context/alias")).expect("a link");
+        let mut origin =
+            SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
         (origin.has_parents, origin.excludes) = (has_parents, Ignore::parse(excludes));
-        let rootfs = scene.path().join("root");
+        let rootfs = fixture.path().join("root");
         let mut copier = Copier::open(&rootfs).expect("a root");
         for selected in origin.select(source).expect(source) {
             copier.copy(&origin, &selected, "/to/").expect(source);
@@ -224,12 +230,12 @@ fn parents_and_excludes_decide_which_paths_are_created() {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn digests_cover_the_pivot_and_omit_excluded_files() {
-    let scene = scene();
-    let mut origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+    let fixture = fixture();
+    let mut origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
     (origin.has_parents, origin.excludes) = (true, Ignore::parse("**/*.md"));
     let digest = |source: &str| origin.select(source).expect(source).remove(0).digest;
     let before = digest("folder/sub");
-    fs::write(scene.path().join("context/folder/sub/new.md"), "").expect("a file");
+    fs::write(fixture.path().join("context/folder/sub/new.md"), "").expect("a file");
     assert_eq!(digest("folder/sub"), before);
     assert_ne!(digest("folder/./sub"), before);
 }

@@ -136,9 +136,11 @@ pub(super) fn stage(rest: &str, escape: char, text: String) -> Result<Stage, Str
         _ => return Err("FROM requires either one or three arguments".to_owned()),
     };
     let name = name.to_ascii_lowercase();
-    let is_fine = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_.".contains(it);
-    let begins = name.is_empty() || name.starts_with(|first: char| first.is_ascii_lowercase());
-    if !begins || !name.chars().all(is_fine) {
+    let is_allowed =
+        |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || "-_.".contains(it);
+    let has_valid_start =
+        name.is_empty() || name.starts_with(|first: char| first.is_ascii_lowercase());
+    if !has_valid_start || !name.chars().all(is_allowed) {
         let reason = "name can't start with a number or contain symbols";
         return Err(format!("invalid name for build stage: {name:?}, {reason}"));
     }
@@ -347,17 +349,20 @@ fn duration(name: &str, text: &str) -> Result<Duration, String> {
 
 impl Instruction {
     /// Expands variables in the instructions that support them. Commands are left to the shell.
-    pub(crate) fn substitute(&mut self, with: &Substitution<'_>) -> Result<(), SubstitutionError> {
-        let one = |text: &mut String| with.apply(text).map(|new| *text = new);
+    pub(crate) fn substitute(
+        &mut self,
+        substitution: &Substitution<'_>,
+    ) -> Result<(), SubstitutionError> {
+        let expand = |text: &mut String| substitution.apply(text).map(|new| *text = new);
         match self {
-            Self::Env(pairs) | Self::Label(pairs) => {
-                pairs.iter_mut().try_for_each(|(name, value)| one(name).and_then(|()| one(value)))
-            }
+            Self::Env(pairs) | Self::Label(pairs) => pairs
+                .iter_mut()
+                .try_for_each(|(name, value)| expand(name).and_then(|()| expand(value))),
             Self::Arg(names) => {
-                names.iter_mut().filter_map(|(_, value)| value.as_mut()).try_for_each(one)
+                names.iter_mut().filter_map(|(_, value)| value.as_mut()).try_for_each(expand)
             }
             Self::Expose(ports) => {
-                ports.iter_mut().try_for_each(one)?;
+                ports.iter_mut().try_for_each(expand)?;
                 // A variable may expand to several ports.
                 *ports = ports
                     .iter()
@@ -366,10 +371,12 @@ impl Instruction {
                     .collect();
                 Ok(())
             }
-            Self::Volume(paths) => paths.iter_mut().try_for_each(one),
-            Self::StopSignal(text) | Self::User(text) | Self::Workdir(text) => one(text),
-            Self::Add(copy) | Self::Copy(copy) => copy.substitute(with),
-            Self::Run(run) => run.mounts.iter_mut().try_for_each(|mount| mount.substitute(with)),
+            Self::Volume(paths) => paths.iter_mut().try_for_each(expand),
+            Self::StopSignal(text) | Self::User(text) | Self::Workdir(text) => expand(text),
+            Self::Add(copy) | Self::Copy(copy) => copy.substitute(substitution),
+            Self::Run(run) => {
+                run.mounts.iter_mut().try_for_each(|mount| mount.substitute(substitution))
+            }
             _ => Ok(()),
         }
     }
@@ -393,14 +400,14 @@ impl Copy {
         flags
     }
 
-    fn substitute(&mut self, with: &Substitution<'_>) -> Result<(), SubstitutionError> {
+    fn substitute(&mut self, substitution: &Substitution<'_>) -> Result<(), SubstitutionError> {
         let texts = [&mut self.destination, &mut self.owner, &mut self.mode, &mut self.checksum];
         for text in texts.into_iter().chain(&mut self.sources).chain(&mut self.excludes) {
-            *text = with.apply(text)?;
+            *text = substitution.apply(text)?;
         }
         for heredoc in self.heredocs.iter_mut().filter(|heredoc| heredoc.is_expanded) {
             // Quotes are literal in a here-document.
-            heredoc.content = with.apply_plain(&heredoc.content)?;
+            heredoc.content = substitution.apply_plain(&heredoc.content)?;
         }
         Ok(())
     }

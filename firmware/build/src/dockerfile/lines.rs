@@ -58,8 +58,8 @@ pub(super) fn read(text: &str) -> Result<Lines, DockerfileError> {
         if line.text.is_empty() {
             continue;
         }
-        for (name, has_tabs, is_expanded) in heredocs(&line.text, escape) {
-            let content = heredoc(&mut raw, &name, has_tabs).ok_or_else(|| {
+        for (name, strips_tabs, is_expanded) in heredocs(&line.text, escape) {
+            let content = heredoc(&mut raw, &name, strips_tabs).ok_or_else(|| {
                 let reason = format!(
                     "unterminated heredoc <<{name}: expected a line containing only {name}"
                 );
@@ -129,25 +129,25 @@ fn heredocs(line: &str, escape: char) -> Vec<(String, bool, bool)> {
 /// Reads `<<NAME`, `<<-NAME`, `3<<"NAME"`.
 pub(super) fn heredoc_name(word: &str) -> Option<(String, bool, bool)> {
     let name = word.trim_start_matches(|digit: char| digit.is_ascii_digit()).strip_prefix("<<")?;
-    let (name, has_tabs) = name.strip_prefix('-').map_or((name, false), |name| (name, true));
+    let (name, strips_tabs) = name.strip_prefix('-').map_or((name, false), |name| (name, true));
     let is_quote = |character| matches!(character, '"' | '\'');
     let is_expanded = !name.contains(is_quote);
     let name = name.replace(is_quote, "");
     // `<<` before a number is a shift, and `<<<` is a here-string.
     let is_name = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
         && name.chars().all(|it| it.is_alphanumeric() || matches!(it, '_' | '-' | '.'));
-    is_name.then_some((name, has_tabs, is_expanded))
+    is_name.then_some((name, strips_tabs, is_expanded))
 }
 
 fn heredoc<'a>(
     raw: &mut impl Iterator<Item = (usize, &'a str)>,
     name: &str,
-    has_tabs: bool,
+    strips_tabs: bool,
 ) -> Option<String> {
     let mut content = String::new();
     loop {
         let (_, line) = raw.next()?;
-        let line = if has_tabs { line.trim_start_matches('\t') } else { line };
+        let line = if strips_tabs { line.trim_start_matches('\t') } else { line };
         if line == name {
             return Some(content);
         }

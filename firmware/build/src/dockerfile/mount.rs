@@ -54,8 +54,13 @@ impl MountOptions {
         Ok(options)
     }
 
-    pub(super) fn substitute(&mut self, with: &Substitution<'_>) -> Result<(), SubstitutionError> {
-        self.0.iter_mut().try_for_each(|(_, value)| with.apply(value).map(|new| *value = new))
+    pub(super) fn substitute(
+        &mut self,
+        substitution: &Substitution<'_>,
+    ) -> Result<(), SubstitutionError> {
+        self.0
+            .iter_mut()
+            .try_for_each(|(_, value)| substitution.apply(value).map(|new| *value = new))
     }
 
     /// The value of `from`.

@@ -148,7 +148,7 @@ fn syntax_errors_name_their_line() {
 
 #[test]
 fn pathological_files_parse_quickly() {
-    let long = "A".repeat(super::DOCKERFILE_BYTES - 20);
+    let long = "A".repeat(super::MAX_DOCKERFILE_BYTES - 20);
     for text in [
         format!("FROM a\nRUN {long}"),
         format!("FROM a\nCMD {}", "[".repeat(500_000)),
@@ -159,9 +159,9 @@ fn pathological_files_parse_quickly() {
         long.clone() + &long,
     ] {
         // Only the time matters, not the result.
-        let began = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         drop(Dockerfile::parse(&text));
-        assert!(began.elapsed().as_secs() < 5, "{}", &text[..20]);
+        assert!(started_at.elapsed().as_secs() < 5, "{}", &text[..20]);
     }
     assert!(Dockerfile::parse(&(long.clone() + &long)).unwrap_err().reason.contains("exceeds"));
 }
@@ -225,9 +225,9 @@ proptest! {
         for text in [text.clone(), format!("FROM a\n{text}")] {
             let Ok(file) = Dockerfile::parse(&text) else { continue };
             let value = |name: &str| (name.len() < 3).then(|| "x/$y".to_owned());
-            let with = Substitution { escape: file.escape, value: &value };
+            let substitution = Substitution { escape: file.escape, value: &value };
             for step in file.stages.iter().flat_map(|stage| &stage.steps) {
-                let _ = step.instruction.clone().substitute(&with);
+                let _ = step.instruction.clone().substitute(&substitution);
             }
         }
         let ignore = Ignore::parse(&text);

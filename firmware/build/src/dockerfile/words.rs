@@ -42,9 +42,9 @@ pub(super) fn quoted(mut rest: &str, escape: char) -> Vec<String> {
 fn word_length(text: &str, escape: char) -> usize {
     let mut quote = None;
     let mut characters = text.char_indices();
-    while let Some((place, character)) = characters.next() {
+    while let Some((index, character)) = characters.next() {
         match quote {
-            None if character.is_whitespace() => return place,
+            None if character.is_whitespace() => return index,
             None if matches!(character, '"' | '\'') => quote = Some(character),
             Some(open) if character == open => quote = None,
             // Nothing is escaped between single quotes.

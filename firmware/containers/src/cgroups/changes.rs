@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use bramble_cluster::ResourceLimits;
 
-use super::{Hierarchies, below, has_memory_controller};
+use super::{Hierarchies, cgroup_path, has_memory_controller};
 use crate::Share;
 
 /// The CPU quota period, in microseconds.
@@ -59,8 +59,8 @@ impl Hierarchies {
                 self.write(cgroup, &[(file, value)])?;
             }
         }
-        if share.kept_memory_bytes > 0 && has_memory_controller() {
-            let memory = share.kept_memory_bytes.to_string();
+        if share.memory_reservation_bytes > 0 && has_memory_controller() {
+            let memory = share.memory_reservation_bytes.to_string();
             let files = [("memory.low", &*memory), ("memory.soft_limit_in_bytes", &*memory)];
             self.write(cgroup, &files)?;
         }
@@ -76,7 +76,7 @@ impl Hierarchies {
 
     /// Writes the first of `files` that exists, since v1 and v2 use different names.
     fn write(&self, cgroup: &Path, files: &[(&str, &str)]) -> io::Result<()> {
-        let directories = self.mounts.iter().map(|mount| below(mount, cgroup));
+        let directories = self.mounts.iter().map(|mount| cgroup_path(mount, cgroup));
         let candidates = directories
             .flat_map(|directory| files.iter().map(move |it| (directory.join(it.0), it.1)));
         for (path, value) in candidates {

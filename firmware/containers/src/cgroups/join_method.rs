@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Hierarchies, ROOT, below, is_unified};
+use super::{Hierarchies, ROOT, cgroup_path, is_unified};
 
 /// How to join the cgroup. Both methods avoid migrating a whole process, which takes a global
 /// kernel lock for several milliseconds.
@@ -16,12 +16,12 @@ pub(crate) enum JoinMethod {
     /// v2: the process is cloned into this cgroup directory.
     Unified(File),
     /// v1: the process moves its only thread by writing to each of these files.
-    Each(Vec<PathBuf>),
+    Legacy(Vec<PathBuf>),
 }
 
 impl JoinMethod {
-    /// Opens a container's cgroup. `first` is a pidfd of its PID 1.
-    pub(crate) fn open(cgroup: &Path, first: &OwnedFd) -> io::Result<Self> {
+    /// Opens a container's cgroup. `init_pidfd` is a pidfd of its PID 1.
+    pub(crate) fn open(cgroup: &Path, init_pidfd: &OwnedFd) -> io::Result<Self> {
         if !is_unified() {
             let directories = Hierarchies::find()?.directories(cgroup).into_iter();
             let tasks: Vec<PathBuf> = directories
@@ -30,16 +30,16 @@ impl JoinMethod {
                 .collect();
             return match tasks.is_empty() {
                 true => Err(io::ErrorKind::NotFound.into()),
-                false => Ok(Self::Each(tasks)),
+                false => Ok(Self::Legacy(tasks)),
             };
         }
-        let directory = below(Path::new(ROOT), cgroup);
+        let directory = cgroup_path(Path::new(ROOT), cgroup);
         // A cgroup with controllers enabled for its children cannot hold processes. Init systems
         // and nested container runtimes enable them.
-        let is_divided =
+        let has_subtree_controllers =
             !fs::read_to_string(directory.join("cgroup.subtree_control"))?.trim().is_empty();
-        let directory = match is_divided {
-            true => below(Path::new(ROOT), &cgroup_of(first, cgroup)?),
+        let directory = match has_subtree_controllers {
+            true => cgroup_path(Path::new(ROOT), &cgroup_of(init_pidfd, cgroup)?),
             false => directory,
         };
         Ok(Self::Unified(File::open(directory)?))
@@ -49,7 +49,7 @@ impl JoinMethod {
     pub(crate) fn directory(&self) -> Option<&File> {
         match self {
             Self::Unified(directory) => Some(directory),
-            Self::Each(_) => None,
+            Self::Legacy(_) => None,
         }
     }
 
@@ -58,15 +58,15 @@ impl JoinMethod {
         match self {
             Self::Unified(_) => Ok(()),
             // 0 means the writing thread.
-            Self::Each(tasks) => tasks.iter().try_for_each(|tasks| fs::write(tasks, "0")),
+            Self::Legacy(tasks) => tasks.iter().try_for_each(|tasks| fs::write(tasks, "0")),
         }
     }
 }
 
 /// The cgroup of a process, which must be `within` or one of its descendants.
 fn cgroup_of(process: &OwnedFd, within: &Path) -> io::Result<PathBuf> {
-    let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", process.as_raw_fd()))?;
-    let number = about.lines().find_map(|line| line.strip_prefix("Pid:")).unwrap_or_default();
+    let fdinfo = fs::read_to_string(format!("/proc/self/fdinfo/{}", process.as_raw_fd()))?;
+    let number = fdinfo.lines().find_map(|line| line.strip_prefix("Pid:")).unwrap_or_default();
     let text = fs::read_to_string(format!("/proc/{}/cgroup", number.trim()))?;
     let cgroup = text.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from);
     let is_within = |cgroup: &PathBuf| cgroup.starts_with(within);

@@ -36,10 +36,10 @@ impl Attachment {
     /// An attachment, and the socket's other end.
     pub(super) fn new() -> io::Result<(Self, OwnedFd)> {
         let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-        let (socket, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
+        let (socket, peer_end) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         // SAFETY: the descriptor is owned, and so stays open as long as it is registered.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
-        Ok((Self { socket, packet: vec![0; PACKET_BYTES] }, theirs))
+        Ok((Self { socket, packet: vec![0; PACKET_BYTES] }, peer_end))
     }
 
     /// The next item; `None` if the container has exited or will never start. Cancel-safe.

@@ -34,8 +34,9 @@ impl Supervisor {
         content: Option<PathBuf>,
     ) -> Result<DeliveryStatus, VolumeError> {
         let Delivery { container, name, labels, options, image } = delivery;
-        let _pass = self.shared.holds.pass(|| vec![Mounted::volume(&name)]).await?;
-        let volume = NewVolume { name, labels, options, fill_from: None };
+        let _guard =
+            self.shared.volume_locks.wait_until_unlocked(|| vec![Mounted::volume(&name)]).await?;
+        let volume = NewVolume { name, labels, options, populate_from: None };
         let (layout, image) = (self.layout().clone(), image.to_string());
         blocking(move || volumes::deliver(&layout, container, &volume, &image, content.as_deref()))
             .await

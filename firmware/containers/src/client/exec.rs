@@ -15,7 +15,7 @@ use tokio::{net::unix::pipe, sync::oneshot};
 use super::{CallError, Shared, terminal::Terminal};
 use crate::{
     ExecId, ExecRequest, Layout, Refusal,
-    protocol::{Answer, Request},
+    protocol::{Request, Response},
     runtime_spec::RuntimeSpec,
     spec,
 };
@@ -91,22 +91,22 @@ pub(super) async fn start(
     blocking(move || write_description(&layout, id, exec, &request)).await?;
     let (exited, exit) = oneshot::channel();
     let is_closed = {
-        let mut waiting = shared.waiting();
-        waiting.execs.insert(exec, exited);
-        waiting.is_closed
+        let mut waiters = shared.waiters();
+        waiters.execs.insert(exec, exited);
+        waiters.is_closed
     };
     let files = vec![io.stdin, io.stdout, io.stderr];
-    let answer = match is_closed {
+    let response = match is_closed {
         true => Err(CallError::Gone),
         false => shared.call(Request::Exec { id, exec, has_terminal }, files).await,
     };
-    if let Ok(Answer::Started { pid }) = answer {
+    if let Ok(Response::Started { pid }) = response {
         return Ok(RunningExec { id: exec, pid, exit });
     }
-    shared.waiting().execs.remove(&exec);
+    shared.waiters().execs.remove(&exec);
     let layout = shared.layout.clone();
     drop(blocking(move || fs::remove_file(layout.exec(id, exec))).await);
-    answer.and(Err(CallError::Gone))
+    response.and(Err(CallError::Gone))
 }
 
 /// Writes the description of an exec into its container's bundle.

@@ -1,7 +1,7 @@
 //! Volume locks, which give exclusive access for copying or replacing files.
 //!
 //! A container that would start using a locked volume waits, and its current users can be paused.
-//! Both end when the [`HeldVolume`] is dropped. After a daemon crash, the next daemon resumes the
+//! Both end when the [`LockedVolume`] is dropped. After a daemon crash, the next daemon resumes the
 //! paused containers when it connects.
 
 use std::{
@@ -39,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a migrated volume's name is rejected here. A task assigned before the cluster recorded
 /// the move would otherwise start on an empty volume.
-const FORWARDING: Duration = Duration::from_secs(60);
+const MIGRATION_FENCE_DURATION: Duration = Duration::from_secs(60);
 
 /// The volume locks.
 #[derive(Debug, Default)]
@@ -47,16 +47,16 @@ pub(super) struct VolumeLocks {
     /// Read-locked while a container is created or started. Locking a volume write-locks it
     /// briefly, so that all the volume's users are visible.
     gate: RwLock<()>,
-    names: watch::Sender<Names>,
+    names: watch::Sender<LockTable>,
     /// The number of volume locks that keep each container paused.
     pauses: Mutex<BTreeMap<ContainerId, usize>>,
 }
 
 #[derive(Debug, Default)]
-struct Names {
+struct LockTable {
     held: BTreeSet<String>,
     /// The volumes that migrated away, and when.
-    gone: BTreeMap<String, Instant>,
+    migrated: BTreeMap<String, Instant>,
 }
 
 impl VolumeLocks {
@@ -65,30 +65,33 @@ impl VolumeLocks {
     }
 
     /// Waits until none of the volumes is locked. The guard prevents new locks.
-    pub(super) async fn pass(
+    pub(super) async fn wait_until_unlocked(
         &self,
         mounts: impl Fn() -> Vec<Mounted>,
     ) -> Result<RwLockReadGuard<'_, ()>, VolumeError> {
         let mut known = self.names.subscribe();
         loop {
-            let pass = self.gate.read().await;
+            let guard = self.gate.read().await;
             let is_free = {
                 let known = known.borrow_and_update();
-                let wanted = if known.is_empty() { Vec::new() } else { mounts() };
-                let has_gone = |name: &&String| {
-                    known.gone.get(*name).is_some_and(|at| at.elapsed() < FORWARDING)
+                let requested = if known.is_empty() { Vec::new() } else { mounts() };
+                let has_migrated = |name: &&String| {
+                    known
+                        .migrated
+                        .get(*name)
+                        .is_some_and(|at| at.elapsed() < MIGRATION_FENCE_DURATION)
                 };
-                if let Some(name) = wanted.iter().map(|it| &it.source).find(has_gone) {
+                if let Some(name) = requested.iter().map(|it| &it.source).find(has_migrated) {
                     return Err(VolumeError::Gone { name: name.clone() });
                 }
-                let is_wanted =
-                    |held: &String| wanted.iter().any(|it| it.overlaps(Path::new(held)));
-                !known.held.iter().any(is_wanted)
+                let is_requested =
+                    |held: &String| requested.iter().any(|it| it.overlaps(Path::new(held)));
+                !known.held.iter().any(is_requested)
             };
             if is_free {
-                return Ok(pass);
+                return Ok(guard);
             }
-            drop(pass);
+            drop(guard);
             // `self` owns the sender, so this cannot fail.
             let _ = known.changed().await;
         }
@@ -98,7 +101,7 @@ impl VolumeLocks {
         let mut known = self.names.subscribe();
         loop {
             {
-                let _all = self.gate.write().await;
+                let _gate = self.gate.write().await;
                 known.borrow_and_update();
                 if self.names.send_if_modified(|names| names.held.insert(name.to_owned())) {
                     return;
@@ -113,22 +116,22 @@ impl VolumeLocks {
     }
 
     /// Records that a volume migrated away.
-    pub(super) fn has_gone(&self, name: &str) {
+    pub(super) fn mark_migrated(&self, name: &str) {
         self.names.send_modify(|names| {
-            names.gone.retain(|_, at| at.elapsed() < FORWARDING);
-            names.gone.insert(name.to_owned(), Instant::now());
+            names.migrated.retain(|_, at| at.elapsed() < MIGRATION_FENCE_DURATION);
+            names.migrated.insert(name.to_owned(), Instant::now());
         });
     }
 
     /// Records that a volume is on this node again.
     pub(super) fn mark_arrived(&self, name: &str) {
-        self.names.send_if_modified(|names| names.gone.remove(name).is_some());
+        self.names.send_if_modified(|names| names.migrated.remove(name).is_some());
     }
 }
 
-impl Names {
+impl LockTable {
     fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.gone.is_empty()
+        self.held.is_empty() && self.migrated.is_empty()
     }
 }
 
@@ -148,22 +151,22 @@ pub enum HoldError {
 
 /// A lock that keeps new containers from using a volume.
 #[derive(Debug)]
-pub struct HeldVolume {
+pub struct LockedVolume {
     pub(super) shared: Arc<Shared>,
     pub(super) name: String,
     /// The host directory that holds the volume's files, if it is a bind. It is held as well.
     directory: Option<PathBuf>,
     paused: Vec<ContainerId>,
-    _visit: Option<VisitedVolume>,
+    _mount: Option<TemporaryMount>,
 }
 
 /// A temporary mount of a volume outside any container, released on drop.
 #[derive(Debug)]
-pub struct VisitedVolume {
+pub struct TemporaryMount {
     layout: Layout,
     name: String,
     /// A placeholder ID among the mount's users.
-    visitor: ContainerId,
+    user_id: ContainerId,
 }
 
 impl Supervisor {
@@ -171,10 +174,10 @@ impl Supervisor {
     ///
     /// # Errors
     /// If the lock times out or the mount fails.
-    pub async fn hold_volume(&self, name: &str) -> Result<HeldVolume, HoldError> {
-        self.take_volume(name).await?;
-        let mut held = self.held_volume(name);
-        held._visit = Some(self.visit_volume(name).await?);
+    pub async fn hold_volume(&self, name: &str) -> Result<LockedVolume, HoldError> {
+        self.lock_volume(name).await?;
+        let mut held = self.lock_guard(name);
+        held._mount = Some(self.mount_volume(name).await?);
         Ok(held)
     }
 
@@ -187,12 +190,12 @@ impl Supervisor {
         &self,
         name: &str,
         directory: Option<PathBuf>,
-    ) -> Result<HeldVolume, HoldError> {
+    ) -> Result<LockedVolume, HoldError> {
         let directory = blocking(move || directory.as_deref().map(resolve)).await;
-        self.take_volume(name).await?;
-        let mut held = self.held_volume(name);
+        self.lock_volume(name).await?;
+        let mut held = self.lock_guard(name);
         if let Some(path) = directory.as_ref().filter(|path| path.as_os_str() != name) {
-            self.take_volume(&path.to_string_lossy()).await?;
+            self.lock_volume(&path.to_string_lossy()).await?;
         }
         held.directory = directory;
         Ok(held)
@@ -207,7 +210,7 @@ impl Supervisor {
             users.map(|it| it.id).collect()
         };
         let (layout, name) = (self.layout().clone(), name.to_owned());
-        let using = move || {
+        let find_users = move || {
             let directory = directory.as_deref().map(resolve);
             let is_user = |it: &Mounted| {
                 it.source == name || directory.as_ref().is_some_and(|held| it.overlaps(held))
@@ -215,37 +218,39 @@ impl Supervisor {
             running.retain(|id| Mounted::of(&layout, *id).iter().any(is_user));
             running
         };
-        blocking(using).await
+        blocking(find_users).await
     }
 
     /// Mounts an existing volume temporarily, without locking it.
     ///
     /// # Errors
     /// If the mount fails.
-    pub async fn visit_volume(&self, name: &str) -> Result<VisitedVolume, VolumeError> {
+    pub async fn mount_volume(&self, name: &str) -> Result<TemporaryMount, VolumeError> {
         let bits = || u128::from(getrandom::u64().unwrap_or_default());
-        let visit = VisitedVolume {
+        let mount = TemporaryMount {
             layout: self.layout().clone(),
             name: name.to_owned(),
-            visitor: ContainerId::from_random(bits() << 64 | bits()),
+            user_id: ContainerId::from_random(bits() << 64 | bits()),
         };
-        blocking(move || volumes::visit(&visit.layout, visit.visitor, &visit.name).map(|()| visit))
-            .await
+        blocking(move || {
+            volumes::mount_temporarily(&mount.layout, mount.user_id, &mount.name).map(|()| mount)
+        })
+        .await
     }
 
-    pub(super) async fn take_volume(&self, name: &str) -> Result<(), HoldError> {
-        let taken = timeout(TIMEOUT, self.shared.holds.take(name)).await;
-        taken.map_err(|_| HoldError::Busy { name: name.to_owned() })
+    pub(super) async fn lock_volume(&self, name: &str) -> Result<(), HoldError> {
+        let acquired = timeout(TIMEOUT, self.shared.volume_locks.take(name)).await;
+        acquired.map_err(|_| HoldError::Busy { name: name.to_owned() })
     }
 
     /// Creates the guard for an acquired lock.
-    pub(super) fn held_volume(&self, name: &str) -> HeldVolume {
+    pub(super) fn lock_guard(&self, name: &str) -> LockedVolume {
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
-        HeldVolume { shared, name, directory: None, paused: Vec::new(), _visit: None }
+        LockedVolume { shared, name, directory: None, paused: Vec::new(), _mount: None }
     }
 }
 
-impl VisitedVolume {
+impl TemporaryMount {
     /// The volume's data directory.
     pub fn path(&self) -> PathBuf {
         volumes::data(&self.layout.volumes(), &self.name)
@@ -256,7 +261,7 @@ impl VisitedVolume {
     /// # Errors
     /// On an I/O error, or if the path is not a directory.
     pub fn directory(&self, path: &Path) -> io::Result<OwnedFd> {
-        in_root::make_directories(&self.path(), path)?;
+        in_root::create_directories(&self.path(), path)?;
         self.open_directory(path)
     }
 
@@ -269,15 +274,15 @@ impl VisitedVolume {
     }
 }
 
-impl Drop for VisitedVolume {
+impl Drop for TemporaryMount {
     fn drop(&mut self) {
-        if let Err(error) = volumes::release(&self.layout, self.visitor) {
+        if let Err(error) = volumes::release(&self.layout, self.user_id) {
             tracing::warn!(name = self.name, %error, "failed to unmount a volume");
         }
     }
 }
 
-impl HeldVolume {
+impl LockedVolume {
     /// The volume's name.
     pub fn name(&self) -> &str {
         &self.name
@@ -306,7 +311,7 @@ impl HeldVolume {
     }
 
     /// Waits until no running container uses the volume.
-    pub async fn is_unused(&self) {
+    pub async fn wait_until_unused(&self) {
         let mut containers = self.shared.containers.clone();
         loop {
             containers.mark_unchanged();
@@ -333,7 +338,7 @@ impl HeldVolume {
         let supervisor = Supervisor { shared: Arc::clone(&self.shared) };
         for id in self.users().await {
             {
-                let mut pauses = self.shared.holds.pauses();
+                let mut pauses = self.shared.volume_locks.pauses();
                 let is_paused_by_user = !pauses.contains_key(&id) && supervisor.is_paused(id);
                 if is_paused_by_user || running.contains(&id) || self.paused.contains(&id) {
                     continue;
@@ -341,10 +346,10 @@ impl HeldVolume {
                 *pauses.entry(id).or_default() += 1;
             }
             self.paused.push(id);
-            let mark = marks(supervisor.layout()).join(id.to_string());
-            let written =
-                fs::create_dir_all(marks(supervisor.layout())).and_then(|()| fs::write(&mark, ""));
-            written.map_err(|source| CallError::File { path: mark, source })?;
+            let marker = pause_markers(supervisor.layout()).join(id.to_string());
+            let written = fs::create_dir_all(pause_markers(supervisor.layout()))
+                .and_then(|()| fs::write(&marker, ""));
+            written.map_err(|source| CallError::File { path: marker, source })?;
             if let Err(error) = freeze_and_wait(&supervisor, id).await
                 && self.users().await.contains(&id)
             {
@@ -359,7 +364,7 @@ impl HeldVolume {
     /// # Errors
     /// If the disk fails.
     pub fn switch(&self, replacement: &Replacement) -> io::Result<()> {
-        replacement.switch().inspect(|()| self.shared.holds.mark_arrived(&self.name))
+        replacement.switch().inspect(|()| self.shared.volume_locks.mark_arrived(&self.name))
     }
 
     /// Reverses [`Self::switch`] if it happened, and makes any later one fail. Blocks.
@@ -371,10 +376,10 @@ impl HeldVolume {
     }
 }
 
-impl Drop for HeldVolume {
+impl Drop for LockedVolume {
     fn drop(&mut self) {
         for id in std::mem::take(&mut self.paused) {
-            let mut pauses = self.shared.holds.pauses();
+            let mut pauses = self.shared.volume_locks.pauses();
             if let Some(count @ 2..) = pauses.remove(&id) {
                 pauses.insert(id, count - 1);
             } else {
@@ -382,9 +387,9 @@ impl Drop for HeldVolume {
             }
         }
         if let Some(path) = self.directory.as_ref().filter(|path| path.as_os_str() != &*self.name) {
-            self.shared.holds.unlock(&path.to_string_lossy());
+            self.shared.volume_locks.unlock(&path.to_string_lossy());
         }
-        self.shared.holds.unlock(&self.name);
+        self.shared.volume_locks.unlock(&self.name);
     }
 }
 
@@ -394,13 +399,13 @@ fn resolve(directory: &Path) -> PathBuf {
 
 async fn freeze_and_wait(supervisor: &Supervisor, id: ContainerId) -> Result<(), CallError> {
     let cgroup = supervisor.layout().container_cgroup(id);
-    let began = Instant::now();
+    let started_at = Instant::now();
     let all = Hierarchies::find();
     let all = all.map_err(|source| CallError::File { path: cgroup.clone(), source })?;
     // On another thread, the freeze could land after a cancelled caller has resumed the container.
     all.freeze(&cgroup, true).map_err(|source| CallError::File { path: cgroup.clone(), source })?;
     while !all.is_freeze_complete(&cgroup) {
-        if began.elapsed() > FREEZE_TIMEOUT {
+        if started_at.elapsed() > FREEZE_TIMEOUT {
             return Err(CallError::File { path: cgroup, source: io::ErrorKind::TimedOut.into() });
         }
         sleep(POLL_INTERVAL).await;
@@ -409,7 +414,7 @@ async fn freeze_and_wait(supervisor: &Supervisor, id: ContainerId) -> Result<(),
 }
 
 /// The directory with a file for each container that is paused while a volume is copied.
-fn marks(layout: &Layout) -> PathBuf {
+fn pause_markers(layout: &Layout) -> PathBuf {
     layout.run_dir().join("paused")
 }
 
@@ -418,12 +423,12 @@ fn resume(layout: &Layout, id: ContainerId) {
     let cgroup = layout.container_cgroup(id);
     // An exited container has no cgroup.
     let _ = Hierarchies::find().and_then(|all| all.freeze(&cgroup, false));
-    let _ = fs::remove_file(marks(layout).join(id.to_string()));
+    let _ = fs::remove_file(pause_markers(layout).join(id.to_string()));
 }
 
 /// Resumes all containers that a previous daemon paused.
 pub(super) fn resume_all(layout: &Layout) {
-    let entries = fs::read_dir(marks(layout)).into_iter().flatten().flatten();
+    let entries = fs::read_dir(pause_markers(layout)).into_iter().flatten().flatten();
     for id in entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
         resume(layout, id);
     }
@@ -444,14 +449,14 @@ mod tests {
         volumes::create(&layout.volumes(), "db", &Default::default()).unwrap();
         let supervisor = Supervisor::absent(layout);
         let held = supervisor.hold_volume("db").await.unwrap();
-        let holds = &supervisor.shared.holds;
-        drop(holds.pass(|| set("other")).await.unwrap());
-        let waiting = holds.pass(|| set("db"));
+        let volume_locks = &supervisor.shared.volume_locks;
+        drop(volume_locks.wait_until_unlocked(|| set("other")).await.unwrap());
+        let waiting = volume_locks.wait_until_unlocked(|| set("db"));
         let mut waiting = std::pin::pin!(waiting);
-        let instant = Duration::from_millis(20);
-        assert!(timeout(instant, &mut waiting).await.is_err(), "the container waits for the lock");
+        let brief = Duration::from_millis(20);
+        assert!(timeout(brief, &mut waiting).await.is_err(), "the container waits for the lock");
         assert!(
-            timeout(instant, holds.take("db")).await.is_err(),
+            timeout(brief, volume_locks.take("db")).await.is_err(),
             "a second lock request waits too"
         );
         drop(held);

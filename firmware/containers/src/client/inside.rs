@@ -18,7 +18,7 @@ impl Supervisor {
         self.blocking(move |layout| match pid.map(root::of_running) {
             Some(Ok(root)) => Ok(root),
             // It may have exited in the meantime.
-            Some(Err(_)) | None => root::of_ended(layout, id),
+            Some(Err(_)) | None => root::of_exited(layout, id),
         })
         .await
     }
@@ -39,7 +39,7 @@ impl Supervisor {
     pub async fn usage(&self, id: impl Into<ContainerId>) -> Usage {
         let id = id.into();
         let Some(pid) = self.pid(id) else { return Usage::default() };
-        self.blocking(move |layout| usage::look(layout, id, pid)).await
+        self.blocking(move |layout| usage::sample(layout, id, pid)).await
     }
 
     /// The CPU time and memory of several containers.
@@ -70,9 +70,9 @@ impl Supervisor {
     /// Runs blocking work that needs the layout.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
-        act: impl FnOnce(&Layout) -> T + Send + 'static,
+        action: impl FnOnce(&Layout) -> T + Send + 'static,
     ) -> T {
         let layout = self.layout().clone();
-        bramble_threads::blocking(move || act(&layout)).await
+        bramble_threads::blocking(move || action(&layout)).await
     }
 }

@@ -4,13 +4,13 @@ use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{Labels, Timestamp};
 
-use super::{Shared, Supervisor, hold::HeldVolume, hold::HoldError};
+use super::{Shared, Supervisor, hold::HoldError, hold::LockedVolume};
 use crate::{VolumeError, VolumeIdentity, volumes, volumes::VolumeMetadata, volumes::relocation};
 
 impl Supervisor {
     /// Allows containers to mount a migrated volume again, because the cluster expects it here.
     pub fn confirm_volume(&self, name: &str) {
-        self.shared.holds.mark_arrived(name);
+        self.shared.volume_locks.mark_arrived(name);
     }
 
     /// Triggers a new volume check and report by touching the directory that `storage` watches.
@@ -24,59 +24,59 @@ impl Supervisor {
     }
 
     /// Locks a name and prepares a directory for a volume that will replace any existing one. The
-    /// caller must check [`ArrivingVolume::existing`]. Returns `None` for an invalid name.
+    /// caller must check [`IncomingVolume::existing`]. Returns `None` for an invalid name.
     ///
     /// # Errors
     /// If the name stays locked or the disk fails.
-    pub async fn begin_migration(&self, name: &str) -> Result<Option<ArrivingVolume>, HoldError> {
-        if !volumes::is_name(name) {
+    pub async fn begin_migration(&self, name: &str) -> Result<Option<IncomingVolume>, HoldError> {
+        if !volumes::is_valid_name(name) {
             return Ok(None);
         }
-        self.take_volume(name).await?;
+        self.lock_volume(name).await?;
         let volumes = self.layout().volumes();
-        let home = relocation::begin_arrival(&volumes, name);
-        let home = home.inspect_err(|_| self.shared.holds.unlock(name))?;
+        let volume_dir = relocation::begin_arrival(&volumes, name);
+        let volume_dir = volume_dir.inspect_err(|_| self.shared.volume_locks.unlock(name))?;
         let (shared, replaces) = (Arc::clone(&self.shared), volumes.join(name).exists());
-        Ok(Some(ArrivingVolume { shared, name: name.to_owned(), home, replaces }))
+        Ok(Some(IncomingVolume { shared, name: name.to_owned(), volume_dir, replaces }))
     }
 
     /// Removes a migrated copy if it was never used, and returns whether it did. Blocks.
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn remove_arrival(&self, name: &str) -> Result<bool, VolumeError> {
-        let is_copy =
-            volumes::is_name(name) && relocation::is_unused_copy(&self.layout().volumes(), name);
+    pub fn remove_unused_copy(&self, name: &str) -> Result<bool, VolumeError> {
+        let is_copy = volumes::is_valid_name(name)
+            && relocation::is_unused_copy(&self.layout().volumes(), name);
         if is_copy { volumes::remove(self.layout(), name) } else { Ok(false) }
     }
 }
 
-impl HeldVolume {
+impl LockedVolume {
     /// Removes a volume that has migrated, and rejects containers still assigned to it here.
     /// Blocks.
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn go(self) -> Result<(), VolumeError> {
-        self.shared.holds.has_gone(&self.name);
+    pub fn remove_migrated(self) -> Result<(), VolumeError> {
+        self.shared.volume_locks.mark_migrated(&self.name);
         volumes::remove(&self.shared.layout, &self.name).map(drop)
     }
 }
 
 /// An incoming volume migration. It is discarded unless finished.
 #[derive(Debug)]
-pub struct ArrivingVolume {
+pub struct IncomingVolume {
     shared: Arc<Shared>,
     name: String,
-    home: PathBuf,
+    volume_dir: PathBuf,
     /// Whether the name was taken when it was locked.
     replaces: bool,
 }
 
-impl ArrivingVolume {
+impl IncomingVolume {
     /// The parent and the name of the directory to write the files to.
-    pub fn place(&self) -> (PathBuf, &'static str) {
-        (self.home.clone(), "data")
+    pub fn destination(&self) -> (PathBuf, &'static str) {
+        (self.volume_dir.clone(), "data")
     }
 
     /// The identity of the volume that this one would replace. Blocks.
@@ -84,8 +84,8 @@ impl ArrivingVolume {
     /// # Errors
     /// If the disk fails.
     pub fn existing(&self) -> io::Result<Option<VolumeIdentity>> {
-        let home = self.shared.layout.volumes().join(&self.name);
-        self.replaces.then(|| VolumeIdentity::of(&home)).transpose()
+        let volume_dir = self.shared.layout.volumes().join(&self.name);
+        self.replaces.then(|| VolumeIdentity::of(&volume_dir)).transpose()
     }
 
     /// Sets the volume's identity. Without one, it becomes a new volume. Blocks.
@@ -93,7 +93,7 @@ impl ArrivingVolume {
     /// # Errors
     /// If the disk fails.
     pub fn identify(&self, identity: VolumeIdentity) -> io::Result<()> {
-        identity.write(&self.home)
+        identity.write(&self.volume_dir)
     }
 
     /// Flushes the volume and renames it into place. Blocks.
@@ -106,19 +106,25 @@ impl ArrivingVolume {
         options: Labels,
         created_at: Timestamp,
     ) -> Result<(), VolumeError> {
-        let about = VolumeMetadata { labels, options, created_at };
+        let metadata = VolumeMetadata { labels, options, created_at };
         let volumes = self.shared.layout.volumes();
-        relocation::finish_arrival(&volumes, &self.name, &self.home, &about, self.replaces)?;
-        self.shared.holds.mark_arrived(&self.name);
+        relocation::finish_arrival(
+            &volumes,
+            &self.name,
+            &self.volume_dir,
+            &metadata,
+            self.replaces,
+        )?;
+        self.shared.volume_locks.mark_arrived(&self.name);
         Ok(())
     }
 }
 
-impl Drop for ArrivingVolume {
+impl Drop for IncomingVolume {
     fn drop(&mut self) {
         // A finished volume has been renamed, so this does nothing.
-        let _ = std::fs::remove_dir_all(&self.home);
-        self.shared.holds.unlock(&self.name);
+        let _ = std::fs::remove_dir_all(&self.volume_dir);
+        self.shared.volume_locks.unlock(&self.name);
     }
 }
 
@@ -137,19 +143,20 @@ mod tests {
         let supervisor = Supervisor::absent(layout.clone());
         let held = supervisor.hold_volume("db").await.unwrap();
 
-        let pass = supervisor.shared.holds.pass(|| vec![Mounted::volume("db")]);
-        let gone = async { held.go().unwrap() };
-        let (refused, ()) = tokio::join!(pass, gone);
+        let start =
+            supervisor.shared.volume_locks.wait_until_unlocked(|| vec![Mounted::volume("db")]);
+        let migration = async { held.remove_migrated().unwrap() };
+        let (refused, ()) = tokio::join!(start, migration);
         assert!(matches!(refused, Err(VolumeError::Gone { .. })));
         assert!(!layout.volumes().join("db").exists());
 
-        let arriving = supervisor.begin_migration("db").await.unwrap().unwrap();
-        let (home, directory) = arriving.place();
-        fs::write(home.join(directory).join("row"), "one").unwrap();
-        arriving.finish(Labels::new(), Labels::new(), Timestamp::default()).unwrap();
+        let incoming = supervisor.begin_migration("db").await.unwrap().unwrap();
+        let (volume_dir, directory) = incoming.destination();
+        fs::write(volume_dir.join(directory).join("row"), "one").unwrap();
+        incoming.finish(Labels::new(), Labels::new(), Timestamp::default()).unwrap();
         let held = supervisor.hold_volume("db").await.unwrap();
         assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "one");
         drop(held);
-        assert!(supervisor.remove_arrival("db").unwrap(), "the volume is unused");
+        assert!(supervisor.remove_unused_copy("db").unwrap(), "the volume is unused");
     }
 }

@@ -21,14 +21,14 @@ use super::Containers;
 use crate::{
     ContainerStatus, ExecId, Refusal, SupervisorEvent,
     packet::send,
-    protocol::{Answer, Call, MESSAGE_BYTES, Message, Request},
+    protocol::{Call, MESSAGE_BYTES, Message, Request, Response},
 };
 
 pub(super) type Stream = Arc<AsyncFd<OwnedFd>>;
 
 /// A queued request.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct QueuedRequest {
     pub(super) number: u64,
     pub(super) request: Request,
     pub(super) files: Vec<OwnedFd>,
@@ -36,8 +36,8 @@ pub(super) struct Outgoing {
 
 /// The waiters for responses and exec exit codes.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    pub(super) answers: BTreeMap<u64, oneshot::Sender<Result<Answer, Refusal>>>,
+pub(super) struct Waiters {
+    pub(super) responses: BTreeMap<u64, oneshot::Sender<Result<Response, Refusal>>>,
     pub(super) execs: BTreeMap<ExecId, oneshot::Sender<i32>>,
     /// Whether the connection is lost, so that no response will arrive.
     pub(super) is_closed: bool,
@@ -53,8 +53,8 @@ pub(super) fn connect(path: &Path) -> io::Result<Stream> {
 }
 
 /// Sends requests until the channel or the socket closes.
-pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<Outgoing>) {
-    while let Some(Outgoing { number, request, files }) = outgoing.recv().await {
+pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<QueuedRequest>) {
+    while let Some(QueuedRequest { number, request, files }) = outgoing.recv().await {
         let Ok(packet) = postcard::to_stdvec(&Call { number, request }) else { continue };
         let sent = stream
             .async_io(Interest::WRITABLE, |stream| {
@@ -70,7 +70,7 @@ pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<Outgoing>
 /// Receives responses and events.
 pub(super) struct Reader {
     pub(super) stream: Stream,
-    pub(super) waiting: Arc<Mutex<Waiting>>,
+    pub(super) waiters: Arc<Mutex<Waiters>>,
     pub(super) containers: watch::Sender<Containers>,
     pub(super) events: broadcast::Sender<SupervisorEvent>,
 }
@@ -90,23 +90,23 @@ impl Reader {
             let Ok(length @ 1..) = received else { break };
             match postcard::from_bytes(&buffer[..length]) {
                 Ok(Message::Answer { number, result }) => {
-                    if let Some(waiter) = self.waiting().answers.remove(&number) {
+                    if let Some(waiter) = self.waiters().responses.remove(&number) {
                         drop(waiter.send(result));
                     }
                 }
-                Ok(Message::Event(event)) => self.take(event),
+                Ok(Message::Event(event)) => self.handle_event(event),
                 Err(error) => {
                     tracing::warn!(%error, "invalid message from the supervisor")
                 }
             }
         }
-        let mut waiting = self.waiting();
-        waiting.is_closed = true;
-        waiting.answers.clear();
-        waiting.execs.clear();
+        let mut waiters = self.waiters();
+        waiters.is_closed = true;
+        waiters.responses.clear();
+        waiters.execs.clear();
     }
 
-    fn take(&self, event: SupervisorEvent) {
+    fn handle_event(&self, event: SupervisorEvent) {
         match &event {
             SupervisorEvent::Container(status) => self.change(|all| {
                 all.insert(status.id, ContainerStatus::clone(status));
@@ -115,7 +115,7 @@ impl Reader {
                 all.remove(id);
             }),
             SupervisorEvent::ExecExited { exec, code } => {
-                if let Some(waiter) = self.waiting().execs.remove(exec) {
+                if let Some(waiter) = self.waiters().execs.remove(exec) {
                     let _ = waiter.send(*code);
                 }
             }
@@ -127,7 +127,7 @@ impl Reader {
         self.containers.send_modify(|all| change(Arc::make_mut(all)));
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn waiters(&self) -> MutexGuard<'_, Waiters> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -57,13 +57,13 @@ async fn test(
     // Drain excess output too, so that the process never blocks on a full pipe.
     let read = async {
         let mut more = Vec::new();
-        tokio::join!(take(&mut stdout, &mut output), take(&mut stderr, &mut more));
+        tokio::join!(capture(&mut stdout, &mut output), capture(&mut stderr, &mut more));
         output.append(&mut more);
     };
-    let ended = timeout(limit, async { tokio::join!(running.wait(), read).0 }).await;
+    let result = timeout(limit, async { tokio::join!(running.wait(), read).0 }).await;
     output.truncate(OUTPUT_BYTES);
     let output = String::from_utf8_lossy(&output).into_owned();
-    match ended {
+    match result {
         Ok(code) => Ok((code?, output)),
         Err(_) => {
             supervisor.signal_exec(exec, nix::libc::SIGKILL).await?;
@@ -73,11 +73,11 @@ async fn test(
 }
 
 /// Reads to EOF and keeps the first `OUTPUT_BYTES`.
-async fn take(source: &mut (impl AsyncRead + Unpin), kept: &mut Vec<u8>) {
+async fn capture(source: &mut (impl AsyncRead + Unpin), output: &mut Vec<u8>) {
     let mut buffer = [0; 1_024];
     while let Ok(count @ 1..) = source.read(&mut buffer).await {
-        let room = OUTPUT_BYTES.saturating_sub(kept.len());
-        kept.extend_from_slice(&buffer[..count.min(room)]);
+        let remaining = OUTPUT_BYTES.saturating_sub(output.len());
+        output.extend_from_slice(&buffer[..count.min(remaining)]);
     }
 }
 
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn cmd_cmd_shell_and_none_are_parsed() {
         let command = |test: &[&str]| {
-            let test = test.iter().map(|word| (*word).to_owned()).collect();
+            let test = test.iter().map(|argument| (*argument).to_owned()).collect();
             command(&Healthcheck { test, ..Healthcheck::default() })
         };
         assert_eq!(command(&["CMD", "true"]), Some(vec!["true".to_owned()]));

@@ -13,7 +13,7 @@ use super::{
 use crate::Layout;
 
 /// The budget is the node's memory divided by this.
-const SHARE: u64 = 16;
+const MEMORY_DIVISOR: u64 = 16;
 /// Logs are measured after each 1/`STEP` of the budget is written, and that much is kept free.
 const STEP: u64 = 8;
 /// A log's tail of up to this size is never evicted: it is cheap and shows why the container
@@ -30,9 +30,9 @@ pub(crate) struct Budget {
 /// An eviction candidate. The greatest is evicted first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct EvictionCandidate {
-    has_ended: bool,
+    has_exited: bool,
     /// The size of this segment and all newer ones of its log.
-    from_here: u64,
+    tail_bytes: u64,
     bytes: u64,
     directory: PathBuf,
     number: u64,
@@ -41,7 +41,7 @@ struct EvictionCandidate {
 impl Budget {
     pub(crate) fn of_this_node() -> Self {
         let memory = nix::sys::sysinfo::sysinfo().map_or(u64::MAX, |it| it.ram_total());
-        Self { bytes: memory / SHARE, added: 0 }
+        Self { bytes: memory / MEMORY_DIVISOR, added: 0 }
     }
 
     /// Accounts for written bytes and evicts segments if necessary. `open` lists the logs that are
@@ -57,46 +57,46 @@ impl Budget {
             return;
         }
         self.added = 0;
-        let (mut used, mut spares) = measure(layout, &Vec::from_iter(open));
-        spares.sort_unstable();
+        let (mut used, mut candidates) = measure(layout, &Vec::from_iter(open));
+        candidates.sort_unstable();
         while used > self.bytes - self.bytes / STEP
-            && let Some(spare) = spares.pop()
+            && let Some(candidate) = candidates.pop()
         {
-            if spare.from_here == spare.bytes {
+            if candidate.tail_bytes == candidate.bytes {
                 // Followers must still find an end marker.
                 let mut end = Vec::new();
                 record::append_end(&mut end, 0);
-                drop(fs::write(segment(&spare.directory, spare.number + 1), end));
+                drop(fs::write(segment(&candidate.directory, candidate.number + 1), end));
             }
-            drop(fs::remove_file(segment(&spare.directory, spare.number)));
-            used -= spare.bytes;
+            drop(fs::remove_file(segment(&candidate.directory, candidate.number)));
+            used -= candidate.bytes;
         }
     }
 }
 
 /// The total size of all logs, and the eviction candidates.
 fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<EvictionCandidate>) {
-    let (mut used, mut spares) = (0, Vec::new());
+    let (mut used, mut candidates) = (0, Vec::new());
     let owners = [layout.bundles(), layout.persistent_logs()].into_iter().flat_map(fs::read_dir);
     for directory in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
-        let (has_ended, mut from_here) = (!open.contains(&directory.as_path()), 0);
+        let (has_exited, mut tail_bytes) = (!open.contains(&directory.as_path()), 0);
         for (age, number) in numbers(&directory).unwrap_or_default().into_iter().rev().enumerate() {
             // An empty segment also uses memory.
             let bytes = fs::metadata(segment(&directory, number)).map_or(0, |it| it.len()).max(1);
-            from_here += bytes;
-            if from_here > PROTECTED_TAIL_BYTES && (has_ended || age > 0) {
-                spares.push(EvictionCandidate {
-                    has_ended,
-                    from_here,
+            tail_bytes += bytes;
+            if tail_bytes > PROTECTED_TAIL_BYTES && (has_exited || age > 0) {
+                candidates.push(EvictionCandidate {
+                    has_exited,
+                    tail_bytes,
                     bytes,
                     directory: directory.clone(),
                     number,
                 });
             }
         }
-        used += from_here;
+        used += tail_bytes;
     }
-    (used, spares)
+    (used, candidates)
 }
 
 #[cfg(test)]
@@ -113,16 +113,16 @@ mod tests {
         let names = ["ended", "crashed", "quiet", "flood"];
         let mut rings = names.map(|name| Ring::new(layout.persistent_log(name), 50_000, 1_000));
         let mut budget = Budget { bytes: 1_000_000, added: 0 };
-        for (whose, lines) in [140, 2, 140, 3_000].into_iter().enumerate() {
+        for (index, lines) in [140, 2, 140, 3_000].into_iter().enumerate() {
             for line in 0..lines {
-                rings[whose].add(line, LogStream::Output, &[b'x'; 1_000], false);
-                rings[whose].flush();
-                let added = rings[whose].take_added();
+                rings[index].add(line, LogStream::Output, &[b'x'; 1_000], false);
+                rings[index].flush();
+                let added = rings[index].take_added();
                 budget.spend(added, &layout, rings.iter().filter_map(Ring::open_directory));
                 assert!(measure(&layout, &[]).0 <= budget.bytes);
             }
-            if whose < 2 {
-                rings[whose].end(lines);
+            if index < 2 {
+                rings[index].end(lines);
             }
         }
         let open = |name| {

@@ -14,11 +14,11 @@ pub(super) struct Watch {
 impl Watch {
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let descriptor = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
-        let what = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
+        let events = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
         inotify::add_watch(
             &descriptor,
             directory,
-            what | WatchFlags::DELETE_SELF | WatchFlags::ONLYDIR,
+            events | WatchFlags::DELETE_SELF | WatchFlags::ONLYDIR,
         )?;
         // SAFETY: the descriptor is owned, and so stays open as long as it is registered.
         Ok(Self { descriptor: unsafe { AsyncFd::register(descriptor) }? })
@@ -26,8 +26,8 @@ impl Watch {
 
     /// Also wakes for another directory, until that is removed.
     pub(super) fn add(&self, directory: &Path) -> io::Result<()> {
-        let what = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
-        inotify::add_watch(self.descriptor.get_ref(), directory, what)?;
+        let events = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
+        inotify::add_watch(self.descriptor.get_ref(), directory, events)?;
         Ok(())
     }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     LogEntry,
-    record::{self, Found},
+    record::{self, ParsedRecord},
     ring::{numbers, segment},
 };
 
@@ -56,12 +56,12 @@ impl Position {
             file.take(BATCH_BYTES).read_to_end(&mut bytes)?;
             loop {
                 match record::read(&bytes[used..]) {
-                    Found::Entry(entry, length) => {
+                    ParsedRecord::Entry(entry, length) => {
                         entries.push(entry);
                         used += length;
                     }
-                    Found::End => used += record::HEAD,
-                    Found::Incomplete | Found::Malformed => break,
+                    ParsedRecord::End => used += record::HEADER_BYTES,
+                    ParsedRecord::Incomplete | ParsedRecord::Malformed => break,
                 }
             }
             self.offset += used as u64;

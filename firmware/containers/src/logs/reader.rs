@@ -13,7 +13,7 @@ use bramble_durable::if_exists;
 use super::{
     LogEntry, LogError, LogQuery,
     follow::Watch,
-    record::{self, Found},
+    record::{self, ParsedRecord},
     ring::{numbers, segment},
 };
 use crate::Layout;
@@ -35,13 +35,13 @@ pub struct LogReader {
     position: usize,
     /// Entries that were read ahead to find the tail.
     ahead: VecDeque<LogEntry>,
-    watch: Option<Watched>,
+    watch: Option<WatchTarget>,
     has_ended: bool,
 }
 
 /// Watches the log's directory, or the bundle until that directory exists.
 #[derive(Debug)]
-enum Watched {
+enum WatchTarget {
     Directory(Watch),
     Bundle(Watch),
 }
@@ -129,12 +129,12 @@ impl LogReader {
 
     /// Whether an entry is in the query's time range. A later one ends the log.
     fn selects(&mut self, entry: &LogEntry) -> bool {
-        self.has_ended |= self.is_late(entry);
+        self.has_ended |= self.is_after_range(entry);
         !self.has_ended
             && self.query.since_nanoseconds.is_none_or(|since| entry.at_nanoseconds >= since)
     }
 
-    fn is_late(&self, entry: &LogEntry) -> bool {
+    fn is_after_range(&self, entry: &LogEntry) -> bool {
         self.query.until_nanoseconds.is_some_and(|until| entry.at_nanoseconds >= until)
     }
 
@@ -146,11 +146,11 @@ impl LogReader {
             let (mut bytes, mut used) = (Vec::new(), 0);
             loop {
                 match record::read(&bytes[used..]) {
-                    Found::Entry(entry, length) if !self.is_late(&entry) => {
+                    ParsedRecord::Entry(entry, length) if !self.is_after_range(&entry) => {
                         count += 1;
                         used += length;
                     }
-                    Found::Incomplete
+                    ParsedRecord::Incomplete
                         if (&file).take(CHUNK as u64).read_to_end(&mut bytes)? > 0 => {}
                     _ => break,
                 }
@@ -185,15 +185,15 @@ impl LogReader {
     fn next_record(&mut self) -> io::Result<Option<LogEntry>> {
         while !self.has_ended {
             match record::read(&self.buffer[self.position..]) {
-                Found::Entry(entry, length) => {
+                ParsedRecord::Entry(entry, length) => {
                     self.position += length;
                     return Ok(Some(entry));
                 }
                 // A restarted container continues in the next segment.
-                Found::End => self.has_ended = !self.open_next()?,
-                Found::Incomplete | Found::Malformed if self.fill()? => {}
+                ParsedRecord::End => self.has_ended = !self.open_next()?,
+                ParsedRecord::Incomplete | ParsedRecord::Malformed if self.fill()? => {}
                 // Skip a truncated record at the end of a segment.
-                Found::Incomplete | Found::Malformed => {
+                ParsedRecord::Incomplete | ParsedRecord::Malformed => {
                     if !self.open_next()? {
                         return Ok(None);
                     }
@@ -251,21 +251,21 @@ impl LogReader {
         match &self.watch {
             // The log was removed with its container. Also check for an unlinked last segment:
             // while it is open here, inotify does not report the directory's deletion.
-            Some(Watched::Directory(_)) if !has_directory || self.is_removed() => {
+            Some(WatchTarget::Directory(_)) if !has_directory || self.is_removed() => {
                 self.has_ended = true
             }
-            Some(Watched::Directory(watch)) => {
+            Some(WatchTarget::Directory(watch)) => {
                 watch.changed().await.map_err(fail(self.directory.clone()))?;
             }
-            Some(Watched::Bundle(watch)) if !has_directory => {
+            Some(WatchTarget::Bundle(watch)) if !has_directory => {
                 watch.changed().await.map_err(fail(self.bundle().to_owned()))?;
             }
             // Return after adding a watch, so that the caller reads anything written before it.
-            Some(Watched::Bundle(_)) | None => {
+            Some(WatchTarget::Bundle(_)) | None => {
                 let path = if has_directory { &self.directory } else { self.bundle() };
                 match Watch::new(path) {
-                    Ok(watch) if has_directory => self.watch = Some(Watched::Directory(watch)),
-                    Ok(watch) => self.watch = Some(Watched::Bundle(watch)),
+                    Ok(watch) if has_directory => self.watch = Some(WatchTarget::Directory(watch)),
+                    Ok(watch) => self.watch = Some(WatchTarget::Bundle(watch)),
                     Err(error) if error.kind() == io::ErrorKind::NotFound => self.has_ended = true,
                     Err(error) => return Err(fail(path.to_owned())(error)),
                 }

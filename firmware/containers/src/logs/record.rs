@@ -8,7 +8,7 @@
 use super::{LINE_BYTES, LogEntry, LogStream};
 
 /// The header size in bytes.
-pub(super) const HEAD: usize = 16;
+pub(super) const HEADER_BYTES: usize = 16;
 const END: u8 = 0;
 const OUTPUT: u8 = 1;
 const ERROR: u8 = 2;
@@ -16,7 +16,7 @@ const PARTIAL: u8 = 1;
 
 /// The result of parsing a record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum ParsedRecord {
     /// An entry and its encoded size.
     Entry(LogEntry, usize),
     /// The end marker: the container has exited.
@@ -32,43 +32,45 @@ pub(super) fn append(buffer: &mut Vec<u8>, at: u64, stream: LogStream, line: &[u
         LogStream::Error => ERROR,
     };
     let line = &line[..line.len().min(LINE_BYTES)];
-    head(buffer, line.len(), stream, if partial { PARTIAL } else { 0 }, at);
+    append_header(buffer, line.len(), stream, if partial { PARTIAL } else { 0 }, at);
     buffer.extend_from_slice(line);
 }
 
 /// Appends the end marker.
 pub(super) fn append_end(buffer: &mut Vec<u8>, at: u64) {
-    head(buffer, 0, END, 0, at);
+    append_header(buffer, 0, END, 0, at);
 }
 
-fn head(buffer: &mut Vec<u8>, length: usize, stream: u8, flags: u8, at: u64) {
+fn append_header(buffer: &mut Vec<u8>, length: usize, stream: u8, flags: u8, at: u64) {
     buffer.extend_from_slice(&u32::try_from(length).unwrap_or(0).to_le_bytes());
     buffer.extend_from_slice(&[stream, flags, 0, 0]);
     buffer.extend_from_slice(&at.to_le_bytes());
 }
 
 /// Reads the record at the beginning of `bytes`.
-pub(super) fn read(bytes: &[u8]) -> Found {
-    let Some((head, rest)) = bytes.split_first_chunk::<HEAD>() else { return Found::Incomplete };
-    let [l0, l1, l2, l3, stream, flags, _, _, at @ ..] = *head;
+pub(super) fn read(bytes: &[u8]) -> ParsedRecord {
+    let Some((header, rest)) = bytes.split_first_chunk::<HEADER_BYTES>() else {
+        return ParsedRecord::Incomplete;
+    };
+    let [l0, l1, l2, l3, stream, flags, _, _, at @ ..] = *header;
     let length = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
     let stream = match stream {
-        END => return Found::End,
+        END => return ParsedRecord::End,
         OUTPUT => LogStream::Output,
         ERROR => LogStream::Error,
-        _ => return Found::Malformed,
+        _ => return ParsedRecord::Malformed,
     };
     if length > LINE_BYTES {
-        return Found::Malformed;
+        return ParsedRecord::Malformed;
     }
-    let Some(line) = rest.get(..length) else { return Found::Incomplete };
+    let Some(line) = rest.get(..length) else { return ParsedRecord::Incomplete };
     let entry = LogEntry {
         at_nanoseconds: u64::from_le_bytes(at),
         stream,
         line: line.to_vec(),
         is_partial: flags & PARTIAL != 0,
     };
-    Found::Entry(entry, HEAD + length)
+    ParsedRecord::Entry(entry, HEADER_BYTES + length)
 }
 
 #[cfg(test)]
@@ -80,12 +82,12 @@ mod tests {
         let mut bytes = Vec::new();
         append(&mut bytes, 77, LogStream::Error, b"hello", true);
         append_end(&mut bytes, 78);
-        let Found::Entry(entry, taken) = read(&bytes) else { panic!("{bytes:?}") };
+        let ParsedRecord::Entry(entry, length) = read(&bytes) else { panic!("{bytes:?}") };
         assert_eq!((entry.at_nanoseconds, entry.stream), (77, LogStream::Error));
         assert_eq!((entry.line.as_slice(), entry.is_partial), (&b"hello"[..], true));
-        assert_eq!(read(&bytes[taken..]), Found::End);
-        for end in 0..taken {
-            assert_eq!(read(&bytes[..end]), Found::Incomplete, "{end}");
+        assert_eq!(read(&bytes[length..]), ParsedRecord::End);
+        for end in 0..length {
+            assert_eq!(read(&bytes[..end]), ParsedRecord::Incomplete, "{end}");
         }
     }
 
@@ -98,10 +100,10 @@ mod tests {
 
     #[test]
     fn garbage_is_malformed() {
-        assert_eq!(read(&[0xff; 64]), Found::Malformed);
+        assert_eq!(read(&[0xff; 64]), ParsedRecord::Malformed);
         let mut bytes = Vec::new();
         append(&mut bytes, 1, LogStream::Output, b"x", false);
         bytes[2] = 1;
-        assert_eq!(read(&bytes), Found::Malformed);
+        assert_eq!(read(&bytes), ParsedRecord::Malformed);
     }
 }

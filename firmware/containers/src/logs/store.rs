@@ -31,7 +31,7 @@ const ROUTE: &str = "route";
 const FAILURE: &str = "failure";
 /// The limits on a failed container's saved output. The longest record fits.
 const LAST_LINES: usize = 100;
-const LAST_BYTES: usize = LINE_BYTES + record::HEAD;
+const LAST_BYTES: usize = LINE_BYTES + record::HEADER_BYTES;
 /// Logs leave this much of the data disk free.
 const RESERVE_BYTES: u64 = 64 << 20;
 /// A segment counts as at least this, which bounds the number of files.
@@ -99,13 +99,13 @@ impl LogStore {
         let Some(at_nanoseconds) = entries.back().map(|it| it.at_nanoseconds) else {
             return Ok(());
         };
-        let mut left: usize = entries.iter().map(|it| record::HEAD + it.line.len()).sum();
+        let mut left: usize = entries.iter().map(|it| record::HEADER_BYTES + it.line.len()).sum();
         let mut records = Vec::new();
         for it in entries {
             if left <= LAST_BYTES {
                 record::append(&mut records, it.at_nanoseconds, it.stream, &it.line, it.is_partial);
             }
-            left -= record::HEAD + it.line.len();
+            left -= record::HEADER_BYTES + it.line.len();
         }
         let failure =
             Failure { log: log.to_owned(), group, at_nanoseconds, segment: number, records };

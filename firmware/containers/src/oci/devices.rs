@@ -31,8 +31,8 @@ const DEVICES: [(i32, Option<i32>); 10] = [
 const BLOCK: i32 = 1;
 const CHARACTER: i32 = 2;
 /// The access letters and their bits.
-const ACCESSES: [(char, i32); 3] = [('m', MAKE), ('r', 2), ('w', 4)];
-const MAKE: i32 = 1;
+const ACCESSES: [(char, i32); 3] = [('m', MKNOD), ('r', 2), ('w', 4)];
+const MKNOD: i32 = 1;
 
 /// An allow rule. `None` is a wildcard.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,7 +41,7 @@ struct Rule {
     major: Option<i32>,
     minor: Option<i32>,
     /// The denied access bits.
-    refused: i32,
+    denied: i32,
 }
 
 impl Rule {
@@ -52,19 +52,19 @@ impl Rule {
         }
         let number = |number: Option<i64>| number.and_then(|it| i32::try_from(it).ok());
         let access = rule.access().as_deref().unwrap_or("rwm");
-        let refused = ACCESSES.iter().filter(|(letter, _)| !access.contains(*letter));
+        let denied = ACCESSES.iter().filter(|(letter, _)| !access.contains(*letter));
         let kind = match rule.typ() {
             Some(LinuxDeviceType::B) => Some(BLOCK),
             Some(LinuxDeviceType::C) => Some(CHARACTER),
             _ => None,
         };
-        let refused = refused.fold(0, |all, (_, bit)| all | bit);
-        Some(Self { kind, major: number(rule.major()), minor: number(rule.minor()), refused })
+        let denied = denied.fold(0, |all, (_, bit)| all | bit);
+        Some(Self { kind, major: number(rule.major()), minor: number(rule.minor()), denied })
     }
 
     /// Whether it allows all access to all devices.
-    fn is_everything(&self) -> bool {
-        matches!(self, Self { kind: None, major: None, minor: None, refused: 0 })
+    fn allows_everything(&self) -> bool {
+        matches!(self, Self { kind: None, major: None, minor: None, denied: 0 })
     }
 }
 
@@ -82,7 +82,7 @@ struct Instruction {
 /// specification.
 pub(super) fn attach(cgroup: &Path, rules: &[LinuxDeviceCgroup]) -> io::Result<()> {
     let rules: Vec<Rule> = rules.iter().filter_map(Rule::read).collect();
-    if rules.iter().any(Rule::is_everything) {
+    if rules.iter().any(Rule::allows_everything) {
         return Ok(());
     }
     let relative = cgroup.strip_prefix("/").unwrap_or(cgroup);
@@ -175,25 +175,25 @@ fn program(rules: &[Rule]) -> Vec<Instruction> {
         make(AND, 2, 0, 0, 0xffff),
         make(SET, 0, 0, 0, 1),
         // `mknod` alone is allowed.
-        make(JUMP_UNLESS_EQUAL, 3, 0, 1, MAKE),
+        make(JUMP_UNLESS_EQUAL, 3, 0, 1, MKNOD),
         make(EXIT, 0, 0, 0, 0),
     ];
-    let own = DEVICES.into_iter().map(|(major, minor)| Rule {
+    let defaults = DEVICES.into_iter().map(|(major, minor)| Rule {
         kind: Some(CHARACTER),
         major: Some(major),
         minor,
-        refused: 0,
+        denied: 0,
     });
-    for rule in own.chain(rules.iter().copied()) {
+    for rule in defaults.chain(rules.iter().copied()) {
         // The rule's conditions. Each jumps to the next rule if it fails.
         let mut tests: Vec<(u8, i32)> = Vec::new();
         tests.extend(rule.kind.map(|kind| (2, kind)));
         tests.extend(rule.major.map(|major| (4, major)));
         tests.extend(rule.minor.map(|minor| (5, minor)));
         let mut steps = Vec::new();
-        if rule.refused != 0 {
+        if rule.denied != 0 {
             steps.push(make(COPY, 1, 3, 0, 0));
-            steps.push(make(AND, 1, 0, 0, rule.refused));
+            steps.push(make(AND, 1, 0, 0, rule.denied));
             tests.push((1, 0));
         }
         steps.extend(

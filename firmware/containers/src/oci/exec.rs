@@ -36,13 +36,13 @@ use super::{
 use crate::{cgroups::JoinMethod, protocol::HelperReport, runtime_spec::ExecSpec};
 
 /// The parameters of an exec.
-struct Order<'a> {
+struct ExecParameters<'a> {
     process: Process,
-    guards: ProgramOptions,
+    options: ProgramOptions,
     streams: &'a [OwnedFd; 3],
     has_terminal: bool,
     /// A pidfd of the container's PID 1, because a PID could be reused.
-    first: &'a OwnedFd,
+    init_pidfd: &'a OwnedFd,
     join_method: JoinMethod,
 }
 
@@ -50,7 +50,7 @@ struct Order<'a> {
 pub(super) fn run(
     arguments: &Arguments,
     name: &str,
-    first: &OwnedFd,
+    init_pidfd: &OwnedFd,
     has_terminal: bool,
 ) -> Result<HelperReport, String> {
     let path = arguments.layout.bundle(arguments.id).join(format!("exec-{name}.json"));
@@ -58,24 +58,24 @@ pub(super) fn run(
     drop(fs::remove_file(&path));
     let ExecSpec { process, is_unconfined } = serde_json::from_slice(&text?).map_err(chain)?;
     let cgroup = arguments.layout.container_cgroup(arguments.id);
-    let order = Order {
+    let exec = ExecParameters {
         process,
-        guards: ProgramOptions { is_unconfined, has_init: false },
+        options: ProgramOptions { is_unconfined, has_init: false },
         streams: &arguments.streams,
         has_terminal,
-        first,
-        join_method: JoinMethod::open(&cgroup, first)
+        init_pidfd,
+        join_method: JoinMethod::open(&cgroup, init_pidfd)
             .map_err(|error| format!("{}: {}", cgroup.display(), chain(error)))?,
     };
-    if let Some(adjustment) = order.process.oom_score_adj() {
+    if let Some(adjustment) = exec.process.oom_score_adj() {
         fs::write("/proc/self/oom_score_adj", adjustment.to_string()).map_err(chain)?;
     }
     prctl::set_dumpable(false).map_err(chain)?;
     // This affects only children cloned afterwards.
-    setns(first, CloneFlags::CLONE_NEWPID).map_err(entering)?;
-    let (mut reasons, failure) = io::pipe().map_err(chain)?;
-    let Some(pid) = clone(&order.join_method).map_err(entering)? else {
-        let Err(reason) = order.enter_and_execute(failure.as_raw_fd());
+    setns(init_pidfd, CloneFlags::CLONE_NEWPID).map_err(enter_error)?;
+    let (mut error_pipe, failure) = io::pipe().map_err(chain)?;
+    let Some(pid) = clone(&exec.join_method).map_err(enter_error)? else {
+        let Err(reason) = exec.enter_and_execute(failure.as_raw_fd());
         drop((&failure).write_all(reason.as_bytes()));
         // SAFETY: exits the clone without running the parent's exit handlers.
         unsafe { libc::_exit(1) }
@@ -84,11 +84,11 @@ pub(super) fn run(
     report_created(arguments, pid.as_raw(), None)?;
     // The pipe closes on a successful `execve`.
     let mut reason = String::new();
-    reasons.read_to_string(&mut reason).map_err(chain)?;
+    error_pipe.read_to_string(&mut reason).map_err(chain)?;
     if reason.is_empty() { Ok(HelperReport::Started) } else { Err(reason) }
 }
 
-impl Order<'_> {
+impl ExecParameters<'_> {
     /// Sets up the new process and executes the program. `failure` stays open until then.
     fn enter_and_execute(&self, failure: RawFd) -> Result<Infallible, String> {
         let process = &self.process;
@@ -98,7 +98,7 @@ impl Order<'_> {
             | CloneFlags::CLONE_NEWIPC
             | CloneFlags::CLONE_NEWUTS
             | CloneFlags::CLONE_NEWCGROUP;
-        setns(self.first, shared).map_err(entering)?;
+        setns(self.init_pidfd, shared).map_err(enter_error)?;
         setsid().map_err(chain)?;
         if self.has_terminal {
             terminal::open(&self.streams[0]).map_err(|error| format!("terminal: {error}"))?;
@@ -116,22 +116,22 @@ impl Order<'_> {
         }
         // Try as root first, since the user may lack access. Retry as the user if root is denied,
         // as on a network share.
-        let is_there = match chdir(process.cwd()) {
+        let changed_directory = match chdir(process.cwd()) {
             Err(Errno::EPERM | Errno::EACCES) => false,
             result => result.map(|()| true).map_err(|error| chdir_error(process.cwd(), error))?,
         };
         become_user(process.user(), capabilities(process)).map_err(chain)?;
-        if !is_there {
+        if !changed_directory {
             chdir(process.cwd()).map_err(|error| chdir_error(process.cwd(), error))?;
         }
         // Fails if the working directory is outside the container.
         getcwd().map_err(|error| chdir_error(process.cwd(), error))?;
         program::check(process)?;
-        program::execute(process, self.guards).map_err(chain)
+        program::execute(process, self.options).map_err(chain)
     }
 }
 
-fn entering(error: Errno) -> String {
+fn enter_error(error: Errno) -> String {
     format!("failed to enter the container: {}", error.desc().to_lowercase())
 }
 
@@ -182,5 +182,5 @@ fn become_user(user: &User, capabilities: CapabilitySet) -> io::Result<()> {
     setresgid(group, group, group)?;
     setresuid(id, id, id)?;
     prctl::set_keepcaps(false)?;
-    rights::use_all()
+    rights::raise_effective()
 }

@@ -31,7 +31,7 @@ use crate::{TerminalSize, seccomp};
 const NOT_FOUND: i32 = 127;
 const NOT_EXECUTABLE: i32 = 126;
 /// The major device number of pseudoterminal slaves.
-const TERMINALS: u64 = 136;
+const PTY_SLAVE_MAJOR: u64 = 136;
 
 /// Options for running the program.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,7 @@ pub(super) enum ExecuteError {
 /// user, but still has root's capabilities.
 pub(super) fn execute(
     process: &Process,
-    guards: ProgramOptions,
+    options: ProgramOptions,
 ) -> Result<Infallible, ExecuteError> {
     let strings = |list: &[String]| {
         list.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()
@@ -73,12 +73,12 @@ pub(super) fn execute(
     let program = find(process).unwrap_or_default();
     let program = CString::new(program.as_os_str().as_bytes())?;
     let capabilities = capabilities(process);
-    let filter = match guards.is_unconfined {
+    let filter = match options.is_unconfined {
         true => Vec::new(),
         false => seccomp::program(capabilities.bits()),
     };
     let user = process.user().uid();
-    own_streams(Uid::from_raw(user));
+    chown_streams(Uid::from_raw(user));
     if let Some(size) = process.console_size() {
         resize(size);
     }
@@ -91,7 +91,7 @@ pub(super) fn execute(
     // A non-root user loses all capabilities, as the kernel would enforce on `execve`.
     rights::keep(if user == 0 { capabilities } else { CapabilitySet::empty() })
         .map_err(ExecuteError::Capabilities)?;
-    if guards.has_init {
+    if options.has_init {
         init::split()?;
     }
     let Err(error) = execve(&program, &arguments, &environment);
@@ -155,21 +155,21 @@ fn find(process: &Process) -> Option<PathBuf> {
 
 /// Gives the user ownership of pipes and terminals so that programs can open `/dev/stdout`, which
 /// many images log to. Other files are left alone, since `/dev/null` is the host's.
-fn own_streams(user: Uid) {
+fn chown_streams(user: Uid) {
     let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
     for stream in [input.as_fd(), output.as_fd(), error.as_fd()] {
-        if is_of_the_process(stream) {
+        if is_pipe_or_terminal(stream) {
             // A failure only breaks those paths.
             let _ = fchown(stream, Some(user), None);
         }
     }
 }
 
-fn is_of_the_process(stream: BorrowedFd<'_>) -> bool {
-    fstat(stream).is_ok_and(|about| {
-        match SFlag::from_bits_truncate(about.st_mode) & SFlag::S_IFMT {
+fn is_pipe_or_terminal(stream: BorrowedFd<'_>) -> bool {
+    fstat(stream).is_ok_and(|metadata| {
+        match SFlag::from_bits_truncate(metadata.st_mode) & SFlag::S_IFMT {
             SFlag::S_IFIFO => true,
-            SFlag::S_IFCHR => major(about.st_rdev) == TERMINALS,
+            SFlag::S_IFCHR => major(metadata.st_rdev) == PTY_SLAVE_MAJOR,
             _ => false,
         }
     })

@@ -17,7 +17,7 @@ pub(super) fn keep(kept: CapabilitySet) -> io::Result<()> {
 }
 
 /// Makes all permitted capabilities effective again after a change of user.
-pub(super) fn use_all() -> io::Result<()> {
+pub(super) fn raise_effective() -> io::Result<()> {
     let sets = capabilities(None)?;
     Ok(set_capabilities(None, CapabilitySets { effective: sets.permitted, ..sets })?)
 }

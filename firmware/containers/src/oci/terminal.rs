@@ -60,10 +60,10 @@ impl Drop for Console {
 /// its master side over `socket`. The caller must be a session leader without a terminal.
 pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
     /// `DEVPTS_SUPER_MAGIC`.
-    const TERMINALS: i128 = 0x1cd1;
+    const DEVPTS_MAGIC: i128 = 0x1cd1;
     let master = File::options().read(true).write(true).open("/dev/pts/ptmx")?;
     // The container could have put something else there.
-    if i128::from(fstatfs(&master)?.filesystem_type().0) != TERMINALS {
+    if i128::from(fstatfs(&master)?.filesystem_type().0) != DEVPTS_MAGIC {
         return Err(io::Error::other("/dev/pts/ptmx is not a pseudoterminal multiplexer"));
     }
     let unlocked: libc::c_int = 0;

@@ -24,28 +24,28 @@ const DEFAULT: CapabilitySet = CapabilitySet::CHOWN
 /// The capabilities of a container.
 ///
 /// As in Docker, `ALL` in the added list starts from all, `ALL` in the dropped list starts from
-/// none, and the other list still applies. A container gets only what this process has (`own`): any
-/// other name is rejected, and `ALL` means `own`.
+/// none, and the other list still applies. A container gets only what this process has (`available`): any
+/// other name is rejected, and `ALL` means `available`.
 pub(super) fn effective(
-    own: CapabilitySet,
+    available: CapabilitySet,
     added: &[String],
     dropped: &[String],
 ) -> Result<CapabilitySet, SpecError> {
     let (added, adds_all) = read("capabilities_added", added)?;
     let (dropped, drops_all) = read("capabilities_dropped", dropped)?;
-    if let Some((name, _)) = (added - own).iter_names().next() {
+    if let Some((name, _)) = (added - available).iter_names().next() {
         let reason = format!("capability CAP_{name} is not available on this node");
         return Err(SpecError::new("capabilities_added", reason));
     }
     Ok(match (adds_all, drops_all) {
-        (true, _) => own - dropped,
+        (true, _) => available - dropped,
         (false, true) => added,
-        (false, false) => ((DEFAULT & own) - dropped) | added,
+        (false, false) => ((DEFAULT & available) - dropped) | added,
     })
 }
 
 /// The capabilities that this process can grant; all if the kernel does not report them.
-pub(super) fn own() -> CapabilitySet {
+pub(super) fn permitted() -> CapabilitySet {
     capabilities(None).map_or(CapabilitySet::all(), |sets| sets.permitted)
 }
 
@@ -110,10 +110,10 @@ mod tests {
 
     #[test]
     fn a_capability_that_the_node_lacks_cannot_be_added() {
-        let own = !CapabilitySet::SYS_RESOURCE;
-        let error = effective(own, &["SYS_RESOURCE".to_owned()], &[]).unwrap_err();
+        let available = !CapabilitySet::SYS_RESOURCE;
+        let error = effective(available, &["SYS_RESOURCE".to_owned()], &[]).unwrap_err();
         assert!(error.reason.contains("CAP_SYS_RESOURCE is not available on this node"), "{error}");
-        assert_eq!(effective(own, &["ALL".to_owned()], &[]).unwrap(), own);
+        assert_eq!(effective(available, &["ALL".to_owned()], &[]).unwrap(), available);
     }
 
     #[test]

@@ -13,10 +13,10 @@ use super::SpecError;
 use crate::{Device, Privileges};
 
 /// Entries of `/dev` that are private to each container.
-const OWN: [&str; 6] = ["pts", "shm", "mqueue", "console", "ptmx", "fd"];
+const PRIVATE_ENTRIES: [&str; 6] = ["pts", "shm", "mqueue", "console", "ptmx", "fd"];
 /// The maximum directory depth and number of devices.
-const DEPTH: usize = 4;
-const DEVICES: usize = 4_096;
+const MAX_DEPTH: usize = 4;
+const MAX_DEVICES: usize = 4_096;
 
 /// The container's device nodes and device cgroup rules.
 pub(super) struct Devices {
@@ -25,12 +25,12 @@ pub(super) struct Devices {
 }
 
 pub(super) fn write(privileges: &Privileges) -> Result<Devices, SpecError> {
-    let everything = privileges.is_privileged;
+    let allows_all = privileges.is_privileged;
     let mut default = LinuxDeviceCgroup::default();
-    default.set_allow(everything).set_access(Some("rwm".to_owned()));
+    default.set_allow(allows_all).set_access(Some("rwm".to_owned()));
     let mut devices = Devices { nodes: Vec::new(), rules: vec![default] };
-    if everything {
-        devices.add_directory(Path::new("/dev"), Path::new("/dev"), "rwm", DEPTH);
+    if allows_all {
+        devices.add_directory(Path::new("/dev"), Path::new("/dev"), "rwm", MAX_DEPTH);
     }
     for (index, device) in privileges.devices.iter().enumerate() {
         devices.add(&format!("devices[{index}]"), device)?;
@@ -73,7 +73,7 @@ impl Devices {
         // Resolve links such as `/dev/serial/by-id/…` to the current device.
         let path = fs::canonicalize(source).map_err(missing)?;
         if path.is_dir() {
-            self.add_directory(&path, target, access, DEPTH);
+            self.add_directory(&path, target, access, MAX_DEPTH);
             return Ok(());
         }
         match node(&path, target, access).map_err(missing)? {
@@ -91,8 +91,9 @@ impl Devices {
     fn add_directory(&mut self, directory: &Path, target: &Path, access: &str, depth: usize) {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let (path, name) = (entry.path(), entry.file_name());
-            let is_own = target == Path::new("/dev") && OWN.iter().any(|own| name == *own);
-            if is_own || self.nodes.len() >= DEVICES {
+            let is_private =
+                target == Path::new("/dev") && PRIVATE_ENTRIES.iter().any(|entry| name == *entry);
+            if is_private || self.nodes.len() >= MAX_DEVICES {
                 continue;
             }
             let inside: PathBuf = target.join(&name);
@@ -135,11 +136,11 @@ fn node(
 
 /// Parses a device cgroup rule such as `c 189:* rwm`.
 fn read_rule(text: &str) -> Option<LinuxDeviceCgroup> {
-    let mut words = text.split_whitespace();
-    let (kind, numbers, access) = (words.next()?, words.next()?, words.next()?);
+    let mut fields = text.split_whitespace();
+    let (kind, numbers, access) = (fields.next()?, fields.next()?, fields.next()?);
     let (major, minor) = numbers.split_once(':')?;
     let is_known = ["a", "b", "c"].contains(&kind) && access.bytes().all(|it| b"rwm".contains(&it));
-    if !is_known || words.next().is_some() {
+    if !is_known || fields.next().is_some() {
         return None;
     }
     let number = |text: &str| if text == "*" { Some(None) } else { text.parse().ok().map(Some) };

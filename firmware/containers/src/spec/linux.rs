@@ -71,14 +71,14 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux
         .resources(resources)
         .devices(devices.nodes)
         .sysctl(sysctls(&request.spec.sysctls, request.network != NetworkMode::Host)?)
-        .masked_paths(hidden(&request.privileges.masked_paths, &MASKED))
-        .readonly_paths(hidden(&request.privileges.read_only_paths, &READ_ONLY))
+        .masked_paths(paths_or_defaults(&request.privileges.masked_paths, &MASKED))
+        .readonly_paths(paths_or_defaults(&request.privileges.read_only_paths, &READ_ONLY))
         .build()?)
 }
 
 /// The requested paths, or the defaults.
-fn hidden(asked: &Option<Vec<String>>, usual: &[&str]) -> Vec<String> {
-    asked.clone().unwrap_or_else(|| usual.iter().map(ToString::to_string).collect())
+fn paths_or_defaults(requested: &Option<Vec<String>>, defaults: &[&str]) -> Vec<String> {
+    requested.clone().unwrap_or_else(|| defaults.iter().map(ToString::to_string).collect())
 }
 
 /// Whether swap exists and can be limited, which cgroup v1 often does not support.
@@ -106,7 +106,7 @@ fn resources(
             unless_default(share.memory_and_swap_bytes).unwrap_or_else(|| limit.saturating_mul(2));
         memory.set_limit(Some(limit)).set_swap(has_swap.then_some(swap));
     }
-    memory.set_reservation(unless_default(share.kept_memory_bytes));
+    memory.set_reservation(unless_default(share.memory_reservation_bytes));
     if limits.limit_nano_cpus != 0 {
         let quota = (limits.limit_nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(MIN_QUOTA);
         cpu.set_quota(Some(signed(quota))).set_period(Some(CPU_PERIOD));
@@ -127,7 +127,7 @@ fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
 }
 
 /// Validates sysctls. Only namespaced ones are allowed, because others affect the whole node.
-fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>, SpecError> {
+fn sysctls(requested: &Labels, has_network: bool) -> Result<HashMap<String, String>, SpecError> {
     const IPC: [&str; 8] = [
         "kernel.msgmax",
         "kernel.msgmnb",
@@ -138,7 +138,7 @@ fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>,
         "kernel.shmmni",
         "kernel.shm_rmid_forced",
     ];
-    for (name, value) in asked {
+    for (name, value) in requested {
         let field = format!("sysctls.{name}");
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let is_known = IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.");
@@ -165,6 +165,6 @@ fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>,
         sysctls.insert("net.ipv4.ip_unprivileged_port_start".to_owned(), "0".to_owned());
         sysctls.insert("net.ipv4.ping_group_range".to_owned(), "0 2147483647".to_owned());
     }
-    sysctls.extend(asked.clone());
+    sysctls.extend(requested.clone());
     Ok(sysctls)
 }

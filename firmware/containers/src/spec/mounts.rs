@@ -33,7 +33,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     let entries = defaults(&request.spec, request.privileges.is_privileged);
     let mut mounts = Mounts { entries, volumes: Vec::new(), directories: Vec::new() };
     if request.privileges.is_privileged {
-        mounts.open_system();
+        mounts.make_system_writable();
     }
     if request.sharing.ipc == Namespace::Host {
         mounts.share("/dev/shm");
@@ -86,7 +86,7 @@ impl Mounts {
             return Err(SpecError::new(field, format!("`{source}` is not an absolute path")));
         }
         match host_paths::find(layout, Path::new(source)) {
-            HostPath::There(path) => Ok(path),
+            HostPath::Existing(path) => Ok(path),
             HostPath::Unavailable(outage) => Err(SpecError::new(field, outage)),
             HostPath::ToCreate(path) | HostPath::Remote(path) => {
                 self.directories.push(path.clone());
@@ -104,7 +104,7 @@ impl Mounts {
     }
 
     /// Makes the kernel's file systems writable.
-    fn open_system(&mut self) {
+    fn make_system_writable(&mut self) {
         for entry in &mut self.entries {
             if let Some(options) = entry.options_mut() {
                 options.retain(|option| option != "ro");
@@ -148,7 +148,7 @@ impl Mounts {
                 }
             }
             MountKind::Volume { name, labels, no_copy, options: device } => {
-                if !name.is_empty() && !volumes::is_name(name) {
+                if !name.is_empty() && !volumes::is_valid_name(name) {
                     let reason = format!("invalid volume name `{name}`");
                     return Err(SpecError::new(format!("{field}.name"), reason));
                 }
@@ -162,12 +162,12 @@ impl Mounts {
                 source.extend(labels.get(SUBPATH_LABEL));
                 let options = ["rbind", "rprivate", "nodev", access];
                 self.entries.push(entry(&target, "bind", &source, &options));
-                let (mut labels, fill_from) = (labels.clone(), (!no_copy).then_some(target));
+                let (mut labels, populate_from) = (labels.clone(), (!no_copy).then_some(target));
                 if is_anonymous {
                     labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
                 }
                 let options = device.clone();
-                self.volumes.push(NewVolume { name, labels, options, fill_from });
+                self.volumes.push(NewVolume { name, labels, options, populate_from });
             }
             MountKind::Tmpfs { size_bytes, mode, options: extra } => {
                 let mode = if *mode == 0 { 0o1777 } else { *mode };
@@ -266,8 +266,8 @@ fn entry(target: impl AsRef<Path>, kind: &str, source: &Path, options: &[&str]) 
     mount
 }
 
-/// Validates a mount target and adds it to `taken`.
-fn target(field: &str, text: &str, taken: &mut BTreeSet<PathBuf>) -> Result<PathBuf, SpecError> {
+/// Validates a mount target and adds it to `used`.
+fn target(field: &str, text: &str, used: &mut BTreeSet<PathBuf>) -> Result<PathBuf, SpecError> {
     let path = Path::new(text);
     let is_plain =
         |component: Component<'_>| matches!(component, Component::RootDir | Component::Normal(_));
@@ -276,7 +276,7 @@ fn target(field: &str, text: &str, taken: &mut BTreeSet<PathBuf>) -> Result<Path
         let reason = format!("`{text}` is not an absolute path below /");
         return Err(SpecError::new(format!("{field}.target"), reason));
     }
-    if !taken.insert(clean.clone()) {
+    if !used.insert(clean.clone()) {
         return Err(SpecError::new(
             format!("{field}.target"),
             format!("`{text}` is mounted twice"),

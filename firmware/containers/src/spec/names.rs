@@ -42,7 +42,7 @@ pub(super) fn files(
     network: &NetworkMode,
 ) -> Result<HostFiles, SpecError> {
     let (ip, resolver) = match network {
-        NetworkMode::Own(own) => (own.ip, own.resolver),
+        NetworkMode::Own(private) => (private.ip, private.resolver),
         NetworkMode::Host => (None, None),
     };
     let mut hosts = String::from(
@@ -51,9 +51,9 @@ pub(super) fn files(
          ff02::2\tip6-allrouters\n",
     );
     for line in &spec.hosts {
-        let mut words = line.split_whitespace();
-        let address = words.next().and_then(|word| word.parse::<std::net::IpAddr>().ok());
-        let names: Vec<&str> = words.collect();
+        let mut fields = line.split_whitespace();
+        let address = fields.next().and_then(|keyword| keyword.parse::<std::net::IpAddr>().ok());
+        let names: Vec<&str> = fields.collect();
         match address {
             Some(address) if !names.is_empty() => {
                 let _ = writeln!(hosts, "{address}\t{}", names.join(" "));
@@ -100,14 +100,14 @@ fn resolv_conf(
     } else if spec.dns_servers.is_empty() {
         text = inherited(spec, &host_resolv_conf());
     }
-    for (field, word, list) in
+    for (field, keyword, list) in
         [("dns_search", "search", &spec.dns_search), ("dns_options", "options", &spec.dns_options)]
     {
         if let Some(bad) = list.iter().find(|item| item.contains(char::is_whitespace)) {
             return Err(SpecError::new(field, format!("`{bad}` contains whitespace")));
         }
         if !list.is_empty() {
-            let _ = writeln!(text, "{word} {}", list.join(" "));
+            let _ = writeln!(text, "{keyword} {}", list.join(" "));
         }
     }
     Ok(Some(text))
@@ -136,8 +136,9 @@ fn inherited(spec: &ContainerSpec, node: &str) -> String {
 
 /// The lines of a `resolv.conf` that start with one of the keywords.
 fn lines(text: &str, keywords: &[&str]) -> String {
-    let is_kept =
-        |line: &&str| line.split_whitespace().next().is_some_and(|word| keywords.contains(&word));
+    let is_kept = |line: &&str| {
+        line.split_whitespace().next().is_some_and(|keyword| keywords.contains(&keyword))
+    };
     text.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect()
 }
 

@@ -31,7 +31,7 @@ pub(super) fn write(
     let mut identity = tables.find("user", &spec.user)?;
     for (index, group) in spec.groups.iter().enumerate() {
         let group = tables.group(&format!("groups[{index}]"), group)?;
-        identity.further_groups.push(group);
+        identity.supplementary_groups.push(group);
     }
     if !(-1000..=1000).contains(&spec.oom_score_adjustment) {
         let reason =
@@ -91,18 +91,18 @@ pub(crate) fn write_exec(
     if !request.user.is_empty() {
         let tables = Tables::read(container.rootfs());
         let identity = tables.find("user", &request.user)?;
-        move_home(&mut environment, process.user().uid(), &tables, &identity);
+        update_home(&mut environment, process.user().uid(), &tables, &identity);
         process.set_user(user(&identity));
     }
     process.set_env(Some(environment));
     if request.is_privileged {
-        process.set_capabilities(Some(capabilities::bounded(capabilities::own())));
+        process.set_capabilities(Some(capabilities::bounded(capabilities::permitted())));
     }
     Ok(ExecSpec { process, is_unconfined: request.is_privileged })
 }
 
 /// Updates `HOME` for a different user, unless it was set explicitly.
-fn move_home(environment: &mut Vec<String>, owner: u32, tables: &Tables, identity: &Identity) {
+fn update_home(environment: &mut Vec<String>, owner: u32, tables: &Tables, identity: &Identity) {
     let owner = owner.to_string();
     let owner = tables.find("user", &owner).map(|owner| format!("HOME={}", owner.home));
     if owner.is_ok_and(|home| environment.contains(&home)) {
@@ -114,7 +114,7 @@ fn user(identity: &Identity) -> User {
     // Add the primary group to the supplementary groups, as a login does. Otherwise a setgid
     // program could leave the group and bypass file permissions that deny it access.
     let mut groups = vec![identity.group];
-    groups.extend(identity.further_groups.iter().filter(|group| **group != identity.group));
+    groups.extend(identity.supplementary_groups.iter().filter(|group| **group != identity.group));
     let mut user = User::default();
     user.set_uid(identity.user).set_gid(identity.group).set_additional_gids(Some(groups));
     user
@@ -164,8 +164,8 @@ fn set(all: &mut Vec<String>, entry: String) {
 fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
     // Stay within the supervisor's hard limit, since raising it requires privileges.
     let (soft, hard) = DEFAULT_FILES;
-    let own = getrlimit(Resource::RLIMIT_NOFILE).map_or(hard, |(_, hard)| hard);
-    let (soft, hard) = (soft.min(own), hard.min(own));
+    let inherited = getrlimit(Resource::RLIMIT_NOFILE).map_or(hard, |(_, hard)| hard);
+    let (soft, hard) = (soft.min(inherited), hard.min(inherited));
     let limit = |kind: PosixRlimitType, soft: u64, hard: u64| {
         PosixRlimitBuilder::default().typ(kind).soft(soft).hard(hard).build()
     };
@@ -186,7 +186,7 @@ fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
             return Err(SpecError::new(field(), "the soft limit exceeds the hard limit"));
         }
         // The kernel refuses more open files than the supervisor could obtain, and "unlimited" too.
-        let ceiling = if kind == PosixRlimitType::RlimitNofile { own } else { u64::MAX };
+        let ceiling = if kind == PosixRlimitType::RlimitNofile { inherited } else { u64::MAX };
         if hard > ceiling {
             tracing::warn!(
                 requested = ulimit.hard,

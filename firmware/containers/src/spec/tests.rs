@@ -33,13 +33,17 @@ fn request(change: impl FnOnce(&mut ContainerRequest)) -> ContainerRequest {
 /// A bundle, with its specification as the JSON that the helper reads.
 struct BundleContents {
     config: Value,
-    order: OrderV1,
+    settings: SettingsV1,
     volumes: Vec<NewVolume>,
 }
 
 fn written(change: impl FnOnce(&mut ContainerRequest)) -> BundleContents {
     let written = write(&Layout::new("/run/b", "/data/b", "/bramble"), &request(change)).unwrap();
-    BundleContents { config: json!(written.config), order: written.order, volumes: written.volumes }
+    BundleContents {
+        config: json!(written.config),
+        settings: written.settings,
+        volumes: written.volumes,
+    }
 }
 
 fn texts(list: &[&str]) -> Vec<String> {
@@ -60,12 +64,12 @@ fn libcontainer_can_parse_the_specification() {
 
 #[test]
 fn the_defaults_match_dockers() {
-    let BundleContents { config, order, .. } = written(|_| {});
+    let BundleContents { config, settings, .. } = written(|_| {});
     assert_eq!(config["process"]["args"], json!(["/program"]));
     assert_eq!(config["process"]["cwd"], json!("/"));
-    assert_eq!(order.stop_signal, nix::libc::SIGTERM);
-    assert_eq!(order.grace_milliseconds, 10_000);
-    assert_eq!(order.owner, Owner::Standalone);
+    assert_eq!(settings.stop_signal, nix::libc::SIGTERM);
+    assert_eq!(settings.grace_milliseconds, 10_000);
+    assert_eq!(settings.owner, Owner::Standalone);
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn an_anonymous_volume_belongs_to_its_container() {
     let mount = mounts.iter().find(|mount| mount["destination"] == json!("/data")).unwrap();
     assert!(mount["source"].as_str().unwrap().starts_with("/data/b/volumes/"));
     assert!(volumes[0].labels.contains_key(ANONYMOUS_LABEL));
-    assert_eq!(volumes[0].fill_from, Some(PathBuf::from("/data")));
+    assert_eq!(volumes[0].populate_from, Some(PathBuf::from("/data")));
 }
 
 #[test]
@@ -129,7 +133,7 @@ fn a_log_has_the_requested_size() {
             request.log_driver =
                 Some(LogDriver { name: "json-file".to_owned(), options: options.collect() });
         });
-        written.order.segment_bytes * u64::from(written.order.segments)
+        written.settings.segment_bytes * u64::from(written.settings.segments)
     };
     assert_eq!(ring(&[]), 1024 * 1024);
     assert_eq!(ring(&[("max-size", "10m"), ("max-file", "2")]), 20 * 1024 * 1024);
@@ -209,7 +213,7 @@ fn limits_become_cgroup_settings() {
     assert_eq!(resources["cpu"], json!({ "quota": 150_000, "period": 100_000 }));
     assert_eq!(resources["memory"]["limit"], json!(64 << 20));
     assert_eq!(resources["pids"]["limit"], json!(100));
-    assert_eq!(written.order.grace_milliseconds, 2_500);
+    assert_eq!(written.settings.grace_milliseconds, 2_500);
 }
 
 #[test]

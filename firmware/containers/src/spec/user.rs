@@ -13,7 +13,7 @@ const TABLE_BYTES: u64 = 1024 * 1024;
 pub(super) struct Identity {
     pub(super) user: u32,
     pub(super) group: u32,
-    pub(super) further_groups: Vec<u32>,
+    pub(super) supplementary_groups: Vec<u32>,
     pub(super) home: String,
 }
 
@@ -104,7 +104,7 @@ impl Tables {
             known.is_some_and(|known| group.members.contains(&known.name)) && group.id != group_id
         };
         // As in Docker, an explicit group replaces the user's supplementary groups.
-        let further_groups = match group {
+        let supplementary_groups = match group {
             Some(_) => Vec::new(),
             None => self.groups.iter().filter(is_member).map(|group| group.id).collect(),
         };
@@ -112,7 +112,7 @@ impl Tables {
         Ok(Identity {
             user: id,
             group: group_id,
-            further_groups,
+            supplementary_groups,
             home: home.unwrap_or_else(|| "/".to_owned()),
         })
     }
@@ -158,12 +158,12 @@ mod tests {
         let tables = tables();
         let web = tables.find("user", "web").unwrap();
         assert_eq!((web.user, web.group, web.home.as_str()), (33, 33, "/var/www"));
-        assert_eq!(web.further_groups, [29]);
+        assert_eq!(web.supplementary_groups, [29]);
         assert_eq!(tables.find("user", "33").unwrap(), web);
         let other = tables.find("user", "web:audio").unwrap();
-        assert_eq!((other.group, other.further_groups.len()), (29, 0));
-        let stranger = tables.find("user", "4711:12").unwrap();
-        assert_eq!((stranger.user, stranger.group, stranger.home.as_str()), (4711, 12, "/"));
+        assert_eq!((other.group, other.supplementary_groups.len()), (29, 0));
+        let unlisted = tables.find("user", "4711:12").unwrap();
+        assert_eq!((unlisted.user, unlisted.group, unlisted.home.as_str()), (4711, 12, "/"));
         assert_eq!(tables.find("user", "").unwrap().home, "/root");
     }
 

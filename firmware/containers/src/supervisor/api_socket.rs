@@ -15,7 +15,7 @@ use bramble_durable::if_exists;
 /// Root and the socket's group may use it, as with Docker's.
 const MODE: u32 = 0o660;
 /// The kernel's default limit of waiting connections.
-const BACKLOG: usize = 4096;
+const MAX_BACKLOG: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct ApiSocket(Option<(UnixListener, PathBuf)>);
@@ -38,7 +38,7 @@ impl ApiSocket {
     /// Disconnects the waiting clients, which would otherwise hang while no daemon can start.
     pub(super) fn reject_waiting(&self) {
         if let Some((listener, _)) = &self.0 {
-            listener.incoming().take(BACKLOG).map_while(Result::ok).for_each(drop);
+            listener.incoming().take(MAX_BACKLOG).map_while(Result::ok).for_each(drop);
         }
     }
 

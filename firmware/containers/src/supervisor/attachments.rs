@@ -16,16 +16,16 @@ use nix::{
     sys::socket::{MsgFlags, recv},
 };
 
-use super::turn::State;
+use super::event_loop::State;
 use crate::{
     ContainerState, Refusal, TerminalSize,
     logs::LogStream,
     packet,
-    protocol::{Answer, attached},
+    protocol::{Response, attached},
 };
 
 /// The maximum number of attachments per node.
-const ATTACHMENTS: usize = 512;
+const MAX_ATTACHMENTS: usize = 512;
 
 /// A socket to which a container's streams are forwarded.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(super) struct Attachment {
     /// Packets that did not fit into the socket: one per stream, or all remaining output at exit.
     backlog: VecDeque<Packet>,
     /// Whether the container has exited. The attachment then closes once its backlog is sent.
-    has_ended: bool,
+    has_exited: bool,
 }
 
 #[derive(Debug)]
@@ -51,34 +51,34 @@ impl State {
         &mut self,
         id: ContainerId,
         mut files: Vec<OwnedFd>,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Response, Refusal> {
         let Some(socket) = files.pop().filter(|_| files.is_empty()) else {
             return Err(Refusal::Malformed {
                 reason: "attach requires exactly one socket".to_owned(),
             });
         };
-        if self.attachments.len() >= ATTACHMENTS {
-            let limit = ATTACHMENTS as u64;
+        if self.attachments.len() >= MAX_ATTACHMENTS {
+            let limit = MAX_ATTACHMENTS as u64;
             return Err(Refusal::OverLimit { what: "attachments".to_owned(), limit });
         }
         let state = self.containers.get(&id).map(|container| &container.state);
         if matches!(state, Some(ContainerState::Exited(_) | ContainerState::NotStarted { .. })) {
             // Closing the socket signals EOF.
-            return Ok(Answer::Done);
+            return Ok(Response::Done);
         }
         let token = self.token();
         if let Err(error) = self.poller.add(socket.as_fd(), token) {
             return Err(Refusal::Malformed { reason: format!("invalid socket: {error}") });
         }
         let attachment =
-            Attachment { container: id, socket, backlog: VecDeque::new(), has_ended: false };
+            Attachment { container: id, socket, backlog: VecDeque::new(), has_exited: false };
         self.attachments.insert(token, attachment);
-        self.offer_input(id, Some(token));
-        Ok(Answer::Done)
+        self.send_stdin(id, Some(token));
+        Ok(Response::Done)
     }
 
     /// Sends a container's stdin descriptor to one attachment, or to all.
-    pub(super) fn offer_input(&mut self, id: ContainerId, only: Option<u64>) {
+    pub(super) fn send_stdin(&mut self, id: ContainerId, only: Option<u64>) {
         let Some(input) = self.containers.get(&id).and_then(|it| it.stdin.as_ref()) else { return };
         let mut copies = Vec::new();
         for token in self.attachments_of(id) {
@@ -89,7 +89,10 @@ impl State {
             }
         }
         for (token, copy) in copies {
-            self.pass(token, Packet { kind: attached::INPUT, bytes: Vec::new(), file: Some(copy) });
+            self.enqueue_packet(
+                token,
+                Packet { kind: attached::INPUT, bytes: Vec::new(), file: Some(copy) },
+            );
         }
     }
 
@@ -100,18 +103,18 @@ impl State {
             LogStream::Error => attached::ERROR,
         };
         for token in self.attachments_of(id) {
-            self.pass(token, Packet { kind, bytes: bytes.to_vec(), file: None });
+            self.enqueue_packet(token, Packet { kind, bytes: bytes.to_vec(), file: None });
         }
-        if self.is_behind(id) {
+        if self.has_backlog(id) {
             self.pause_outputs(id);
         }
     }
 
     /// Flushes and closes the attachments of an exited container whose output has been drained.
-    pub(super) fn end_attachments(&mut self, id: ContainerId) {
+    pub(super) fn close_attachments(&mut self, id: ContainerId) {
         for token in self.attachments_of(id) {
             if let Some(attachment) = self.attachments.get_mut(&token) {
-                attachment.has_ended = true;
+                attachment.has_exited = true;
             }
             self.send_packets(token);
         }
@@ -128,7 +131,7 @@ impl State {
             Err(Errno::EAGAIN | Errno::EINTR) | Ok(_) => {}
             Err(_) => drop(self.attachments.remove(&token)),
         }
-        if !self.is_behind(id) {
+        if !self.has_backlog(id) {
             self.resume_outputs(id);
         }
     }
@@ -138,11 +141,11 @@ impl State {
         all.map(|(token, _)| *token).collect()
     }
 
-    fn is_behind(&self, id: ContainerId) -> bool {
+    fn has_backlog(&self, id: ContainerId) -> bool {
         self.attachments.values().any(|it| it.container == id && !it.backlog.is_empty())
     }
 
-    fn pass(&mut self, token: u64, packet: Packet) {
+    fn enqueue_packet(&mut self, token: u64, packet: Packet) {
         if let Some(attachment) = self.attachments.get_mut(&token) {
             attachment.backlog.push_back(packet);
             self.send_packets(token);
@@ -161,7 +164,7 @@ impl State {
                 Err(_) => return drop(self.attachments.remove(&token)),
             }
         }
-        if attachment.has_ended {
+        if attachment.has_exited {
             self.attachments.remove(&token);
         } else {
             self.poller.want_write(attachment.socket.as_fd(), token, false);
@@ -178,12 +181,12 @@ impl Packet {
 
 impl State {
     /// Closes a container's stdin. A terminal has no separate input to close.
-    pub(super) fn close_input(&mut self, id: ContainerId) -> Result<Answer, Refusal> {
+    pub(super) fn close_input(&mut self, id: ContainerId) -> Result<Response, Refusal> {
         let container = self.containers.get_mut(&id).ok_or(Refusal::NotFound { id })?;
-        if !container.order.has_terminal {
+        if !container.settings.has_terminal {
             container.stdin = None;
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
     pub(super) fn resize(
@@ -191,15 +194,15 @@ impl State {
         id: ContainerId,
         rows: u16,
         columns: u16,
-    ) -> Result<Answer, Refusal> {
+    ) -> Result<Response, Refusal> {
         let container = self.containers.get(&id).ok_or(Refusal::NotFound { id })?;
         // Docker also accepts a resize for a container without a terminal.
-        if !container.order.has_terminal {
-            return Ok(Answer::Done);
+        if !container.settings.has_terminal {
+            return Ok(Response::Done);
         }
         let terminal = container.stdin.as_ref().ok_or(Refusal::NotRunning { id })?;
         let resized = TerminalSize { rows, columns }.apply(terminal.as_fd());
-        resized.map(|()| Answer::Done).map_err(|errno| Refusal::Malformed {
+        resized.map(|()| Response::Done).map_err(|errno| Refusal::Malformed {
             reason: format!("failed to resize the terminal: {}", errno.desc()),
         })
     }

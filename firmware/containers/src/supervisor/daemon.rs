@@ -14,7 +14,7 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{SupervisorEnd, api_socket::ApiSocket, exit_code, turn::State};
+use super::{ShutdownReason, api_socket::ApiSocket, event_loop::State, exit_code};
 
 /// The initial restart delay.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
@@ -47,7 +47,7 @@ impl Daemon {
     }
 
     /// Cancels a scheduled start.
-    pub(super) fn forget_start(&mut self) {
+    pub(super) fn cancel_start(&mut self) {
         self.start_at = None;
     }
 
@@ -58,13 +58,13 @@ impl Daemon {
     }
 
     /// Schedules a restart with backoff.
-    fn retry(&mut self, now: Instant, longest: Duration) {
-        let was_steady = self.started_at.is_some_and(|at| now.duration_since(at) >= STABLE_UPTIME);
+    fn retry(&mut self, now: Instant, max_delay: Duration) {
+        let was_stable = self.started_at.is_some_and(|at| now.duration_since(at) >= STABLE_UPTIME);
         let delay = match self.delay {
-            Some(delay) if !was_steady => (delay * 2).min(longest),
+            Some(delay) if !was_stable => (delay * 2).min(max_delay),
             _ => FIRST_DELAY,
         };
-        self.failures = if was_steady { 1 } else { self.failures.saturating_add(1) };
+        self.failures = if was_stable { 1 } else { self.failures.saturating_add(1) };
         if self.failures >= FAILURES_BEFORE_REJECTING {
             self.api_socket.reject_waiting();
         }
@@ -104,36 +104,36 @@ impl State {
             Ok(child) => {
                 self.daemon.pid = i32::try_from(child.id()).ok().map(Pid::from_raw);
                 self.daemon.started_at = Some(now);
-                self.life.begins(now);
+                self.liveness.record_start(now);
             }
             Err(error) => {
                 tracing::error!(program = %program.display(), %error, "failed to start the daemon");
                 self.daemon.started_at = None;
-                self.daemon.retry(now, self.options.longest_restart_delay);
+                self.daemon.retry(now, self.options.max_restart_delay);
             }
         }
     }
 
     /// Handles the daemon's exit. `code` is 128 + n for signal n.
-    pub(super) fn daemon_ended(&mut self, code: i32) {
+    pub(super) fn daemon_exited(&mut self, code: i32) {
         self.daemon.pid = None;
-        self.life.ends();
-        if self.ending.is_some() {
+        self.liveness.record_exit();
+        if self.shutdown.is_some() {
             return;
         }
         let now = Instant::now();
         match code {
-            exit_code::END => self.begin_shutdown(SupervisorEnd::Daemon),
-            exit_code::REBOOT => self.begin_shutdown(SupervisorEnd::Reboot),
-            exit_code::POWER_OFF => self.begin_shutdown(SupervisorEnd::PowerOff),
-            exit_code::REFUSED => self.begin_shutdown(SupervisorEnd::Refused),
+            exit_code::SHUT_DOWN => self.begin_shutdown(ShutdownReason::Daemon),
+            exit_code::REBOOT => self.begin_shutdown(ShutdownReason::Reboot),
+            exit_code::POWER_OFF => self.begin_shutdown(ShutdownReason::PowerOff),
+            exit_code::REFUSED => self.begin_shutdown(ShutdownReason::Refused),
             exit_code::RESTART => self.daemon.start_at = Some(now),
             code => {
                 tracing::warn!(code, "the daemon exited; restarting it");
-                self.daemon.retry(now, self.options.longest_restart_delay);
-                if self.options.failures_max.is_some_and(|most| self.daemon.failures >= most) {
+                self.daemon.retry(now, self.options.max_restart_delay);
+                if self.options.max_failures.is_some_and(|max| self.daemon.failures >= max) {
                     tracing::error!("the daemon keeps failing; rebooting the node");
-                    self.begin_shutdown(SupervisorEnd::Reboot);
+                    self.begin_shutdown(ShutdownReason::Reboot);
                 }
             }
         }

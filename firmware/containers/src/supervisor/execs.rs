@@ -5,20 +5,20 @@ use std::os::fd::OwnedFd;
 use bramble_cluster::ContainerId;
 use nix::{libc, unistd::Pid};
 
-use super::{helper::Job, sessions::PendingRequest, turn::State};
-use crate::{ContainerState, ExecId, Refusal, SupervisorEvent, protocol::Answer};
+use super::{event_loop::State, helper::Job, sessions::PendingRequest};
+use crate::{ContainerState, ExecId, Refusal, SupervisorEvent, protocol::Response};
 
 /// The maximum number of execs per node.
-const EXECS: usize = 256;
+const MAX_EXECS: usize = 256;
 
 /// The supervisor's record of an exec.
 #[derive(Debug)]
 pub(super) struct Exec {
     pid: Option<Pid>,
     /// The PID and exit code, if it exited before its helper reported.
-    early_end: Option<(Pid, i32)>,
+    early_exit: Option<(Pid, i32)>,
     /// The pending start request; `None` once it is running.
-    starter: Option<PendingRequest>,
+    start_request: Option<PendingRequest>,
 }
 
 impl Exec {
@@ -35,8 +35,8 @@ impl State {
         has_terminal: bool,
         files: Vec<OwnedFd>,
         requester: PendingRequest,
-    ) -> Result<Option<Answer>, Refusal> {
-        if self.ending.is_some() {
+    ) -> Result<Option<Response>, Refusal> {
+        if self.shutdown.is_some() {
             return Err(Refusal::Ending);
         }
         let container = self.containers.get(&id).ok_or(Refusal::NotFound { id })?;
@@ -46,20 +46,20 @@ impl State {
         let Ok(files) = <[OwnedFd; 3]>::try_from(files) else {
             return Err(Refusal::Malformed { reason: "exec requires three streams".to_owned() });
         };
-        if self.execs.len() >= EXECS {
-            let limit = EXECS as u64;
+        if self.execs.len() >= MAX_EXECS {
+            let limit = MAX_EXECS as u64;
             return Err(Refusal::OverLimit { what: "execs".to_owned(), limit });
         }
         if self.execs.contains_key(&exec) {
             return Err(Refusal::Malformed { reason: format!("exec {exec} was already started") });
         }
-        let record = Exec { pid: None, early_end: None, starter: Some(requester) };
+        let record = Exec { pid: None, early_exit: None, start_request: Some(requester) };
         self.execs.insert(exec, record);
         self.enqueue(Job::Exec { id, exec, files, has_terminal });
         Ok(None)
     }
 
-    pub(super) fn signal_exec(&mut self, exec: ExecId, signal: i32) -> Result<Answer, Refusal> {
+    pub(super) fn signal_exec(&mut self, exec: ExecId, signal: i32) -> Result<Response, Refusal> {
         let running = self.execs.get(&exec).and_then(Exec::pid);
         let pid = running.ok_or(Refusal::ExecNotFound { exec })?;
         if !(1..=libc::SIGRTMAX()).contains(&signal) {
@@ -72,46 +72,46 @@ impl State {
                 break;
             }
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
     pub(super) fn exec_created(&mut self, exec: ExecId, pid: Pid) {
         let Some(exec) = self.execs.get_mut(&exec) else { return };
         // An exec starts before its PID is reported, so it may already have been reaped.
-        match self.strays.iter().position(|(stray, _)| *stray == pid) {
-            Some(position) => exec.early_end = Some(self.strays.swap_remove(position)),
+        match self.unknown_exits.iter().position(|(exited, _)| *exited == pid) {
+            Some(position) => exec.early_exit = Some(self.unknown_exits.swap_remove(position)),
             None => exec.pid = Some(pid),
         }
     }
 
     pub(super) fn exec_started(&mut self, id: ExecId) {
         let Some(exec) = self.execs.get_mut(&id) else { return };
-        let (starter, early_end) = (exec.starter.take(), exec.early_end.take());
-        let pid = exec.pid.or_else(|| early_end.map(|(pid, _)| pid));
+        let (start_request, early_exit) = (exec.start_request.take(), exec.early_exit.take());
+        let pid = exec.pid.or_else(|| early_exit.map(|(pid, _)| pid));
         let pid = pid.map_or(0, |pid| pid.as_raw().unsigned_abs());
-        if let Some(requester) = starter {
-            self.answer(requester, Ok(Answer::Started { pid }));
+        if let Some(requester) = start_request {
+            self.respond(requester, Ok(Response::Started { pid }));
         }
-        if let Some((_, code)) = early_end {
-            self.exec_ended(id, code);
+        if let Some((_, code)) = early_exit {
+            self.exec_exited(id, code);
         }
     }
 
     pub(super) fn exec_not_started(&mut self, id: ExecId, reason: String) {
         let Some(exec) = self.execs.get_mut(&id) else { return };
-        let Some(requester) = exec.starter.take() else { return };
+        let Some(requester) = exec.start_request.take() else { return };
         if let Some(pid) = exec.pid {
             // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(pid.as_raw(), libc::SIGKILL) };
         }
         self.execs.remove(&id);
-        self.answer(requester, Err(Refusal::NotStarted { reason }));
+        self.respond(requester, Err(Refusal::NotStarted { reason }));
     }
 
-    pub(super) fn exec_ended(&mut self, id: ExecId, code: i32) {
+    pub(super) fn exec_exited(&mut self, id: ExecId, code: i32) {
         let Some(exec) = self.execs.get_mut(&id) else { return };
-        if exec.starter.is_some() {
-            exec.early_end = exec.pid.take().map(|pid| (pid, code));
+        if exec.start_request.is_some() {
+            exec.early_exit = exec.pid.take().map(|pid| (pid, code));
             return;
         }
         self.execs.remove(&id);

@@ -21,7 +21,7 @@ use nix::{
 };
 use rustix::process::{PidfdFlags, pidfd_open};
 
-use super::turn::State;
+use super::event_loop::State;
 use crate::{
     ExecId,
     logs::LogStream,
@@ -32,7 +32,7 @@ use crate::{
 /// A helper that has not reported within this time is killed.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of queued jobs.
-const QUEUE: usize = 2_048;
+const MAX_QUEUED_JOBS: usize = 2_048;
 
 /// A job for a helper.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(super) enum Job {
 
 /// The container or exec that a helper starts.
 #[derive(Debug, Clone, Copy)]
-enum Subject {
+enum Target {
     Container(ContainerId),
     Exec(ExecId),
 }
@@ -53,7 +53,7 @@ enum Subject {
 pub(super) struct Helper {
     pid: Pid,
     control: OwnedFd,
-    subject: Subject,
+    target: Target,
     has_reported: bool,
     /// The time at which the helper is killed.
     pub(super) deadline: Instant,
@@ -62,7 +62,7 @@ pub(super) struct Helper {
 impl State {
     /// Runs a job now, or queues it until another helper exits.
     pub(super) fn enqueue(&mut self, job: Job) {
-        if self.queue.len() >= QUEUE {
+        if self.queue.len() >= MAX_QUEUED_JOBS {
             return self.job_failed(
                 &job,
                 "too many runtime helpers are running: try again later".to_owned(),
@@ -89,25 +89,26 @@ impl State {
     }
 
     /// Cancels a container's start if it is still queued.
-    pub(super) fn forget_queued_start(&mut self, id: ContainerId, reason: &str) {
-        let is_it = |job: &Job| matches!(job, Job::Start { id: queued } if *queued == id);
-        if self.queue.iter().any(is_it) {
-            self.queue.retain(|job| !is_it(job));
+    pub(super) fn cancel_queued_start(&mut self, id: ContainerId, reason: &str) {
+        let is_match = |job: &Job| matches!(job, Job::Start { id: queued } if *queued == id);
+        if self.queue.iter().any(is_match) {
+            self.queue.retain(|job| !is_match(job));
             self.container_not_started(id, reason.to_owned());
         }
     }
 
     fn start_helper(&mut self, job: &Job) -> io::Result<()> {
         let flags = SockFlag::SOCK_CLOEXEC;
-        let (control, theirs) = socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
+        let (control, peer_end) =
+            socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
         let mut command = Command::new(self.executable.path());
         command.arg0("bramble").args(self.executable.arguments());
         command.stdin(Stdio::null()).env_clear();
-        let (subject, streams, id) = match job {
-            Job::Start { id } => (Subject::Container(*id), self.streams_of(*id)?, *id),
+        let (target, streams, id) = match job {
+            Job::Start { id } => (Target::Container(*id), self.create_streams(*id)?, *id),
             Job::Exec { id, exec, files, .. } => {
                 let files = [files[0].try_clone()?, files[1].try_clone()?, files[2].try_clone()?];
-                (Subject::Exec(*exec), files, *id)
+                (Target::Exec(*exec), files, *id)
             }
         };
         let layout = &self.options.layout;
@@ -119,12 +120,16 @@ impl State {
                 command.arg(verb).args(layout).arg(id.to_string()).arg(exec.to_string())
             }
         };
-        let first = match job {
+        let init_pidfd = match job {
             Job::Start { .. } => None,
-            Job::Exec { .. } => Some(self.first_process(id)?),
+            Job::Exec { .. } => Some(self.open_init_pidfd(id)?),
         };
-        let passed: Vec<RawFd> =
-            [&theirs].into_iter().chain(&streams).chain(&first).map(AsRawFd::as_raw_fd).collect();
+        let passed: Vec<RawFd> = [&peer_end]
+            .into_iter()
+            .chain(&streams)
+            .chain(&init_pidfd)
+            .map(AsRawFd::as_raw_fd)
+            .collect();
         command.args(passed.iter().map(RawFd::to_string));
         // This process is single-threaded, so no other child can inherit these descriptors.
         set_inheritable(&passed, true)?;
@@ -134,13 +139,13 @@ impl State {
         let token = self.token();
         self.poller.add(control.as_fd(), token)?;
         let deadline = Instant::now() + TIMEOUT;
-        let helper = Helper { pid, control, subject, has_reported: false, deadline };
+        let helper = Helper { pid, control, target, has_reported: false, deadline };
         self.helpers.insert(token, helper);
         Ok(())
     }
 
     /// A pidfd of a container's PID 1. It has not been reaped, so the PID cannot have been reused.
-    fn first_process(&self, id: ContainerId) -> io::Result<OwnedFd> {
+    fn open_init_pidfd(&self, id: ContainerId) -> io::Result<OwnedFd> {
         let pid = self.containers.get(&id).and_then(|container| container.pid);
         let pid = pid.ok_or_else(|| io::Error::other("the container has exited"))?;
         let pid = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(Errno::EINVAL)?;
@@ -148,10 +153,10 @@ impl State {
     }
 
     /// Creates the standard streams of a new container and starts reading its output.
-    fn streams_of(&mut self, id: ContainerId) -> io::Result<[OwnedFd; 3]> {
+    fn create_streams(&mut self, id: ContainerId) -> io::Result<[OwnedFd; 3]> {
         // A terminal provides stdin itself.
         let has_stdin = self.containers.get(&id).is_some_and(|container| {
-            container.order.has_open_stdin && !container.order.has_terminal
+            container.settings.has_open_stdin && !container.settings.has_terminal
         });
         let stdin = if has_stdin {
             let (stdin, input) = pipe2(OFlag::O_CLOEXEC)?;
@@ -159,7 +164,7 @@ impl State {
             if let Some(container) = self.containers.get_mut(&id) {
                 container.stdin = Some(input);
             }
-            self.offer_input(id, None);
+            self.send_stdin(id, None);
             stdin
         } else {
             File::open("/dev/null")?.into()
@@ -182,20 +187,20 @@ impl State {
                 // End of file stays readable, so the event loop would spin until the helper exits.
                 return self.poller.pause(helper.control.as_fd());
             }
-            let subject = helper.subject;
+            let target = helper.target;
             let bytes = packet.get(..length).unwrap_or_default();
             match postcard::from_bytes(bytes) {
-                Ok(HelperReport::Created { pid }) => self.created(subject, pid, files),
+                Ok(HelperReport::Created { pid }) => self.created(target, pid, files),
                 Ok(HelperReport::Started) => {
                     helper.has_reported = true;
-                    match subject {
-                        Subject::Container(id) => self.container_started(id),
-                        Subject::Exec(exec) => self.exec_started(exec),
+                    match target {
+                        Target::Container(id) => self.container_started(id),
+                        Target::Exec(exec) => self.exec_started(exec),
                     }
                 }
                 Ok(HelperReport::Failed { reason }) => {
                     helper.has_reported = true;
-                    self.not_started(subject, reason);
+                    self.not_started(target, reason);
                 }
                 Err(error) => tracing::error!(%error, "invalid message from a runtime helper"),
             }
@@ -209,11 +214,11 @@ impl State {
         }
     }
 
-    fn created(&mut self, subject: Subject, pid: i32, files: Vec<OwnedFd>) {
+    fn created(&mut self, target: Target, pid: i32, files: Vec<OwnedFd>) {
         let pid = Pid::from_raw(pid);
-        match subject {
-            Subject::Exec(exec) => self.exec_created(exec, pid),
-            Subject::Container(id) => {
+        match target {
+            Target::Exec(exec) => self.exec_created(exec, pid),
+            Target::Container(id) => {
                 if let Some(container) = self.containers.get_mut(&id) {
                     container.pid = Some(pid);
                 }
@@ -223,7 +228,7 @@ impl State {
                     if let Some(container) = self.containers.get_mut(&id) {
                         container.stdin = file.try_clone().ok();
                     }
-                    self.offer_input(id, None);
+                    self.send_stdin(id, None);
                     if let Err(error) = self.add_output(id, LogStream::Output, file) {
                         tracing::error!(%error, "failed to read from a terminal");
                     }
@@ -232,15 +237,15 @@ impl State {
         }
     }
 
-    fn not_started(&mut self, subject: Subject, reason: String) {
-        match subject {
-            Subject::Container(id) => self.container_not_started(id, truncate_reason(reason)),
-            Subject::Exec(exec) => self.exec_not_started(exec, truncate_reason(reason)),
+    fn not_started(&mut self, target: Target, reason: String) {
+        match target {
+            Target::Container(id) => self.container_not_started(id, truncate_reason(reason)),
+            Target::Exec(exec) => self.exec_not_started(exec, truncate_reason(reason)),
         }
     }
 
     /// If `pid` was a helper, handles its exit, starts the next job and returns `true`.
-    pub(super) fn helper_ended(&mut self, pid: Pid, code: i32) -> bool {
+    pub(super) fn helper_exited(&mut self, pid: Pid, code: i32) -> bool {
         let Some(token) =
             self.helpers.iter().find(|(_, helper)| helper.pid == pid).map(|(token, _)| *token)
         else {
@@ -251,18 +256,18 @@ impl State {
             && !helper.has_reported
         {
             self.not_started(
-                helper.subject,
+                helper.target,
                 format!("the runtime helper exited with status {code}"),
             );
         }
         self.start_helpers();
         if self.helpers.is_empty() {
-            self.strays = Vec::new();
+            self.unknown_exits = Vec::new();
         }
         true
     }
 
-    pub(super) fn kill_slow_helpers(&mut self, now: Instant) {
+    pub(super) fn kill_overdue_helpers(&mut self, now: Instant) {
         for helper in self.helpers.values_mut().filter(|helper| helper.deadline <= now) {
             helper.deadline = now + TIMEOUT;
             // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.

@@ -9,8 +9,8 @@ use std::{
 
 use bramble_cluster::{ContainerId, TaskId};
 
-use super::{containers::Container, turn::State};
-use crate::protocol::Answer;
+use super::{containers::Container, event_loop::State};
+use crate::protocol::Response;
 
 /// The maximum lease duration. Leases are renewed several times a second.
 const MAX_LEASE: Duration = Duration::from_secs(10);
@@ -30,19 +30,19 @@ impl Lease {
 
 impl State {
     /// Replaces the lease. Only these tasks are killed when it expires.
-    pub(super) fn renew_lease(&mut self, tasks: Vec<TaskId>, left: Duration) -> Answer {
-        let until = (!tasks.is_empty()).then(|| Instant::now() + left.min(MAX_LEASE));
+    pub(super) fn renew_lease(&mut self, tasks: Vec<TaskId>, remaining: Duration) -> Response {
+        let until = (!tasks.is_empty()).then(|| Instant::now() + remaining.min(MAX_LEASE));
         self.lease = Lease { tasks: tasks.into_iter().collect(), until };
-        Answer::Done
+        Response::Done
     }
 
-    pub(super) fn end_lease(&mut self, now: Instant) {
+    pub(super) fn expire_lease(&mut self, now: Instant) {
         if self.lease.until.is_none_or(|until| until > now) {
             return;
         }
         self.lease.until = None;
         let is_leased = |container: &Container| {
-            let task = container.order.owner.task();
+            let task = container.settings.owner.task();
             task.is_some_and(|task| self.lease.tasks.contains(&task))
         };
         let leased = self.containers.iter().filter(|(_, container)| is_leased(container));

@@ -7,13 +7,13 @@ use std::{
 
 use bramble_cluster::ContainerId;
 
-use super::{clock::nanoseconds, turn::State};
+use super::{clock::nanoseconds, event_loop::State};
 use crate::logs::{Lines, LogStream};
 
 /// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
 /// The maximum number of reads to drain a pipe at exit, which covers more than its capacity.
-const LAST_READS: usize = 64;
+const MAX_DRAIN_READS: usize = 64;
 
 /// One stream of one container.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl State {
             .map(|(token, _)| *token)
             .collect();
         for token in tokens {
-            for _ in 0..LAST_READS {
+            for _ in 0..MAX_DRAIN_READS {
                 if self.read_once(token) != Read::Some {
                     break;
                 }

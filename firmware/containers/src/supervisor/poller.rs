@@ -9,7 +9,7 @@ use std::{
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 
 /// The maximum number of events per wait.
-const EVENTS: usize = 128;
+const MAX_EVENTS: usize = 128;
 
 /// A readiness event for the descriptor with this token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,8 +39,8 @@ impl Poller {
     }
 
     /// Enables or disables watching for writability.
-    pub(super) fn want_write(&self, file: BorrowedFd<'_>, token: u64, is_wanted: bool) {
-        let write = if is_wanted { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
+    pub(super) fn want_write(&self, file: BorrowedFd<'_>, token: u64, is_enabled: bool) {
+        let write = if is_enabled { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
         let mut event = EpollEvent::new(EpollFlags::EPOLLIN | write, token);
         let _ = self.epoll.modify(file, &mut event);
     }
@@ -53,7 +53,7 @@ impl Poller {
             Some(limit) => EpollTimeout::try_from(limit + Duration::from_micros(999))
                 .unwrap_or(EpollTimeout::MAX),
         };
-        let mut events = [EpollEvent::empty(); EVENTS];
+        let mut events = [EpollEvent::empty(); MAX_EVENTS];
         let count = match self.epoll.wait(&mut events, timeout) {
             Err(nix::errno::Errno::EINTR) => 0,
             result => result?,

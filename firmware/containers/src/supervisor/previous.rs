@@ -12,8 +12,8 @@ use crate::{
 };
 
 /// The number of polls, and their interval, while waiting for killed processes to exit.
-const TRIES: u32 = 200;
-const PAUSE: Duration = Duration::from_millis(10);
+const MAX_ATTEMPTS: u32 = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The exit code of a container that was killed.
 const KILLED: i32 = 137;
 
@@ -24,12 +24,12 @@ pub(super) fn clean(
     hierarchies: &Hierarchies,
 ) -> BTreeMap<ContainerId, Container> {
     for cgroup in hierarchies.children(layout.cgroup()) {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let had_processes = hierarchies.kill_all(&cgroup);
             if hierarchies.remove(&cgroup) && !had_processes {
                 break;
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
     unmount_roots(layout);
@@ -66,7 +66,7 @@ fn adopt(layout: &Layout) -> BTreeMap<ContainerId, Container> {
 
 /// The record of a started container; `None` if it was only created.
 fn record(layout: &Layout, id: ContainerId) -> Option<Container> {
-    let order = bundle::read_order(&layout.order(id))?;
+    let settings = bundle::read_settings(&layout.settings(id))?;
     let status = postcard::from_bytes(&fs::read(layout.status(id)).ok()?).ok()?;
     let StatusFile::V1 { state, started_at } = status;
     let state = match state {
@@ -81,8 +81,8 @@ fn record(layout: &Layout, id: ContainerId) -> Option<Container> {
         }
         ended => ended,
     };
-    let log = order.log.clone().unwrap_or_else(|| layout.log(id));
-    let mut container = Container::new(log, order);
+    let log = settings.log.clone().unwrap_or_else(|| layout.log(id));
+    let mut container = Container::new(log, settings);
     container.state = state;
     Some(container)
 }

@@ -2,12 +2,12 @@
 
 use nix::{errno::Errno, libc, unistd::Pid};
 
-use super::turn::State;
+use super::event_loop::State;
 
 /// The maximum number of unknown children whose exit is remembered while helpers run. These are
 /// libcontainer's intermediate processes, orphans of the daemon, and execs that exited before their
 /// helper reported the PID.
-const STRAYS: usize = 8_192;
+const MAX_UNKNOWN_EXITS: usize = 8_192;
 
 impl State {
     pub(super) fn reap(&mut self) {
@@ -18,10 +18,10 @@ impl State {
             let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG | libc::__WALL) };
             match pid {
                 1.. if libc::WIFEXITED(status) => {
-                    self.ended_child(Pid::from_raw(pid), libc::WEXITSTATUS(status));
+                    self.child_exited(Pid::from_raw(pid), libc::WEXITSTATUS(status));
                 }
                 1.. if libc::WIFSIGNALED(status) => {
-                    self.ended_child(Pid::from_raw(pid), 128 + libc::WTERMSIG(status));
+                    self.child_exited(Pid::from_raw(pid), 128 + libc::WTERMSIG(status));
                 }
                 1.. => {}
                 _ if pid < 0 && Errno::last() == Errno::EINTR => {}
@@ -30,34 +30,37 @@ impl State {
         }
     }
 
-    fn ended_child(&mut self, pid: Pid, code: i32) {
+    fn child_exited(&mut self, pid: Pid, code: i32) {
         if self.daemon.pid() == Some(pid) {
-            return self.daemon_ended(code);
+            return self.daemon_exited(code);
         }
-        if self.ended_process(pid, code) {
+        if self.process_exited(pid, code) {
             return;
         }
         // A helper reports a container's PID before it can exit, but the report may still be
         // unread.
         self.read_all_helper_reports();
-        if self.ended_process(pid, code) {
+        if self.process_exited(pid, code) {
             return;
         }
-        if !self.helper_ended(pid, code) && !self.helpers.is_empty() && self.strays.len() < STRAYS {
-            self.strays.push((pid, code));
+        if !self.helper_exited(pid, code)
+            && !self.helpers.is_empty()
+            && self.unknown_exits.len() < MAX_UNKNOWN_EXITS
+        {
+            self.unknown_exits.push((pid, code));
         }
     }
 
     /// If `pid` belongs to a container or an exec, handles its exit and returns `true`.
-    fn ended_process(&mut self, pid: Pid, code: i32) -> bool {
+    fn process_exited(&mut self, pid: Pid, code: i32) -> bool {
         let container = self.containers.iter().find(|(_, container)| container.pid == Some(pid));
         if let Some(id) = container.map(|(id, _)| *id) {
-            self.container_ended(id, code);
+            self.container_exited(id, code);
             return true;
         }
         let exec = self.execs.iter().find(|(_, exec)| exec.pid() == Some(pid));
         if let Some(id) = exec.map(|(id, _)| *id) {
-            self.exec_ended(id, code);
+            self.exec_exited(id, code);
             return true;
         }
         false

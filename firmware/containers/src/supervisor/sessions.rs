@@ -20,20 +20,20 @@ use nix::{
     unistd::Pid,
 };
 
-use super::turn::State;
+use super::event_loop::State;
 use crate::{
     ContainerStatus, Refusal, SupervisorEvent,
     packet::receive,
-    protocol::{Answer, Call, MESSAGE_BYTES, Message, Request, VERSION},
+    protocol::{Call, MESSAGE_BYTES, Message, Request, Response, VERSION},
 };
 
 /// The maximum number of connections.
-const SESSIONS: usize = 8;
+const MAX_SESSIONS: usize = 8;
 /// The maximum number of unsent messages. A slower daemon is disconnected, and receives the full
 /// state when it reconnects.
-const BACKLOG: usize = 8_192;
+const MAX_BACKLOG: usize = 8_192;
 /// How many requests of one connection are served before yielding to the others.
-const REQUESTS: usize = 32;
+const REQUESTS_PER_POLL: usize = 32;
 
 /// A daemon's connection.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(super) struct Session {
     peer: i32,
     backlog: VecDeque<Vec<u8>>,
     /// Whether the handshake is complete. No events are sent before that.
-    is_greeted: bool,
+    has_handshake: bool,
 }
 
 /// Identifies a request that awaits a response.
@@ -81,12 +81,12 @@ pub(super) fn accept(listener: &OwnedFd) -> io::Result<Option<(OwnedFd, i32)>> {
 
 impl State {
     pub(super) fn open_session(&mut self, stream: OwnedFd, peer: i32) {
-        if self.sessions.len() >= SESSIONS {
+        if self.sessions.len() >= MAX_SESSIONS {
             return;
         }
         let token = self.token();
         if self.poller.add(stream.as_fd(), token).is_ok() {
-            let session = Session { stream, peer, backlog: VecDeque::new(), is_greeted: false };
+            let session = Session { stream, peer, backlog: VecDeque::new(), has_handshake: false };
             self.sessions.insert(token, session);
         }
     }
@@ -97,7 +97,7 @@ impl State {
             self.send_backlog(token);
         }
         let mut packet = vec![0; MESSAGE_BYTES];
-        for _ in 0..REQUESTS {
+        for _ in 0..REQUESTS_PER_POLL {
             let Some(session) = self.sessions.get(&token) else { return };
             match receive(&session.stream, &mut packet) {
                 Ok((0, _)) => return drop(self.sessions.remove(&token)),
@@ -120,12 +120,12 @@ impl State {
                 let number = postcard::take_from_bytes(packet).map_or(0, |(number, _)| number);
                 let reason = error.to_string();
                 let requester = PendingRequest { session, number };
-                return self.answer(requester, Err(Refusal::Malformed { reason }));
+                return self.respond(requester, Err(Refusal::Malformed { reason }));
             }
         };
         let requester = PendingRequest { session, number: call.number };
         let result = match call.request {
-            Request::Hello { .. } => Ok(self.greet(session)),
+            Request::Hello { .. } => Ok(self.handshake(session)),
             Request::Start { id } => self.start(id, requester),
             Request::Stop { id, grace_milliseconds } => {
                 self.stop(id, grace_milliseconds.map(Duration::from_millis)).map(Some)
@@ -144,14 +144,14 @@ impl State {
             }
             Request::Alive => {
                 self.record_heartbeat(session);
-                Ok(Some(Answer::Done))
+                Ok(Some(Response::Done))
             }
         };
         match result {
-            Ok(Some(answer)) => self.answer(requester, Ok(answer)),
+            Ok(Some(response)) => self.respond(requester, Ok(response)),
             // The response is deferred.
             Ok(None) => {}
-            Err(refusal) => self.answer(requester, Err(refusal)),
+            Err(refusal) => self.respond(requester, Err(refusal)),
         }
     }
 
@@ -159,13 +159,13 @@ impl State {
     fn record_heartbeat(&mut self, session: u64) {
         let peer = self.sessions.get(&session).map(|session| session.peer);
         if peer.is_some() && peer == self.daemon.pid().map(Pid::as_raw) {
-            self.life.sign(Instant::now());
+            self.liveness.record_heartbeat(Instant::now());
         }
     }
 
     /// Sends the status of all containers, then returns the handshake response.
-    fn greet(&mut self, token: u64) -> Option<Answer> {
-        self.sessions.get_mut(&token)?.is_greeted = true;
+    fn handshake(&mut self, token: u64) -> Option<Response> {
+        self.sessions.get_mut(&token)?.has_handshake = true;
         self.record_heartbeat(token);
         let statuses: Vec<ContainerStatus> =
             self.containers.iter().map(|(id, container)| container.status(*id)).collect();
@@ -174,7 +174,7 @@ impl State {
         }
         let layout = &self.options.layout;
         let text = |path: &Path| path.to_string_lossy().into_owned();
-        Some(Answer::Hello {
+        Some(Response::Hello {
             version: VERSION,
             run_dir: text(layout.run_dir()),
             data_dir: text(layout.data_dir()),
@@ -182,19 +182,19 @@ impl State {
         })
     }
 
-    pub(super) fn answer(&mut self, requester: PendingRequest, result: Result<Answer, Refusal>) {
+    pub(super) fn respond(&mut self, requester: PendingRequest, result: Result<Response, Refusal>) {
         self.send(requester.session, &Message::Answer { number: requester.number, result });
     }
 
     pub(super) fn broadcast(&mut self, event: SupervisorEvent) {
-        let greeted: Vec<u64> = self
+        let tokens: Vec<u64> = self
             .sessions
             .iter()
-            .filter(|(_, session)| session.is_greeted)
+            .filter(|(_, session)| session.has_handshake)
             .map(|(token, _)| *token)
             .collect();
         let message = Message::Event(event);
-        for token in greeted {
+        for token in tokens {
             self.send(token, &message);
         }
     }
@@ -203,7 +203,7 @@ impl State {
         let Some(session) = self.sessions.get_mut(&token) else { return };
         let Ok(packet) = postcard::to_stdvec(message) else { return };
         session.backlog.push_back(packet);
-        if session.backlog.len() > BACKLOG {
+        if session.backlog.len() > MAX_BACKLOG {
             tracing::warn!("disconnecting a daemon that stopped reading");
             self.sessions.remove(&token);
             return;

@@ -23,7 +23,7 @@ use rustix::{
 };
 
 /// The maximum directory depth. Deeper trees are rejected.
-const DEPTH: usize = 256;
+const MAX_DEPTH: usize = 256;
 /// The kernel's limit for a list of attribute names, and for one value.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
 const OPEN: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
@@ -47,7 +47,7 @@ pub(super) fn tree(source: &OwnedFd, target: &OwnedFd) -> io::Result<()> {
 
 impl Copier<'_> {
     fn directory(&mut self, source: &OwnedFd, target: &OwnedFd, path: &Path) -> io::Result<()> {
-        if path.components().count() >= DEPTH {
+        if path.components().count() >= MAX_DEPTH {
             return Err(io::Error::other("directories are nested too deeply"));
         }
         for entry in Dir::read_from(source)? {

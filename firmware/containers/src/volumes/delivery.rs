@@ -25,7 +25,7 @@ use self::{
     entry::{Access, Entry, Kind, read_mark, write_mark},
     merge::{Action, Comparison},
 };
-use super::{about::load, subpath::open};
+use super::{metadata::load, subpath::open};
 
 const RECORD: &str = "delivery.json";
 /// The directory inside the volume that holds files until they are complete.

@@ -143,7 +143,7 @@ pub enum MountError {
 impl MountError {
     /// Whether an older NFS version may work: the server responded, but lacks this version or
     /// exports other paths under it.
-    fn may_be_the_version(&self) -> bool {
+    fn may_be_version_mismatch(&self) -> bool {
         let Self::Refused { source, .. } = self else { return false };
         let errno = source.raw_os_error().map(Errno::from_raw);
         let others = [
@@ -167,16 +167,16 @@ impl Device {
         {
             return Err(OptionError::Unknown { name: name.clone() });
         }
-        let wanted = |name| {
+        let required = |name| {
             let value = options.get(name).filter(|value| !value.is_empty());
             value.cloned().ok_or(OptionError::Missing { name })
         };
-        let (kind, device) = (wanted(TYPE)?, wanted(DEVICE)?);
+        let (kind, device) = (required(TYPE)?, required(DEVICE)?);
         let mut flags = MsFlags::empty();
         let mut others = Vec::new();
         let all = options.get(FLAGS).map(String::as_str).unwrap_or_default();
         for option in all.split(',').filter(|option| !option.is_empty()) {
-            match FLAG_OPTIONS.iter().find(|(word, ..)| *word == option) {
+            match FLAG_OPTIONS.iter().find(|(name, ..)| *name == option) {
                 Some((_, flag, is_set)) => flags.set(*flag, *is_set),
                 None => others.push(option),
             }
@@ -184,11 +184,11 @@ impl Device {
         Ok(Some(Self { kind, device, flags, options: others.join(",") }))
     }
 
-    /// Mounts the device for the volume in `home`, which is bound to that disk from then on.
+    /// Mounts the device for the volume in `volume_dir`, which is bound to that disk from then on.
     pub(super) fn mount(
         mut self,
         layout: &Layout,
-        home: &Path,
+        volume_dir: &Path,
         target: &Path,
     ) -> Result<(), MountError> {
         let is_bind = self.flags.contains(MsFlags::MS_BIND);
@@ -196,13 +196,13 @@ impl Device {
             let refused = |source| MountError::Refused { device: self.device.clone(), source };
             self.device = on_disk.accessible().map_err(refused)?.display().to_string();
         }
-        self.device = match disk::resolve(home, &self.device).map_err(MountError::Uuids)? {
+        self.device = match disk::resolve(volume_dir, &self.device).map_err(MountError::Uuids)? {
             Location::Device(device) => device,
             Location::Missing(uuid) => return Err(MountError::MissingDisk { uuid }),
             Location::Several(devices) => return Err(MountError::SeveralDisks { devices }),
         };
         self.negotiate("", target)?;
-        disk::accept(home, &self.device).or_else(|error| {
+        disk::accept(volume_dir, &self.device).or_else(|error| {
             unmount(target)?;
             Err(MountError::Uuids(error))
         })
@@ -215,13 +215,13 @@ impl Device {
         if !password.is_empty() {
             options = format!("{options},password={}", password.replace(',', ",,"));
         }
-        if self.kind != "nfs" || names_version(&options) {
+        if self.kind != "nfs" || specifies_version(&options) {
             return self.mount_with(&options, target);
         }
         let mut first = None;
         for version in NFS_VERSIONS {
             match self.mount_with(&format!("{options},vers={version}"), target) {
-                Err(error) if error.may_be_the_version() => drop(first.get_or_insert(error)),
+                Err(error) if error.may_be_version_mismatch() => drop(first.get_or_insert(error)),
                 result => return result,
             }
         }
@@ -238,8 +238,8 @@ impl Device {
         // A bind mount's other flags take effect only on a remount.
         if self.flags.contains(MsFlags::MS_BIND) && self.flags.contains(MsFlags::MS_RDONLY) {
             let flags = self.flags | MsFlags::MS_REMOUNT;
-            let again = mount(None::<&str>, target, None::<&str>, flags, None::<&str>);
-            if let Err(errno) = again {
+            let remount = mount(None::<&str>, target, None::<&str>, flags, None::<&str>);
+            if let Err(errno) = remount {
                 unmount(target)?;
                 return Err(refused(errno));
             }
@@ -302,9 +302,9 @@ fn reachable(addresses: &[SocketAddr]) -> Option<&SocketAddr> {
 }
 
 /// Whether NFS options specify a version.
-fn names_version(options: &str) -> bool {
-    let begins = ["vers=", "nfsvers=", "minorversion=", "v2", "v3", "v4"];
-    options.split(',').any(|option| begins.iter().any(|begin| option.starts_with(begin)))
+fn specifies_version(options: &str) -> bool {
+    let prefixes = ["vers=", "nfsvers=", "minorversion=", "v2", "v3", "v4"];
+    options.split(',').any(|option| prefixes.iter().any(|prefix| option.starts_with(prefix)))
 }
 
 /// Unmounts `target` if it is mounted.
@@ -351,9 +351,9 @@ mod tests {
     #[test]
     fn an_explicit_nfs_version_is_detected() {
         for named in ["addr=1.2.3.4,nfsvers=4", "vers=3,ro", "v4.1", "soft,minorversion=1"] {
-            assert!(names_version(named), "{named}");
+            assert!(specifies_version(named), "{named}");
         }
-        assert!(!names_version("addr=1.2.3.4,soft,nolock"));
+        assert!(!specifies_version("addr=1.2.3.4,soft,nolock"));
     }
 
     #[test]

@@ -23,12 +23,12 @@ pub(crate) enum Location {
     Several(String),
 }
 
-/// Resolves the `device` option of the volume in `home`. Sources other than disks are returned
+/// Resolves the `device` option of the volume in `volume_dir`. Sources other than disks are returned
 /// unchanged.
-pub(crate) fn resolve(home: &Path, device: &str) -> io::Result<Location> {
+pub(crate) fn resolve(volume_dir: &Path, device: &str) -> io::Result<Location> {
     let wanted = match device.strip_prefix("UUID=") {
         Some(uuid) => uuid.replace(['-', '"'], "").to_lowercase(),
-        None => match accepted(home)? {
+        None => match accepted(volume_dir)? {
             Some(uuids) => uuids,
             None => return Ok(Location::Device(device.to_owned())),
         },
@@ -47,18 +47,18 @@ pub(crate) fn resolve(home: &Path, device: &str) -> io::Result<Location> {
 }
 
 /// Adds the disk that currently has this device name to a volume's accepted disks.
-pub(crate) fn accept(home: &Path, device: &str) -> io::Result<()> {
-    let known = accepted(home)?.unwrap_or_default();
+pub(crate) fn accept(volume_dir: &Path, device: &str) -> io::Result<()> {
+    let known = accepted(volume_dir)?.unwrap_or_default();
     match uuid(device).filter(|found| known.lines().all(|uuid| uuid != found)) {
         Some(new) => {
-            bramble_durable::write(&home.join(UUIDS), format!("{known}{new}\n").as_bytes())
+            bramble_durable::write(&volume_dir.join(UUIDS), format!("{known}{new}\n").as_bytes())
         }
         None => Ok(()),
     }
 }
 
-fn accepted(home: &Path) -> io::Result<Option<String>> {
-    if_exists(fs::read_to_string(home.join(UUIDS)))
+fn accepted(volume_dir: &Path) -> io::Result<Option<String>> {
+    if_exists(fs::read_to_string(volume_dir.join(UUIDS)))
 }
 
 fn uuid(device: &str) -> Option<String> {
@@ -73,9 +73,9 @@ pub fn accepted_uuids(layout: &Layout, name: &str) -> Vec<String> {
 
 /// Whether a volume is on a disk that is not connected. Blocks.
 pub fn is_disk_missing(layout: &Layout, name: &str) -> bool {
-    let home = layout.volumes().join(name);
-    let device = VolumeMetadata::read(&home).options.remove("device");
-    device.is_some_and(|device| matches!(resolve(&home, &device), Ok(Location::Missing(_))))
+    let volume_dir = layout.volumes().join(name);
+    let device = VolumeMetadata::read(&volume_dir).options.remove("device");
+    device.is_some_and(|device| matches!(resolve(&volume_dir, &device), Ok(Location::Missing(_))))
 }
 
 /// Leaves out the members of RAID and mapped devices, and DRBD, whose reads can block.

@@ -6,17 +6,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{VolumeError, VolumeMetadata, fail, unfinished_name};
+use super::{VolumeError, VolumeMetadata, fail, temporary_name};
 
 /// Marks a migrated volume that has not been used yet.
 pub(crate) const ARRIVED: &str = "arrived";
 
 /// Creates the staging directory of an incoming volume. Its files go into `data`.
 pub(crate) fn begin_arrival(volumes: &Path, name: &str) -> Result<PathBuf, VolumeError> {
-    let unfinished = volumes.join(unfinished_name(name));
-    let files = unfinished.join("data");
+    let staging = volumes.join(temporary_name(name));
+    let files = staging.join("data");
     fs::create_dir_all(&files).map_err(fail(name, &files))?;
-    Ok(unfinished)
+    Ok(staging)
 }
 
 /// Whether a volume is a migrated copy that was never used.
@@ -28,24 +28,24 @@ pub(crate) fn is_unused_copy(volumes: &Path, name: &str) -> bool {
 pub(crate) fn finish_arrival(
     volumes: &Path,
     name: &str,
-    unfinished: &Path,
-    about: &VolumeMetadata,
+    staging: &Path,
+    metadata: &VolumeMetadata,
     replaces: bool,
 ) -> Result<(), VolumeError> {
-    let home = volumes.join(name);
+    let volume_dir = volumes.join(name);
     let finish = || {
-        about.write(unfinished)?;
-        fs::write(unfinished.join(ARRIVED), "")?;
-        rustix::fs::syncfs(File::open(unfinished)?)?;
+        metadata.write(staging)?;
+        fs::write(staging.join(ARRIVED), "")?;
+        rustix::fs::syncfs(File::open(staging)?)?;
         if replaces {
-            let old = volumes.join(unfinished_name(name));
-            fs::rename(&home, &old)?;
+            let old = volumes.join(temporary_name(name));
+            fs::rename(&volume_dir, &old)?;
             fs::remove_dir_all(old)?;
         }
-        fs::rename(unfinished, &home)?;
+        fs::rename(staging, &volume_dir)?;
         bramble_durable::sync_directory(volumes)
     };
-    finish().map_err(fail(name, &home))
+    finish().map_err(fail(name, &volume_dir))
 }
 
 #[cfg(test)]
@@ -60,9 +60,9 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let volumes = base.path();
         let arrive = |text: &str| {
-            let unfinished = begin_arrival(volumes, "db").unwrap();
-            fs::write(unfinished.join("data/row"), text).unwrap();
-            unfinished
+            let staging = begin_arrival(volumes, "db").unwrap();
+            fs::write(staging.join("data/row"), text).unwrap();
+            staging
         };
         arrive("half");
         assert_eq!(names(volumes), Vec::<String>::new());

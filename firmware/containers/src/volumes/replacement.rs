@@ -20,9 +20,10 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
 use super::{
-    FILLING, NewVolume, REPLACEMENT, VolumeMetadata, device, fill, is_name, lock,
+    NewVolume, POPULATING_MARKER, REPLACEMENT, VolumeMetadata, device, is_valid_name, lock,
+    populate,
     replicated::{self, state_directory},
-    unfinished_name,
+    temporary_name,
 };
 use crate::{Layout, mount_table::MountTable};
 
@@ -59,7 +60,7 @@ impl Replacement {
     /// The replacement of a named volume. With a `key` it survives a restart, and the same key finds
     /// it again. Without one, the next startup removes it.
     pub fn of_volume(layout: &Layout, name: &str, key: Option<&str>) -> io::Result<Self> {
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(unsuitable("invalid volume name"));
         }
         let (home, kept) =
@@ -67,7 +68,7 @@ impl Replacement {
         replicated::check_usable(&home, name).map_err(|error| unsuitable(&error.to_string()))?;
         let staging = match replicated::mount_point(&home) {
             Some(image) => image.join(kept.as_deref().unwrap_or(REPLACEMENT)),
-            None => layout.volumes().join(kept.unwrap_or_else(|| unfinished_name(name))),
+            None => layout.volumes().join(kept.unwrap_or_else(|| temporary_name(name))),
         };
         Ok(Self { staging, target: state_directory(&home).join(DATA), home: Some(home) })
     }
@@ -94,7 +95,7 @@ impl Replacement {
         let hidden: OsString =
             [HIDDEN_PREFIX.as_ref(), key.map_or(last, AsRef::as_ref)].into_iter().collect();
         let staging = if is_inside { target.join(hidden) } else { parent.join(hidden) };
-        let home = (is_name(name) && !is_inside).then(|| layout.volumes().join(name));
+        let home = (is_valid_name(name) && !is_inside).then(|| layout.volumes().join(name));
         Ok(Self { staging, target, home })
     }
 
@@ -170,9 +171,10 @@ impl Replacement {
 
     /// Copies `path` of an image into the staged directory if that is empty, as for a new volume.
     pub fn fill_from(&self, rootfs: &Path, path: &Path) -> io::Result<()> {
-        let (labels, options, fill_from) = (Labels::new(), Labels::new(), Some(path.to_owned()));
-        let volume = NewVolume { name: String::new(), labels, options, fill_from };
-        fill(rootfs, &volume, &self.staging, &self.files())
+        let (labels, options, populate_from) =
+            (Labels::new(), Labels::new(), Some(path.to_owned()));
+        let volume = NewVolume { name: String::new(), labels, options, populate_from };
+        populate(rootfs, &volume, &self.staging, &self.files())
     }
 
     /// Makes the only staged file stand for the volume, for a bind mount of one file.
@@ -312,7 +314,7 @@ impl Replacement {
                 device::unmount(&home.join(DATA)).map_err(io::Error::other)?;
             }
             // With this marker, the next container would clear the volume.
-            bramble_durable::remove_file(&home.join(FILLING))?;
+            bramble_durable::remove_file(&home.join(POPULATING_MARKER))?;
         }
         let exchanges = to.try_exists()? && !self.has(CREATES)?;
         let flags = if exchanges { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };

@@ -17,8 +17,8 @@ use bramble_durable::{if_exists, sync_directory};
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 
 use super::{
-    FILLING, REPLACEMENT, VolumeError, VolumeIdentity, VolumeMetadata, device::is_mounted, is_name,
-    lock, unfinished_name,
+    POPULATING_MARKER, REPLACEMENT, VolumeError, VolumeIdentity, VolumeMetadata,
+    device::is_mounted, is_valid_name, lock, temporary_name,
 };
 use crate::Layout;
 
@@ -36,7 +36,7 @@ const AWAITING_DUMP: &str = "awaiting-dump";
 /// The extension of a file beside a mount point, with the claim that the cluster may yet revert.
 const UNCONFIRMED: &str = "unconfirmed";
 /// Files that describe the data, and so stay beside it.
-const STATE_FILES: [&str; 3] = [FILLING, AWAITING_DUMP, "delivery.json"];
+const STATE_FILES: [&str; 3] = [POPULATING_MARKER, AWAITING_DUMP, "delivery.json"];
 
 /// Where a replicated volume appears on this node. All methods block.
 #[derive(Debug, Clone)]
@@ -167,11 +167,11 @@ impl ReplicatedDirectory {
             let _lock = lock(&home)?;
             // Done first, because an adopted directory could otherwise be mounted over the image's
             // files.
-            let mut about =
+            let mut metadata =
                 VolumeMetadata { options: Labels::new(), ..VolumeMetadata::read(&home) };
             // An import adds a label.
-            about.labels.extend(volume.labels.clone());
-            about.write(&home)?;
+            metadata.labels.extend(volume.labels.clone());
+            metadata.write(&home)?;
             exchange(&staging.join(DATA), &home.join(DATA))?;
             identity(volume).write(&home)
         })
@@ -207,8 +207,8 @@ impl ReplicatedDirectory {
         if mount_point(&home).as_ref() != Some(&self.mount_point) || !exported.try_exists()? {
             return Ok(true);
         }
-        let made = if_exists(fs::read_to_string(exported.join(EPOCH)))?;
-        if made.and_then(|text| text.parse().ok()) >= Some(epoch) {
+        let created = if_exists(fs::read_to_string(exported.join(EPOCH)))?;
+        if created.and_then(|text| text.parse().ok()) >= Some(epoch) {
             return Ok(false);
         }
         self.staged(name, |staging| bramble_durable::rename(&exported, staging)).map(|()| true)
@@ -234,13 +234,13 @@ impl ReplicatedDirectory {
     }
 
     fn home(&self, name: &str) -> io::Result<PathBuf> {
-        let home = is_name(name).then(|| self.volumes.join(name));
+        let home = is_valid_name(name).then(|| self.volumes.join(name));
         home.ok_or_else(|| io::Error::other("invalid volume name"))
     }
 
     /// Provides a temporary directory. After a crash, the next daemon removes it.
     fn staged(&self, name: &str, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-        let staging = self.volumes.join(unfinished_name(name));
+        let staging = self.volumes.join(temporary_name(name));
         fs::create_dir_all(&staging)?;
         let (done, removed) = (work(&staging), remove_tree(&staging));
         done.and(removed)

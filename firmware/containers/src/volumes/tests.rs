@@ -4,12 +4,12 @@ use super::*;
 
 const ONE: ContainerId = ContainerId::from_random(1);
 
-fn volume(name: &str, fill_from: Option<&str>) -> NewVolume {
+fn volume(name: &str, populate_from: Option<&str>) -> NewVolume {
     NewVolume {
         name: name.to_owned(),
         labels: Labels::from([("room".to_owned(), "kitchen".to_owned())]),
         options: Labels::new(),
-        fill_from: fill_from.map(PathBuf::from),
+        populate_from: populate_from.map(PathBuf::from),
     }
 }
 
@@ -58,10 +58,10 @@ fn a_volume_with_files_is_left_alone_and_an_empty_one_is_filled() {
     }
     fs::write(data(&volumes, "used").join("own"), "").unwrap();
     let files = |name: &str| fs::read_dir(data(&volumes, name)).unwrap().count();
-    for (name, fill_from) in
+    for (name, populate_from) in
         [("used", Some("/data")), ("empty", Some("/data")), ("bare", None), ("none", Some("/no"))]
     {
-        ensure(&layout, ONE, &rootfs, &volume(name, fill_from)).unwrap();
+        ensure(&layout, ONE, &rootfs, &volume(name, populate_from)).unwrap();
     }
     assert!(data(&volumes, "used").join("own").exists());
     assert!(data(&volumes, "empty").join("of-image").exists());
@@ -75,14 +75,14 @@ fn an_interrupted_population_starts_over() {
     fs::create_dir_all(rootfs.join("data")).unwrap();
     fs::write(rootfs.join("data/whole"), "").unwrap();
     create(&layout.volumes(), "half", &VolumeMetadata::default()).unwrap();
-    let home = layout.volumes().join("half");
-    fs::write(home.join(FILLING), "").unwrap();
-    fs::create_dir_all(home.join("data/part")).unwrap();
+    let volume_dir = layout.volumes().join("half");
+    fs::write(volume_dir.join(POPULATING_MARKER), "").unwrap();
+    fs::create_dir_all(volume_dir.join("data/part")).unwrap();
     ensure(&layout, ONE, &rootfs, &volume("half", Some("/data"))).unwrap();
     let names: Vec<_> =
-        fs::read_dir(home.join("data")).unwrap().map(|it| it.unwrap().file_name()).collect();
+        fs::read_dir(volume_dir.join("data")).unwrap().map(|it| it.unwrap().file_name()).collect();
     assert_eq!(names, ["whole"]);
-    assert!(!home.join(FILLING).exists());
+    assert!(!volume_dir.join(POPULATING_MARKER).exists());
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn only_a_containers_anonymous_volumes_are_removed_with_it() {
 
 #[test]
 fn names_follow_dockers_rule() {
-    assert!(is_name("web_data-1.2"));
+    assert!(is_valid_name("web_data-1.2"));
     for name in ["", ".hidden", "-x", "a/b", "..", "é", &"x".repeat(256)] {
-        assert!(!is_name(name), "{name}");
+        assert!(!is_valid_name(name), "{name}");
     }
 }
 
@@ -114,11 +114,11 @@ fn changed_driver_options_are_applied_to_a_share_and_refused_for_local_data() {
         let options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         NewVolume { options, ..volume(name, None) }
     };
-    taken(&volumes, &share("nas", ":/old")).unwrap();
+    create_and_lock(&volumes, &share("nas", ":/old")).unwrap();
     apply_options(&volumes, &share("nas", ":/new")).unwrap();
     apply_options(&volumes, &volume("nas", None)).unwrap();
     assert_eq!(VolumeMetadata::read(&volumes.join("nas")).options["device"], ":/new");
-    taken(&volumes, &volume("local", None)).unwrap();
+    create_and_lock(&volumes, &volume("local", None)).unwrap();
     let refused = apply_options(&volumes, &share("local", ":/new"));
     assert!(matches!(refused, Err(VolumeError::Options { .. })));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bramble_containers::{Attached, LogQuery, LogReader, LogStream};
 use tokio::io::AsyncWriteExt;
 
-use crate::test_node::{TestNode, ended, run};
+use crate::test_node::{TestNode, run, wait_for_exit};
 
 #[tokio::test]
 async fn an_attachment_forwards_every_byte_both_ways() {
@@ -22,15 +22,15 @@ async fn an_attachment_forwards_every_byte_both_ways() {
         panic!("stdin must be the first item");
     };
     let text = b"0123456789\n".repeat(100_000);
-    let (typed, typist) = (text.clone(), supervisor.clone());
-    let typing = tokio::spawn(async move {
-        input.write_all(&typed).await.unwrap();
+    let (payload, client) = (text.clone(), supervisor.clone());
+    let writer = tokio::spawn(async move {
+        input.write_all(&payload).await.unwrap();
         drop(input);
-        typist.close_input(id).await.unwrap();
+        client.close_input(id).await.unwrap();
     });
     // The input exceeds all buffers, so the container blocks until its output is read.
     tokio::time::sleep(Duration::from_millis(100)).await;
-    assert!(!typing.is_finished());
+    assert!(!writer.is_finished());
     let (mut output, mut errors) = (Vec::new(), Vec::new());
     while let Some(Attached::Output(stream, mut bytes)) = attachment.next().await.unwrap() {
         match stream {
@@ -40,7 +40,7 @@ async fn an_attachment_forwards_every_byte_both_ways() {
     }
     assert!(output == text, "{} of {} bytes came back", output.len(), text.len());
     assert_eq!(errors, b"end\n");
-    assert_eq!(ended(&supervisor, id).await.code, 0);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 0);
     assert!(
         supervisor.attach(id).await.unwrap().next().await.unwrap().is_none(),
         "the container has exited"

@@ -2,22 +2,22 @@
 
 use bramble_containers::ContainerState;
 
-use crate::test_node::{TestNode, ended, exec};
+use crate::test_node::{TestNode, exec, wait_for_exit};
 
 const CYCLES: u128 = 200;
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
     let node = TestNode::start();
     let supervisor = node.connect().await;
-    let turns = std::sync::Arc::new(tokio::sync::Semaphore::new(AT_ONCE));
+    let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(CONCURRENCY));
     let mut cycles = Vec::new();
     for number in 1..=CYCLES {
-        let (supervisor, turns) = (supervisor.clone(), turns.clone());
+        let (supervisor, permits) = (supervisor.clone(), permits.clone());
         let request = node.shell(number, "echo begun; sleep 1000 & sleep 1000");
         cycles.push(tokio::spawn(async move {
-            let _turn = turns.acquire().await.unwrap();
+            let _permit = permits.acquire().await.unwrap();
             let id = request.id;
             supervisor.create(request).await.unwrap();
             supervisor.start(id).await.unwrap();
@@ -29,7 +29,7 @@ async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
                 _ => supervisor.signal(id, 9).await.unwrap(),
             }
             if number % 4 != 0 {
-                let exit = ended(&supervisor, id).await;
+                let exit = wait_for_exit(&supervisor, id).await;
                 assert!([137, 143].contains(&exit.code), "{exit:?}");
                 supervisor.remove(id).await.unwrap();
             }
@@ -85,7 +85,7 @@ async fn invalid_requests_are_rejected() {
     );
     assert!(text(supervisor.signal(id, 99).await.unwrap_err()).contains("invalid signal: 99"));
     supervisor.signal(id, 9).await.unwrap();
-    ended(&supervisor, id).await;
+    wait_for_exit(&supervisor, id).await;
     assert!(text(supervisor.signal(id, 9).await.unwrap_err()).ends_with("is not running"));
     supervisor.remove(id).await.unwrap();
     node.assert_clean().await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bramble_containers::{ContainerState, ExecIo, ExecRequest, TerminalSize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::test_node::{TestNode, ended, exec, log, output, run};
+use crate::test_node::{TestNode, exec, log, output, run, wait_for_exit};
 
 #[tokio::test]
 async fn a_container_runs_and_its_exit_code_and_output_are_kept() {
@@ -35,7 +35,7 @@ async fn an_exec_runs_and_reports_its_exit_code() {
     );
     assert_eq!(exec(&supervisor, id, "echo $((6*7)); exit 3").await, (3, "42\n".to_owned()));
     supervisor.signal(id, 9).await.unwrap();
-    assert_eq!(ended(&supervisor, id).await.code, 137);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 137);
     supervisor.remove(id).await.unwrap();
     node.assert_clean().await;
 }
@@ -71,11 +71,11 @@ async fn an_exec_may_have_a_terminal() {
     let running = supervisor.exec(id, request, io).await.unwrap();
     let mut terminal = terminal.open().unwrap();
     terminal.write_all(b"typed\n").await.unwrap();
-    let mut shown = String::new();
-    terminal.read_to_string(&mut shown).await.unwrap();
+    let mut screen = String::new();
+    terminal.read_to_string(&mut screen).await.unwrap();
     assert_eq!(running.wait().await.unwrap(), 6);
-    assert!(shown.contains("/dev/pts/") && shown.contains("got typed"), "{shown}");
-    assert!(shown.contains("33 101"), "{shown}");
+    assert!(screen.contains("/dev/pts/") && screen.contains("got typed"), "{screen}");
+    assert!(screen.contains("33 101"), "{screen}");
 }
 
 #[tokio::test]
@@ -91,7 +91,7 @@ async fn an_init_reaps_orphans_and_forwards_signals() {
     supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
     supervisor.stop(id, None).await.unwrap();
-    assert_eq!(ended(&supervisor, id).await.code, 11);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 11);
     let text = log(&supervisor, id).await;
     // It sleeps, at whatever priority the tests run.
     let mut processes = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
@@ -114,7 +114,7 @@ async fn a_real_time_signal_terminates_a_container() {
     supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(100)).await;
     supervisor.stop(id, None).await.unwrap();
-    assert_eq!(ended(&supervisor, id).await.code, 12);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 12);
 }
 
 #[tokio::test]
@@ -126,16 +126,16 @@ async fn an_idle_supervisor_neither_wakes_nor_writes() {
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
     tokio::time::sleep(Duration::from_millis(300)).await;
-    let before = work_of(node.supervisor.id());
+    let before = activity_counters(node.supervisor.id());
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(work_of(node.supervisor.id()), before, "wake-ups, and bytes written");
+    assert_eq!(activity_counters(node.supervisor.id()), before, "wake-ups, and bytes written");
 }
 
 /// How often a process was woken, and how many bytes it has written.
-fn work_of(process: u32) -> Vec<String> {
+fn activity_counters(process: u32) -> Vec<String> {
     let read = |file| std::fs::read_to_string(format!("/proc/{process}/{file}")).unwrap();
-    let wanted = ["voluntary_ctxt_switches", "wchar", "write_bytes"];
+    let counters = ["voluntary_ctxt_switches", "wchar", "write_bytes"];
     let text = read("status") + &read("io");
-    let lines = text.lines().filter(|line| wanted.iter().any(|name| line.starts_with(name)));
+    let lines = text.lines().filter(|line| counters.iter().any(|name| line.starts_with(name)));
     lines.map(str::to_owned).collect()
 }

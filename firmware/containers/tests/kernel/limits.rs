@@ -3,7 +3,7 @@
 use bramble_cluster::{LogDriver, ResourceLimits};
 use bramble_containers::ContainerRequest;
 
-use crate::test_node::{TestNode, ended, log, output, run};
+use crate::test_node::{TestNode, log, output, run, wait_for_exit};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -30,7 +30,7 @@ async fn an_oom_kill_is_reported() {
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
     supervisor.signal(id, 9).await.unwrap();
-    let exit = ended(&supervisor, id).await;
+    let exit = wait_for_exit(&supervisor, id).await;
     assert_eq!((exit.code, exit.is_out_of_memory), (137, false));
 }
 
@@ -51,13 +51,13 @@ async fn a_container_cannot_exceed_its_cpu_limit() {
     let resources = ResourceLimits { limit_nano_cpus: 200_000_000, ..ResourceLimits::default() };
     // Measures the CPU time used during one second of wall-clock time.
     let line = "busy() { while true; do :; done; }; busy & sleep 1; kill $!; wait; times";
-    let begin = std::time::Instant::now();
+    let started_at = std::time::Instant::now();
     let (_, log) = output(&supervisor, limited(&node, 1, line, resources)).await;
     let seconds: f64 = log
         .split_whitespace()
         .filter_map(|word| word.split_once('m')?.1.trim_end_matches('s').parse::<f64>().ok())
         .sum();
-    let share = seconds / begin.elapsed().as_secs_f64();
+    let share = seconds / started_at.elapsed().as_secs_f64();
     assert!((0.02..0.4).contains(&share), "{share} of a core: {log}");
 }
 
@@ -86,7 +86,7 @@ async fn a_log_flood_does_not_block_and_keeps_the_newest_lines() {
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
-    assert_eq!(ended(&supervisor, id).await.code, 0);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 0);
     let directory = node.layout.log(id);
     let bytes: u64 = std::fs::read_dir(directory)
         .unwrap()

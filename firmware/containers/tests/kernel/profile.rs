@@ -109,9 +109,9 @@ async fn a_setuid_program_gains_root_unless_that_is_disabled() {
     let (_, log) = output(&supervisor, as_user(1, line)).await;
     assert!(log.contains("Uid:\t33\t0\t0") && log.contains("CapEff:\t00000000a80425fb"), "{log}");
     assert!(log.contains("Seccomp:\t2"), "{log}");
-    let mut ruled_out = as_user(2, "/bin/su </dev/null");
-    ruled_out.privileges.has_no_new_privileges = true;
-    let (_, log) = output(&supervisor, ruled_out).await;
+    let mut restricted = as_user(2, "/bin/su </dev/null");
+    restricted.privileges.has_no_new_privileges = true;
+    let (_, log) = output(&supervisor, restricted).await;
     assert!(log.contains("must be suid"), "{log}");
 }
 
@@ -144,8 +144,8 @@ async fn users_are_found_by_name_and_number() {
         spec.groups = text(&["audio"]);
     });
     assert!(output(&supervisor, numbered).await.1.contains("uid=4711 gid=12 groups=12,29(audio)"));
-    let ghost = with(node.shell(3, "id"), |spec| spec.user = "ghost".to_owned());
-    let error = supervisor.create(ghost).await.unwrap_err();
+    let unknown_user = with(node.shell(3, "id"), |spec| spec.user = "ghost".to_owned());
+    let error = supervisor.create(unknown_user).await.unwrap_err();
     assert!(matches!(&error, CreateError::Invalid(invalid) if invalid.field == "user"), "{error}");
 }
 
@@ -260,10 +260,11 @@ async fn a_container_has_the_requested_limits() {
 async fn stop_signal_and_grace_period_are_honoured() {
     let node = TestNode::start();
     let supervisor = node.connect().await;
-    let polite = "trap 'echo stopping; exit 5' USR1; echo ready; while true; do usleep 5000; done";
-    let stubborn = "trap '' USR1; echo ready; while true; do usleep 5000; done";
+    let handles_signal =
+        "trap 'echo stopping; exit 5' USR1; echo ready; while true; do usleep 5000; done";
+    let ignores_signal = "trap '' USR1; echo ready; while true; do usleep 5000; done";
     for (number, line, code, grace, at_least) in
-        [(1, polite, 5, 20_000, 0), (2, stubborn, 137, 300, 280)]
+        [(1, handles_signal, 5, 20_000, 0), (2, ignores_signal, 137, 300, 280)]
     {
         let request = with(node.shell(number, line), |spec| {
             spec.stop_signal = "SIGUSR1".to_owned();
@@ -275,11 +276,11 @@ async fn stop_signal_and_grace_period_are_honoured() {
         while crate::test_node::log(&supervisor, id).await.is_empty() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        let begin = std::time::Instant::now();
+        let started_at = std::time::Instant::now();
         supervisor.stop(id, None).await.unwrap();
-        assert_eq!(crate::test_node::ended(&supervisor, id).await.code, code);
-        let took = begin.elapsed().as_millis();
-        assert!((at_least..8_000).contains(&took), "{took} ms");
+        assert_eq!(crate::test_node::wait_for_exit(&supervisor, id).await.code, code);
+        let elapsed = started_at.elapsed().as_millis();
+        assert!((at_least..8_000).contains(&elapsed), "{elapsed} ms");
     }
 }
 
@@ -332,15 +333,15 @@ async fn an_exec_has_its_containers_namespaces_and_restrictions() {
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
     // Compare the container's PID 1 with the exec's process.
-    for about in [
+    for script in [
         "grep -E '^(Uid|Gid|Groups|Sig[BIC]|Cap|NoNewPrivs|Seccomp)' /proc/$it/status",
         "cat /proc/$it/cgroup /proc/$it/limits /proc/$it/oom_score_adj",
         "for link in cwd root ns/mnt ns/net ns/pid ns/ipc ns/uts ns/cgroup ns/user; \
             do readlink /proc/$it/$link; done",
     ] {
-        let (_, first) = exec(&supervisor, id, &format!("it=1; {about}")).await;
-        let (_, own) = exec(&supervisor, id, &format!("it=$$; {about}")).await;
-        assert!(!first.is_empty() && own == first, "{about}: {first}\n{own}");
+        let (_, first) = exec(&supervisor, id, &format!("it=1; {script}")).await;
+        let (_, own) = exec(&supervisor, id, &format!("it=$$; {script}")).await;
+        assert!(!first.is_empty() && own == first, "{script}: {first}\n{own}");
     }
     let (_, open) = exec(&supervisor, id, "ls /proc/self/fd").await;
     assert_eq!(open, "0\n1\n2\n3\n", "only the standard streams and the directory that `ls` opens");
@@ -364,8 +365,9 @@ async fn an_exec_reports_an_invalid_working_directory() {
         };
         let refused = supervisor.exec(id, request, ExecIo::null().unwrap()).await;
         let error = refused.unwrap_err().to_string();
-        let words = format!("chdir to cwd (\"{directory}\") set in config.json failed: {reason}");
-        assert!(error.contains(&words), "{error}");
+        let expected =
+            format!("chdir to cwd (\"{directory}\") set in config.json failed: {reason}");
+        assert!(error.contains(&expected), "{error}");
     }
 }
 

@@ -12,7 +12,7 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     let node = TestNode::start();
     let supervisor = node.connect().await;
     let (memory_before, children_before) = cost(&node);
-    let begin = Instant::now();
+    let started_at = Instant::now();
     let mut starts = Vec::new();
     for number in 0..CONTAINERS {
         let (supervisor, request) = (supervisor.clone(), node.shell(number, "exec sleep 1000"));
@@ -25,12 +25,12 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     for start in starts {
         start.await.unwrap();
     }
-    let took = begin.elapsed();
+    let elapsed = started_at.elapsed();
     // Let the last helper exit.
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     let (memory, children) = cost(&node);
-    println!("{CONTAINERS} containers in {took:?}; the keeper: {memory_before} -> {memory} kB");
-    assert!(took.as_secs() < 10, "{took:?}");
+    println!("{CONTAINERS} containers in {elapsed:?}; the keeper: {memory_before} -> {memory} kB");
+    assert!(elapsed.as_secs() < 10, "{elapsed:?}");
     assert_eq!(children, children_before + 50, "only container processes remain");
     assert!(memory < memory_before + 2_048, "{memory_before} -> {memory} kB");
 }

@@ -16,7 +16,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::test_node::{TIMEOUT, TestNode, children_of, ended, log};
+use crate::test_node::{TIMEOUT, TestNode, children_of, log, wait_for_exit};
 
 const CONTAINERS: u128 = 120;
 const LINES: u128 = 100;
@@ -38,7 +38,7 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
     }
     for number in 1..=CONTAINERS {
         let id = ContainerId::from_random(number);
-        let exit = ended(&supervisor, id).await;
+        let exit = wait_for_exit(&supervisor, id).await;
         assert_eq!(exit.code, i32::try_from(number % 100).unwrap(), "container {number}");
         let expected: String = (0..LINES).map(|line| format!("{number} line {line}\n")).collect();
         assert_eq!(log(&supervisor, id).await, expected);
@@ -63,16 +63,16 @@ async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let is_running = |status: &ContainerStatus| {
         status.id == id && matches!(status.state, ContainerState::Running { .. })
     };
-    let begin = Instant::now();
+    let started_at = Instant::now();
     while !supervisor.list().iter().any(is_running) {
-        assert!(begin.elapsed() < TIMEOUT, "the container does not start");
+        assert!(started_at.elapsed() < TIMEOUT, "the container does not start");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let before = supervisor.list();
     let hung = wait_for_daemon(&node).await;
     kill(hung, Signal::SIGSTOP).unwrap();
     while wait_for_daemon(&node).await == hung {
-        assert!(begin.elapsed() < TIMEOUT, "the hung daemon was not replaced");
+        assert!(started_at.elapsed() < TIMEOUT, "the hung daemon was not replaced");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(supervisor.list(), before, "the container is unaffected");
@@ -108,7 +108,7 @@ async fn a_task_is_killed_when_its_lease_expires() {
     assert!(is_running(leased), "the lease was renewed several times");
     // From here on the daemon hangs.
     let last_renewal = Instant::now();
-    assert_eq!(ended(&supervisor, ContainerId::from(leased)).await.code, 137);
+    assert_eq!(wait_for_exit(&supervisor, ContainerId::from(leased)).await.code, 137);
     println!("last word -> ended: {:?}", last_renewal.elapsed());
     assert!(is_running(other), "a task without a lease keeps running");
 }
@@ -135,7 +135,7 @@ fn follow_new(
 }
 
 async fn wait_for_daemon(node: &TestNode) -> Pid {
-    let begin = Instant::now();
+    let started_at = Instant::now();
     loop {
         for child in children_of(node.supervisor.id()) {
             let line = fs::read_to_string(format!("/proc/{child}/cmdline")).unwrap_or_default();
@@ -143,7 +143,7 @@ async fn wait_for_daemon(node: &TestNode) -> Pid {
                 return Pid::from_raw(child.try_into().unwrap());
             }
         }
-        assert!(begin.elapsed() < TIMEOUT, "the supervisor did not restart the daemon");
+        assert!(started_at.elapsed() < TIMEOUT, "the supervisor did not restart the daemon");
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
@@ -160,7 +160,7 @@ async fn a_new_supervisor_cleans_up_after_a_killed_one() {
     }
     let created = node.shell(3, "true");
     supervisor.create(created).await.unwrap();
-    ended(&supervisor, ContainerId::from_random(2)).await;
+    wait_for_exit(&supervisor, ContainerId::from_random(2)).await;
     mount_rootfs(&node.layout.images().join("containers/one"));
     node.signal_supervisor(Signal::SIGKILL);
     node.supervisor.wait().unwrap();
@@ -228,7 +228,7 @@ fn mount(kind: &str, target: &Path, options: Option<&str>) {
 async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
     let mut node = TestNode::start();
     let supervisor = node.connect().await;
-    let proof = node.rootfs().join("tmp/stopped");
+    let marker = node.rootfs().join("tmp/stopped");
     let line = "trap 'echo bye > /tmp/stopped; exit 0' TERM; while true; do usleep 10000; done";
     for (number, line) in [(1, line), (2, "trap '' TERM; while true; do sleep 1; done")] {
         let request = node.shell(number, line);
@@ -237,12 +237,15 @@ async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
         supervisor.start(id).await.unwrap();
     }
     tokio::time::sleep(Duration::from_millis(100)).await;
-    let begin = Instant::now();
+    let started_at = Instant::now();
     node.signal_supervisor(Signal::SIGTERM);
     assert!(node.supervisor.wait().unwrap().success());
-    assert_eq!(fs::read_to_string(proof).unwrap(), "bye\n");
-    let took = begin.elapsed();
-    assert!((900..10_000).contains(&took.as_millis()), "the grace period is 1 s, not {took:?}");
+    assert_eq!(fs::read_to_string(marker).unwrap(), "bye\n");
+    let elapsed = started_at.elapsed();
+    assert!(
+        (900..10_000).contains(&elapsed.as_millis()),
+        "the grace period is 1 s, not {elapsed:?}"
+    );
     node.assert_clean().await;
     assert!(!node.layout.socket().exists());
 }

@@ -25,7 +25,7 @@ use tokio::io::AsyncReadExt;
 
 /// The timeout for any step of a test.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
+const STUB_BINARY: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
 
 static NODES: AtomicU32 = AtomicU32::new(0);
 
@@ -49,12 +49,12 @@ impl TestNode {
 
     /// A node whose daemon starts containers, and resumes after being killed.
     pub(crate) fn start_as_daemon(containers: u128, lines: u128) -> Self {
-        Self::start_daemon_of(Command::new(STAND_IN), containers, lines)
+        Self::start_daemon_of(Command::new(STUB_BINARY), containers, lines)
     }
 
     /// The same, with the given heartbeat timeout.
     pub(crate) fn start_as_watched_daemon(timeout_seconds: u32) -> Self {
-        let mut program = Command::new(STAND_IN);
+        let mut program = Command::new(STUB_BINARY);
         program.env("PATIENCE_SECONDS", timeout_seconds.to_string());
         Self::start_daemon_of(program, 1, 100_000)
     }
@@ -77,7 +77,7 @@ impl TestNode {
             "-c",
             &format!("{before} exec \"$0\" \"$@\""),
         ]);
-        wrapper.arg(STAND_IN);
+        wrapper.arg(STUB_BINARY);
         Self::start_wrapped(wrapper, |layout, directory| {
             let (socket, rootfs) = (layout.socket(), directory.join("rootfs"));
             vec!["once".into(), socket.into_os_string(), rootfs.into_os_string(), line.into()]
@@ -85,7 +85,7 @@ impl TestNode {
     }
 
     fn start_as(daemon: impl FnOnce(&Layout, &Path) -> Vec<OsString>) -> Self {
-        Self::start_wrapped(Command::new(STAND_IN), daemon)
+        Self::start_wrapped(Command::new(STUB_BINARY), daemon)
     }
 
     fn start_wrapped(
@@ -114,15 +114,15 @@ impl TestNode {
     }
 
     pub(crate) fn spawn_again(&self) -> Child {
-        Self::spawn(Command::new(STAND_IN), &self.layout, &["idle".into()])
+        Self::spawn(Command::new(STUB_BINARY), &self.layout, &["idle".into()])
     }
 
     pub(crate) async fn connect(&self) -> Supervisor {
-        let begin = Instant::now();
+        let started_at = Instant::now();
         loop {
             match Supervisor::connect(&self.layout.socket()).await {
                 Ok(supervisor) => return supervisor,
-                Err(error) if begin.elapsed() > TIMEOUT => {
+                Err(error) if started_at.elapsed() > TIMEOUT => {
                     panic!("failed to connect to the supervisor: {error:?}")
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -185,8 +185,8 @@ impl TestNode {
     }
 
     pub(crate) async fn assert_clean(&self) {
-        let begin = Instant::now();
-        while !self.leftovers().is_empty() && begin.elapsed() < Duration::from_secs(5) {
+        let started_at = Instant::now();
+        while !self.leftovers().is_empty() && started_at.elapsed() < Duration::from_secs(5) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(self.leftovers(), Vec::<String>::new());
@@ -202,9 +202,9 @@ impl Drop for TestNode {
         if self.supervisor.try_wait().unwrap().is_none() {
             self.signal_supervisor(Signal::SIGTERM);
             self.signal_supervisor(Signal::SIGTERM);
-            let begin = Instant::now();
+            let started_at = Instant::now();
             while self.supervisor.try_wait().unwrap().is_none() {
-                if begin.elapsed() > TIMEOUT {
+                if started_at.elapsed() > TIMEOUT {
                     drop(self.supervisor.kill());
                     drop(self.supervisor.wait());
                     return;
@@ -248,11 +248,11 @@ pub(crate) async fn run(supervisor: &Supervisor, request: ContainerRequest) -> C
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
-    ended(supervisor, id).await
+    wait_for_exit(supervisor, id).await
 }
 
 /// Waits until a container has exited.
-pub(crate) async fn ended(supervisor: &Supervisor, id: ContainerId) -> ContainerExit {
+pub(crate) async fn wait_for_exit(supervisor: &Supervisor, id: ContainerId) -> ContainerExit {
     let mut containers = supervisor.containers();
     let wait = containers.wait_for(|all| {
         all.get(&id).is_some_and(|status| matches!(status.state, ContainerState::Exited(_)))

@@ -9,7 +9,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::test_node::{TestNode, children_of, ended, exec, log};
+use crate::test_node::{TestNode, children_of, exec, log, wait_for_exit};
 
 #[tokio::test]
 async fn a_node_with_the_unified_hierarchy_runs_containers() {
@@ -19,7 +19,7 @@ async fn a_node_with_the_unified_hierarchy_runs_containers() {
     let mut node = TestNode::start_within("-m", before, line);
     let supervisor = node.connect().await;
     let id = ContainerId::from_random(1);
-    assert_eq!(ended(&supervisor, id).await.code, 3);
+    assert_eq!(wait_for_exit(&supervisor, id).await.code, 3);
     let text = log(&supervisor, id).await;
     for line in [
         "0::/\n",
@@ -72,14 +72,14 @@ async fn a_supervisor_running_as_pid_1_reaps_everything() {
     let status = fs::read_to_string(format!("/proc/{supervisor_pid}/status")).unwrap();
     let numbers = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap();
     assert_eq!(numbers.split_whitespace().last(), Some("1"));
-    while log_or_nothing(&supervisor, id).await != "ready\n" {
+    while log_or_empty(&supervisor, id).await != "ready\n" {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
     for child in children_of(supervisor_pid) {
         // A child is a zombie from its exit until the supervisor next runs.
-        let (path, began) = (format!("/proc/{child}/status"), std::time::Instant::now());
+        let (path, started_at) = (format!("/proc/{child}/status"), std::time::Instant::now());
         while fs::read_to_string(&path).is_ok_and(|status| status.contains("State:\tZ")) {
-            assert!(began.elapsed().as_secs() < 5, "process {child} is not reaped");
+            assert!(started_at.elapsed().as_secs() < 5, "process {child} is not reaped");
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     }
@@ -93,7 +93,7 @@ async fn a_supervisor_running_as_pid_1_reaps_everything() {
     node.assert_clean().await;
 }
 
-async fn log_or_nothing(supervisor: &bramble_containers::Supervisor, id: ContainerId) -> String {
+async fn log_or_empty(supervisor: &bramble_containers::Supervisor, id: ContainerId) -> String {
     match supervisor.list().is_empty() {
         true => String::new(),
         false => log(supervisor, id).await,

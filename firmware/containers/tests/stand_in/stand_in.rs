@@ -6,7 +6,7 @@ use std::{ffi::OsString, process::ExitCode, time::Duration};
 
 use bramble_containers::{
     Layout, oci,
-    supervisor::{self, SupervisorEnd, SupervisorOptions},
+    supervisor::{self, ShutdownReason, SupervisorOptions},
 };
 
 fn main() -> ExitCode {
@@ -14,7 +14,7 @@ fn main() -> ExitCode {
     let role = arguments.next().and_then(|role| role.into_string().ok()).unwrap_or_default();
     match role.as_str() {
         "oci" => oci::main(arguments),
-        "keep" => keep(arguments),
+        "keep" => supervise(arguments),
         "idle" => loop {
             std::thread::park();
         },
@@ -35,19 +35,19 @@ fn main() -> ExitCode {
 }
 
 /// `keep RUN_DIR DATA_DIR CGROUP ROLE ARGUMENTS...`: supervises this program in another role.
-fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+fn supervise(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut next = || arguments.next().unwrap_or_default();
     let layout = Layout::new(next(), next(), next());
     let Ok(program) = std::env::current_exe() else { return ExitCode::FAILURE };
     let daemon = std::iter::once(program.into_os_string()).chain(arguments).collect();
     let mut options = SupervisorOptions::new(layout, daemon);
     options.daemon_grace = Duration::from_secs(2);
-    options.longest_restart_delay = Duration::from_millis(100);
+    options.max_restart_delay = Duration::from_millis(100);
     if let Some(timeout) = std::env::var("PATIENCE_SECONDS").ok().and_then(|it| it.parse().ok()) {
         options.daemon_timeout = Duration::from_secs(timeout);
     }
     match supervisor::run(options) {
-        Ok(SupervisorEnd::Refused) => ExitCode::from(78),
+        Ok(ShutdownReason::Refused) => ExitCode::from(78),
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the keeper cannot begin: {error}: {:?}", std::error::Error::source(&error));

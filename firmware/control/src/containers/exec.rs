@@ -89,7 +89,7 @@ pub async fn launch<T>(
 fn emit(engine: &Engine, exec: &Exec, action: &str, code: Option<i32>) {
     let Ok(container) = engine.find(&exec.container) else { return };
     let event = Event::of(&container, action).with("execID", &exec.id);
-    engine.tell(match code {
+    engine.emit(match code {
         Some(code) => event.with("exitCode", code),
         None => event,
     });

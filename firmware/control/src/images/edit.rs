@@ -89,7 +89,7 @@ pub async fn apply_locally(control: &Control, edit: &Edit) -> Result<u64, Contro
 fn emit_events(control: &Control, edit: &Edit) {
     let event = |action: &str, name: &str| {
         let attributes = BTreeMap::from([("name".to_owned(), familiar(name))]);
-        control.engine.tell(Event::new("image", action, &edit.digest, attributes));
+        control.engine.emit(Event::new("image", action, &edit.digest, attributes));
     };
     edit.tag.iter().for_each(|name| event("tag", name));
     edit.names.iter().for_each(|name| event("untag", name));

@@ -58,7 +58,7 @@ pub async fn image<P: FnMut(Progress) + Send + 'static>(
         None => name.familiar(),
     };
     let attributes = BTreeMap::from([("name".to_owned(), name.familiar_repository().to_owned())]);
-    control.engine.tell(Event::new("image", "pull", &familiar, attributes));
+    control.engine.emit(Event::new("image", "pull", &familiar, attributes));
     control.node.images_listed().await;
     Ok(Pulled { name: familiar, digest: pulled.image.digest, is_new: pulled.is_new })
 }

@@ -126,7 +126,7 @@ fn emit(control: &Control, action: &str, network: &NetworkRef, container: Option
         ("type".to_owned(), network.driver.clone()),
     ]);
     attributes.extend(container.map(|id| ("container".to_owned(), id)));
-    control.engine.tell(Event::new("network", action, &network.id, attributes));
+    control.engine.emit(Event::new("network", action, &network.id, attributes));
 }
 
 pub(super) fn remove(control: &Control, network: &ClusterNetwork) -> Result<(), ControlError> {

@@ -89,7 +89,7 @@ pub async fn withdraw(control: &Control, name: &str) -> Result<(), ControlError>
         return Ok(());
     }
     let (supervisor, removed) = (control.engine.supervisor().clone(), name.to_owned());
-    let removed = on_thread(move || supervisor.remove_arrival(&removed)).await?;
+    let removed = on_thread(move || supervisor.remove_unused_copy(&removed)).await?;
     if removed.map_err(|error| ControlError::internal(&error))? {
         emit(control, "destroy", name);
     }

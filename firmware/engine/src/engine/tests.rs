@@ -7,15 +7,16 @@ use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::*;
-use crate::{EnvironmentSource, NetworkEnvironment, Networks, waiting::Condition};
+use crate::{EnvironmentSource, NetworkEnvironment, Networks, wait::Condition};
 
 /// An engine without a supervisor, so its containers cannot run.
 fn engine(directory: &TempDir) -> Engine {
     let images = ImageStore::open(ImageStoreOptions::new(directory.path().join("images"))).unwrap();
     let layout = Layout::new(directory.path().join("run"), directory.path(), "/");
     let links = ContainerLinks::new(directory.path().join("links"));
-    let around: EnvironmentSource = Arc::new(NetworkEnvironment::default);
-    let networks = Networks::open(layout.data_dir(), layout.run_dir(), &links, around).unwrap();
+    let environment: EnvironmentSource = Arc::new(NetworkEnvironment::default);
+    let networks =
+        Networks::open(layout.data_dir(), layout.run_dir(), &links, environment).unwrap();
     Engine::open(Options { supervisor: Supervisor::absent(layout), images, networks }).unwrap()
 }
 
@@ -24,15 +25,15 @@ fn container(first_digits: &str) -> Container {
     Container { id, ..Container::default() }
 }
 
-fn enter(engine: &Engine, first_digits: &str, name: &str) -> Id {
-    engine.enter(container(first_digits), name.to_owned()).unwrap().id
+fn register(engine: &Engine, first_digits: &str, name: &str) -> Id {
+    engine.register(container(first_digits), name.to_owned()).unwrap().id
 }
 
 #[tokio::test]
 async fn containers_are_found_by_id_name_and_id_prefix() {
     let directory = tempfile::tempdir().unwrap();
     let engine = engine(&directory);
-    let (one, two) = (enter(&engine, "abc1", "web"), enter(&engine, "abc2", "abc"));
+    let (one, two) = (register(&engine, "abc1", "web"), register(&engine, "abc2", "abc"));
     for name in [&one.to_string(), "web", "/web", "abc1"] {
         assert_eq!(engine.find(name).unwrap().id, one, "{name}");
     }
@@ -47,8 +48,8 @@ async fn containers_are_found_by_id_name_and_id_prefix() {
 async fn names_are_unique_and_reusable_after_a_rename() {
     let directory = tempfile::tempdir().unwrap();
     let engine = engine(&directory);
-    let (one, two) = (enter(&engine, "1", "web"), enter(&engine, "2", ""));
-    assert!(names::is_name(&engine.get(two).unwrap().name), "a name is generated");
+    let (one, two) = (register(&engine, "1", "web"), register(&engine, "2", ""));
+    assert!(names::is_valid_name(&engine.get(two).unwrap().name), "a name is generated");
     let taken = engine.rename(two, "web").await.unwrap_err().to_string();
     assert!(
         taken.starts_with("Conflict. The container name \"/web\" is already in use by"),
@@ -68,14 +69,14 @@ async fn names_are_unique_and_reusable_after_a_rename() {
 async fn wait_observes_exits_from_the_time_of_the_call() {
     let directory = tempfile::tempdir().unwrap();
     let engine = engine(&directory);
-    let id = enter(&engine, "1", "web");
+    let id = register(&engine, "1", "web");
     let [next, removed] = [Condition::NextExit, Condition::Removed].map(|it| engine.wait(id, it));
     assert_eq!(engine.wait(id, Condition::NotRunning).unwrap().await.code, 0, "it does not run");
-    engine.has_ended(id, 7);
+    engine.notify_exit(id, 7);
     assert_eq!(next.unwrap().await.code, 7);
     let mut removed = Box::pin(removed.unwrap());
     assert!(timeout(Duration::from_millis(20), &mut removed).await.is_err());
-    engine.erase(id).await.unwrap();
+    engine.remove_record(id).await.unwrap();
     assert_eq!(removed.await.code, 7, "waiting for removal returns the exit code");
     assert!(engine.wait(id, Condition::NextExit).is_err());
 }

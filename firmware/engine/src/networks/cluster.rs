@@ -8,7 +8,7 @@ use bramble_cluster::{
 use bramble_network::LinkedContainer;
 use tokio::sync::watch;
 
-use super::{JoinError, Networks, Propose, arrangement::Joining};
+use super::{JoinError, Networks, Propose, allocation::JoinRequest};
 
 impl Networks {
     /// Finds an overlay network by name or ID.
@@ -17,19 +17,19 @@ impl Networks {
     }
 
     /// Applies a container's new endpoints. Its previous overlay addresses stay reserved.
-    pub(super) async fn change_places(
+    pub(super) async fn update_endpoints(
         &self,
-        container: &Joining,
+        container: &JoinRequest,
         before: Option<&LinkedContainer>,
     ) -> Result<Option<AttachedContainer>, JoinError> {
         let attached = self.attached_container(container).await?;
-        let had = before.and_then(|before| before.attached_container.as_ref());
-        let both = attached.as_ref().map(|attached| with_places_of(attached, had));
+        let previous = before.and_then(|before| before.attached_container.as_ref());
+        let both = attached.as_ref().map(|attached| merge_attachments(attached, previous));
         let shared = self.request_addresses(both).await?;
-        let _turn = self.0.turn.lock().await;
-        let wanted = self.arrange(container, before, attached.clone(), &shared)?;
-        self.0.store.remember(container.run, &wanted);
-        self.0.links.change(container.run, wanted).await?;
+        let _guard = self.0.lock.lock().await;
+        let desired = self.allocate(container, before, attached.clone(), &shared)?;
+        self.0.store.save_endpoints(container.run, &desired);
+        self.0.links.change(container.run, desired).await?;
         Ok(attached)
     }
 
@@ -39,7 +39,7 @@ impl Networks {
         attached: Option<AttachedContainer>,
     ) -> Result<Vec<Attachment>, JoinError> {
         match attached {
-            Some(attached) => self.0.attached_containers.enter(attached).await,
+            Some(attached) => self.0.attached_containers.register(attached).await,
             None => Ok(Vec::new()),
         }
     }
@@ -47,20 +47,21 @@ impl Networks {
     /// Builds a container's request for its overlay networks.
     pub(super) async fn attached_container(
         &self,
-        container: &Joining,
+        container: &JoinRequest,
     ) -> Result<Option<AttachedContainer>, JoinError> {
         let mut attachments = Vec::new();
-        let wanted = container.request.places.iter();
-        for place in wanted.filter(|place| self.find(&place.network).is_none()) {
-            let Some((network, mapped)) = self.0.attached_containers.network(&place.network).await
+        let endpoints = container.request.places.iter();
+        for endpoint in endpoints.filter(|endpoint| self.find(&endpoint.network).is_none()) {
+            let Some((network, mapped)) =
+                self.0.attached_containers.network(&endpoint.network).await
             else {
-                return Err(JoinError::Unknown { name: place.network.clone() });
+                return Err(JoinError::Unknown { name: endpoint.network.clone() });
             };
             if mapped.driver.is_lan() {
                 return Err(JoinError::Lan { name: mapped.name });
             }
-            let names = container.names_on(place);
-            attachments.push(OverlayAttachment { network, names, ips: place.ips.clone() });
+            let names = container.names_on(endpoint);
+            attachments.push(OverlayAttachment { network, names, ips: endpoint.ips.clone() });
         }
         let node = (self.0.environment)().node;
         let (id, container) = (container.run, container.container.clone());
@@ -71,10 +72,13 @@ impl Networks {
 
     /// Waits until all these networks are known. After boot, overlay networks appear later than
     /// local ones.
-    pub(crate) async fn until_known<'names>(&self, names: impl Iterator<Item = &'names String>) {
+    pub(crate) async fn wait_for_network<'names>(
+        &self,
+        names: impl Iterator<Item = &'names String>,
+    ) {
         for name in names {
             if self.find(name).is_none() {
-                self.0.attached_containers.until_known(name).await;
+                self.0.attached_containers.wait_for_network(name).await;
             }
         }
     }
@@ -88,42 +92,43 @@ impl Networks {
     ) -> Infallible {
         let node = (self.0.environment)().node;
         tokio::select! {
-            never = self.0.attached_containers.keep(node, maps, propose) => never,
+            never = self.0.attached_containers.reconcile(node, maps, propose) => never,
             never = self.follow_cluster() => never,
         }
     }
 
     async fn follow_cluster(&self) -> Infallible {
-        let mut heard = self.0.attached_containers.heard();
+        let mut view = self.0.attached_containers.subscribe();
         loop {
-            let now = heard.borrow_and_update().clone();
+            let current = view.borrow_and_update().clone();
             let linked = Arc::clone(&self.0.links.subscribe().borrow());
-            let moved = linked.iter().filter_map(|(run, it)| Some((*run, now.moved(it)?)));
+            let moved = linked.iter().filter_map(|(run, it)| Some((*run, current.reassigned(it)?)));
             for (run, container) in moved.collect::<Vec<_>>() {
-                let _turn = self.0.turn.lock().await;
-                self.0.store.remember(run, &container);
+                let _guard = self.0.lock.lock().await;
+                self.0.store.save_endpoints(run, &container);
                 if let Err(error) = self.0.links.change(run, container).await {
                     let error = bramble_cluster::chain(&error);
                     tracing::warn!(%run, error, "failed to update a container's address");
                 }
             }
-            if heard.changed().await.is_err() {
+            if view.changed().await.is_err() {
                 std::future::pending::<()>().await;
             }
         }
     }
 }
 
-/// Adds the endpoints that `had` has on other networks to `attached`.
-fn with_places_of(
+/// Adds the endpoints that `previous` has on other networks to `attached`.
+fn merge_attachments(
     attached: &AttachedContainer,
-    had: Option<&AttachedContainer>,
+    previous: Option<&AttachedContainer>,
 ) -> AttachedContainer {
     let mut both = attached.clone();
     let is_new = |it: &&OverlayAttachment| {
-        attached.attachments.iter().all(|place| place.network != it.network)
+        attached.attachments.iter().all(|attachment| attachment.network != it.network)
     };
-    both.attachments
-        .extend(had.into_iter().flat_map(|had| &had.attachments).filter(is_new).cloned());
+    both.attachments.extend(
+        previous.into_iter().flat_map(|previous| &previous.attachments).filter(is_new).cloned(),
+    );
     both
 }

@@ -18,8 +18,8 @@ pub(super) fn listens(protocol: PortProtocol, ip: IpAddr, port: u16) -> bool {
     let address = SocketAddr::new(ip, port);
     match protocol {
         PortProtocol::Tcp => TcpListener::bind(address).is_err_and(|error| {
-            let is_lent = YIELDED_PORTS.contains(&port) && error.kind() == ErrorKind::AddrInUse;
-            !(is_lent && is_own_listener(port))
+            let is_yielded = YIELDED_PORTS.contains(&port) && error.kind() == ErrorKind::AddrInUse;
+            !(is_yielded && is_own_listener(port))
         }),
         PortProtocol::Udp => UdpSocket::bind(address).is_err(),
         PortProtocol::Sctp => false,

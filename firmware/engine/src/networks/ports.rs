@@ -11,7 +11,7 @@ use bramble_network::NodePort;
 use super::request::PortRequest;
 
 /// The range for automatically assigned ports: Linux's ephemeral range.
-const ANY: (u16, u16) = (32_768, 60_999);
+const EPHEMERAL_PORTS: (u16, u16) = (32_768, 60_999);
 
 /// A port could not be published.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -44,16 +44,16 @@ pub enum PortError {
 
 /// The allocated host ports.
 #[derive(Debug, Clone, Default)]
-pub(super) struct TakenPorts(BTreeSet<(PortProtocol, u16, IpAddr)>);
+pub(super) struct AllocatedPorts(BTreeSet<(PortProtocol, u16, IpAddr)>);
 
-impl TakenPorts {
+impl AllocatedPorts {
     /// Collects the ports that other containers and services publish on this node.
     pub(super) fn new(
         containers: impl Iterator<Item = NodePort>,
         map: &NetworkMap,
         node: NodeId,
     ) -> Self {
-        let mut taken: BTreeSet<_> =
+        let mut allocated: BTreeSet<_> =
             containers.map(|port| (port.protocol, port.port, port.ip)).collect();
         // The ingress proxy yields its ports to containers.
         let proxy = map.ingress.as_ref().and_then(|ingress| ingress.proxy);
@@ -63,19 +63,19 @@ impl TakenPorts {
                 if port.mode == PublishMode::Ingress || has_task() {
                     let all = port.host_ips.is_empty().then_some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
                     let ips = port.host_ips.iter().copied().chain(all);
-                    taken.extend(ips.map(|ip| (port.protocol, port.published, ip)));
+                    allocated.extend(ips.map(|ip| (port.protocol, port.published, ip)));
                 }
             }
         }
         // Reserved even while the dashboard is not listening, because its origin holds the
         // browsers' sessions.
-        let anywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
-        taken.extend(anywhere.map(|ip| (PortProtocol::Tcp, DASHBOARD_PORT, ip)));
-        Self(taken)
+        let wildcards: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+        allocated.extend(wildcards.map(|ip| (PortProtocol::Tcp, DASHBOARD_PORT, ip)));
+        Self(allocated)
     }
 
     /// Whether the port is allocated on this address, taking wildcard addresses into account.
-    fn has(&self, protocol: PortProtocol, port: u16, ip: IpAddr) -> bool {
+    fn contains(&self, protocol: PortProtocol, port: u16, ip: IpAddr) -> bool {
         let (lowest, highest) = (Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::from_bits(!0).into());
         let mut same = self.0.range((protocol, port, lowest)..=(protocol, port, highest));
         same.any(|(_, _, other)| {
@@ -86,47 +86,52 @@ impl TakenPorts {
 
     /// Allocates a container's ports. `ips` are the target addresses, at most one per family.
     /// `listens` checks whether a host process has bound a port.
-    pub(super) fn take(
+    pub(super) fn allocate(
         &mut self,
-        wanted: &[PortRequest],
+        requests: &[PortRequest],
         ips: &[IpAddr],
         listens: impl Fn(PortProtocol, IpAddr, u16) -> bool,
     ) -> Result<Vec<NodePort>, PortError> {
-        let mut taken = Vec::new();
-        for want in wanted {
+        let mut allocated = Vec::new();
+        for request in requests {
             let all = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
             // Only the families in which the container has an address.
-            let places: Vec<(IpAddr, IpAddr)> = want
+            let bindings: Vec<(IpAddr, IpAddr)> = request
                 .ip
                 .map_or_else(|| all.to_vec(), |ip| vec![ip])
                 .into_iter()
-                .filter_map(|at| Some((at, *ips.iter().find(|ip| ip.is_ipv4() == at.is_ipv4())?)))
+                .filter_map(|host_ip| {
+                    Some((host_ip, *ips.iter().find(|ip| ip.is_ipv4() == host_ip.is_ipv4())?))
+                })
                 .collect();
-            let Some((first, _)) = places.first().copied() else { continue };
-            let (lowest, highest) = if want.ports == (0, 0) { ANY } else { want.ports };
+            let Some((first, _)) = bindings.first().copied() else { continue };
+            let (lowest, highest) =
+                if request.ports == (0, 0) { EPHEMERAL_PORTS } else { request.ports };
             let is_free = |port: &u16| {
-                places.iter().all(|(at, _)| {
-                    !self.has(want.protocol, *port, *at) && !listens(want.protocol, *at, *port)
+                bindings.iter().all(|(host_ip, _)| {
+                    !self.contains(request.protocol, *port, *host_ip)
+                        && !listens(request.protocol, *host_ip, *port)
                 })
             };
             let Some(port) = (lowest..=highest).find(is_free) else {
-                let (protocol, port) = (want.protocol, lowest);
+                let (protocol, port) = (request.protocol, lowest);
                 if (protocol, port) == (PortProtocol::Tcp, DASHBOARD_PORT) {
                     return Err(PortError::Dashboard);
                 }
-                let is_listening = !places.iter().any(|(at, _)| self.has(protocol, port, *at));
+                let is_listening =
+                    !bindings.iter().any(|(host_ip, _)| self.contains(protocol, port, *host_ip));
                 return Err(match is_listening {
                     true => PortError::Listening { ip: first, port, protocol },
                     false => PortError::Taken { ip: first, port },
                 });
             };
-            for (at, ip) in places {
-                self.0.insert((want.protocol, port, at));
-                let target = (ip, want.target);
-                taken.push(NodePort { protocol: want.protocol, ip: at, port, target });
+            for (host_ip, ip) in bindings {
+                self.0.insert((request.protocol, port, host_ip));
+                let target = (ip, request.target);
+                allocated.push(NodePort { protocol: request.protocol, ip: host_ip, port, target });
             }
         }
-        Ok(taken)
+        Ok(allocated)
     }
 }
 
@@ -138,13 +143,13 @@ mod tests {
 
     const CONTAINER: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 17, 0, 2));
 
-    fn want(ip: Option<&str>, ports: (u16, u16)) -> PortRequest {
+    fn request(ip: Option<&str>, ports: (u16, u16)) -> PortRequest {
         let ip = ip.map(|ip| ip.parse().expect("an address"));
         PortRequest { target: 80, protocol: PortProtocol::Tcp, ip, ports }
     }
 
-    fn take(taken: &mut TakenPorts, want: PortRequest) -> Result<u16, String> {
-        let ports = taken.take(&[want], &[CONTAINER], |_, _, port| port == 22);
+    fn allocate(allocated: &mut AllocatedPorts, request: PortRequest) -> Result<u16, String> {
+        let ports = allocated.allocate(&[request], &[CONTAINER], |_, _, port| port == 22);
         ports.map(|ports| ports[0].port).map_err(|error| error.to_string())
     }
 
@@ -163,30 +168,33 @@ mod tests {
         let endpoint = MappedEndpoint { ports, ..MappedEndpoint::default() };
         let endpoints = [(ServiceId::from_random(1), endpoint)].into();
         let map = NetworkMap { endpoints, ..NetworkMap::default() };
-        let mut taken = TakenPorts::new(std::iter::empty(), &map, NodeId::default());
+        let mut allocated = AllocatedPorts::new(std::iter::empty(), &map, NodeId::default());
         let refused = "Bind for 0.0.0.0:8000 failed: port is already allocated";
-        assert_eq!(take(&mut taken, want(None, (8000, 8000))), Err(refused.to_owned()));
-        assert_eq!(take(&mut taken, want(None, (8000, 8005))), Ok(8001));
-        assert_eq!(take(&mut taken, want(Some("127.0.0.1"), (9000, 9000))), Ok(9000));
-        assert_eq!(take(&mut taken, want(Some("10.0.0.1"), (9000, 9000))), Ok(9000));
-        assert!(take(&mut taken, want(Some("127.0.0.1"), (9000, 9000))).is_err());
-        assert!(take(&mut taken, want(None, (9000, 9000))).is_err());
-        assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_768));
-        assert_eq!(take(&mut taken, want(None, (0, 0))), Ok(32_769));
-        let reserved = take(&mut taken, want(Some("10.0.0.1"), (7443, 7443))).unwrap_err();
+        assert_eq!(allocate(&mut allocated, request(None, (8000, 8000))), Err(refused.to_owned()));
+        assert_eq!(allocate(&mut allocated, request(None, (8000, 8005))), Ok(8001));
+        assert_eq!(allocate(&mut allocated, request(Some("127.0.0.1"), (9000, 9000))), Ok(9000));
+        assert_eq!(allocate(&mut allocated, request(Some("10.0.0.1"), (9000, 9000))), Ok(9000));
+        assert!(allocate(&mut allocated, request(Some("127.0.0.1"), (9000, 9000))).is_err());
+        assert!(allocate(&mut allocated, request(None, (9000, 9000))).is_err());
+        assert_eq!(allocate(&mut allocated, request(None, (0, 0))), Ok(32_768));
+        assert_eq!(allocate(&mut allocated, request(None, (0, 0))), Ok(32_769));
+        let reserved =
+            allocate(&mut allocated, request(Some("10.0.0.1"), (7443, 7443))).unwrap_err();
         assert!(reserved.contains("7443 is reserved for the HTTPS dashboard"), "{reserved}");
-        assert_eq!(take(&mut taken, want(None, (7443, 7444))), Ok(7444));
-        let listening = take(&mut taken, want(None, (22, 22))).expect_err("the port is bound");
+        assert_eq!(allocate(&mut allocated, request(None, (7443, 7444))), Ok(7444));
+        let listening =
+            allocate(&mut allocated, request(None, (22, 22))).expect_err("the port is bound");
         assert!(listening.contains("address already in use"), "{listening}");
     }
 
     #[test]
     fn a_dual_stack_container_is_published_on_both_families() {
         let ips = [CONTAINER, "fd00::2".parse().expect("an address")];
-        let ports = TakenPorts::default().take(&[want(None, (80, 80))], &ips, |_, _, _| false);
+        let ports =
+            AllocatedPorts::default().allocate(&[request(None, (80, 80))], &ips, |_, _, _| false);
         let ports = ports.expect("they are free");
-        let places: Vec<_> =
+        let bindings: Vec<_> =
             ports.iter().map(|port| (port.ip.to_string(), port.target.0)).collect();
-        assert_eq!(places, [("0.0.0.0".to_owned(), ips[0]), ("::".to_owned(), ips[1])]);
+        assert_eq!(bindings, [("0.0.0.0".to_owned(), ips[0]), ("::".to_owned(), ips[1])]);
     }
 }

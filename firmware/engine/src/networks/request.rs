@@ -25,7 +25,7 @@ pub(crate) struct NetworkRequest {
     /// The ports to publish.
     pub(super) ports: Vec<PortRequest>,
     /// The requested MAC address. A container has one interface for all its networks.
-    pub(super) hardware: Option<[u8; 6]>,
+    pub(super) mac_address: Option<[u8; 6]>,
 }
 
 /// A requested endpoint.
@@ -59,7 +59,7 @@ pub(super) struct PortRequest {
 }
 
 /// A new container's endpoints: the explicit ones, and the one that its network mode implies.
-pub(crate) fn places(
+pub(crate) fn initial_endpoints(
     host: &HostConfig,
     mut endpoints: BTreeMap<String, Endpoint>,
 ) -> BTreeMap<String, Endpoint> {
@@ -86,14 +86,15 @@ impl NetworkRequest {
         host: &HostConfig,
         endpoints: &BTreeMap<String, Endpoint>,
     ) -> Result<Self, InvalidNetworkRequest> {
-        let places = endpoints.iter().map(|(network, endpoint)| place(network, endpoint));
+        let requests =
+            endpoints.iter().map(|(network, endpoint)| parse_endpoint(network, endpoint));
         let mut ports = Vec::new();
         for (port, bindings) in &host.port_bindings {
             let (target, protocol) = target(port)?;
             // An empty list means any host port.
             let any = [PortBinding::default()];
             for binding in if bindings.is_empty() { &any[..] } else { bindings } {
-                ports.push(PortRequest { target, protocol, ..bound(binding)? });
+                ports.push(PortRequest { target, protocol, ..parse_binding(binding)? });
             }
         }
         if host.publish_all_ports {
@@ -105,10 +106,11 @@ impl NetworkRequest {
                 }
             }
         }
-        let mut asked = endpoints.values().map(|it| &it.mac_address).chain([&config.mac_address]);
-        let hardware = asked.find(|text| !text.is_empty());
-        let hardware = hardware.map(|text| hardware_address(text)).transpose()?;
-        Ok(Self { places: places.collect::<Result<_, _>>()?, ports, hardware })
+        let mut requested =
+            endpoints.values().map(|it| &it.mac_address).chain([&config.mac_address]);
+        let mac_address = requested.find(|text| !text.is_empty());
+        let mac_address = mac_address.map(|text| parse_mac_address(text)).transpose()?;
+        Ok(Self { places: requests.collect::<Result<_, _>>()?, ports, mac_address })
     }
 }
 
@@ -118,18 +120,21 @@ fn invalid(what: &'static str, text: &str) -> InvalidNetworkRequest {
     InvalidNetworkRequest { what, text: text.to_owned() }
 }
 
-fn place(network: &str, endpoint: &Endpoint) -> Result<EndpointRequest, InvalidNetworkRequest> {
-    let asked = [&endpoint.ipam_config.ipv4_address, &endpoint.ipam_config.ipv6_address];
-    let ips = asked
+fn parse_endpoint(
+    network: &str,
+    endpoint: &Endpoint,
+) -> Result<EndpointRequest, InvalidNetworkRequest> {
+    let requested = [&endpoint.ipam_config.ipv4_address, &endpoint.ipam_config.ipv6_address];
+    let ips = requested
         .into_iter()
         .filter(|text| !text.is_empty())
         .map(|text| text.parse().map_err(|_| invalid("IP address", text)));
     let links = endpoint.links.iter().map(|link| {
-        let (theirs, own) = link.split_once(':').unwrap_or((link, link));
+        let (name, alias) = link.split_once(':').unwrap_or((link, link));
         // Container names may have Docker's leading slash.
         (
-            own.rsplit('/').next().unwrap_or(own).to_owned(),
-            theirs.trim_start_matches('/').to_owned(),
+            alias.rsplit('/').next().unwrap_or(alias).to_owned(),
+            name.trim_start_matches('/').to_owned(),
         )
     });
     let link_local = endpoint.ipam_config.link_local_ips.iter().map(|text| {
@@ -147,7 +152,7 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<EndpointRequest, InvalidN
 }
 
 /// Parses a MAC address such as `02:42:ac:11:00:09`.
-fn hardware_address(text: &str) -> Result<[u8; 6], InvalidNetworkRequest> {
+fn parse_mac_address(text: &str) -> Result<[u8; 6], InvalidNetworkRequest> {
     let bytes = text.split([':', '-']).map(|byte| u8::from_str_radix(byte, 16).ok());
     let bytes: Option<Vec<u8>> = bytes.collect();
     let bytes = bytes.and_then(|bytes| <[u8; 6]>::try_from(bytes).ok());
@@ -168,7 +173,7 @@ fn target(text: &str) -> Result<(u16, PortProtocol), InvalidNetworkRequest> {
     port.zip(protocol).ok_or_else(|| invalid(PORT, text))
 }
 
-fn bound(binding: &PortBinding) -> Result<PortRequest, InvalidNetworkRequest> {
+fn parse_binding(binding: &PortBinding) -> Result<PortRequest, InvalidNetworkRequest> {
     let PortBinding { host_ip, host_port } = binding;
     let ip = match host_ip.as_str() {
         "" => None,
@@ -229,38 +234,38 @@ mod tests {
                 (53, false, any)
             ]
         );
-        for wrong in ["x", "9-8", "70000"] {
-            let asked = json!({"PortBindings": {"80/tcp": [{"HostPort": wrong}]}});
-            assert!(read(asked).is_err(), "{wrong}");
+        for invalid in ["x", "9-8", "70000"] {
+            let requested = json!({"PortBindings": {"80/tcp": [{"HostPort": invalid}]}});
+            assert!(read(requested).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn a_mac_address_has_six_bytes_and_is_unicast() {
-        assert_eq!(hardware_address("02:42:ac:11:00:99"), Ok([2, 0x42, 0xac, 0x11, 0, 0x99]));
-        for wrong in ["", "02:42:ac:11:00", "01:42:ac:11:00:99", "02:42:ac:11:00:9g"] {
-            assert!(hardware_address(wrong).is_err(), "{wrong}");
+        assert_eq!(parse_mac_address("02:42:ac:11:00:99"), Ok([2, 0x42, 0xac, 0x11, 0, 0x99]));
+        for invalid in ["", "02:42:ac:11:00", "01:42:ac:11:00:99", "02:42:ac:11:00:9g"] {
+            assert!(parse_mac_address(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
     fn a_container_is_on_the_network_of_its_mode() {
-        let places = |mode: &str, endpoints: serde_json::Value| {
+        let initial_endpoints = |mode: &str, endpoints: serde_json::Value| {
             let host = HostConfig { network_mode: mode.to_owned(), ..HostConfig::default() };
             let endpoints = serde_json::from_value(endpoints).unwrap();
-            places(&host, endpoints).into_keys().collect::<Vec<_>>()
+            initial_endpoints(&host, endpoints).into_keys().collect::<Vec<_>>()
         };
-        assert_eq!(places("default", json!({})), ["bridge"]);
-        assert_eq!(places("default", json!({"default": {}})), ["bridge"]);
-        assert_eq!(places("front", json!({"back": {}})), ["back", "front"]);
-        assert_eq!(places("host", json!({})), Vec::<String>::new());
+        assert_eq!(initial_endpoints("default", json!({})), ["bridge"]);
+        assert_eq!(initial_endpoints("default", json!({"default": {}})), ["bridge"]);
+        assert_eq!(initial_endpoints("front", json!({"back": {}})), ["back", "front"]);
+        assert_eq!(initial_endpoints("host", json!({})), Vec::<String>::new());
     }
 
     #[test]
     fn link_local_addresses_are_validated() {
         let is_valid = |ip: &str| {
             let endpoint = json!({ "IPAMConfig": { "LinkLocalIPs": [ip] } });
-            place("front", &serde_json::from_value(endpoint).unwrap()).is_ok()
+            parse_endpoint("front", &serde_json::from_value(endpoint).unwrap()).is_ok()
         };
         assert!(["169.254.8.8", "fe80::8"].into_iter().all(is_valid));
         assert!(!["10.0.0.1", "169.254.1.1", "fe80::1", "x"].into_iter().any(is_valid));

@@ -53,7 +53,7 @@ impl Store {
     }
 
     /// Saves a container's endpoints, so that the next daemon can adopt them.
-    pub(super) fn remember(&self, run: ContainerId, container: &LinkedContainer) {
+    pub(super) fn save_endpoints(&self, run: ContainerId, container: &LinkedContainer) {
         let written = fs::create_dir_all(&self.containers).and_then(|()| {
             let text = serde_json::to_vec(container)?;
             fs::write(self.containers.join(run.to_string()), text)
@@ -63,7 +63,7 @@ impl Store {
         }
     }
 
-    pub(super) fn forget(&self, run: ContainerId) {
+    pub(super) fn remove_endpoints(&self, run: ContainerId) {
         drop(fs::remove_file(self.containers.join(run.to_string())));
     }
 }

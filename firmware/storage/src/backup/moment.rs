@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use bramble_cluster::{ContainerId, VolumeId};
-use bramble_containers::HeldVolume;
+use bramble_containers::LockedVolume;
 use bramble_images::Compression;
 use bramble_planner::backup::{Method, method};
 use tokio::{
@@ -54,7 +54,7 @@ pub(super) struct Paused {
     /// The location of each of [`Moment::files`].
     pub(super) paths: Vec<PathBuf>,
     /// By path, because two volumes may name one directory, which can be held only once.
-    holds: BTreeMap<PathBuf, HeldVolume>,
+    holds: BTreeMap<PathBuf, LockedVolume>,
 }
 
 /// The locks that a backup has taken.

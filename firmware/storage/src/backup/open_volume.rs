@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::FILE_LABEL;
-use bramble_containers::{HeldVolume, VisitedVolume};
+use bramble_containers::{LockedVolume, TemporaryMount};
 use bramble_planner::volumes::edits::copy_obstacle;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -36,7 +36,7 @@ pub struct OpenVolume {
     source: Source,
     runtime: Handle,
     opened_at: Instant,
-    _visit: Option<VisitedVolume>,
+    _visit: Option<TemporaryMount>,
 }
 
 /// A transfer that fails once `check` does.
@@ -54,7 +54,7 @@ impl Backups {
         let (path, _visit) = match &source.directory {
             Some(directory) if name.starts_with('/') => (directory.clone(), None),
             _ => {
-                let visit = self.engine.supervisor().visit_volume(name).await;
+                let visit = self.engine.supervisor().mount_volume(name).await;
                 let visit = visit.map_err(cannot("mount the volume"))?;
                 (visit.path(), Some(visit))
             }
@@ -81,7 +81,7 @@ impl OpenVolume {
     }
 
     /// Takes the volume's lock, provided that no operation would discard a change made under it.
-    pub(crate) fn lock(&self) -> Result<HeldVolume> {
+    pub(crate) fn lock(&self) -> Result<LockedVolume> {
         let deadline = Instant::now() + self.opened_at.elapsed().max(LOCK_TIMEOUT);
         loop {
             let held = self.runtime.block_on(self.backups.hold(&self.source));
@@ -92,11 +92,11 @@ impl OpenVolume {
         }
     }
 
-    pub(crate) fn mount_sources(&self, lock: &HeldVolume) -> Vec<PathBuf> {
+    pub(crate) fn mount_sources(&self, lock: &LockedVolume) -> Vec<PathBuf> {
         self.runtime.block_on(lock.mount_sources())
     }
 
-    pub(crate) fn pause_users(&self, lock: &mut HeldVolume) -> Result<()> {
+    pub(crate) fn pause_users(&self, lock: &mut LockedVolume) -> Result<()> {
         self.runtime.block_on(lock.pause_users()).map_err(cannot("pause the volume's containers"))
     }
 

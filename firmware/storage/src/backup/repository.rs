@@ -13,7 +13,7 @@ use std::{
 };
 
 use bramble_cluster::{BackupName, BackupTarget};
-use bramble_containers::VisitedVolume;
+use bramble_containers::TemporaryMount;
 use bramble_planner::backup::{expired, next_sequence};
 use rustix::{
     fs::{CWD, Mode, OFlags, RenameFlags, openat, renameat_with},
@@ -51,7 +51,7 @@ pub struct StoredBackup {
 pub(super) struct Repository {
     /// Declared first, because it must be closed before the volume is unmounted.
     directory: OwnedFd,
-    _volume: Option<VisitedVolume>,
+    _volume: Option<TemporaryMount>,
 }
 
 /// A stored backup, open for reading. It keeps its volume mounted.
@@ -62,7 +62,7 @@ pub(super) struct OpenBackup {
 }
 
 impl Repository {
-    pub(super) const fn new(directory: OwnedFd, volume: Option<VisitedVolume>) -> Self {
+    pub(super) const fn new(directory: OwnedFd, volume: Option<TemporaryMount>) -> Self {
         Self { directory, _volume: volume }
     }
 

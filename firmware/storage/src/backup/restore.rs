@@ -17,7 +17,9 @@ use bramble_cluster::{
     BackupRule, BackupTarget, VolumeCopy, chain, has_shared_options,
     operation::{RestorePart, RestoreSource},
 };
-use bramble_containers::{HeldVolume, HoldError, Layout, Replacement, VisitedVolume, probe_volume};
+use bramble_containers::{
+    HoldError, Layout, LockedVolume, Replacement, TemporaryMount, probe_volume,
+};
 use futures_util::FutureExt;
 
 pub use self::{
@@ -46,7 +48,7 @@ pub struct StagedVolume {
     directory: Option<PathBuf>,
     replacement: Replacement,
     /// Keeps the disk of a volume with driver options mounted.
-    _visit: Option<VisitedVolume>,
+    _visit: Option<TemporaryMount>,
 }
 
 impl Backups {
@@ -82,11 +84,11 @@ impl Backups {
                 return Err(is_share(&name));
             } else if source.is_file_system {
                 visit =
-                    Some(supervisor.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
+                    Some(supervisor.mount_volume(&name).await.map_err(cannot("mount the volume"))?);
             }
             directory = source.directory;
         }
-        let path = directory.clone().or_else(|| visit.as_ref().map(VisitedVolume::path));
+        let path = directory.clone().or_else(|| visit.as_ref().map(TemporaryMount::path));
         let layout = supervisor.layout().clone();
         let replacement = on_thread(move || find(&layout, &name, path.as_deref())).await?;
         Ok(StagedVolume { backups: self.clone(), part, directory, replacement, _visit: visit })
@@ -141,7 +143,7 @@ impl StagedVolume {
 
     /// Stops the containers that still use the volume, and keeps new ones from starting while the
     /// result lives.
-    pub async fn quiesce(&self) -> Result<HeldVolume> {
+    pub async fn quiesce(&self) -> Result<LockedVolume> {
         if !self.is_staged().await? {
             let reason = "the staged files are missing: check that the volume's disk is mounted";
             return Err(BackupError::Conflict(reason.to_owned()));
@@ -152,7 +154,7 @@ impl StagedVolume {
     }
 
     /// Puts the staged files in place.
-    pub async fn switch(&self, held: HeldVolume) -> Result<()> {
+    pub async fn switch(&self, held: LockedVolume) -> Result<()> {
         if !self.on_disk("read the staged files", Replacement::has_begun_switch).await? {
             self.require_expected().await?;
         }
@@ -160,7 +162,7 @@ impl StagedVolume {
     }
 
     /// Puts the previous files back.
-    pub async fn undo(&self, held: HeldVolume) -> Result<()> {
+    pub async fn undo(&self, held: LockedVolume) -> Result<()> {
         self.on_disk("put back the previous files", move |staging| held.undo(staging)).await
     }
 
@@ -237,7 +239,7 @@ impl StagedVolume {
         }
     }
 
-    async fn hold(&self) -> Result<HeldVolume> {
+    async fn hold(&self) -> Result<LockedVolume> {
         let held = self
             .backups
             .engine

@@ -170,7 +170,7 @@ impl Backups {
         if !source.name.starts_with('/') {
             let made_at = succeeded_at.unwrap_or_default();
             let record = BackupRecord { due: now(), tried_at: now(), made_at, file, bytes, error };
-            if let Err(error) = self.engine.volumes().note_backup(&source.name, record).await {
+            if let Err(error) = self.engine.volumes().record_backup(&source.name, record).await {
                 tracing::warn!(volume = source.name, %error, "failed to record a backup");
             }
         }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Labels, NodeId, VolumeCopy, VolumeId, VolumeState, path_on_node};
-use bramble_containers::{DiskPath, HeldVolume, VolumeStore, host_path, probe_volume};
+use bramble_containers::{DiskPath, LockedVolume, VolumeStore, host_path, probe_volume};
 use bramble_planner::backup::{LOCKED_KEY, effective_labels, scheduled_stacks};
 use tokio::{sync::Mutex, time::timeout};
 
@@ -193,7 +193,7 @@ impl Backups {
     }
 
     /// Keeps containers from starting on a source, and makes its files accessible.
-    pub(super) async fn hold(&self, source: &Source) -> Result<HeldVolume> {
+    pub(super) async fn hold(&self, source: &Source) -> Result<LockedVolume> {
         let supervisor = self.engine.supervisor();
         Ok(match &source.directory {
             Some(directory) => {

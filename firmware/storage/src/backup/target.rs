@@ -128,7 +128,7 @@ impl Backups {
             self.create_target(&name).await?;
         }
         let (visit, displayed) =
-            (self.engine.supervisor().visit_volume(&name).await, target.to_string());
+            (self.engine.supervisor().mount_volume(&name).await, target.to_string());
         let visit = visit.map_err(cannot(format!("open {displayed}")))?;
         on_thread(move || {
             let opened = if may_create {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_api_types::files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile};
-use bramble_containers::HeldVolume;
+use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
 use bramble_images::{FileInfo, Files, UnpackOptions, decompressed};
 use rustix::{fs::syncfs, io::Errno};
@@ -292,7 +292,7 @@ impl VolumeFiles {
         Ok(merge.outcome)
     }
 
-    fn lock(&self) -> Result<HeldVolume> {
+    fn lock(&self) -> Result<LockedVolume> {
         let lock = self.volume.lock()?;
         let top = |root: &Root| root.directory.metadata().map(|status| identity(&status)).ok();
         match Root::open(&self.volume.path).is_ok_and(|now| top(&now) == top(&self.root)) {
@@ -307,7 +307,7 @@ impl VolumeFiles {
     fn mounts_at(
         &self,
         entry: EntryRef<'_>,
-        lock: &HeldVolume,
+        lock: &LockedVolume,
         is_wanted: fn(&Path) -> bool,
     ) -> Result<BTreeSet<Identity>> {
         let Some(top) = entry.status()?.as_ref().map(identity) else { return Ok(BTreeSet::new()) };
@@ -318,7 +318,7 @@ impl VolumeFiles {
     }
 
     /// Resolves a path that no mount depends on.
-    fn removable(&self, path: &VolumePath, lock: &HeldVolume) -> Result<VolumePath> {
+    fn removable(&self, path: &VolumePath, lock: &LockedVolume) -> Result<VolumePath> {
         let path = self.root.resolve_parent(path)?;
         let is_mounted_file =
             self.volume.mounted_file().is_some_and(|name| path.0 == Path::new(name));

@@ -13,7 +13,7 @@ use bramble_cluster::{
     NetworkMap, NodeId, Replication, ReplicationCommand, ReplicationSecret, ReplicationStep,
     RetiredCopy, Volume, VolumeCommand, VolumeId, chain,
 };
-use bramble_containers::HeldVolume;
+use bramble_containers::LockedVolume;
 use bramble_drbd::{Connection, Disk, Status};
 use bramble_network::mesh::VolumeTunnel;
 use bramble_planner::volumes::mirror::{Device, Image, Link, Memory, Observed, Step, next_step};
@@ -67,7 +67,7 @@ pub(super) struct Worker {
     is_confirmed: bool,
     endpoint: Option<SocketAddr>,
     /// Keeps restores and new containers out during a conversion.
-    hold: Option<HeldVolume>,
+    hold: Option<LockedVolume>,
     /// Whether the result of an export may be on the disk.
     may_have_export: bool,
     deleted: Option<RetiredCopy>,

@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn swap_can_be_updated_alone_where_memory_is_limited_already() {
     let limited = HostConfig { memory: 100 << 20, ..HostConfig::default() };
-    let asked = |memory_swap| HostConfig { memory_swap, ..HostConfig::default() };
-    let host = limited.updated(&asked(200 << 20));
+    let requested = |memory_swap| HostConfig { memory_swap, ..HostConfig::default() };
+    let host = limited.updated(&requested(200 << 20));
     assert_eq!((host.memory, host.memory_swap), (100 << 20, 200 << 20));
     assert!(host.share().is_ok());
-    assert!(limited.updated(&asked(50 << 20)).share().is_err(), "it would not start again");
+    assert!(limited.updated(&requested(50 << 20)).share().is_err(), "it would not start again");
 }
 
 fn host(value: serde_json::Value) -> HostConfig {
@@ -35,8 +35,8 @@ fn a_memory_limit_below_the_minimum_is_rejected() {
 
 #[test]
 fn extra_hosts_become_hosts_file_lines() {
-    let asked = host(json!({ "ExtraHosts": ["db:10.0.0.1", "six=[::1]", "me:host-gateway"] }));
-    let lines = hosts(&asked, [1, 2, 3, 4].into()).unwrap();
+    let requested = host(json!({ "ExtraHosts": ["db:10.0.0.1", "six=[::1]", "me:host-gateway"] }));
+    let lines = hosts(&requested, [1, 2, 3, 4].into()).unwrap();
     assert_eq!(lines, ["10.0.0.1 db", "::1 six", "1.2.3.4 me"]);
     assert!(hosts(&host(json!({ "ExtraHosts": ["db"] })), [1, 2, 3, 4].into()).is_err());
 }
@@ -56,20 +56,20 @@ fn security_options_are_known_or_refused() {
 #[test]
 fn an_invalid_share_is_rejected_with_dockers_message() {
     let of = |value| host(value).share();
-    let asked = json!({
+    let requested = json!({
         "CpuShares": 512, "CpusetCpus": "0-1,3", "Memory": 100, "MemoryReservation": 50,
         "MemorySwap": -1,
     });
-    let share = of(asked).unwrap();
+    let share = of(requested).unwrap();
     assert_eq!((share.cpu_weight, &*share.cpus, share.memory_and_swap_bytes), (512, "0-1,3", -1));
-    for wrong in [
+    for invalid in [
         json!({ "Memory": 10, "MemoryReservation": 50 }),
         json!({ "MemorySwap": 50 }),
         json!({ "Memory": 60, "MemorySwap": 50 }),
         json!({ "CpusetCpus": "2-1" }),
         json!({ "CpusetMems": "a" }),
     ] {
-        assert!(of(wrong.clone()).is_err(), "{wrong}");
+        assert!(of(invalid.clone()).is_err(), "{invalid}");
     }
 }
 

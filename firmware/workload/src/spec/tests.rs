@@ -19,7 +19,7 @@ fn merge(spec: &mut ContainerSpec, image: ImageConfig) -> BTreeSet<String> {
     request.exposed_ports
 }
 
-fn own_volume(target: String) -> Mount {
+fn anonymous_volume(target: String) -> Mount {
     let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
     let kind = MountKind::Volume { name, labels, no_copy: false, options };
     Mount { kind, target, is_read_only: false }
@@ -75,7 +75,7 @@ fn an_empty_spec_takes_the_images_defaults() {
         directory: "/srv".to_owned(),
         labels: labels(&[("from", "image"), ("version", "1")]),
         stop_signal: "SIGQUIT".to_owned(),
-        mounts: vec![own_volume("/data".to_owned())],
+        mounts: vec![anonymous_volume("/data".to_owned())],
         healthcheck: Some(healthcheck(&["CMD", "/check"], Some(30), 3)),
         ..ContainerSpec::default()
     };
@@ -154,7 +154,7 @@ fn image_volumes_are_normalized() {
     let volumes = texts(&["/data", "/data/", "/x/../data"]).into_iter().collect();
     let mut spec = ContainerSpec::default();
     merge(&mut spec, ImageConfig { volumes, ..ImageConfig::default() });
-    assert_eq!(spec.mounts, [own_volume("/data".to_owned())]);
+    assert_eq!(spec.mounts, [anonymous_volume("/data".to_owned())]);
 }
 
 #[test]

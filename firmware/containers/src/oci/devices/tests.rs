@@ -35,9 +35,9 @@ fn the_filter_is_enforced_on_each_access() {
         node = node.display(),
     );
     let child = Command::new("sh").arg("-c").arg(line).stdout(Stdio::piped()).output().unwrap();
-    let said = String::from_utf8_lossy(&child.stdout).into_owned();
-    let was_made = node.metadata().is_ok_and(|node| node.file_type().is_char_device());
+    let output = String::from_utf8_lossy(&child.stdout).into_owned();
+    let was_created = node.metadata().is_ok_and(|node| node.file_type().is_char_device());
     fs::remove_dir(&cgroup).unwrap();
-    assert!(was_made);
-    assert_eq!(said, "made\n1\nnull\n1\nptmx\ngiven\n");
+    assert!(was_created);
+    assert_eq!(output, "made\n1\nnull\n1\nptmx\ngiven\n");
 }

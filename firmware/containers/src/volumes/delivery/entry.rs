@@ -108,8 +108,8 @@ impl Entry {
     }
 
     /// Whether the file has the content that a mark names, in any mode.
-    pub(super) fn matches(&self, mark: &str) -> bool {
-        mark.split_once(' ').is_some_and(|(_, content)| content == self.content())
+    pub(super) fn matches(&self, marker: &str) -> bool {
+        marker.split_once(' ').is_some_and(|(_, content)| content == self.content())
     }
 
     pub(super) const fn is_binary(&self) -> bool {
@@ -141,8 +141,8 @@ pub(super) fn read_mark(file: &File) -> Option<String> {
     read_attribute(file, ATTRIBUTE)
 }
 
-pub(super) fn write_mark(file: &File, mark: &str) -> io::Result<()> {
-    write_attribute(file, ATTRIBUTE, mark)
+pub(super) fn write_mark(file: &File, marker: &str) -> io::Result<()> {
+    write_attribute(file, ATTRIBUTE, marker)
 }
 
 fn read_attribute(file: &File, name: &str) -> Option<String> {

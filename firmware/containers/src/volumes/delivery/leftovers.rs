@@ -32,10 +32,10 @@ pub(super) fn settle(
     let undone = advance_history(record, image, delivered);
     let current: BTreeSet<&PathBuf> = delivered.iter().map(|file| &file.path).collect();
     let (mut unmodified, mut is_live) = (Vec::new(), false);
-    for (path, mark) in record.marks.iter().filter(|(path, _)| !current.contains(path)) {
+    for (path, marker) in record.marks.iter().filter(|(path, _)| !current.contains(path)) {
         match Entry::read(root, path)? {
             None | Some(Entry { kind: Kind::Directory, .. }) => {}
-            Some(entry) if entry.matches(mark) => unmodified.push((path.clone(), entry)),
+            Some(entry) if entry.matches(marker) => unmodified.push((path.clone(), entry)),
             Some(_) => is_live |= undone.contains(path),
         }
     }

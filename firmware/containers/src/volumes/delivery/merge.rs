@@ -49,7 +49,7 @@ pub(super) fn decide(files: &[Comparison]) -> Vec<Action> {
     let action = |file: &Comparison| {
         let is_same = file.current.as_ref().is_some_and(|it| it.kind == file.new.kind);
         let last = file.delivered().next();
-        if last.is_some_and(|mark| file.new.matches(mark))
+        if last.is_some_and(|marker| file.new.matches(marker))
             || (is_same && (last.is_none() || file.new.kind == Kind::Directory))
         {
             return Action::UpToDate;
@@ -76,7 +76,7 @@ impl Comparison {
     /// Whether the volume has content here that no delivery brought.
     fn is_modified(&self) -> bool {
         self.current.as_ref().is_some_and(|current| {
-            let is_delivered = self.delivered().any(|mark| current.matches(mark));
+            let is_delivered = self.delivered().any(|marker| current.matches(marker));
             current.kind != self.new.kind && (self.has_journal || !is_delivered)
         })
     }

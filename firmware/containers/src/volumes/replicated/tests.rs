@@ -38,13 +38,13 @@ fn full(_: &Path, _: &Path) -> io::Result<()> {
 fn a_round_trip_keeps_the_latest_files_when_steps_are_repeated() {
     let Node { layout, volume, directory, file, .. } = &node();
     let home = layout.volumes().join("db");
-    fs::write(home.join(FILLING), "").unwrap();
+    fs::write(home.join(POPULATING_MARKER), "").unwrap();
     directory.import(volume, copy).unwrap();
     for text in ["newer", "newest"] {
         directory.link(volume).unwrap();
         fs::write(file, text).unwrap();
         directory.export("db", 7, copy).unwrap();
-        bramble_durable::remove_file(&state_directory(&home).join(FILLING)).unwrap();
+        bramble_durable::remove_file(&state_directory(&home).join(POPULATING_MARKER)).unwrap();
     }
     directory.export("db", 7, full).unwrap_err();
     fs::remove_dir_all(directory.mount_point()).unwrap();
@@ -54,7 +54,7 @@ fn a_round_trip_keeps_the_latest_files_when_steps_are_repeated() {
     // A stale map must not cause the exported files to be replaced again.
     directory.link(volume).unwrap_err();
     assert_eq!(fs::read_to_string(file).unwrap(), "newest");
-    assert!(!home.join(FILLING).exists(), "the next container would clear the volume");
+    assert!(!home.join(POPULATING_MARKER).exists(), "the next container would clear the volume");
     assert_eq!(fs::read_dir(layout.volumes()).unwrap().count(), 1);
 }
 
@@ -78,7 +78,7 @@ fn an_unmounted_volume_cannot_be_used_restored_or_removed() {
     volumes::remove(layout, "db").unwrap();
     directory.link(volume).unwrap();
     fs::write(file, "lost").unwrap_err();
-    let visited = volumes::visit(layout, ContainerId::from_random(1), "db");
+    let visited = volumes::mount_temporarily(layout, ContainerId::from_random(1), "db");
     assert!(matches!(visited, Err(VolumeError::Unmounted { .. })));
     crate::Replacement::of_volume(layout, "db", None).unwrap_err();
     assert!(matches!(volumes::remove(layout, "db"), Err(VolumeError::Replicated { .. })));
@@ -91,7 +91,7 @@ fn an_unmounted_volume_cannot_be_used_restored_or_removed() {
 #[test]
 fn a_finished_copy_keeps_writers_out_until_the_conversion_is_cancelled() {
     let Node { layout, volume, directory, .. } = &node();
-    let visit = || volumes::visit(layout, ContainerId::from_random(1), "db");
+    let visit = || volumes::mount_temporarily(layout, ContainerId::from_random(1), "db");
     directory.import(volume, copy).unwrap();
     assert!(matches!(visit(), Err(VolumeError::Converting { .. })));
     directory.unlink("db", true).unwrap();

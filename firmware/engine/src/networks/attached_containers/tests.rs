@@ -18,12 +18,12 @@ fn subnet() -> Subnet {
 }
 
 fn attached_container(number: u128) -> AttachedContainer {
-    let place =
+    let attachment =
         OverlayAttachment { network: SHOP, names: vec![format!("c{number}")], ips: Vec::new() };
     AttachedContainer {
         id: run(number),
         node: ME,
-        attachments: vec![place],
+        attachments: vec![attachment],
         ..AttachedContainer::default()
     }
 }
@@ -39,8 +39,8 @@ fn map(attached_containers: &[(u128, u8)]) -> NetworkMap {
     };
     let mapped = |(number, last): &(u128, u8)| {
         let ip = [10, 0, 1, *last].into();
-        let place = Attachment { network: SHOP, ip, subnet: subnet(), has_egress: true };
-        let attachments = if *last == 0 { Vec::new() } else { vec![place] };
+        let attachment = Attachment { network: SHOP, ip, subnet: subnet(), has_egress: true };
+        let attachments = if *last == 0 { Vec::new() } else { vec![attachment] };
         let (names, error) = (names(&attached_container(*number)), String::new());
         (
             run(*number),
@@ -57,45 +57,46 @@ fn map(attached_containers: &[(u128, u8)]) -> NetworkMap {
 
 #[test]
 fn only_added_and_removed_containers_are_proposed() {
-    let wanted: Wanted = [(run(1), attached_container(1)), (run(2), attached_container(2))].into();
+    let desired: DesiredContainers =
+        [(run(1), attached_container(1)), (run(2), attached_container(2))].into();
     let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
     map.attached_containers.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
-    let nobody = BTreeMap::new();
+    let no_rejections = BTreeMap::new();
     let expected = [
         Command::RemoveAttachedContainer { id: run(3) },
         Command::PutAttachedContainer(Box::new(attached_container(1))),
     ];
-    assert_eq!(pending_commands(ME, &wanted, &map, &nobody), expected);
-    let refused = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
+    assert_eq!(pending_commands(ME, &desired, &map, &no_rejections), expected);
+    let rejected = [(run(1), Rejection::NotAttachable { network: "shop".to_owned() })].into();
     assert_eq!(
-        pending_commands(ME, &wanted, &map, &refused),
+        pending_commands(ME, &desired, &map, &rejected),
         expected[..1],
         "a rejection is not retried"
     );
-    let unheard = NetworkMap { generation: Generation::default(), ..map };
+    let initial_map = NetworkMap { generation: Generation::default(), ..map };
     assert!(
-        pending_commands(ME, &wanted, &unheard, &nobody).is_empty(),
+        pending_commands(ME, &desired, &initial_map, &no_rejections).is_empty(),
         "nothing is proposed without a map"
     );
 }
 
 #[test]
 fn a_container_adopts_an_address_reassigned_during_an_outage() {
-    let place = |last: u8| Attachment {
+    let attachment = |last: u8| Attachment {
         network: SHOP,
         ip: [10, 0, 1, last].into(),
         subnet: subnet(),
         has_egress: true,
     };
     let linked = LinkedContainer {
-        attachments: vec![place(5)],
+        attachments: vec![attachment(5)],
         attached_container: Some(attached_container(1)),
         ..LinkedContainer::default()
     };
-    let heard = |last| ClusterView { map: Arc::new(map(&[(1, last)])), ..ClusterView::default() };
-    assert_eq!(heard(5).moved(&linked), None);
-    assert_eq!(heard(0).moved(&linked), None, "nothing is decided yet");
-    assert_eq!(heard(9).moved(&linked).map(|it| it.attachments), Some(vec![place(9)]));
+    let view = |last| ClusterView { map: Arc::new(map(&[(1, last)])), ..ClusterView::default() };
+    assert_eq!(view(5).reassigned(&linked), None);
+    assert_eq!(view(0).reassigned(&linked), None, "nothing is decided yet");
+    assert_eq!(view(9).reassigned(&linked).map(|it| it.attachments), Some(vec![attachment(9)]));
 }
 
 /// A stub cluster that accepts or rejects containers immediately.
@@ -126,16 +127,16 @@ async fn with_cluster(
         })
     });
     let attached_containers = Arc::clone(attached_containers);
-    tokio::spawn(async move { attached_containers.keep(ME, maps, propose).await })
+    tokio::spawn(async move { attached_containers.reconcile(ME, maps, propose).await })
 }
 
 #[tokio::test]
 async fn a_container_gets_its_addresses_or_the_rejection() {
     let attached_containers = Arc::new(AttachedContainers::new());
-    attached_containers.take_over(Wanted::new());
+    attached_containers.recover(DesiredContainers::new());
     let cluster = with_cluster(&attached_containers, false).await;
     let attachments =
-        attached_containers.enter(attached_container(1)).await.expect("it is accepted");
+        attached_containers.register(attached_container(1)).await.expect("it is accepted");
     assert_eq!(attachments[0].ip.to_string(), "10.0.1.7");
     assert!(
         attached_containers.network("shop").await.is_some()
@@ -143,9 +144,11 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     );
     cluster.abort();
     let attached_containers = Arc::new(AttachedContainers::new());
-    attached_containers.take_over(Wanted::new());
+    attached_containers.recover(DesiredContainers::new());
     let _cluster = with_cluster(&attached_containers, true).await;
-    let refused =
-        attached_containers.enter(attached_container(1)).await.expect_err("it is not attachable");
-    assert!(refused.to_string().contains("not manually attachable"), "{refused}");
+    let rejected = attached_containers
+        .register(attached_container(1))
+        .await
+        .expect_err("it is not attachable");
+    assert!(rejected.to_string().contains("not manually attachable"), "{rejected}");
 }

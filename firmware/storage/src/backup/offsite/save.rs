@@ -13,7 +13,7 @@ use std::{
 };
 
 use bramble_cluster::BACKUP_COMMAND_LABEL;
-use bramble_containers::VisitedVolume;
+use bramble_containers::TemporaryMount;
 use bramble_images::TrackedFiles;
 use rustix::fs::{fstatvfs, syncfs};
 use serde::{Deserialize, Serialize};
@@ -48,7 +48,7 @@ struct Opened {
     source: Source,
     path: PathBuf,
     root: Metadata,
-    _visit: Option<VisitedVolume>,
+    _visit: Option<TemporaryMount>,
 }
 
 impl Backups {
@@ -58,7 +58,7 @@ impl Backups {
         let (path, visit) = match &source.directory {
             Some(directory) => (directory.clone(), None),
             None => {
-                let visit = self.engine.supervisor().visit_volume(&source.name).await;
+                let visit = self.engine.supervisor().mount_volume(&source.name).await;
                 let visit = visit.map_err(cannot(&action))?;
                 (visit.path(), Some(visit))
             }

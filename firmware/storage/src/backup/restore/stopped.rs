@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use bramble_containers::HeldVolume;
+use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
 use tokio::time::timeout;
 
@@ -36,7 +36,7 @@ impl StagedVolume {
         )))
     }
 
-    pub(super) async fn stop_users(&self, held: &HeldVolume) -> Result<()> {
+    pub(super) async fn stop_users(&self, held: &LockedVolume) -> Result<()> {
         let (backups, users, name) = (&self.backups, held.users().await, held.name());
         let mut standalone = backups.engine.list();
         standalone
@@ -62,7 +62,7 @@ impl StagedVolume {
             let stopped = Box::pin(backups.engine.stop(container.id, None, None)).await;
             stopped.map_err(cannot(format!("stop container {}", container.name)))?;
         }
-        timeout(STOP_TIMEOUT, held.is_unused()).await.map_err(|_| {
+        timeout(STOP_TIMEOUT, held.wait_until_unused()).await.map_err(|_| {
             BackupError::Conflict(format!("timed out stopping the containers of volume {name}"))
         })
     }

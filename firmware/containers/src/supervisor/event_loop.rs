@@ -23,20 +23,20 @@ use nix::{
 };
 
 use super::{
-    SupervisorEnd, SupervisorError, SupervisorOptions,
+    ShutdownReason, SupervisorError, SupervisorOptions,
     attachments::Attachment,
     containers::Container,
     daemon::Daemon,
-    ending::Ending,
     execs::Exec,
     executable::Executable,
     helper::{Helper, Job},
     lease::Lease,
-    life::Liveness,
+    liveness::Liveness,
     outputs::Output,
     poller::{Poller, Ready},
     previous, sessions,
     sessions::Session,
+    shutdown::Shutdown,
 };
 use crate::{
     ExecId,
@@ -71,11 +71,11 @@ pub(super) struct State {
     /// Jobs that are waiting for a helper.
     pub(super) queue: VecDeque<Job>,
     /// The PIDs and exit codes of unknown children that exited while helpers were running.
-    pub(super) strays: Vec<(Pid, i32)>,
+    pub(super) unknown_exits: Vec<(Pid, i32)>,
     pub(super) daemon: Daemon,
-    pub(super) life: Liveness,
+    pub(super) liveness: Liveness,
     pub(super) lease: Lease,
-    pub(super) ending: Option<Ending>,
+    pub(super) shutdown: Option<Shutdown>,
     pub(super) buffer: Vec<u8>,
     pub(super) log_budget: Budget,
     next_token: u64,
@@ -87,7 +87,7 @@ pub(super) struct State {
 
 impl State {
     /// Locks and cleans the run directory, and starts the daemon.
-    pub(super) fn begin(options: SupervisorOptions) -> Result<Self, SupervisorError> {
+    pub(super) fn new(options: SupervisorOptions) -> Result<Self, SupervisorError> {
         let layout = &options.layout;
         for directory in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
             let mut builder = fs::DirBuilder::new();
@@ -116,7 +116,7 @@ impl State {
         poller.add(&listener, LISTENER).map_err(system("poll the socket"))?;
         let mut state = Self {
             executable: Executable::new(&options.helper),
-            life: Liveness::new(&options, Instant::now()),
+            liveness: Liveness::new(&options, Instant::now()),
             options,
             hierarchies,
             poller,
@@ -127,10 +127,10 @@ impl State {
             outputs: BTreeMap::new(),
             attachments: BTreeMap::new(),
             queue: VecDeque::new(),
-            strays: Vec::new(),
+            unknown_exits: Vec::new(),
             daemon: Daemon::default(),
             lease: Lease::default(),
-            ending: None,
+            shutdown: None,
             buffer: Vec::new(),
             log_budget: Budget::of_this_node(),
             next_token: FIRST_TOKEN,
@@ -143,29 +143,29 @@ impl State {
     }
 
     /// Runs one iteration of the event loop. Returns `Some` when the shutdown is complete.
-    pub(super) fn turn(&mut self) -> Result<Option<SupervisorEnd>, SupervisorError> {
+    pub(super) fn run_once(&mut self) -> Result<Option<ShutdownReason>, SupervisorError> {
         let limit = self.next_deadline().map(|at| at.saturating_duration_since(Instant::now()));
         let ready = self
             .poller
             .wait(limit)
             .map_err(|source| SupervisorError::System { what: "wait", source })?;
         // A panic may leave a change half applied, but that is better than losing the node.
-        let turned = catch_unwind(AssertUnwindSafe(|| {
+        let outcome = catch_unwind(AssertUnwindSafe(|| {
             for ready in ready {
-                self.take(ready);
+                self.dispatch(ready);
             }
             self.handle_deadlines(Instant::now());
-            self.ended()
+            self.finish_shutdown()
         }));
-        Ok(turned.unwrap_or_else(|_| {
+        Ok(outcome.unwrap_or_else(|_| {
             std::thread::sleep(PANIC_PAUSE);
             None
         }))
     }
 
-    fn take(&mut self, ready: Ready) {
+    fn dispatch(&mut self, ready: Ready) {
         match ready.token {
-            SIGNALS => self.take_signals(),
+            SIGNALS => self.handle_signals(),
             LISTENER => self.accept(),
             token if self.sessions.contains_key(&token) => {
                 self.serve_session(token, ready.is_writable);
@@ -178,11 +178,11 @@ impl State {
         }
     }
 
-    fn take_signals(&mut self) {
+    fn handle_signals(&mut self) {
         while let Ok(Some(signal)) = self.signals.read_signal() {
             match Signal::try_from(i32::try_from(signal.ssi_signo).unwrap_or(0)) {
                 Ok(Signal::SIGCHLD) => self.reap(),
-                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_shutdown(SupervisorEnd::Signal),
+                Ok(Signal::SIGTERM | Signal::SIGINT) => self.begin_shutdown(ShutdownReason::Signal),
                 _ => {}
             }
         }
@@ -199,23 +199,23 @@ impl State {
     fn next_deadline(&self) -> Option<Instant> {
         let containers = self.containers.values().filter_map(Container::deadline);
         let helpers = self.helpers.values().map(|helper| helper.deadline);
-        let ending = self.ending.iter().filter_map(Ending::deadline);
+        let shutdown = self.shutdown.iter().filter_map(Shutdown::deadline);
         containers
             .chain(helpers)
             .chain(self.daemon.deadline())
-            .chain(ending)
+            .chain(shutdown)
             .chain(self.lease.deadline())
             .chain(self.liveness_deadline())
             .min()
     }
 
     fn handle_deadlines(&mut self, now: Instant) {
-        self.end_lease(now);
-        self.kill_slow_containers(Instant::now());
-        self.kill_slow_helpers(now);
-        self.retry_cleaning(now);
+        self.expire_lease(now);
+        self.kill_overdue_containers(Instant::now());
+        self.kill_overdue_helpers(now);
+        self.retry_cleanups(now);
         self.check_liveness(now);
-        if self.ending.is_none() && self.daemon.deadline().is_some_and(|at| at <= now) {
+        if self.shutdown.is_none() && self.daemon.deadline().is_some_and(|at| at <= now) {
             self.start_daemon(now);
         }
         self.continue_shutdown(now);

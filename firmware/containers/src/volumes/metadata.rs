@@ -34,13 +34,14 @@ pub struct BackupRecord {
 
 impl BackupRecord {
     /// Reads the record from a volume's directory, if there is one.
-    pub(crate) fn read(home: &Path) -> Option<Self> {
-        load(&home.join(BACKUP), "the volume's last backup is not shown until the next one").ok()?
+    pub(crate) fn read(volume_dir: &Path) -> Option<Self> {
+        load(&volume_dir.join(BACKUP), "the volume's last backup is not shown until the next one")
+            .ok()?
     }
 
     /// Writes the record to a volume's directory, replacing any earlier one.
-    pub(crate) fn write(&self, home: &Path) -> io::Result<()> {
-        bramble_durable::write(&home.join(BACKUP), &serde_json::to_vec(self)?)
+    pub(crate) fn write(&self, volume_dir: &Path) -> io::Result<()> {
+        bramble_durable::write(&volume_dir.join(BACKUP), &serde_json::to_vec(self)?)
     }
 }
 
@@ -63,24 +64,24 @@ impl VolumeMetadata {
     }
 
     /// Reads the metadata from a volume's directory. Returns the default if it is unreadable.
-    pub(crate) fn read(home: &Path) -> Self {
-        load(&home.join(FILE), LOST).ok().flatten().unwrap_or_default()
+    pub(crate) fn read(volume_dir: &Path) -> Self {
+        load(&volume_dir.join(FILE), LOST).ok().flatten().unwrap_or_default()
     }
 
     /// The options to mount a volume with. If they are lost and its directory is empty, it may be a
     /// mount point, and using it would hide the real data.
-    pub(super) fn options(home: &Path) -> io::Result<Labels> {
-        match load::<Self>(&home.join(FILE), LOST) {
-            Ok(about) => Ok(about.unwrap_or_default().options),
-            Err(_) if fs::read_dir(home.join("data"))?.next().is_some() => Ok(Labels::new()),
+    pub(super) fn options(volume_dir: &Path) -> io::Result<Labels> {
+        match load::<Self>(&volume_dir.join(FILE), LOST) {
+            Ok(metadata) => Ok(metadata.unwrap_or_default().options),
+            Err(_) if fs::read_dir(volume_dir.join("data"))?.next().is_some() => Ok(Labels::new()),
             Err(_) => Err(io::Error::other(format!("{FILE} is corrupt: {LOST}"))),
         }
     }
 
     /// Writes the metadata into a volume's directory. Only root reads it: options may hold
     /// passwords.
-    pub(super) fn write(&self, home: &Path) -> io::Result<()> {
-        bramble_durable::write_with_mode(&home.join(FILE), &serde_json::to_vec(self)?, 0o600)
+    pub(super) fn write(&self, volume_dir: &Path) -> io::Result<()> {
+        bramble_durable::write_with_mode(&volume_dir.join(FILE), &serde_json::to_vec(self)?, 0o600)
     }
 }
 
@@ -97,11 +98,11 @@ mod tests {
 
     #[test]
     fn a_volume_with_lost_options_is_usable_only_if_it_has_files() {
-        let home = tempfile::tempdir().unwrap();
-        fs::create_dir(home.path().join("data")).unwrap();
-        fs::write(home.path().join(FILE), "{").unwrap();
-        assert!(VolumeMetadata::options(home.path()).is_err());
-        fs::write(home.path().join("data/photo"), "").unwrap();
-        assert_eq!(VolumeMetadata::options(home.path()).unwrap(), Labels::new());
+        let volume_dir = tempfile::tempdir().unwrap();
+        fs::create_dir(volume_dir.path().join("data")).unwrap();
+        fs::write(volume_dir.path().join(FILE), "{").unwrap();
+        assert!(VolumeMetadata::options(volume_dir.path()).is_err());
+        fs::write(volume_dir.path().join("data/photo"), "").unwrap();
+        assert_eq!(VolumeMetadata::options(volume_dir.path()).unwrap(), Labels::new());
     }
 }

@@ -21,12 +21,12 @@ use tokio::sync::watch;
 use self::{maps::Maps, record::Record};
 use crate::{
     clock::{NodeClock, SystemClock},
-    work::Refusal,
+    task_tracker::FailedStart,
 };
 
 /// The current assignment and session state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Current {
+pub(crate) struct AssignmentSnapshot {
     /// The tasks to run. Has generation 0 until the first assignment arrives.
     pub(crate) assignment: Arc<Assignment>,
     /// Counts the sessions that delivered an assignment. In each new one, earlier reports are
@@ -44,13 +44,13 @@ pub(crate) struct Current {
 
 /// A handle to the assignment and session state. Clones share it.
 #[derive(Debug, Clone)]
-pub(crate) struct Orders(Arc<Shared>);
+pub(crate) struct AssignmentState(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     clock: NodeClock,
     record: Record,
-    current: watch::Sender<Current>,
+    current: watch::Sender<AssignmentSnapshot>,
     map: watch::Sender<Arc<NetworkMap>>,
     maps: Maps,
     leader: Mutex<HeartbeatState>,
@@ -72,24 +72,25 @@ struct HeartbeatState {
     /// Simultaneous readings of the cluster clock and the node clock.
     clocks: Option<(Timestamp, Timestamp)>,
     /// Whether an assignment arrived in this session.
-    has_assigned: bool,
+    has_assignment: bool,
 }
 
-impl Orders {
-    /// Loads any state that an earlier daemon saved in `run` for this cluster.
-    pub(crate) fn load(run: &Path, cluster: ClusterId, clock: NodeClock) -> Self {
-        let record = Record::new(run, cluster);
+impl AssignmentState {
+    /// Loads any state that an earlier daemon saved in `run_dir` for this cluster.
+    pub(crate) fn load(run_dir: &Path, cluster: ClusterId, clock: NodeClock) -> Self {
+        let record = Record::new(run_dir, cluster);
         let assignment = Arc::new(record.assignment().unwrap_or_default());
         let confirmed_at = record.confirmed_at();
         let leader = Mutex::new(HeartbeatState { confirmed_at, ..HeartbeatState::default() });
-        let current = watch::Sender::new(Current { assignment, ..Current::default() });
+        let current =
+            watch::Sender::new(AssignmentSnapshot { assignment, ..AssignmentSnapshot::default() });
         let map = watch::Sender::new(Arc::new(record.map().unwrap_or_default()));
         let maps = Maps::new(Arc::clone(&map.borrow()));
         let lease = watch::Sender::default();
         Self(Arc::new(Shared { clock, record, current, map, maps, leader, lease }))
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Current> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<AssignmentSnapshot> {
         self.0.current.subscribe()
     }
 
@@ -105,17 +106,17 @@ impl Orders {
 
     /// When a leader with a quorum last confirmed this node.
     pub(crate) fn confirmed_at(&self) -> Option<Timestamp> {
-        self.word().confirmed_at
+        self.heartbeat_state().confirmed_at
     }
 
     /// The cluster time, once a leader has reported it.
     pub(crate) fn cluster_now(&self) -> Option<Timestamp> {
-        self.word().clocks.map(|(cluster, node)| cluster + self.now().since(node))
+        self.heartbeat_state().clocks.map(|(cluster, node)| cluster + self.now().since(node))
     }
 
     /// Converts node time to cluster time.
     pub(crate) fn cluster_time(&self, at: Timestamp) -> Timestamp {
-        match self.word().clocks {
+        match self.heartbeat_state().clocks {
             Some((cluster, node)) if at > node => cluster + at.since(node),
             Some((cluster, node)) => cluster - node.since(at),
             None => at,
@@ -123,12 +124,12 @@ impl Orders {
     }
 
     /// A leader opened a session.
-    pub(crate) fn session_began(&self, welcome: &Welcome) {
+    pub(crate) fn session_opened(&self, welcome: &Welcome) {
         let now = self.now();
-        let mut word = self.word();
-        word.clocks = Some((welcome.now, now));
-        word.has_assigned = false;
-        drop(word);
+        let mut heartbeat = self.heartbeat_state();
+        heartbeat.clocks = Some((welcome.now, now));
+        heartbeat.has_assignment = false;
+        drop(heartbeat);
         self.0.current.send_modify(|current| {
             current.leader = Some(welcome.leader);
             current.may_leave = false;
@@ -136,12 +137,12 @@ impl Orders {
         });
     }
 
-    pub(crate) fn session_ended(&self) {
+    pub(crate) fn session_closed(&self) {
         self.0.current.send_modify(|current| current.leader = None);
     }
 
     /// Accepts an assignment unless it is stale.
-    pub(crate) fn take(&self, assignment: Arc<Assignment>) {
+    pub(crate) fn accept(&self, assignment: Arc<Assignment>) {
         let current = self.0.current.borrow().assignment.generation;
         let offered = assignment.generation;
         if !is_newer(offered, current) {
@@ -151,7 +152,7 @@ impl Orders {
         if let Err(error) = self.0.record.save_assignment(&assignment) {
             tracing::warn!(%error, "failed to save the assignment");
         }
-        let is_first = !std::mem::replace(&mut self.word().has_assigned, true);
+        let is_first = !std::mem::replace(&mut self.heartbeat_state().has_assignment, true);
         self.0.current.send_modify(|current| {
             current.session += u64::from(is_first);
             current.assignment = assignment;
@@ -160,7 +161,7 @@ impl Orders {
     }
 
     /// Accepts a network map unless it is stale.
-    pub(crate) fn take_map(&self, map: Arc<NetworkMap>) {
+    pub(crate) fn accept_map(&self, map: Arc<NetworkMap>) {
         if !is_newer(map.generation, self.0.map.borrow().generation) {
             return;
         }
@@ -182,14 +183,14 @@ impl Orders {
     }
 
     /// The tasks that an earlier daemon failed to start.
-    pub(crate) fn refusals(&self) -> Vec<Refusal> {
-        self.0.record.refusals().unwrap_or_default()
+    pub(crate) fn failed_starts(&self) -> Vec<FailedStart> {
+        self.0.record.failed_starts().unwrap_or_default()
     }
 
     /// Saves failed starts for the next daemon. Call this before reporting them: the leader
     /// replaces such tasks, so they must not start later.
-    pub(crate) fn save_refusals(&self, refusals: &[Refusal]) {
-        if let Err(error) = self.0.record.save_refusals(refusals) {
+    pub(crate) fn save_failed_starts(&self, failed_starts: &[FailedStart]) {
+        if let Err(error) = self.0.record.save_failed_starts(failed_starts) {
             tracing::warn!(%error, "failed to save the list of tasks that did not start");
         }
     }
@@ -200,7 +201,7 @@ impl Orders {
     }
 
     /// Records the leader's permission to leave.
-    pub(crate) fn let_leave(&self) {
+    pub(crate) fn allow_leave(&self) {
         self.0.current.send_modify(|current| current.may_leave = true);
     }
 
@@ -209,12 +210,12 @@ impl Orders {
     pub(crate) fn confirm(&self, sent_at: Timestamp, quorum_age: Duration, cluster_now: Timestamp) {
         let confirmed_at = sent_at - quorum_age;
         let now = self.now();
-        let mut word = self.word();
-        let was_cut_off = word.confirmed_at.is_none_or(|at| now >= at + CUT_OFF_AFTER);
-        word.clocks = Some((cluster_now, now));
-        word.confirmed_at = word.confirmed_at.max(Some(confirmed_at));
-        drop(word);
-        if was_cut_off {
+        let mut heartbeat = self.heartbeat_state();
+        let was_partitioned = heartbeat.confirmed_at.is_none_or(|at| now >= at + CUT_OFF_AFTER);
+        heartbeat.clocks = Some((cluster_now, now));
+        heartbeat.confirmed_at = heartbeat.confirmed_at.max(Some(confirmed_at));
+        drop(heartbeat);
+        if was_partitioned {
             // Ordinary heartbeats do not wake the reconciler, but the end of a partition must.
             self.0.current.send_modify(|current| current.confirmations += 1);
         }
@@ -234,15 +235,15 @@ impl Orders {
         let tasks =
             assignment.tasks.iter().filter(|task| task.spec.on_partition == OnPartition::Stop);
         let tasks: Vec<TaskId> = tasks.map(|task| task.id).collect();
-        let has_some = !tasks.is_empty();
-        let until = confirmed_at.filter(|_| has_some).map(|at| at + SUPERVISOR_KILL_AFTER);
+        let has_tasks = !tasks.is_empty();
+        let until = confirmed_at.filter(|_| has_tasks).map(|at| at + SUPERVISOR_KILL_AFTER);
         let lease = Lease { tasks, until: until.unwrap_or_default() };
         self.0.lease.send_if_modified(|known| {
             let is_new = *known != lease;
             *known = lease;
             is_new
         });
-        has_some
+        has_tasks
     }
 
     /// Subscribes to lease changes.
@@ -250,7 +251,7 @@ impl Orders {
         self.0.lease.subscribe()
     }
 
-    fn word(&self) -> MutexGuard<'_, HeartbeatState> {
+    fn heartbeat_state(&self) -> MutexGuard<'_, HeartbeatState> {
         self.0.leader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

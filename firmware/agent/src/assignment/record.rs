@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{Assignment, ClusterId, Content, NetworkMap, Timestamp, format};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::work::Refusal;
+use crate::task_tracker::FailedStart;
 
 /// The state files for one cluster.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(super) struct Record {
     assignment: PathBuf,
     confirmed_at: PathBuf,
     map: PathBuf,
-    refusals: PathBuf,
+    failed_starts: PathBuf,
 }
 
 /// The format of each file. Another cluster's files are ignored.
@@ -37,13 +37,13 @@ pub(super) struct SaveError {
 }
 
 impl Record {
-    pub(super) fn new(run: &Path, cluster: ClusterId) -> Self {
+    pub(super) fn new(run_dir: &Path, cluster: ClusterId) -> Self {
         Self {
             cluster,
-            assignment: run.join("assignment"),
-            confirmed_at: run.join("confirmed-at"),
-            map: run.join("network-map"),
-            refusals: run.join("refusals"),
+            assignment: run_dir.join("assignment"),
+            confirmed_at: run_dir.join("confirmed-at"),
+            map: run_dir.join("network-map"),
+            failed_starts: run_dir.join("refusals"),
         }
     }
 
@@ -59,12 +59,15 @@ impl Record {
         self.read(&self.map)
     }
 
-    pub(super) fn refusals(&self) -> Option<Vec<Refusal>> {
-        self.read(&self.refusals)
+    pub(super) fn failed_starts(&self) -> Option<Vec<FailedStart>> {
+        self.read(&self.failed_starts)
     }
 
-    pub(super) fn save_refusals(&self, refusals: &[Refusal]) -> Result<(), SaveError> {
-        self.write(&self.refusals, &refusals)
+    pub(super) fn save_failed_starts(
+        &self,
+        failed_starts: &[FailedStart],
+    ) -> Result<(), SaveError> {
+        self.write(&self.failed_starts, &failed_starts)
     }
 
     pub(super) fn save_map(&self, map: &NetworkMap) -> Result<(), SaveError> {

@@ -28,7 +28,7 @@ impl Engine {
         let rootfs = self.rootfs(id).await?;
         let binds = self.binds(&container, &rootfs).await?;
         let path = rootfs.clone();
-        let root = blocking(move || ContainerRoot::at_rest(rootfs, binds)).await;
+        let root = blocking(move || ContainerRoot::of_stopped(rootfs, binds)).await;
         root.map_err(|source| EngineError::File { path, source })
     }
 
@@ -48,15 +48,16 @@ impl Engine {
                     // kept.
                     None if !mount.options.is_empty() => {
                         let (labels, options) = (mount.volume_labels(), mount.options.clone());
-                        let made = self.volumes().create(&mount.source, labels, options).await;
-                        made.map_err(|error| EngineError::Invalid(chain(&error)))?.path
+                        let created = self.volumes().create(&mount.source, labels, options).await;
+                        created.map_err(|error| EngineError::Invalid(chain(&error)))?.path
                     }
                     None => {
                         let target = (!mount.no_copy).then(|| mount.target.clone().into());
                         let (labels, rootfs) = (mount.volume_labels(), rootfs.to_owned());
                         let volumes = self.volumes();
-                        let made = volumes.make(&mount.source, labels, rootfs, target).await;
-                        made.map_err(|error| EngineError::Invalid(chain(&error)))?.path
+                        let created =
+                            volumes.create_populated(&mount.source, labels, rootfs, target).await;
+                        created.map_err(|error| EngineError::Invalid(chain(&error)))?.path
                     }
                 },
             };

@@ -6,20 +6,21 @@ use std::net::IpAddr;
 use crate::{container::Container, engine::Engine, networks::BRIDGE};
 
 /// Variables that are not passed to a linking container.
-const OWN: [&str; 2] = ["HOME", "PATH"];
+const EXCLUDED_VARIABLES: [&str; 2] = ["HOME", "PATH"];
 
 impl Engine {
     /// The variables for a container that is about to run.
-    pub(crate) fn linked(&self, container: &Container) -> Vec<String> {
+    pub(crate) fn link_variables(&self, container: &Container) -> Vec<String> {
         // User-defined networks provide only DNS names.
         if !["", "default", BRIDGE].contains(&container.host.network_mode.as_str()) {
             return Vec::new();
         }
         let links = container.host.links.iter().filter_map(|link| {
-            let (theirs, alias) = link.split_once(':').unwrap_or((link, link));
-            let other = self.find(theirs.trim_start_matches('/')).ok()?;
+            let (name, alias) = link.split_once(':').unwrap_or((link, link));
+            let other = self.find(name.trim_start_matches('/')).ok()?;
             let linked = self.networks().container(other.state.run)?;
-            let ip = linked.attachments.iter().map(|place| place.ip).find(IpAddr::is_ipv4)?;
+            let ip =
+                linked.attachments.iter().map(|attachment| attachment.ip).find(IpAddr::is_ipv4)?;
             let alias = alias.rsplit('/').next().unwrap_or(alias);
             Some(variables(&container.name, alias, &other, ip))
         });
@@ -46,9 +47,9 @@ fn variables(name: &str, alias: &str, other: &Container, ip: IpAddr) -> Vec<Stri
         all.push(format!("{port}_PORT={number}"));
         all.push(format!("{port}_PROTO={protocol}"));
     }
-    let said = other.config.env.iter().filter_map(|variable| variable.split_once('='));
-    let said = said.filter(|(key, _)| !OWN.contains(key));
-    all.extend(said.map(|(key, value)| format!("{prefix}_ENV_{key}={value}")));
+    let inherited = other.config.env.iter().filter_map(|variable| variable.split_once('='));
+    let inherited = inherited.filter(|(key, _)| !EXCLUDED_VARIABLES.contains(key));
+    all.extend(inherited.map(|(key, value)| format!("{prefix}_ENV_{key}={value}")));
     all
 }
 
@@ -66,16 +67,16 @@ mod tests {
         });
         let other =
             Container { config: serde_json::from_value(config).unwrap(), ..Container::default() };
-        let told = variables("blog", "my-sql", &other, IpAddr::from([172, 17, 0, 2]));
+        let environment = variables("blog", "my-sql", &other, IpAddr::from([172, 17, 0, 2]));
         assert_eq!(
-            told[..3],
+            environment[..3],
             [
                 "MY_SQL_NAME=/blog/my-sql",
                 "MY_SQL_PORT=tcp://172.17.0.2:3306",
                 "MY_SQL_PORT_3306_TCP=tcp://172.17.0.2:3306",
             ]
         );
-        assert!(told.contains(&"MY_SQL_PORT_33060_TCP_ADDR=172.17.0.2".to_owned()));
-        assert_eq!(told.last().unwrap(), "MY_SQL_ENV_MYSQL_ROOT_PASSWORD=a=b");
+        assert!(environment.contains(&"MY_SQL_PORT_33060_TCP_ADDR=172.17.0.2".to_owned()));
+        assert_eq!(environment.last().unwrap(), "MY_SQL_ENV_MYSQL_ROOT_PASSWORD=a=b");
     }
 }

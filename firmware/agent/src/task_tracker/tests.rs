@@ -17,8 +17,8 @@ fn containers(state: &Option<ContainerState>) -> TaskContainers<'_> {
     state.iter().map(|state| (ID, state)).collect()
 }
 
-fn observed(work: &Work, state: Option<ContainerState>) -> Phase {
-    let mut observed = work.observed(&containers(&state), None, |instant| instant);
+fn observed(tracker: &TaskTracker, state: Option<ContainerState>) -> Phase {
+    let mut observed = tracker.observed(&containers(&state), None, |instant| instant);
     observed.tasks.remove(&ID).map(|task| task.phase).unwrap_or_default()
 }
 
@@ -59,21 +59,21 @@ fn assignment(ids: &[TaskId]) -> Assignment {
 
 #[test]
 fn a_task_goes_through_its_phases() {
-    let mut work = Work::default();
-    assert_eq!(observed(&work, None), Phase::Nothing);
-    work.set(ID, Step::Preparing { since: at(10) });
-    assert_eq!(observed(&work, None), Phase::Preparing { since: at(10) });
-    work.set(ID, Step::Starting { since: at(20) });
+    let mut tracker = TaskTracker::default();
+    assert_eq!(observed(&tracker, None), Phase::Nothing);
+    tracker.set(ID, Step::Preparing { since: at(10) });
+    assert_eq!(observed(&tracker, None), Phase::Preparing { since: at(10) });
+    tracker.set(ID, Step::Starting { since: at(20) });
     assert_eq!(
-        observed(&work, None),
+        observed(&tracker, None),
         Phase::Starting { since: at(20) },
         "before the supervisor reports it"
     );
     let starting = Some(ContainerState::Starting);
-    assert_eq!(observed(&work, starting), Phase::Starting { since: at(20) });
-    assert_eq!(observed(&work, running()), Phase::Running { pid: 7, started_at: at(30) });
-    work.signalled(ID, StopReason::Ordered, at(40));
-    work.signalled(ID, StopReason::CutOff, at(45));
+    assert_eq!(observed(&tracker, starting), Phase::Starting { since: at(20) });
+    assert_eq!(observed(&tracker, running()), Phase::Running { pid: 7, started_at: at(30) });
+    tracker.record_signal(ID, StopReason::Ordered, at(40));
+    tracker.record_signal(ID, StopReason::CutOff, at(45));
     let stopping = |killed_at| Phase::Stopping {
         pid: 7,
         started_at: at(30),
@@ -81,11 +81,11 @@ fn a_task_goes_through_its_phases() {
         killed_at,
         reason: StopReason::Ordered,
     };
-    assert_eq!(observed(&work, running()), stopping(None), "the first reason counts");
-    work.killed(ID, StopReason::Ordered, at(50));
-    assert_eq!(observed(&work, running()), stopping(Some(at(50))));
+    assert_eq!(observed(&tracker, running()), stopping(None), "the first reason counts");
+    tracker.record_kill(ID, StopReason::Ordered, at(50));
+    assert_eq!(observed(&tracker, running()), stopping(Some(at(50))));
     assert_eq!(
-        observed(&work, exited(137)),
+        observed(&tracker, exited(137)),
         Phase::Ended {
             exit_code: 137,
             is_out_of_memory: false,
@@ -93,19 +93,19 @@ fn a_task_goes_through_its_phases() {
             stopped_for: Some(StopReason::Ordered)
         }
     );
-    work.set(ID, Step::Removing);
-    assert_eq!(observed(&work, exited(137)), Phase::Removing);
-    work.removed(ID);
-    assert_eq!(observed(&work, None), Phase::Nothing);
+    tracker.set(ID, Step::Removing);
+    assert_eq!(observed(&tracker, exited(137)), Phase::Removing);
+    tracker.remove(ID);
+    assert_eq!(observed(&tracker, None), Phase::Nothing);
 }
 
 #[test]
 fn containers_of_an_earlier_daemon_are_observed() {
-    let work = Work::default();
-    assert_eq!(observed(&work, running()), Phase::Running { pid: 7, started_at: at(30) });
+    let tracker = TaskTracker::default();
+    assert_eq!(observed(&tracker, running()), Phase::Running { pid: 7, started_at: at(30) });
     let not_started = ContainerState::NotStarted { reason: "no such file".to_owned(), at: at(5) };
     let failed = Phase::Failed { error: "no such file".to_owned(), at: at(5) };
-    assert_eq!(observed(&work, Some(not_started)), failed);
+    assert_eq!(observed(&tracker, Some(not_started)), failed);
 }
 
 #[test]
@@ -120,39 +120,40 @@ fn only_task_containers_are_observed() {
 
 #[test]
 fn only_assigned_or_present_tasks_are_retained() {
-    let mut work = Work::default();
+    let mut tracker = TaskTracker::default();
     let other = TaskId::from_random(2);
-    work.record_assignment(&assignment(&[ID, other]), &containers(&None));
-    assert!(work.observed(&containers(&None), None, |it| it).tasks[&ID].spec.is_some());
-    work.record_assignment(&assignment(&[other]), &containers(&running()));
-    let seen = work.observed(&containers(&running()), None, |it| it);
+    tracker.record_assignment(&assignment(&[ID, other]), &containers(&None));
+    assert!(tracker.observed(&containers(&None), None, |it| it).tasks[&ID].spec.is_some());
+    tracker.record_assignment(&assignment(&[other]), &containers(&running()));
+    let seen = tracker.observed(&containers(&running()), None, |it| it);
     assert!(seen.tasks[&ID].spec.is_some(), "its grace period still holds");
-    work.record_assignment(&assignment(&[]), &containers(&None));
-    assert!(work.observed(&containers(&None), None, |it| it).tasks.is_empty());
+    tracker.record_assignment(&assignment(&[]), &containers(&None));
+    assert!(tracker.observed(&containers(&None), None, |it| it).tasks.is_empty());
 }
 
 #[test]
 fn an_exited_container_is_released_once() {
-    let mut work = Work::default();
-    assert_eq!(work.newly_ended(&containers(&running())), []);
-    assert_eq!(work.newly_ended(&containers(&exited(0))), [ID]);
-    assert_eq!(work.newly_ended(&containers(&exited(0))), []);
+    let mut tracker = TaskTracker::default();
+    assert_eq!(tracker.take_newly_exited(&containers(&running())), []);
+    assert_eq!(tracker.take_newly_exited(&containers(&exited(0))), [ID]);
+    assert_eq!(tracker.take_newly_exited(&containers(&exited(0))), []);
 }
 
 #[test]
 fn reports_are_remembered_for_one_session() {
-    let mut work = Work::default();
+    let mut tracker = TaskTracker::default();
     let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
-    work.reported(&TaskReport { id: ID, status }, at(5));
-    let reported =
-        |work: &Work| work.observed(&containers(&None), None, |it| it).tasks[&ID].reported;
+    tracker.reported(&TaskReport { id: ID, status }, at(5));
+    let reported = |tracker: &TaskTracker| {
+        tracker.observed(&containers(&None), None, |it| it).tasks[&ID].reported
+    };
     let expected = Reported {
         state: TaskState::Running,
         is_slow_start: false,
         at: at(5),
         is_acknowledged: true,
     };
-    assert_eq!(reported(&work), Some(expected));
-    work.forget_reports();
-    assert_eq!(reported(&work), None);
+    assert_eq!(reported(&tracker), Some(expected));
+    tracker.reset_reports();
+    assert_eq!(reported(&tracker), None);
 }

@@ -7,23 +7,23 @@ use std::{
 
 use bramble_cluster::ContainerId;
 
-use super::turn::State;
+use super::event_loop::State;
 
 /// The initial retry delay for a busy cgroup. It doubles with each attempt.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 /// The number of attempts, which take about half a minute in total.
-const TRIES: u32 = 13;
+const MAX_ATTEMPTS: u32 = 13;
 
 /// A removal that is waiting for a retry.
 #[derive(Debug)]
 pub(super) struct Cleanup {
-    tries: u32,
-    next_try: Instant,
+    attempts: u32,
+    retry_at: Instant,
 }
 
 impl Cleanup {
-    pub(super) fn next_try(&self) -> Instant {
-        self.next_try
+    pub(super) fn retry_at(&self) -> Instant {
+        self.retry_at
     }
 }
 
@@ -37,29 +37,29 @@ impl State {
         if container.pid.is_some() || container.has_helper {
             return;
         }
-        let tries = container.cleaning.as_ref().map_or(0, |cleaning| cleaning.tries);
-        let is_gone = self.hierarchies.remove(&cgroup);
-        if is_gone || tries >= TRIES {
-            if !is_gone {
+        let attempts = container.cleanup.as_ref().map_or(0, |cleanup| cleanup.attempts);
+        let is_removed = self.hierarchies.remove(&cgroup);
+        if is_removed || attempts >= MAX_ATTEMPTS {
+            if !is_removed {
                 tracing::error!(cgroup = %cgroup.display(), "failed to remove a cgroup");
             }
-            container.cleaning = None;
+            container.cleanup = None;
             self.finish_removal(id);
             return;
         }
-        if tries > 0 {
+        if attempts > 0 {
             self.hierarchies.kill_all(&cgroup);
         }
-        let next_try = Instant::now() + FIRST_PAUSE * 2_u32.saturating_pow(tries);
-        container.cleaning = Some(Cleanup { tries: tries + 1, next_try });
+        let retry_at = Instant::now() + INITIAL_BACKOFF * 2_u32.saturating_pow(attempts);
+        container.cleanup = Some(Cleanup { attempts: attempts + 1, retry_at });
     }
 
-    pub(super) fn retry_cleaning(&mut self, now: Instant) {
-        let is_due = |cleaning: &Cleanup| cleaning.next_try <= now;
+    pub(super) fn retry_cleanups(&mut self, now: Instant) {
+        let is_due = |cleanup: &Cleanup| cleanup.retry_at <= now;
         let due: Vec<ContainerId> = self
             .containers
             .iter()
-            .filter(|(_, container)| container.cleaning.as_ref().is_some_and(is_due))
+            .filter(|(_, container)| container.cleanup.as_ref().is_some_and(is_due))
             .map(|(id, _)| *id)
             .collect();
         for id in due {

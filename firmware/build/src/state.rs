@@ -23,20 +23,20 @@ pub type FindImage =
     Arc<dyn Fn(String, bool, Output) -> BoxFuture<'static, Result<Digest, String>> + Send + Sync>;
 
 /// A running build.
-pub(crate) struct Building {
+pub(crate) struct BuildState {
     pub(crate) bench: Arc<BuildWorkspace>,
     pub(crate) request: BuildRequest,
     pub(crate) engine: Engine,
     pub(crate) output: Output,
     /// The `--cache-from` images.
-    pub(crate) others: Vec<Draft>,
+    pub(crate) cache_images: Vec<Draft>,
     pub(crate) find: FindImage,
     pub(crate) context: PathBuf,
     /// The stages up to and including the target.
     pub(crate) stages: Vec<Stage>,
     pub(crate) progress: Mutex<Progress>,
     /// The results of finished steps, by cache key.
-    pub(crate) made: Mutex<Vec<(Digest, Draft)>>,
+    pub(crate) finished_steps: Mutex<Vec<(Digest, Draft)>>,
 }
 
 /// The current stage and the results of finished ones, by position in the Dockerfile.
@@ -46,23 +46,23 @@ pub(crate) struct Progress {
     pub(crate) built: BTreeMap<usize, Draft>,
 }
 
-impl Building {
+impl BuildState {
     pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The result of a step that this build has already run.
     pub(crate) fn result_of(&self, step: Digest) -> Option<Draft> {
-        self.made().iter().find(|(key, _)| *key == step).map(|(_, draft)| draft.clone())
+        self.finished_steps().iter().find(|(key, _)| *key == step).map(|(_, draft)| draft.clone())
     }
 
-    pub(crate) fn made(&self) -> MutexGuard<'_, Vec<(Digest, Draft)>> {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn finished_steps(&self) -> MutexGuard<'_, Vec<(Digest, Draft)>> {
+        self.finished_steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a step's result.
-    pub(crate) fn note(&self, step: Digest, draft: &Draft) {
-        self.made().push((step, draft.clone()));
+    pub(crate) fn record_step(&self, step: Digest, draft: &Draft) {
+        self.finished_steps().push((step, draft.clone()));
     }
 
     pub(crate) async fn image(&self, name: &str) -> Result<Draft, BuildError> {
@@ -71,10 +71,10 @@ impl Building {
         Ok(self.bench.open(digest).await?)
     }
 
-    /// The result of an earlier stage, by name or, with `has_numbers`, by index.
-    pub(crate) fn stage(&self, name: &str, has_numbers: bool) -> Result<Option<Draft>, BuildError> {
+    /// The result of an earlier stage, by name or, with `allow_index`, by index.
+    pub(crate) fn stage(&self, name: &str, allow_index: bool) -> Result<Option<Draft>, BuildError> {
         let progress = self.progress();
-        let Some(index) = position(&self.stages[..progress.current], name, has_numbers) else {
+        let Some(index) = position(&self.stages[..progress.current], name, allow_index) else {
             return Ok(None);
         };
         progress.built.get(&index).cloned().map(Some).ok_or(BuildError::SkippedStage(index))
@@ -103,11 +103,11 @@ impl Building {
     /// Checks that this node can run the draft's binaries.
     pub(crate) fn check_platform(&self, draft: &Draft) -> Result<(), BuildError> {
         let (image, host) = (platform_of(draft)?, native_platform());
-        let is_older = image.architecture == "arm" && host.architecture == "arm64";
-        if image == host || is_older {
+        let is_arm_on_arm64 = image.architecture == "arm" && host.architecture == "arm64";
+        if image == host || is_arm_on_arm64 {
             return Ok(());
         }
-        let (image, host) = (shown(&image), shown(&host));
+        let (image, host) = (format_platform(&image), format_platform(&host));
         Err(BuildError::Platform { what: "the image used by RUN".to_owned(), image, host })
     }
 }
@@ -117,12 +117,12 @@ pub(crate) fn platform_of(draft: &Draft) -> Result<Platform, BuildError> {
     Ok(config.platform)
 }
 
-pub(crate) fn shown(platform: &Platform) -> String {
+pub(crate) fn format_platform(platform: &Platform) -> String {
     format!("{}/{}", platform.os, platform.architecture)
 }
 
 /// The short image ID, for display.
-pub(crate) fn short(draft: &Draft) -> String {
+pub(crate) fn short_id(draft: &Draft) -> String {
     draft.image().hex()[..12].to_owned()
 }
 

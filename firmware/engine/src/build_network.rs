@@ -8,7 +8,7 @@ use bramble_workload::{Config, HostConfig};
 
 use crate::{
     Engine, EngineError,
-    networks::{self, Joining, NetworkRequest},
+    networks::{self, JoinRequest, NetworkRequest},
 };
 
 impl Engine {
@@ -27,10 +27,10 @@ impl Engine {
             _ => {}
         }
         let host = HostConfig { network_mode: name.to_owned(), ..HostConfig::default() };
-        let places = networks::places(&host, BTreeMap::new());
-        let request = NetworkRequest::read(&Config::default(), &host, &places)?;
+        let endpoints = networks::initial_endpoints(&host, BTreeMap::new());
+        let request = NetworkRequest::read(&Config::default(), &host, &endpoints)?;
         let (container, names, resolvers) = (String::new(), Vec::new(), Vec::new());
-        let joining = Joining { run, container, names, request, resolvers };
-        Ok(self.networks().join(joining).await?)
+        let join = JoinRequest { run, container, names, request, resolvers };
+        Ok(self.networks().join(join).await?)
     }
 }

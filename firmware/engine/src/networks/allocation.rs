@@ -11,14 +11,14 @@ use super::{
     BRIDGE, JoinError,
     addresses::choose_address,
     listeners::listens,
-    ports::TakenPorts,
+    ports::AllocatedPorts,
     request::{EndpointRequest, NetworkRequest},
     taken_addresses,
 };
 
 /// A container's request to join its networks.
 #[derive(Debug, Clone)]
-pub(crate) struct Joining {
+pub(crate) struct JoinRequest {
     /// The run's ID.
     pub(crate) run: ContainerId,
     /// The Docker container ID; empty if the run has no container record.
@@ -31,10 +31,10 @@ pub(crate) struct Joining {
     pub(crate) resolvers: Vec<IpAddr>,
 }
 
-impl Joining {
+impl JoinRequest {
     /// The container's DNS names on one network.
-    pub(super) fn names_on(&self, place: &EndpointRequest) -> Vec<String> {
-        let aliases = place.aliases.iter().filter(|alias| !self.names.contains(alias));
+    pub(super) fn names_on(&self, endpoint: &EndpointRequest) -> Vec<String> {
+        let aliases = endpoint.aliases.iter().filter(|alias| !self.names.contains(alias));
         self.names.iter().chain(aliases).cloned().collect()
     }
 }
@@ -50,100 +50,101 @@ pub(super) struct NodeNetworks<'a> {
 }
 
 /// A resolved network.
-enum Found<'a> {
+enum ResolvedNetwork<'a> {
     /// A local network.
-    Own(&'a Network),
+    Local(&'a Network),
     /// An overlay network.
-    Shared(NetworkId, &'a MappedNetwork),
+    Overlay(NetworkId, &'a MappedNetwork),
 }
 
-impl Found<'_> {
+impl ResolvedNetwork<'_> {
     fn id(&self) -> NetworkId {
         match self {
-            Self::Own(network) => network.id,
-            Self::Shared(id, _) => *id,
+            Self::Local(network) => network.id,
+            Self::Overlay(id, _) => *id,
         }
     }
 
     fn name(&self) -> &str {
         match self {
-            Self::Own(network) => &network.spec.name,
-            Self::Shared(_, network) => &network.name,
+            Self::Local(network) => &network.spec.name,
+            Self::Overlay(_, network) => &network.name,
         }
     }
 }
 
 impl NodeNetworks<'_> {
     /// Allocates a container's endpoints, keeping those from `before` that are still requested.
-    pub(super) fn arrange(
+    pub(super) fn allocate(
         &self,
-        container: &Joining,
+        container: &JoinRequest,
         before: Option<&LinkedContainer>,
     ) -> Result<LinkedContainer, JoinError> {
-        let mut found: Vec<(Found<'_>, &EndpointRequest)> = Vec::new();
-        for place in &container.request.places {
-            let network = self.network(&place.network)?;
+        let mut found: Vec<(ResolvedNetwork<'_>, &EndpointRequest)> = Vec::new();
+        for endpoint in &container.request.places {
+            let network = self.network(&endpoint.network)?;
             // The same network may be listed by both name and ID.
             if !found.iter().any(|(known, _)| known.id() == network.id()) {
-                found.push((network, place));
+                found.push((network, endpoint));
             }
         }
         // The last network provides the default route.
-        found.sort_by_key(|(network, place)| {
+        found.sort_by_key(|(network, endpoint)| {
             let name = std::cmp::Reverse(network.name().to_owned());
-            (self.has_way_out(network), place.gateway_priority, name)
+            (self.has_egress(network), endpoint.gateway_priority, name)
         });
         let mut linked = LinkedContainer {
             resolvers: container.resolvers.clone(),
-            requested_mac: container.request.hardware,
+            requested_mac: container.request.mac_address,
             ..LinkedContainer::default()
         };
         let taken = taken_addresses(self.others);
-        for (network, place) in found {
-            linked.links.extend(place.links.iter().cloned());
-            linked.link_local_ips.extend(&place.link_local_ips);
+        for (network, endpoint) in found {
+            linked.links.extend(endpoint.links.iter().cloned());
+            linked.link_local_ips.extend(&endpoint.link_local_ips);
             let network = match network {
-                Found::Own(network) => network,
-                Found::Shared(id, _) => {
+                ResolvedNetwork::Local(network) => network,
+                ResolvedNetwork::Overlay(id, _) => {
                     linked.attachments.extend(self.shared.iter().filter(|it| it.network == id));
                     continue;
                 }
             };
             for subnet in &network.subnets {
-                let mut ips = place.ips.iter().copied();
-                let asked = ips.find(|ip| ip.is_ipv4() == subnet.is_ipv4());
-                let had = before.into_iter().flat_map(|before| &before.attachments);
-                let mut had = had.filter(|it| it.network == network.id && subnet.contains(it.ip));
-                let asked = asked.or_else(|| had.next().map(|place| place.ip));
-                let ip = choose_address(network, *subnet, asked, &taken)?;
+                let mut ips = endpoint.ips.iter().copied();
+                let requested = ips.find(|ip| ip.is_ipv4() == subnet.is_ipv4());
+                let previous = before.into_iter().flat_map(|before| &before.attachments);
+                let mut previous =
+                    previous.filter(|it| it.network == network.id && subnet.contains(it.ip));
+                let requested = requested.or_else(|| previous.next().map(|endpoint| endpoint.ip));
+                let ip = choose_address(network, *subnet, requested, &taken)?;
                 let has_egress = !network.spec.is_internal;
                 let (network, subnet) = (network.id, *subnet);
                 linked.attachments.push(Attachment { network, ip, subnet, has_egress });
             }
-            linked.own_networks.insert(network.id, described(network, container, place));
+            linked.own_networks.insert(network.id, describe_network(network, container, endpoint));
         }
         linked.ports = self.ports(container, &linked, before)?;
         Ok(linked)
     }
 
-    fn has_way_out(&self, network: &Found<'_>) -> bool {
+    fn has_egress(&self, network: &ResolvedNetwork<'_>) -> bool {
         match network {
-            Found::Own(network) => !network.spec.is_internal,
-            Found::Shared(id, _) => {
-                self.shared.iter().any(|place| place.network == *id && place.has_egress)
+            ResolvedNetwork::Local(network) => !network.spec.is_internal,
+            ResolvedNetwork::Overlay(id, _) => {
+                self.shared.iter().any(|endpoint| endpoint.network == *id && endpoint.has_egress)
             }
         }
     }
 
-    fn network(&self, name: &str) -> Result<Found<'_>, JoinError> {
-        let is_it =
+    fn network(&self, name: &str) -> Result<ResolvedNetwork<'_>, JoinError> {
+        let is_match =
             |network: &&Network| network.spec.name == name || network.id.to_string() == name;
-        if let Some(network) = self.networks.values().find(is_it) {
-            return Ok(Found::Own(network));
+        if let Some(network) = self.networks.values().find(is_match) {
+            return Ok(ResolvedNetwork::Local(network));
         }
         let shared = self.map.networks.iter();
         let mut shared = shared.filter(|(id, it)| it.name == name || id.to_string() == name);
-        let found = shared.next().map(|(id, network)| Found::Shared(*id, network));
+        let found = shared.next().map(|(id, network)| ResolvedNetwork::Overlay(*id, network));
         found.ok_or_else(|| JoinError::Unknown { name: name.to_owned() })
     }
 
@@ -151,38 +152,42 @@ impl NodeNetworks<'_> {
     /// container without one publishes nothing.
     fn ports(
         &self,
-        container: &Joining,
+        container: &JoinRequest,
         linked: &LinkedContainer,
         before: Option<&LinkedContainer>,
     ) -> Result<Vec<NodePort>, JoinError> {
         let mut ips = Vec::new();
         for is_ipv4 in [true, false] {
-            let mut places = linked.attachments.iter();
-            let way_out = places.rfind(|it| it.ip.is_ipv4() == is_ipv4 && it.has_egress);
-            ips.extend(way_out.map(|place| place.ip));
+            let mut attachments = linked.attachments.iter();
+            let egress = attachments.rfind(|it| it.ip.is_ipv4() == is_ipv4 && it.has_egress);
+            ips.extend(egress.map(|endpoint| endpoint.ip));
         }
-        let had = before.map(|before| before.ports.as_slice()).unwrap_or_default();
-        if !had.is_empty() {
-            let kept = had.iter().filter_map(|port| {
+        let previous = before.map(|before| before.ports.as_slice()).unwrap_or_default();
+        if !previous.is_empty() {
+            let kept = previous.iter().filter_map(|port| {
                 let ip = ips.iter().find(|ip| ip.is_ipv4() == port.ip.is_ipv4())?;
                 Some(NodePort { target: (*ip, port.target.1), ..*port })
             });
             return Ok(kept.collect());
         }
         let ports = self.others.values().flat_map(|other| other.ports.iter().copied());
-        let mut taken = TakenPorts::new(ports, self.map, self.node);
-        let ports = taken.take(&container.request.ports, &ips, listens);
+        let mut taken = AllocatedPorts::new(ports, self.map, self.node);
+        let ports = taken.allocate(&container.request.ports, &ips, listens);
         let name = container.names.first().cloned().unwrap_or_default();
         ports.map_err(|source| JoinError::Port { container: name, source })
     }
 }
 
 /// Describes a network as seen by an attached container.
-fn described(network: &Network, container: &Joining, place: &EndpointRequest) -> NodeNetwork {
+fn describe_network(
+    network: &Network,
+    container: &JoinRequest,
+    endpoint: &EndpointRequest,
+) -> NodeNetwork {
     NodeNetwork {
         name: network.spec.name.clone(),
         gateways: network.subnets.iter().filter_map(|subnet| network.gateway(*subnet)).collect(),
-        names: container.names_on(place),
+        names: container.names_on(endpoint),
         is_nameless: network.spec.name == BRIDGE,
     }
 }

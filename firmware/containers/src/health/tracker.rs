@@ -13,7 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRIES: u32 = 3;
 /// The delay before the first check. While the container is starting, each check is due at twice
 /// its age, so that a service becomes available without waiting for a full interval.
-const FIRST: Duration = Duration::from_millis(250);
+const FIRST_CHECK_DELAY: Duration = Duration::from_millis(250);
 
 /// A container's health state machine.
 #[derive(Debug, Clone)]
@@ -30,7 +30,7 @@ pub(super) struct HealthTracker {
 impl HealthTracker {
     pub(super) fn new(test: &Healthcheck) -> Self {
         let or =
-            |given: Option<Duration>, default| given.filter(|it| !it.is_zero()).unwrap_or(default);
+            |value: Option<Duration>, default| value.filter(|it| !it.is_zero()).unwrap_or(default);
         Self {
             interval: or(test.interval, INTERVAL),
             timeout: or(test.timeout, TIMEOUT),
@@ -59,13 +59,13 @@ impl HealthTracker {
         if self.health != Health::Starting {
             return age + self.interval;
         }
-        let pause = match self.start_interval {
-            Some(pause) if age < self.start_period => pause,
-            _ => age.clamp(FIRST, self.interval.max(FIRST)),
+        let delay = match self.start_interval {
+            Some(delay) if age < self.start_period => delay,
+            _ => age.clamp(FIRST_CHECK_DELAY, self.interval.max(FIRST_CHECK_DELAY)),
         };
-        let counts = self.counts_from();
-        let next = age + pause;
-        if age < counts { next.min(counts) } else { next }
+        let counted_from = self.counts_from();
+        let next = age + delay;
+        if age < counted_from { next.min(counted_from) } else { next }
     }
 
     /// Records a check that finished at `age`.
@@ -98,7 +98,7 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn course(interval: u64, retries: u32, start_period: u64) -> HealthTracker {
+    fn tracker(interval: u64, retries: u32, start_period: u64) -> HealthTracker {
         HealthTracker::new(&Healthcheck {
             interval: Some(seconds(interval)),
             retries,
@@ -108,12 +108,12 @@ mod tests {
     }
 
     /// Fails every check. Returns the ages of the checks and the age of becoming unhealthy.
-    fn fail(course: &mut HealthTracker) -> (Vec<Duration>, Duration) {
+    fn fail(tracker: &mut HealthTracker) -> (Vec<Duration>, Duration) {
         let (mut ages, mut age) = (Vec::new(), Duration::ZERO);
-        while course.health() != Health::Unhealthy {
-            age = course.next(age);
+        while tracker.health() != Health::Unhealthy {
+            age = tracker.next(age);
             ages.push(age);
-            course.record_result(age, false);
+            tracker.record_result(age, false);
             assert!(ages.len() < 1_000, "the container eventually becomes unhealthy");
         }
         (ages, age)
@@ -121,47 +121,47 @@ mod tests {
 
     #[test]
     fn a_fast_container_is_healthy_before_the_first_interval() {
-        let mut course = course(30, 3, 0);
-        let first = course.next(Duration::ZERO);
-        assert_eq!(first, FIRST);
-        course.record_result(first, true);
-        assert_eq!(course.health(), Health::Healthy);
-        assert_eq!(course.next(first), first + seconds(30));
+        let mut tracker = tracker(30, 3, 0);
+        let first = tracker.next(Duration::ZERO);
+        assert_eq!(first, FIRST_CHECK_DELAY);
+        tracker.record_result(first, true);
+        assert_eq!(tracker.health(), Health::Healthy);
+        assert_eq!(tracker.next(first), first + seconds(30));
     }
 
     #[test]
     fn a_failing_container_becomes_unhealthy_at_the_same_age_as_in_docker() {
-        let (ages, verdict) = fail(&mut course(10, 3, 0));
+        let (ages, verdict) = fail(&mut tracker(10, 3, 0));
         assert_eq!(verdict, seconds(30));
         assert!(ages.len() < 15, "{ages:?}");
-        let (_, verdict) = fail(&mut course(10, 2, 60));
+        let (_, verdict) = fail(&mut tracker(10, 2, 60));
         assert_eq!(verdict, seconds(80), "not before the start period is over");
     }
 
     #[test]
     fn a_healthy_container_tolerates_failures_below_the_retry_limit() {
-        let mut course = course(1, 3, 0);
-        course.record_result(seconds(1), true);
+        let mut tracker = tracker(1, 3, 0);
+        tracker.record_result(seconds(1), true);
         for _ in 0..2 {
-            course.record_result(seconds(2), false);
+            tracker.record_result(seconds(2), false);
         }
-        assert_eq!((course.health(), course.failures()), (Health::Healthy, 2));
-        course.record_result(seconds(3), true);
-        assert_eq!(course.failures(), 0);
+        assert_eq!((tracker.health(), tracker.failures()), (Health::Healthy, 2));
+        tracker.record_result(seconds(3), true);
+        assert_eq!(tracker.failures(), 0);
         for _ in 0..3 {
-            course.record_result(seconds(4), false);
+            tracker.record_result(seconds(4), false);
         }
-        assert_eq!(course.health(), Health::Unhealthy);
-        course.record_result(seconds(5), true);
-        assert_eq!(course.health(), Health::Healthy, "an unhealthy container can recover");
+        assert_eq!(tracker.health(), Health::Unhealthy);
+        tracker.record_result(seconds(5), true);
+        assert_eq!(tracker.health(), Health::Healthy, "an unhealthy container can recover");
     }
 
     #[test]
     fn a_tiny_interval_still_advances_time() {
-        let mut course = HealthTracker::new(&Healthcheck {
+        let mut tracker = HealthTracker::new(&Healthcheck {
             interval: Some(Duration::from_nanos(1)),
             ..Healthcheck::default()
         });
-        assert!(fail(&mut course).0.windows(2).all(|ages| ages[0] < ages[1]));
+        assert!(fail(&mut tracker).0.windows(2).all(|ages| ages[0] < ages[1]));
     }
 }

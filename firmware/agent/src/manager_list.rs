@@ -10,19 +10,19 @@ use tokio::sync::watch;
 
 use crate::{
     session::Managers,
-    transport::{OwnSession, Transport},
+    transport::{LocalSession, Transport},
 };
 
 /// Builds the agent's transport on top of peering.
-pub(crate) fn transport(peering: &Peering, own_session: OwnSession) -> Transport {
-    let describing = peering.clone();
-    let (me, others) = (peering.node_id(), peering.dial(Protocol::Session));
+pub(crate) fn transport(peering: &Peering, own_session: LocalSession) -> Transport {
+    let handle = peering.clone();
+    let (local_id, dial) = (peering.node_id(), peering.dial(Protocol::Session));
     Transport {
         sessions: Arc::new(move |peer| {
-            if peer.id == me { Box::pin(ready(own_session())) } else { others(peer) }
+            if peer.id == local_id { Box::pin(ready(own_session())) } else { dial(peer) }
         }),
         blobs: peering.dial(Protocol::Blob),
-        describe: Arc::new(move || describing.reported_description()),
+        describe: Arc::new(move || handle.reported_description()),
         managers: managers(peering),
         disk_key: peering.disk_key(),
     }
@@ -42,21 +42,21 @@ fn managers(peering: &Peering) -> Managers {
 
 /// Propagates changes in both directions.
 pub(crate) async fn run(directory: Directory, managers: watch::Sender<Managers>) -> Infallible {
-    let (mut changes, mut heard) = (directory.changes(), managers.subscribe());
-    let mut is_session_news = false;
+    let (mut changes, mut session_view) = (directory.changes(), managers.subscribe());
+    let mut session_changed = false;
     loop {
-        if !is_session_news {
-            managers.send_if_modified(|it| it.learn(directory.leader(), directory.managers()));
+        if !session_changed {
+            managers.send_if_modified(|it| it.update(directory.leader(), directory.managers()));
         }
         // Update the directory on every wake-up: when a demoted manager's Raft instance stops, it
         // clears the directory, and the unchanged session would not fill it again.
-        let Managers { leader, peers } = heard.borrow_and_update().clone();
+        let Managers { leader, peers } = session_view.borrow_and_update().clone();
         directory.set_managers(&peers);
         directory.set_leader(leader);
-        is_session_news = tokio::select! {
+        session_changed = tokio::select! {
             // The session goes first, because the directory's copy of its data is older.
             biased;
-            Ok(()) = heard.changed() => true,
+            Ok(()) = session_view.changed() => true,
             Ok(()) = changes.changed() => false,
         };
     }
@@ -71,14 +71,14 @@ mod tests {
 
     use super::*;
 
-    async fn until_led_by(leader: NodeId, directory: &Directory) {
+    async fn wait_for_leader(leader: NodeId, directory: &Directory) {
         let mut changes = directory.changes();
-        let told = async {
+        let updated = async {
             while directory.leader() != Some(leader) || directory.managers().is_empty() {
                 changes.changed().await.expect("open");
             }
         };
-        timeout(Duration::from_secs(5), told).await.expect("the directory knows the leader");
+        timeout(Duration::from_secs(5), updated).await.expect("the directory knows the leader");
     }
 
     #[tokio::test]
@@ -86,13 +86,13 @@ mod tests {
         let (directory, leader) = (Directory::default(), NodeId::from_random(1));
         let peers = vec![Peer { id: leader, addresses: Vec::new() }];
         let managers = watch::Sender::new(Managers::default());
-        let running = tokio::spawn(run(directory.clone(), managers.clone()));
+        let task = tokio::spawn(run(directory.clone(), managers.clone()));
         managers.send_modify(|known| *known = Managers { leader: Some(leader), peers });
-        until_led_by(leader, &directory).await;
+        wait_for_leader(leader, &directory).await;
         // The node was demoted while it was paused, and its Raft instance stops only now.
         directory.set_managers(&[]);
         directory.set_leader(None);
-        until_led_by(leader, &directory).await;
-        running.abort();
+        wait_for_leader(leader, &directory).await;
+        task.abort();
     }
 }

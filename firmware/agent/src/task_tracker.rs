@@ -21,7 +21,7 @@ pub(crate) fn tasks(containers: &Containers) -> TaskContainers<'_> {
 
 /// The local state of all tasks.
 #[derive(Debug, Default)]
-pub(crate) struct Work {
+pub(crate) struct TaskTracker {
     tasks: BTreeMap<TaskId, LocalTask>,
 }
 
@@ -60,7 +60,7 @@ pub(crate) enum Step {
 
 /// A task that failed without a container, so the supervisor has no record of it.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Refusal {
+pub(crate) struct FailedStart {
     id: TaskId,
     was_prepared: bool,
     error: String,
@@ -75,28 +75,28 @@ struct Stop {
     reason: StopReason,
 }
 
-impl Work {
+impl TaskTracker {
     /// Restores the failed starts that the previous daemon saved.
-    pub(crate) fn after(refusals: Vec<Refusal>) -> Self {
-        let mut work = Self::default();
-        for Refusal { id, was_prepared, error, at } in refusals {
+    pub(crate) fn restore(failed_starts: Vec<FailedStart>) -> Self {
+        let mut tracker = Self::default();
+        for FailedStart { id, was_prepared, error, at } in failed_starts {
             let step =
                 if was_prepared { Step::Failed { error, at } } else { Step::Refused { error, at } };
-            work.set(id, step);
+            tracker.set(id, step);
         }
-        work
+        tracker
     }
 
-    /// The failed starts to save for [`Self::after`].
-    pub(crate) fn refusals(&self) -> Vec<Refusal> {
-        let refusal = |(id, task): (&TaskId, &LocalTask)| match &task.step {
+    /// The failed starts to save for [`Self::restore`].
+    pub(crate) fn failed_starts(&self) -> Vec<FailedStart> {
+        let failed_start = |(id, task): (&TaskId, &LocalTask)| match &task.step {
             Step::Refused { error, at } | Step::Failed { error, at } => {
                 let was_prepared = matches!(task.step, Step::Failed { .. });
-                Some(Refusal { id: *id, was_prepared, error: error.clone(), at: *at })
+                Some(FailedStart { id: *id, was_prepared, error: error.clone(), at: *at })
             }
             _ => None,
         };
-        self.tasks.iter().filter_map(refusal).collect()
+        self.tasks.iter().filter_map(failed_start).collect()
     }
 
     /// Records the specs of assigned tasks, and drops tasks that are neither assigned nor present.
@@ -121,8 +121,8 @@ impl Work {
         containers: &TaskContainers<'_>,
         health_statuses: &HealthStatuses,
     ) {
-        let runs = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
-        for (id, _) in containers.iter().filter(|(_, state)| runs(state)) {
+        let is_running = |state: &ContainerState| matches!(state, ContainerState::Running { .. });
+        for (id, _) in containers.iter().filter(|(_, state)| is_running(state)) {
             let health = health_statuses.get(&ContainerId::from(*id));
             self.tasks.entry(*id).or_default().health = match health.map(|it| it.health) {
                 Some(Verdict::Untested) => Health::Untested,
@@ -146,9 +146,9 @@ impl Work {
         node_time: impl Fn(Timestamp) -> Timestamp,
     ) -> Observed {
         let ids: BTreeSet<TaskId> = self.tasks.keys().chain(containers.keys()).copied().collect();
-        let nothing = LocalTask::default();
+        let default_task = LocalTask::default();
         let observe = |id: TaskId| {
-            let task = self.tasks.get(&id).unwrap_or(&nothing);
+            let task = self.tasks.get(&id).unwrap_or(&default_task);
             let state = containers.get(&id).copied();
             let phase = phase(task, state, &node_time);
             let (reported, health, spec) = (task.reported, task.health.clone(), task.spec.clone());
@@ -166,14 +166,14 @@ impl Work {
     }
 
     /// Records that a task's container was sent the stop signal.
-    pub(crate) fn signalled(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
+    pub(crate) fn record_signal(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
         let stop = Stop { signalled_at: now, killed_at: None, reason };
         self.tasks.entry(id).or_default().stop.get_or_insert(stop);
     }
 
     /// Records that a task's container was killed.
-    pub(crate) fn killed(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
-        self.signalled(id, reason, now);
+    pub(crate) fn record_kill(&mut self, id: TaskId, reason: StopReason, now: Timestamp) {
+        self.record_signal(id, reason, now);
         if let Some(stop) = self.tasks.get_mut(&id).and_then(|task| task.stop.as_mut()) {
             stop.killed_at = Some(now);
         }
@@ -185,7 +185,7 @@ impl Work {
     }
 
     /// Drops the state of a removed task.
-    pub(crate) fn removed(&mut self, id: TaskId) {
+    pub(crate) fn remove(&mut self, id: TaskId) {
         self.tasks.remove(&id);
     }
 
@@ -197,24 +197,24 @@ impl Work {
     }
 
     /// Resets the reported states, so that a new session's assignment determines what to report.
-    pub(crate) fn forget_reports(&mut self) {
+    pub(crate) fn reset_reports(&mut self) {
         self.tasks.values_mut().for_each(|task| task.reported = None);
     }
 
     /// The tasks whose containers have exited since the last call. Their resources can be released,
     /// except for the logs.
-    pub(crate) fn newly_ended(&mut self, containers: &TaskContainers<'_>) -> Vec<TaskId> {
-        let mut ended = Vec::new();
+    pub(crate) fn take_newly_exited(&mut self, containers: &TaskContainers<'_>) -> Vec<TaskId> {
+        let mut exited = Vec::new();
         for (id, state) in containers {
-            let has_ended =
+            let has_exited =
                 matches!(state, ContainerState::Exited(_) | ContainerState::NotStarted { .. });
             let task = self.tasks.entry(*id).or_default();
-            if has_ended && !task.is_released && task.step != Step::Removing {
+            if has_exited && !task.is_released && task.step != Step::Removing {
                 task.is_released = true;
-                ended.push(*id);
+                exited.push(*id);
             }
         }
-        ended
+        exited
     }
 }
 
