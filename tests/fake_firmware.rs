@@ -98,7 +98,7 @@ impl FakeFirmware {
     pub fn boot(&self, reset: Reset, into: &Path) -> io::Result<Boot> {
         let image = Image::open(&self.image)?;
         let mut memory = self.recall();
-        let is_asked = image.sector(EMULATOR_SECTOR)?[..16] == *emulator::ASK;
+        let is_asked = image.sector(EMULATOR_SECTOR)?[..16] == *emulator::REQUEST;
         let is_trial = self.has_flag && reset == Reset::Reboot && (memory.try_once || is_asked);
         memory.try_once = false;
         self.leave_offer(&image)?;

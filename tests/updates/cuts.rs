@@ -2,7 +2,7 @@
 
 use bramble_host::{
     slot::Slot,
-    update::{BootVerdict, at_boot},
+    update::{TrialState, at_boot},
 };
 use bramble_tests::fake_firmware::Reset;
 
@@ -32,7 +32,7 @@ fn update(machine: &Machine, power: &Power, file: &[u8], bench: &Bench) -> Step 
     }
     assert_eq!(machine.boot(Reset::Reboot).slot, Slot::B);
     let mut card = machine.card(power);
-    if matches!(at_boot(&mut card, Slot::B), BootVerdict::Unknown(_)) {
+    if matches!(at_boot(&mut card, Slot::B), TrialState::Unknown(_)) {
         return Step::Starting;
     }
     match card.commit(Slot::B) {
@@ -49,9 +49,9 @@ fn settle(machine: &Machine) -> (Slot, u64) {
         let found = (boot.slot, machine.version(&boot));
         let mut card = machine.card(&Power::steady());
         let verdict = at_boot(&mut card, boot.slot);
-        assert!(!matches!(verdict, BootVerdict::Unknown(_)), "{verdict:?}");
+        assert!(!matches!(verdict, TrialState::Unknown(_)), "{verdict:?}");
         let is_default = card.default_slot().expect("a card") == boot.slot;
-        if last == Some(found) && is_default && verdict == BootVerdict::Settled {
+        if last == Some(found) && is_default && verdict == TrialState::NoTrial {
             return found;
         }
         last = Some(found);

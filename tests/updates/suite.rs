@@ -6,8 +6,8 @@ use bramble_host::{
     Sources,
     slot::Slot,
     update::{
-        ArmError, BootVerdict, Card, CountedTryBoot, EmulatorFlag, FlagTryBoot, InstallError,
-        Installed, KernelTryBoot, Reboot, RebootFlag, TryBoot, at_boot, choose_try_boot, install,
+        ArmError, Card, CountedTryBoot, EmulatorFlag, FlagTryBoot, InstallError, Installed,
+        KernelTryBoot, Reboot, RebootFlag, TrialState, TryBoot, at_boot, choose_try_boot, install,
     },
 };
 use bramble_tests::fake_firmware::{Boot, FakeFirmware, Reset};
@@ -123,13 +123,13 @@ fn a_committed_trial_persists() {
         let mut card = machine.card(&Power::steady());
         let verdict = at_boot(&mut card, Slot::B);
         let is_counted = way == Backend::Counted;
-        let expected = if is_counted { BootVerdict::Trial } else { BootVerdict::Settled };
+        let expected = if is_counted { TrialState::Trial } else { TrialState::NoTrial };
         assert_eq!(verdict, expected);
         assert_eq!(card.default_slot().expect("a card"), Slot::A, "not committed yet");
         card.commit(Slot::B).expect("a commit");
         for reset in [Reset::Reboot, Reset::Power] {
             assert_eq!(machine.boot(reset).slot, Slot::B, "{way:?} {reset:?}");
-            assert_eq!(at_boot(&mut machine.card(&Power::steady()), Slot::B), BootVerdict::Settled);
+            assert_eq!(at_boot(&mut machine.card(&Power::steady()), Slot::B), TrialState::NoTrial);
         }
     }
 }
@@ -145,7 +145,7 @@ fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
             assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A), "{way:?} {reset:?}");
             let verdict = at_boot(&mut machine.card(&Power::steady()), Slot::A);
             let is_counted = way == Backend::Counted;
-            let expected = if is_counted { BootVerdict::FellBack } else { BootVerdict::Settled };
+            let expected = if is_counted { TrialState::RolledBack } else { TrialState::NoTrial };
             assert_eq!(verdict, expected, "{way:?} {reset:?}");
             assert_eq!(machine.boot(Reset::Power).slot, Slot::A);
         }
@@ -174,11 +174,11 @@ fn a_counted_trial_that_starts_twice_is_rolled_back() {
     let bench = Bench::new();
     let (machine, _) = on_trial(&bench, Backend::Counted);
     let mut card = machine.card(&Power::steady());
-    assert_eq!(at_boot(&mut card, Slot::B), BootVerdict::Trial);
+    assert_eq!(at_boot(&mut card, Slot::B), TrialState::Trial);
     // The default was changed back, yet the firmware starts the trial's slot again.
-    assert_eq!(at_boot(&mut card, Slot::B), BootVerdict::GiveUp);
+    assert_eq!(at_boot(&mut card, Slot::B), TrialState::Exhausted);
     assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A);
-    assert_eq!(at_boot(&mut card, Slot::A), BootVerdict::Settled);
+    assert_eq!(at_boot(&mut card, Slot::A), TrialState::NoTrial);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::{io, sync::Arc, thread, time::Duration};
 
 use bramble_cluster::{DeviceUse, NodeDevice};
-use bramble_host::{Places, Sources, Uevents, devices};
+use bramble_host::{Sources, SystemPaths, Uevents, devices};
 use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 
@@ -15,14 +15,14 @@ pub(crate) type Devices = watch::Receiver<Arc<Vec<NodeDevice>>>;
 
 /// Watches this node's devices.
 pub(crate) struct WatchedDevices {
-    paths: Places,
+    paths: SystemPaths,
     known: watch::Sender<Arc<Vec<NodeDevice>>>,
 }
 
 impl WatchedDevices {
     /// Performs the initial scan.
     pub(crate) fn scan(sources: &Sources) -> Self {
-        let paths = Places { sources: sources.clone(), ..Places::default() };
+        let paths = SystemPaths { sources: sources.clone(), ..SystemPaths::default() };
         let known = watch::Sender::new(Arc::new(devices::devices(&paths)));
         Self { paths, known }
     }

@@ -96,10 +96,10 @@ struct Heap {
 }
 
 impl Heap {
-    /// Reserves a range, falling back to `least` bytes if the address space is limited.
-    fn reserve(&self, least: usize) -> bool {
+    /// Reserves a range, falling back to `min_bytes` bytes if the address space is limited.
+    fn reserve(&self, min_bytes: usize) -> bool {
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE;
-        [RANGE, least].into_iter().filter(|bytes| *bytes >= least).any(|bytes| {
+        [RANGE, min_bytes].into_iter().filter(|bytes| *bytes >= min_bytes).any(|bytes| {
             // SAFETY: this creates a new mapping at an address that the kernel chooses.
             let start = unsafe { libc::mmap(null_mut(), bytes, libc::PROT_NONE, flags, -1, 0) };
             if start != libc::MAP_FAILED {
@@ -130,8 +130,8 @@ unsafe impl dlmalloc::Allocator for Heap {
         null_mut()
     }
 
-    fn free_part(&self, start: *mut u8, size: usize, kept: usize) -> bool {
-        self.free(start.wrapping_add(kept), size - kept)
+    fn free_part(&self, start: *mut u8, size: usize, new_size: usize) -> bool {
+        self.free(start.wrapping_add(new_size), size - new_size)
     }
 
     fn free(&self, start: *mut u8, size: usize) -> bool {
@@ -188,10 +188,10 @@ mod tests {
             Dlmalloc::new_with_allocator(Heap { end: Cell::new(0), limit: Cell::new(0) });
         // SAFETY: the size is not zero, and the alignment is a power of two.
         let all: Vec<_> = (0..100_000).map(|_| unsafe { blocks.malloc(200, 8) }).collect();
-        let taken = |blocks: &Dlmalloc<Heap>| blocks.allocator().end.get() - all[0] as usize;
-        assert!(taken(&blocks) > 20_000_000);
+        let used_bytes = |blocks: &Dlmalloc<Heap>| blocks.allocator().end.get() - all[0] as usize;
+        assert!(used_bytes(&blocks) > 20_000_000);
         // SAFETY: each block is freed once, with its original layout.
         all.iter().for_each(|block| unsafe { blocks.free(*block, 200, 8) });
-        assert!(taken(&blocks) <= 2 * STEP, "{}", taken(&blocks));
+        assert!(used_bytes(&blocks) <= 2 * STEP, "{}", used_bytes(&blocks));
     }
 }

@@ -19,8 +19,8 @@ use bramble_containers::{
     supervisor::{self, ShutdownReason, SupervisorOptions},
 };
 use bramble_host::{
-    Places,
-    boot::{self, Report, Requested},
+    SystemPaths,
+    boot::{self, Report, RequestedSettings},
     consoles::Consoles,
     power,
     watchdog::Watchdog,
@@ -49,28 +49,28 @@ pub(crate) fn is_pid_1(name: &Path) -> bool {
 
 /// The entry point of PID 1.
 pub(crate) fn run() -> ! {
-    let places = Places::default();
+    let paths = SystemPaths::default();
     let boot::Boot { mut report, card, mut watchdog } = boot::run(crate::built_at());
     log::start();
-    let prepared = prepare(&places, &mut report, card.as_deref(), watchdog.as_mut());
-    let end = prepared.and_then(|layout| {
+    let prepared = prepare(&paths, &mut report, card.as_deref(), watchdog.as_mut());
+    let exit_reason = prepared.and_then(|layout| {
         let mut options =
             SupervisorOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
         options.max_failures = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
         Ok(supervisor::run(options)?)
     });
-    match &end {
+    match &exit_reason {
         Ok(ShutdownReason::Refused) => Consoles::print("the daemon failed; see the errors above"),
         Ok(_) => {}
         Err(error) => Consoles::print(&format!("{error:#}")),
     }
-    let is_power_off = matches!(end, Ok(ShutdownReason::PowerOff));
-    if matches!(end, Err(_) | Ok(ShutdownReason::Refused)) {
+    let is_power_off = matches!(exit_reason, Ok(ShutdownReason::PowerOff));
+    if matches!(exit_reason, Err(_) | Ok(ShutdownReason::Refused)) {
         Consoles::print(&format!("rebooting in {} s", FATAL_REBOOT_DELAY.as_secs()));
         std::thread::sleep(FATAL_REBOOT_DELAY);
     }
-    power::settle(&places);
+    power::prepare_shutdown(&paths);
     // The watchdog stays armed during a reboot, in case the kernel hangs.
     match watchdog {
         Some(watchdog) if is_power_off => watchdog.disarm(),
@@ -81,32 +81,32 @@ pub(crate) fn run() -> ! {
 
 /// Prepares the settings, hostname and directories before the supervisor starts.
 fn prepare(
-    places: &Places,
+    paths: &SystemPaths,
     report: &mut Report,
     card: Option<&[u8]>,
     mut watchdog: Option<&mut Watchdog>,
 ) -> anyhow::Result<Layout> {
     let (mut config, mut problems) = Config::read_lenient(card.unwrap_or_default());
-    problems.extend(config.complete_by_imager(&boot::imagers_script(places)));
+    problems.extend(config.apply_imager_settings(&boot::read_imager_script(paths)));
     for problem in &problems {
         Consoles::print(&format!("problem: {problem}"));
     }
     report.problems.extend(problems);
-    let data = places.bramble();
+    let data = paths.data_dir();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&data)?;
     let name = hostname::resolve(config.board.hostname.as_deref(), &data, &mut report.problems);
     let name = hostname::assigned(&name, &data);
     if let Err(error) = nix::unistd::sethostname(&name) {
         report.problems.push(format!("failed to set the hostname to {name}: {error}"));
     }
-    let run = places.bramble_run();
+    let run = paths.run_dir();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&run)?;
     let BoardConfig { overlays, kernel_arguments, config_txt, graphics, .. } = &config.board;
-    let requested = card.map(|_| Requested { overlays, kernel_arguments, config_txt });
+    let requested = card.map(|_| RequestedSettings { overlays, kernel_arguments, config_txt });
     let reported = report.problems.len();
     let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
-    report.problems.extend(boot::apply_graphics(places, *graphics).err());
-    boot::apply_settings(places, report, requested, &mut feed);
+    report.problems.extend(boot::apply_graphics(paths, *graphics).err());
+    boot::apply_settings(paths, report, requested, &mut feed);
     for problem in &report.problems[reported..] {
         Consoles::print(&format!("problem: {problem}"));
     }
@@ -132,11 +132,11 @@ fn prepare(
 
 /// The daemon's options on an appliance, with the paths from [`prepare`].
 pub(crate) fn daemon() -> Daemon {
-    let places = Places::default();
-    let run_dir = places.bramble_run();
+    let paths = SystemPaths::default();
+    let run_dir = paths.run_dir();
     Daemon {
         config: Some(run_dir.join(SETTINGS)),
-        data_dir: places.bramble(),
+        data_dir: paths.data_dir(),
         run_dir,
         cgroup: CGROUP.into(),
         kept: true,

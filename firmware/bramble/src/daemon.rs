@@ -12,7 +12,7 @@ use bramble_containers::{
     Layout,
     supervisor::{self, ShutdownReason, SupervisorOptions, exit_code},
 };
-use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
+use bramble_host::{SystemPaths, boot::read_imager_script, consoles::Consoles};
 use bramble_network::firewall::Firewall;
 use bramble_node::{HealthWarnings, discovery::InvalidToken, status_file};
 use clap::{
@@ -81,11 +81,11 @@ impl Daemon {
             }
         }
         let options = SupervisorOptions::new(self.layout(), self.daemon_command()?);
-        let end = supervisor::run(options).context("the supervisor has stopped")?;
+        let exit_reason = supervisor::run(options).context("the supervisor has stopped")?;
         bramble_storage::mirror::detach_all(&self.layout());
         bramble_storage::disks::detach_all(&self.layout());
         self.clean_network();
-        match end {
+        match exit_reason {
             ShutdownReason::Signal | ShutdownReason::Daemon => Ok(()),
             ShutdownReason::Reboot | ShutdownReason::PowerOff => Ok(()),
             ShutdownReason::Refused => {
@@ -126,22 +126,22 @@ impl Daemon {
     fn run_supervised(self, config: Config) -> Result<()> {
         let raft = runtime::raft().context("cannot start the Raft runtime")?;
         let runtime = runtime::general().context("cannot start the daemon's runtime")?;
-        let ended =
+        let result =
             runtime.block_on(node::run(&self, config, HealthWarnings::default(), raft.handle()));
-        if let Err(error) = &ended {
+        if let Err(error) = &result {
             log::record(&self.run_dir, &format!("ERROR the daemon failed: {error:#}"));
         }
-        if let (true, Err(error)) = (self.appliance, &ended) {
+        if let (true, Err(error)) = (self.appliance, &result) {
             status_file::record_failure(&self.run_dir, &format!("{error:#}"));
         }
-        match ended {
-            Ok(node::ExitReason::Shutdown) => end(exit_code::SHUT_DOWN),
-            Ok(node::ExitReason::Restart) => end(exit_code::RESTART),
-            Ok(node::ExitReason::Reboot) => end(exit_code::REBOOT),
-            Ok(node::ExitReason::PowerOff) => end(exit_code::POWER_OFF),
+        match result {
+            Ok(node::ExitReason::Shutdown) => exit(exit_code::SHUT_DOWN),
+            Ok(node::ExitReason::Restart) => exit(exit_code::RESTART),
+            Ok(node::ExitReason::Reboot) => exit(exit_code::REBOOT),
+            Ok(node::ExitReason::PowerOff) => exit(exit_code::POWER_OFF),
             Err(error) if error.is::<InvalidToken>() => {
                 Consoles::print(&format!("{error:#}"));
-                end(exit_code::REFUSED)
+                exit(exit_code::REFUSED)
             }
             Err(error) => Err(error),
         }
@@ -155,7 +155,7 @@ impl Daemon {
                 let file = std::fs::read(path)
                     .with_context(|| format!("cannot read {}", path.display()))?;
                 let (mut config, _) = Config::read_lenient(&file);
-                config.complete_by_imager(&imagers_script(&Places::default()));
+                config.apply_imager_settings(&read_imager_script(&SystemPaths::default()));
                 Ok(config)
             }
             Some(path) => Ok(Config::read(path)?),
@@ -185,7 +185,7 @@ fn directory() -> impl TypedValueParser<Value = PathBuf> {
 
 /// Exits with a status that the supervisor interprets.
 #[expect(clippy::exit, reason = "the supervisor interprets the daemon's exit code")]
-fn end(code: i32) -> ! {
+fn exit(code: i32) -> ! {
     std::process::exit(code)
 }
 
@@ -205,8 +205,8 @@ mod tests {
     fn relative_directories_are_made_absolute() {
         let line = ["bramble", "--data-dir", "watch", "--run-dir", "watch/run"];
         let daemon = Line::parse_from(line).daemon;
-        let here = std::env::current_dir().unwrap();
-        assert_eq!(daemon.data_dir, here.join("watch"));
-        assert_eq!(daemon.run_dir, here.join("watch/run"));
+        let current_dir = std::env::current_dir().unwrap();
+        assert_eq!(daemon.data_dir, current_dir.join("watch"));
+        assert_eq!(daemon.run_dir, current_dir.join("watch/run"));
     }
 }

@@ -37,9 +37,9 @@ static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 pub fn run_internal_role() -> Option<ExitCode> {
     // Test builds unwind. Abort as a release does, instead of continuing without the failed task.
     if cfg!(panic = "unwind") {
-        let tell = std::panic::take_hook();
+        let default_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            tell(panic);
+            default_hook(panic);
             std::process::abort();
         }));
     }
@@ -61,8 +61,8 @@ pub fn run_internal_role() -> Option<ExitCode> {
 /// The time of the build (reproducible-builds.org), or else of its commit. Only this crate reads the
 /// variables, so that a new commit recompiles no other.
 fn built_at() -> Duration {
-    let stated = [option_env!("SOURCE_DATE_EPOCH"), option_env!("BRAMBLE_COMMIT_TIME")];
-    bramble_host::clock::built_at(stated.into_iter().flatten().next())
+    let timestamps = [option_env!("SOURCE_DATE_EPOCH"), option_env!("BRAMBLE_COMMIT_TIME")];
+    bramble_host::clock::built_at(timestamps.into_iter().flatten().next())
 }
 
 /// The appliance daemon's exit status. Prints an error once, with its causes.

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use bramble_host::{Places, boot::Report, consoles::Consoles, daemon_log, node_log::NodeLog};
+use bramble_host::{SystemPaths, boot::Report, consoles::Consoles, daemon_log, node_log::NodeLog};
 use tracing_subscriber::{
     Layer, filter::Targets, fmt, layer::SubscriberExt, util::SubscriberInitExt,
 };
@@ -25,10 +25,10 @@ struct RunLog(daemon_log::Writer);
 
 /// Starts logging in PID 1 of an appliance, beginning with the boot that it has just finished.
 pub(crate) fn start() {
-    let places = Places::default();
-    start_in(&places.bramble_run());
-    if let Ok(Some(report)) = Report::load(&places.bramble_run()) {
-        record_boot(&places, &report);
+    let paths = SystemPaths::default();
+    start_in(&paths.run_dir());
+    if let Ok(Some(report)) = Report::load(&paths.run_dir()) {
+        record_boot(&paths, &report);
     }
 }
 
@@ -48,8 +48,8 @@ pub(crate) fn start_on_stderr() {
 }
 
 fn targets() -> Targets {
-    let wanted = std::env::var("BRAMBLE_LOG").unwrap_or_else(|_| LOG.to_owned());
-    wanted.parse::<Targets>().unwrap_or_else(|error| {
+    let filter = std::env::var("BRAMBLE_LOG").unwrap_or_else(|_| LOG.to_owned());
+    filter.parse::<Targets>().unwrap_or_else(|error| {
         eprintln!("bramble: BRAMBLE_LOG: {error}; using `{LOG}`");
         Targets::new().with_default(tracing::Level::INFO)
     })
@@ -61,14 +61,14 @@ pub(crate) fn record(run_dir: &Path, message: &str) {
 }
 
 /// Saves what PID 1 printed before the log existed, and the kernel panic that ended the last boot.
-fn record_boot(places: &Places, report: &Report) {
-    let run_dir = places.bramble_run();
+fn record_boot(paths: &SystemPaths, report: &Report) {
+    let run_dir = paths.run_dir();
     for phase in &report.phases {
         let note = phase.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
         record(&run_dir, &format!("INFO boot: {} took {} ms{note}", phase.name, phase.took_ms));
     }
     if report.phases.iter().any(|phase| phase.name == PANIC_PHASE && phase.note.is_some()) {
-        let lines = NodeLog::last_panic(&places.bramble()).read().unwrap_or_default();
+        let lines = NodeLog::last_panic(&paths.data_dir()).read().unwrap_or_default();
         for line in &lines[lines.len().saturating_sub(PANIC_LINES)..] {
             record(&run_dir, &format!("WARN previous boot: {}", line.text));
         }
@@ -115,20 +115,20 @@ mod tests {
     fn a_kernel_panic_is_logged_only_in_the_boot_that_saved_it() {
         let root = tempfile::tempdir().unwrap();
         let (run, data) = (root.path().join("run"), root.path().join("data"));
-        let places = Places { run, data, ..Places::default() };
-        fs::create_dir_all(places.bramble_run()).unwrap();
-        fs::create_dir_all(places.bramble().join("panics")).unwrap();
-        fs::write(places.bramble().join("panics/0000000009-dmesg-ramoops-0"), "Oops\n").unwrap();
+        let paths = SystemPaths { run, data, ..SystemPaths::default() };
+        fs::create_dir_all(paths.run_dir()).unwrap();
+        fs::create_dir_all(paths.data_dir().join("panics")).unwrap();
+        fs::write(paths.data_dir().join("panics/0000000009-dmesg-ramoops-0"), "Oops\n").unwrap();
         for note in [Some("1 records".to_owned()), None] {
             let phases = vec![Phase { name: PANIC_PHASE.into(), started_ms: 0, took_ms: 2, note }];
-            record_boot(&places, &Report { phases, ..Report::default() });
+            record_boot(&paths, &Report { phases, ..Report::default() });
         }
         let expected = [
             "INFO boot: log took 2 ms: 1 records",
             "WARN previous boot: Oops",
             "INFO boot: log took 2 ms",
         ];
-        assert_eq!(texts(&places.bramble_run()), expected);
+        assert_eq!(texts(&paths.run_dir()), expected);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use bramble_api::{Remote, Router, listener::bind};
 use bramble_cluster::chain;
 use bramble_control::{Control, certificate::ServerCertificate};
-use bramble_host::{Sources, neighbour::is_host_root};
+use bramble_host::{Sources, local_peer::is_host_root};
 use bramble_node::{CurrentAgent, HealthWarnings, credentials};
 use bramble_peering::{
     Peering,
@@ -35,11 +35,12 @@ pub(crate) async fn serve(
     let certificate = Arc::new(ServerCertificate::default());
     let config = server_config(clock.clone(), maps.subscribe(), certificate.clone())
         .context("failed to serve the API over TLS")?;
-    let open = optional_server_config(clock.clone(), maps.subscribe(), certificate.clone())
-        .context("failed to serve the registry over TLS")?;
-    let is_trusted = Arc::new(|peer, own| is_host_root(peer, own, &Sources::default()));
+    let registry_config =
+        optional_server_config(clock.clone(), maps.subscribe(), certificate.clone())
+            .context("failed to serve the registry over TLS")?;
+    let is_trusted = Arc::new(|peer, local| is_host_root(peer, local, &Sources::default()));
     let registry = RegistryServer::new(
-        Arc::new(open),
+        Arc::new(registry_config),
         maps.subscribe(),
         clock.clone(),
         router.clone(),
@@ -57,8 +58,8 @@ pub(crate) async fn serve(
     };
     tokio::select! {
         never = serve => match never {},
-        ended = certificate.keep(&control, maps.subscribe()) => ended.context("the API has no TLS key"),
-        ended = credentials::follow(agent, control.cluster.states.clone(), &maps) => Ok(ended?),
-        ended = registry.run() => ended.context("network map channel closed"),
+        result = certificate.keep(&control, maps.subscribe()) => result.context("the API has no TLS key"),
+        result = credentials::follow(agent, control.cluster.states.clone(), &maps) => Ok(result?),
+        result = registry.run() => result.context("network map channel closed"),
     }
 }

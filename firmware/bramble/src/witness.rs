@@ -89,16 +89,16 @@ impl Witness {
             self.unlock(&manager).await?;
         }
         let witness = witness::Witness { peering, manager, invitation, advertise: self.advertise };
-        let ended = tokio::select! {
+        let result = tokio::select! {
             _ = terminate.recv() => Ok(()),
             _ = interrupt.recv() => Ok(()),
-            ended = witness.run() => ended.map(drop).map_err(Into::into),
+            result = witness.run() => result.map(drop).map_err(Into::into),
             error = witness.peering.failed() => Err(anyhow!(error).context("peering has stopped")),
             reason = witness.manager.failed() => Err(anyhow!(reason).context("Raft has stopped")),
         };
         witness.manager.shutdown().await;
         witness.peering.shut_down().await;
-        ended
+        result
     }
 
     fn invitation(&self) -> Result<Option<Invitation>> {

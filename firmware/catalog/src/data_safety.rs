@@ -27,17 +27,18 @@ pub(crate) fn risks(old: &Value, new: &Value) -> Vec<ConvertError> {
         let own = Vec::from_iter(before.iter().filter(|it| it.service == *name));
         let from = string(&service["image"]);
         let Some(database) = Database::of(from) else { continue };
-        let heir = after.iter().find(|it| own.iter().any(|old| shares_source(old, it)));
-        let heir = new["services"].get(name).or_else(|| new["services"].get(&heir?.service));
-        let Some(heir) = heir else {
+        let successor = after.iter().find(|it| own.iter().any(|old| shares_source(old, it)));
+        let successor =
+            new["services"].get(name).or_else(|| new["services"].get(&successor?.service));
+        let Some(successor) = successor else {
             risks.extend(own.is_empty().then(|| orphan(name, "its image's data directory", "")));
             continue;
         };
-        let to = string(&heir["image"]);
+        let to = string(&successor["image"]);
         if from != to && (database.major.is_empty() || Database::of(to) != Some(database)) {
             let [from, to] = [from, to].map(|it| it.split('@').next().unwrap_or(it).to_owned());
             risks.push(ConvertError::DatabaseVersion { service: name.clone(), from, to });
-        } else if data_directory(service) != data_directory(heir) {
+        } else if data_directory(service) != data_directory(successor) {
             risks.push(orphan(name, data_directory(service), "PGDATA"));
         }
     }

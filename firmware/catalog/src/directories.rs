@@ -20,7 +20,7 @@ use crate::{
 const NAME_BYTES: usize = 40;
 
 /// The source of each mount, in order, and the locations that are open to choice.
-pub(crate) fn place(
+pub(crate) fn assign(
     mounts: &[Mount],
     names: &Names,
     installed: &Installed,

@@ -57,11 +57,14 @@ impl Entry {
         let mut entry = Self { digest: sha256(compose), ..Self::default() };
         entry.read_objects(&model)?;
         for (name, service) in fields(services) {
-            let mut lenders =
+            let mut sources =
                 items(&service["volumes_from"]).filter_map(|it| string(it).split(':').next());
-            if lenders.any(|lender| services.get(lender).is_none()) {
-                let place = format!("services.{name}.volumes_from");
-                return Err(ReadError::forbidden(place, "use a service that it does not define"));
+            if sources.any(|source| services.get(source).is_none()) {
+                let key_path = format!("services.{name}.volumes_from");
+                return Err(ReadError::forbidden(
+                    key_path,
+                    "use a service that it does not define",
+                ));
             }
             service::read(&mut entry, name, service)?;
             ReadError::check(entry.mounts.len(), MOUNTS, "mounts")?;
@@ -131,8 +134,11 @@ impl Entry {
         markers::sites(&mut rest).into_iter().for_each(|site| *site.value = Value::Null);
         for (name, service) in fields(&rest["services"]) {
             if let Some((key, _)) = fields(service).find(|(_, it)| it.to_string().contains(MARK)) {
-                let place = format!("services.{name}.{key}");
-                return Err(ReadError::forbidden(place, "use a variable without a default here"));
+                let key_path = format!("services.{name}.{key}");
+                return Err(ReadError::forbidden(
+                    key_path,
+                    "use a variable without a default here",
+                ));
             }
         }
         Ok(())

@@ -19,10 +19,10 @@ pub enum ReadError {
     #[error("{0}")]
     Invalid(String),
     /// It uses a feature that a store may not use.
-    #[error("{place}: a catalogue entry cannot {action}")]
+    #[error("{key_path}: a catalogue entry cannot {action}")]
     Forbidden {
         /// The key path.
-        place: String,
+        key_path: String,
         /// The effect that the key would have.
         action: &'static str,
     },
@@ -33,8 +33,8 @@ impl ReadError {
         Self::Invalid(line(&markers::replace(reason.as_ref(), |name| format!("${name}"))))
     }
 
-    pub(crate) fn forbidden(place: impl AsRef<str>, action: &'static str) -> Self {
-        Self::Forbidden { place: line(place.as_ref()), action }
+    pub(crate) fn forbidden(key_path: impl AsRef<str>, action: &'static str) -> Self {
+        Self::Forbidden { key_path: line(key_path.as_ref()), action }
     }
 
     pub(crate) const fn check(count: usize, limit: usize, unit: &'static str) -> Result<(), Self> {

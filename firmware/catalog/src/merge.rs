@@ -33,23 +33,23 @@ pub(crate) fn merge(base: &Value, edited: &Value, new: &Value, notes: &mut Vec<S
     value(&[], [base, edited, new].map(Some), notes).unwrap_or_default()
 }
 
-fn value(place: &[&str], sides: Sides<'_>, notes: &mut Vec<String>) -> Option<Value> {
+fn value(key_path: &[&str], sides: Sides<'_>, notes: &mut Vec<String>) -> Option<Value> {
     let [base, edited, new] = sides;
     if base == new || edited == new {
         return edited.cloned();
     }
     // A port whose target changed has passed its number on.
-    if base == edited || matches!((place, new), (["services", _, "ports", _], None)) {
+    if base == edited || matches!((key_path, new), (["services", _, "ports", _], None)) {
         return new.cloned();
     }
-    if matches!(place, ["services", _, "image"]) && is_overtaken(sides) {
+    if matches!(key_path, ["services", _, "image"]) && is_overtaken(sides) {
         return new.cloned();
     }
-    let key = place.last().copied().unwrap_or_default();
+    let key = key_path.last().copied().unwrap_or_default();
     // Half a service, or half a mount, is invalid.
     let is_whole = sides.contains(&None)
         && matches!(
-            place,
+            key_path,
             [_, _] | [_, _, "volumes" | "configs" | "secrets", _] | [_, _, "healthcheck"]
         );
     if let [Some(base), Some(edited), Some(new)] = sides.map(|it| as_mapping(key, it))
@@ -58,12 +58,12 @@ fn value(place: &[&str], sides: Sides<'_>, notes: &mut Vec<String>) -> Option<Va
         let keys = BTreeSet::from_iter(edited.keys().chain(new.keys()));
         let merged = Map::from_iter(keys.into_iter().filter_map(|key| {
             let sides = [&base, &edited, &new].map(|it| it.get(key));
-            Some((key.clone(), value(&[place, &[key.as_str()]].concat(), sides, notes)?))
+            Some((key.clone(), value(&[key_path, &[key.as_str()]].concat(), sides, notes)?))
         }));
         return (!merged.is_empty() || !sides.contains(&None)).then(|| merged.into());
     }
     if LISTS.contains(&key) && sides.iter().flatten().all(|it| it.is_array()) {
-        return Some(list(place, key, sides, notes));
+        return Some(list(key_path, key, sides, notes));
     }
     if key == ROUTE_LABEL
         && let Some(routes) = routes(sides)
@@ -71,7 +71,10 @@ fn value(place: &[&str], sides: Sides<'_>, notes: &mut Vec<String>) -> Option<Va
         return Some(routes.into());
     }
     let verb = if new.is_some() { "changes" } else { "removes" };
-    notes.push(format!("{} keeps your edit, although the new version {verb} it", place.join(".")));
+    notes.push(format!(
+        "{} keeps your edit, although the new version {verb} it",
+        key_path.join(".")
+    ));
     edited.cloned()
 }
 
@@ -110,7 +113,7 @@ fn as_mapping(key: &str, value: Option<&Value>) -> Option<Map<String, Value>> {
     }
 }
 
-fn list(place: &[&str], key: &str, sides: Sides<'_>, notes: &mut Vec<String>) -> Value {
+fn list(key_path: &[&str], key: &str, sides: Sides<'_>, notes: &mut Vec<String>) -> Value {
     let (mut order, mut seen) = (Vec::new(), BTreeSet::new());
     let [edited, new, base] = [sides[1], sides[2], sides[0]].map(|list| {
         let mut all = Map::new();
@@ -126,7 +129,7 @@ fn list(place: &[&str], key: &str, sides: Sides<'_>, notes: &mut Vec<String>) ->
     });
     let merge = |name: &String| {
         value(
-            &[place, &[name.as_str()]].concat(),
+            &[key_path, &[name.as_str()]].concat(),
             [&base, &edited, &new].map(|it| it.get(name)),
             notes,
         )

@@ -165,14 +165,14 @@ fn next_free(port: &Port, is_free: impl Fn(u16) -> bool) -> Option<u16> {
 /// The numbers that ports already have. A port survives a change of either of its numbers.
 fn inherit(ports: &[Port], names: &Names, installed: &Installed) -> Vec<Option<u16>> {
     let (mut earlier, mut published) = (installed.record.ports.clone(), vec![None; ports.len()]);
-    for likeness in [(true, true), (true, false), (false, true)] {
+    for criteria in [(true, true), (true, false), (false, true)] {
         for (port, slot) in ports.iter().zip(&mut published).filter(|it| it.1.is_none()) {
             let found = earlier.iter().position(|old| {
                 let has_target = old.service == names[&port.service] && old.target == port.target;
-                old.protocol == port.protocol && (has_target, old.entry == port.wanted) == likeness
+                old.protocol == port.protocol && (has_target, old.entry == port.wanted) == criteria
             });
             let old = found.map(|at| earlier.remove(at));
-            *slot = old.map(|old| if likeness.0 { old.published } else { edited(&old, installed) });
+            *slot = old.map(|old| if criteria.0 { old.published } else { edited(&old, installed) });
         }
     }
     published

@@ -45,22 +45,22 @@ pub(crate) fn map_strings(value: &mut Value, rewrite: &mut impl FnMut(&str) -> S
 }
 
 /// Whether a character can control a terminal or reorder the text around it.
-pub(crate) fn is_control(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-        || matches!(letter, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+pub(crate) fn is_control(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || matches!(character, '\u{feff}' | '\u{fffe}' | '\u{ffff}')
 }
 
 /// One bounded line that is safe to print.
 pub(crate) fn line(text: &str) -> String {
-    let letters = text.trim().chars().map(|it| if it.is_whitespace() { ' ' } else { it });
-    letters.filter(|it| !is_control(*it)).take(LINE_CHARACTERS).collect()
+    let characters = text.trim().chars().map(|it| if it.is_whitespace() { ' ' } else { it });
+    characters.filter(|it| !is_control(*it)).take(LINE_CHARACTERS).collect()
 }
 
 /// Bounded lines that are safe to print.
 pub(crate) fn paragraphs(text: &str) -> String {
-    let letters = text.trim().chars().filter(|it| *it == '\n' || !is_control(*it));
-    letters.take(PARAGRAPH_CHARACTERS).collect()
+    let characters = text.trim().chars().filter(|it| *it == '\n' || !is_control(*it));
+    characters.take(PARAGRAPH_CHARACTERS).collect()
 }
 
 /// Whether a text is not empty, and has only ASCII letters, digits and `symbols`.

@@ -69,19 +69,19 @@ pub(crate) fn bind(
     let mut bound: BTreeMap<String, BoundVariable> = BTreeMap::new();
     let zone = if facts.time_zone.is_empty() { "UTC" } else { &facts.time_zone };
     for site in sites(document) {
-        let place = line(&site.name());
+        let site_name = line(&site.name());
         let mut resolved = BTreeMap::new();
         let mut resolve = |name: &str| {
             let Some(variable) = variables.iter().find(|it| it.id == name.trim_end_matches(IN_URL))
             else {
                 return zone.to_owned();
             };
-            let id =
-                existing(variable, variables, &place, &installed.record).unwrap_or(&variable.id);
+            let id = existing(variable, variables, &site_name, &installed.record)
+                .unwrap_or(&variable.id);
             let known = bound.entry(id.clone()).or_default();
             known.entry = fingerprint(variable);
             known.is_secret = variable.role != Role::Plain;
-            known.uses.insert(place.clone());
+            known.uses.insert(site_name.clone());
             if name.ends_with(IN_URL) {
                 marker(&for_url(id, values, installed))
             } else {
@@ -111,21 +111,21 @@ pub(crate) fn assignment(id: &str, value: &str) -> String {
 fn existing<'a>(
     variable: &Variable,
     all: &[Variable],
-    place: &str,
+    site_name: &str,
     record: &'a Record,
 ) -> Option<&'a String> {
     let entry = fingerprint(variable);
     let scored = record.variables.iter().map(|(id, old)| {
         let (has_value, has_name) = (old.entry == entry, *id == variable.id);
         // One text can hold several variables, and the old one may still be among them.
-        let is_vacant = |place: &String| {
-            let mut present = all.iter().filter(|it| it.uses.contains(place));
+        let is_vacant = |site_name: &String| {
+            let mut present = all.iter().filter(|it| it.uses.contains(site_name));
             old.is_secret == (variable.role != Role::Plain)
                 && !present.any(|it| it.id == *id || fingerprint(it) == old.entry)
         };
         let shared = old.uses.intersection(&variable.uses);
         let shared = shared.filter(|it| has_value || has_name || is_vacant(it)).count();
-        ((shared > 0 && old.uses.contains(place), shared, has_value, has_name), id)
+        ((shared > 0 && old.uses.contains(site_name), shared, has_value, has_name), id)
     });
     scored.filter(|(score, _)| *score > (false, 0, false, false)).max().map(|(_, id)| id)
 }

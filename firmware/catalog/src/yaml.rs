@@ -82,12 +82,14 @@ fn quoted(text: &str) -> String {
         return text.to_owned();
     }
     let mut quoted = String::from('"');
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => quoted.extend(['\\', letter]),
+    for character in text.chars() {
+        match character {
+            '"' | '\\' => quoted.extend(['\\', character]),
             '\n' => quoted.push_str("\\n"),
-            _ if is_control(letter) => quoted.push_str(&format!("\\u{:04x}", u32::from(letter))),
-            _ => quoted.push(letter),
+            _ if is_control(character) => {
+                quoted.push_str(&format!("\\u{:04x}", u32::from(character)))
+            }
+            _ => quoted.push(character),
         }
     }
     quoted + "\""

@@ -24,7 +24,7 @@ const DEFAULT_SOCKET: &str = "/run/bramble/bramble.sock";
 /// Docker's port for TLS.
 const PORT: u16 = 2376;
 /// Connection timeout.
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -56,8 +56,8 @@ impl Address {
         if let Some(node) = host.strip_prefix("tcp://").or(bare) {
             let (host, port) = split(node.trim_end_matches('/'))
                 .with_context(|| format!("invalid host `{host}`: expected tcp://HOST:{PORT}"))?;
-            let usual = || std::env::home_dir().map(|home| home.join(".docker"));
-            let directory = certificates.map(Path::to_owned).or_else(usual).unwrap_or_default();
+            let default = || std::env::home_dir().map(|home| home.join(".docker"));
+            let directory = certificates.map(Path::to_owned).or_else(default).unwrap_or_default();
             let config = Arc::new(read_certificates(&directory)?);
             return Ok(Self::Node { host, port, config });
         }
@@ -81,15 +81,15 @@ impl Address {
                 bail!("{self} is not supported on this platform: use --host tcp://HOST:{PORT}")
             }
             Self::Node { host, port, config } => {
-                let failed = || format!("cannot connect to the node at {self}");
-                let name = ServerName::try_from(host.clone()).with_context(failed)?;
+                let error_context = || format!("cannot connect to the node at {self}");
+                let name = ServerName::try_from(host.clone()).with_context(error_context)?;
                 let open = async {
                     let stream = TcpStream::connect((host.as_str(), *port)).await?;
                     TlsConnector::from(Arc::clone(config)).connect(name, stream).await
                 };
-                let late = |_| io::Error::from(io::ErrorKind::TimedOut);
-                let opened = timeout(CONNECT, open).await.map_err(late).flatten();
-                Ok(Box::new(opened.with_context(failed)?))
+                let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+                let result = timeout(CONNECT_TIMEOUT, open).await.map_err(timed_out).flatten();
+                Ok(Box::new(result.with_context(error_context)?))
             }
         }
     }
@@ -137,8 +137,8 @@ fn read_certificates(directory: &Path) -> Result<ClientConfig> {
         )
     };
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(directory.join("ca.pem"));
-    roots.add(authority.with_context(|| advice("ca.pem"))?)?;
+    let ca = CertificateDer::from_pem_file(directory.join("ca.pem"));
+    roots.add(ca.with_context(|| advice("ca.pem"))?)?;
     let certificate = CertificateDer::from_pem_file(directory.join("cert.pem"));
     let certificate = certificate.with_context(|| advice("cert.pem"))?;
     let key = PrivateKeyDer::from_pem_file(directory.join("key.pem"));
@@ -165,9 +165,9 @@ mod tests {
             assert_eq!(address.to_string(), format!("unix://{DEFAULT_SOCKET}"));
         }
         assert!(Address::parse(Some("ssh://pi"), None).is_err());
-        let nowhere =
+        let result =
             Address::parse(Some("tcp://10.0.0.1:2376"), Some(Path::new("/proc/self/missing")));
-        let error = nowhere.expect_err("there are no certificates").to_string();
+        let error = result.expect_err("there are no certificates").to_string();
         assert!(error.contains("/proc/self/missing/ca.pem"), "{error}");
     }
 

@@ -40,7 +40,7 @@ pub struct Client {
 /// An error response from the node.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
-pub(crate) struct Refused {
+pub(crate) struct ApiError {
     /// Docker's status code.
     pub(crate) status: StatusCode,
     /// The error message, with any suggested fix.
@@ -51,14 +51,14 @@ pub(crate) struct Refused {
 
 /// Whether the node responded with status 404.
 pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
+    error.downcast_ref::<ApiError>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
 }
 
 /// Whether a node lacks the route, as opposed to the object. Earlier releases and Docker tell the two
 /// apart only in the message.
 pub(crate) fn is_unknown_route(error: &anyhow::Error) -> bool {
     is_not_found(error)
-        && error.downcast_ref::<Refused>().is_some_and(|it| it.message.contains("page not found"))
+        && error.downcast_ref::<ApiError>().is_some_and(|it| it.message.contains("page not found"))
 }
 
 /// A URL query string.
@@ -216,9 +216,9 @@ impl Client {
     ) -> Result<Value> {
         match self.call(method.clone(), path, query, write_body(&method, body)?).await {
             Err(error) if outcome::is_uncertain(&error) => {
-                self.follow_up(error, method, path, query, body).await
+                self.resolve_uncertain(error, method, path, query, body).await
             }
-            answered => answered,
+            result => result,
         }
     }
 
@@ -290,7 +290,7 @@ impl Client {
         let bytes = collect(response).await.unwrap_or_default();
         let message = serde_json::from_slice::<ErrorResponse>(&bytes)
             .map_or_else(|_| format!("the node returned {status}"), |body| body.message);
-        Err(Refused { status, message, is_uncertain }.into())
+        Err(ApiError { status, message, is_uncertain }.into())
     }
 }
 

@@ -9,8 +9,8 @@ mod certificates;
 mod cluster;
 mod disk;
 mod doctor;
-mod ending;
 mod exec;
+mod exit;
 #[cfg(target_os = "linux")]
 mod flash;
 mod hardware;
@@ -21,8 +21,6 @@ mod ingress;
 mod local_ca;
 mod logs;
 mod network;
-#[cfg(not(target_os = "linux"))]
-mod no_cards;
 mod node;
 mod node_logs;
 mod notify;
@@ -32,9 +30,9 @@ mod os;
 mod output;
 mod printable;
 mod problems;
+mod prompt;
 mod protection;
 mod ps;
-mod question;
 mod registry;
 mod rehearse;
 mod secret_or_config;
@@ -48,6 +46,8 @@ mod task;
 mod text_file;
 mod top;
 mod transfer;
+#[cfg(not(target_os = "linux"))]
+mod unsupported;
 mod values;
 mod volume;
 mod why;
@@ -58,16 +58,16 @@ use anyhow::{Context, Result};
 use bramble_api_types::stack::ObjectKind;
 use clap::{Args, Subcommand};
 
-pub use ending::exit_code;
+pub use exit::exit_code;
 pub use help::parse;
 pub use image::load_quietly as load_image;
 #[cfg(target_os = "linux")]
 pub use image::whoami::write as write_whoami_image;
 pub use output::print;
 
-#[cfg(not(target_os = "linux"))]
-use self::no_cards::{NoCards as Card, NoCards as Flash};
 use self::output::{InspectFormat, ListFormat};
+#[cfg(not(target_os = "linux"))]
+use self::unsupported::{UnsupportedCommand as Card, UnsupportedCommand as Flash};
 #[cfg(target_os = "linux")]
 use self::{card::Card, flash::Flash};
 use crate::{api::Client, context};
@@ -108,8 +108,8 @@ pub struct Connection {
 
 impl Connection {
     fn client(&self) -> Result<Client> {
-        let is_asked = self.context.is_some() || self.host.is_none();
-        let context = match context::directory().filter(|_| is_asked) {
+        let uses_context = self.context.is_some() || self.host.is_none();
+        let context = match context::directory().filter(|_| uses_context) {
             Some(directory) => context::find(&directory, self.context.as_deref())?,
             None => None,
         };
@@ -218,8 +218,8 @@ pub enum Command {
 pub fn run(command: Command, connection: &Connection) -> Result<()> {
     let command = match command {
         // These commands need no connection.
-        Command::Card(verb) => return verb.run(),
-        Command::Flash(verb) => return verb.run(),
+        Command::Card(subcommand) => return subcommand.run(),
+        Command::Flash(subcommand) => return subcommand.run(),
         command => command,
     };
     let client = connection.client()?;
@@ -229,37 +229,37 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
         .context("cannot start the client's runtime")?;
     let result = runtime.block_on(async {
         match command {
-            Command::Node(verb) => verb.run(&client).await,
-            Command::Service(verb) => verb.run(&client).await,
-            Command::Stack(verb) => verb.run(&client).await,
-            Command::App(verb) => verb.run(&client).await,
-            Command::Task(verb) => verb.run(&client).await,
-            Command::Network(verb) => verb.run(&client).await,
-            Command::Ingress(verb) => verb.run(&client).await,
-            Command::Volume(verb) => verb.run(&client).await,
-            Command::Operation(verb) => verb.run(&client).await,
-            Command::Disk(verb) => verb.run(&client).await,
-            Command::Protection(verb) => verb.run(&client).await,
-            Command::Offsite(verb) => verb.run(&client).await,
-            Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
-            Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
-            Command::Image(verb) => verb.run(&client).await,
-            Command::Notify(verb) => verb.run(&client).await,
-            Command::Settings(verb) => verb.run(&client).await,
-            Command::Registry(verb) => verb.run(&client).await,
-            Command::Cluster(verb) => verb.run(&client).await,
-            Command::Os(verb) => verb.run(&client).await,
-            Command::Ps(verb) => verb.run(&client).await,
+            Command::Node(subcommand) => subcommand.run(&client).await,
+            Command::Service(subcommand) => subcommand.run(&client).await,
+            Command::Stack(subcommand) => subcommand.run(&client).await,
+            Command::App(subcommand) => subcommand.run(&client).await,
+            Command::Task(subcommand) => subcommand.run(&client).await,
+            Command::Network(subcommand) => subcommand.run(&client).await,
+            Command::Ingress(subcommand) => subcommand.run(&client).await,
+            Command::Volume(subcommand) => subcommand.run(&client).await,
+            Command::Operation(subcommand) => subcommand.run(&client).await,
+            Command::Disk(subcommand) => subcommand.run(&client).await,
+            Command::Protection(subcommand) => subcommand.run(&client).await,
+            Command::Offsite(subcommand) => subcommand.run(&client).await,
+            Command::Secret(subcommand) => subcommand.run(&client, ObjectKind::Secret).await,
+            Command::Config(subcommand) => subcommand.run(&client, ObjectKind::Config).await,
+            Command::Image(subcommand) => subcommand.run(&client).await,
+            Command::Notify(subcommand) => subcommand.run(&client).await,
+            Command::Settings(subcommand) => subcommand.run(&client).await,
+            Command::Registry(subcommand) => subcommand.run(&client).await,
+            Command::Cluster(subcommand) => subcommand.run(&client).await,
+            Command::Os(subcommand) => subcommand.run(&client).await,
+            Command::Ps(subcommand) => subcommand.run(&client).await,
             Command::Top(format) => top::run(&client, &format).await,
-            Command::Exec(verb) => verb.run(&client).await,
-            Command::Logs(verb) => verb.run(&client).await,
+            Command::Exec(subcommand) => subcommand.run(&client).await,
+            Command::Logs(subcommand) => subcommand.run(&client).await,
             Command::Problems(format) => problems::show(&client, &format).await,
-            Command::Why(verb) => verb.run(&client).await,
-            Command::Rehearse(verb) => verb.run(&client).await,
+            Command::Why(subcommand) => subcommand.run(&client).await,
+            Command::Rehearse(subcommand) => subcommand.run(&client).await,
             Command::Hardware(format) => hardware::show(&client, &format).await,
-            Command::Doctor(verb) => verb.run(&client).await,
-            Command::Card(verb) => verb.run(),
-            Command::Flash(verb) => verb.run(),
+            Command::Doctor(subcommand) => subcommand.run(&client).await,
+            Command::Card(subcommand) => subcommand.run(),
+            Command::Flash(subcommand) => subcommand.run(),
             Command::Info(format) => system::info(&client, &format).await,
             Command::Version(format) => system::version(&client, &format).await,
         }
@@ -285,14 +285,21 @@ mod tests {
     #[test]
     fn every_command_and_flag_is_valid_and_has_help() {
         Line::command().debug_assert();
-        let mut verbs = vec![Line::command()];
-        while let Some(verb) = verbs.pop() {
-            for argument in verb.get_arguments() {
+        let mut subcommands = vec![Line::command()];
+        while let Some(subcommand) = subcommands.pop() {
+            for argument in subcommand.get_arguments() {
                 let name = argument.get_id();
-                assert!(argument.get_help().is_some(), "{} {name} has no help", verb.get_name());
+                assert!(
+                    argument.get_help().is_some(),
+                    "{} {name} has no help",
+                    subcommand.get_name()
+                );
             }
-            assert!(verb.get_name() == "bramble" || verb.get_about().is_some(), "{verb}");
-            verbs.extend(verb.get_subcommands().cloned());
+            assert!(
+                subcommand.get_name() == "bramble" || subcommand.get_about().is_some(),
+                "{subcommand}"
+            );
+            subcommands.extend(subcommand.get_subcommands().cloned());
         }
     }
 
@@ -374,8 +381,8 @@ mod tests {
             "os commit pi-1",
             "-H unix:///run/x.sock info",
         ] {
-            let words = std::iter::once("bramble").chain(line.split(' '));
-            let parsed = Line::try_parse_from(words);
+            let arguments = std::iter::once("bramble").chain(line.split(' '));
+            let parsed = Line::try_parse_from(arguments);
             assert!(
                 parsed.is_ok(),
                 "{line}: {}",

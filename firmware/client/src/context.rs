@@ -19,8 +19,8 @@ pub(crate) struct DockerContext {
 
 /// Docker's configuration directory.
 pub(crate) fn directory() -> Option<PathBuf> {
-    let usual = || std::env::home_dir().map(|home| home.join(".docker"));
-    std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(usual)
+    let default = || std::env::home_dir().map(|home| home.join(".docker"));
+    std::env::var_os("DOCKER_CONFIG").map(PathBuf::from).or_else(default)
 }
 
 /// Finds the named context, or else the current one if it uses TLS. `directory` is Docker's
@@ -28,21 +28,21 @@ pub(crate) fn directory() -> Option<PathBuf> {
 pub(crate) fn find(directory: &Path, name: Option<&str>) -> Result<Option<DockerContext>> {
     let settings = read(&directory.join("config.json")).unwrap_or_default();
     let in_use = settings["currentContext"].as_str();
-    let Some(wanted) = name.or(in_use).filter(|name| !["", "default"].contains(name)) else {
+    let Some(selected) = name.or(in_use).filter(|name| !["", "default"].contains(name)) else {
         return Ok(None);
     };
     let contexts = directory.join("contexts");
     for entry in fs::read_dir(contexts.join("meta")).into_iter().flatten().flatten() {
-        let printed = read(&entry.path().join("meta.json")).unwrap_or_default();
-        if printed["Name"] != wanted {
+        let metadata = read(&entry.path().join("meta.json")).unwrap_or_default();
+        if metadata["Name"] != selected {
             continue;
         }
-        let host = printed["Endpoints"]["docker"]["Host"].as_str();
+        let host = metadata["Endpoints"]["docker"]["Host"].as_str();
         let host =
-            host.with_context(|| format!("context {wanted} has no Docker endpoint"))?.to_owned();
+            host.with_context(|| format!("context {selected} has no Docker endpoint"))?.to_owned();
         let certificates = contexts.join("tls").join(entry.file_name()).join("docker");
-        let is_meant = name.is_some() || host.starts_with("tcp://");
-        return Ok(is_meant.then_some(DockerContext { host, certificates }));
+        let is_usable = name.is_some() || host.starts_with("tcp://");
+        return Ok(is_usable.then_some(DockerContext { host, certificates }));
     }
     match name {
         Some(name) => {

@@ -93,12 +93,12 @@ impl Config {
     }
 
     fn login(&self, registry: &str) -> Result<Option<Login>> {
-        let usual = if registry == "docker.io" { DOCKER_HUB } else { registry };
-        let (saved, own_helper) = (entry(&self.auths, usual), entry(&self.cred_helpers, usual));
+        let default = if registry == "docker.io" { DOCKER_HUB } else { registry };
+        let (saved, own_helper) = (entry(&self.auths, default), entry(&self.cred_helpers, default));
         let helper = own_helper.map_or(&self.creds_store, |(_, helper)| helper);
         let login = match saved {
             _ if !helper.is_empty() => {
-                run_helper(helper, saved.map_or(usual, |(address, _)| address))?
+                run_helper(helper, saved.map_or(default, |(address, _)| address))?
             }
             Some((_, entry)) => entry
                 .decode()

@@ -4,12 +4,12 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     error::ComposeError,
-    place::{self, MEMBER, Place, next},
+    key_path::{self, ELEMENT, KeyPath, next},
     port, volume,
 };
 
 /// Maximum number of published ports across all services.
-const PORTS: usize = 70_000;
+const PORTS_MAX: usize = 70_000;
 
 type Rule = fn(Value) -> Result<Value, String>;
 
@@ -36,20 +36,23 @@ const RULES: &[(&str, Rule)] = &[
     ("include.[]", |value| named(value, "path")),
 ];
 
-/// Expands all short syntax below `place`.
-pub(crate) fn expand_short_syntax(value: &mut Value, place: &Place) -> Result<(), ComposeError> {
-    if let Some(rule) = place::find(RULES, place) {
-        let written = rule(value.take());
-        *value = written.map_err(|reason| ComposeError::at(place, reason))?;
+/// Expands all short syntax below `key_path`.
+pub(crate) fn expand_short_syntax(
+    value: &mut Value,
+    key_path: &KeyPath,
+) -> Result<(), ComposeError> {
+    if let Some(rule) = key_path::find(RULES, key_path) {
+        let expanded = rule(value.take());
+        *value = expanded.map_err(|reason| ComposeError::at(key_path, reason))?;
         return Ok(());
     }
     match value {
         Value::Object(mapping) => mapping
             .iter_mut()
-            .try_for_each(|(key, value)| expand_short_syntax(value, &next(place, key))),
-        Value::Array(members) => {
-            let member = next(place, MEMBER);
-            members.iter_mut().try_for_each(|value| expand_short_syntax(value, &member))
+            .try_for_each(|(key, value)| expand_short_syntax(value, &next(key_path, key))),
+        Value::Array(list_objects) => {
+            let element = next(key_path, ELEMENT);
+            elements.iter_mut().try_for_each(|value| expand_short_syntax(value, &element))
         }
         _ => Ok(()),
     }
@@ -61,9 +64,12 @@ pub(crate) fn check_ports(model: &Value) -> Result<(), ComposeError> {
     for (name, service) in model["services"].as_object().into_iter().flatten() {
         let ports = service["ports"].as_array().into_iter().flatten();
         all += ports.map(|port| port.as_str().map_or(1, port::count)).sum::<usize>();
-        if all > PORTS {
-            let place = ["services".to_owned(), name.clone(), "ports".to_owned()];
-            return Err(ComposeError::at(&place, format!("too many ports: the limit is {PORTS}")));
+        if all > PORTS_MAX {
+            let key_path = ["services".to_owned(), name.clone(), "ports".to_owned()];
+            return Err(ComposeError::at(
+                &key_path,
+                format!("too many ports: the limit is {PORTS_MAX}"),
+            ));
         }
     }
     Ok(())
@@ -75,16 +81,16 @@ pub(crate) fn fill_defaults(model: &mut Value) {
         if let Some(build) = service.get_mut("build").and_then(Value::as_object_mut) {
             build.entry("context").or_insert_with(|| ".".into());
         }
-        for port in members(service, "ports") {
+        for port in list_objects(service, "ports") {
             port.entry("protocol").or_insert_with(|| "tcp".into());
             port.entry("mode").or_insert_with(|| "ingress".into());
         }
-        for secret in members(service, "secrets") {
+        for secret in list_objects(service, "secrets") {
             let source = secret.get("source").and_then(Value::as_str).unwrap_or_default();
             let target = format!("/run/secrets/{source}");
             secret.entry("target").or_insert_with(|| target.into());
         }
-        for mount in members(service, "volumes") {
+        for mount in list_objects(service, "volumes") {
             if let Some(bind) = mount.get_mut("bind").and_then(Value::as_object_mut) {
                 bind.entry("create_host_path").or_insert(true.into());
             }
@@ -99,7 +105,7 @@ pub(crate) fn services(model: &mut Value) -> impl Iterator<Item = &mut Map<Strin
 }
 
 /// The objects in a list of a service.
-fn members<'a>(
+fn list_objects<'a>(
     service: &'a mut Map<String, Value>,
     key: &str,
 ) -> impl Iterator<Item = &'a mut Map<String, Value>> {
@@ -108,15 +114,15 @@ fn members<'a>(
 }
 
 /// The message for a value of the wrong type.
-pub(crate) fn wrong(value: &Value, wanted: &str) -> String {
+pub(crate) fn type_error(value: &Value, expected: &str) -> String {
     // A misplaced block or assignment may hold passwords.
     match value {
-        Value::Object(_) => format!("expected a {wanted}, found a mapping"),
-        Value::Array(_) => format!("expected a {wanted}, found a list"),
+        Value::Object(_) => format!("expected a {expected}, found a mapping"),
+        Value::Array(_) => format!("expected a {expected}, found a list"),
         Value::String(text) if text.contains(['=', '@']) => {
-            format!("expected a {wanted}, found a string")
+            format!("expected a {expected}, found a string")
         }
-        _ => format!("invalid value `{value}`: expected a {wanted}"),
+        _ => format!("invalid value `{value}`: expected a {expected}"),
     }
 }
 
@@ -128,7 +134,7 @@ fn named(value: Value, key: &str) -> Result<Value, String> {
     match value {
         Value::String(name) => Ok(json!({key: name})),
         Value::Object(_) => Ok(value),
-        other => Err(wrong(&other, "mapping")),
+        other => Err(type_error(&other, "mapping")),
     }
 }
 
@@ -136,7 +142,7 @@ fn keys(value: Value) -> Result<Value, String> {
     let Value::Array(list) = value else { return Ok(value) };
     let key = |key: Value| match key {
         Value::String(key) => Ok((key, Value::Null)),
-        other => Err(wrong(&other, "name")),
+        other => Err(type_error(&other, "name")),
     };
     list.into_iter().map(key).collect::<Result<Map<_, _>, _>>().map(Value::Object)
 }
@@ -191,14 +197,14 @@ fn environment_files(value: Value) -> Result<Value, String> {
 }
 
 fn ports(value: Value) -> Result<Value, String> {
-    let Value::Array(entries) = value else { return Err(wrong(&value, "list of ports")) };
+    let Value::Array(entries) = value else { return Err(type_error(&value, "list of ports")) };
     let mut all = Vec::new();
     for entry in entries {
         match entry {
             Value::Object(_) => all.push(entry),
             Value::String(text) => all.extend(port::ports(&text)?),
             Value::Number(number) => all.extend(port::ports(&number.to_string())?),
-            other => return Err(wrong(&other, "port")),
+            other => return Err(type_error(&other, "port")),
         }
     }
     Ok(all.into())
@@ -208,14 +214,14 @@ fn mount(value: Value) -> Result<Value, String> {
     match value {
         Value::String(text) => volume::mount(&text),
         Value::Object(_) => Ok(value),
-        other => Err(wrong(&other, "mount")),
+        other => Err(type_error(&other, "mount")),
     }
 }
 
 /// Converts the legacy `external: {name: x}` to `name: x` and `external: true`.
 fn external(value: Value) -> Result<Value, String> {
     let Value::Object(mut object) = value else {
-        return if value.is_null() { Ok(value) } else { Err(wrong(&value, "mapping")) };
+        return if value.is_null() { Ok(value) } else { Err(type_error(&value, "mapping")) };
     };
     if let Some(Value::Object(old)) = object.get("external") {
         let name = old.get("name").cloned();

@@ -170,19 +170,19 @@ fn with_defaults(
     new: &ServiceSpec,
     old: Option<&mut ServiceSpec>,
 ) -> Result<ServiceSpec, ComposeError> {
-    let refuse = |error: &dyn Display, field: &str| {
+    let invalid = |error: &dyn Display, field: &str| {
         stack.refuse(&new.name, error.to_string()).with_detail(ErrorDetail::of_field(field))
     };
     let mut stored = None;
     if let Some(old) = old {
-        let spec = old.clone().into_cluster(None).map_err(|error| refuse(&error, &error.field))?;
+        let spec = old.clone().into_cluster(None).map_err(|error| invalid(&error, &error.field))?;
         *old = ServiceSpec::from_cluster(stored.insert(spec));
     }
     let spec =
-        new.clone().into_cluster(stored.as_ref()).map_err(|error| refuse(&error, &error.field))?;
+        new.clone().into_cluster(stored.as_ref()).map_err(|error| invalid(&error, &error.field))?;
     bramble_cluster::validate::service_spec(&spec).map_err(|error| match &error {
-        Rejection::Invalid { field, .. } => refuse(&error, field),
-        _ => refuse(&error, ""),
+        Rejection::Invalid { field, .. } => invalid(&error, field),
+        _ => invalid(&error, ""),
     })?;
     Ok(ServiceSpec::from_cluster(&spec))
 }

@@ -23,9 +23,9 @@ pub(crate) fn read(
             rest = rest.split_once('\n').map_or("", |(_, rest)| rest);
             continue;
         }
-        let begin = rest;
+        let line_start = rest;
         let fail = |reason: String| {
-            let line = line_of(begin);
+            let line = line_of(line_start);
             ComposeError::new(format!("line {line}: {reason}")).with_detail(ErrorDetail::Line(line))
         };
         rest = match rest.strip_prefix("export") {
@@ -34,8 +34,9 @@ pub(crate) fn read(
         };
         let end = rest.find(['=', ':', '\n']).unwrap_or(rest.len());
         let name = rest[..end].trim_end().to_owned();
-        let is_letter = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
-        if name.is_empty() || !name.chars().all(is_letter) {
+        let is_name_char =
+            |character: char| character.is_alphanumeric() || "_.-[]".contains(character);
+        if name.is_empty() || !name.chars().all(is_name_char) {
             return Err(fail("invalid variable name: expected NAME=value".to_owned()));
         }
         let has_value = rest[end..].starts_with(['=', ':']);
@@ -72,25 +73,25 @@ fn value(text: &str) -> Result<(Text, &str), String> {
         let line = line.split(" #").next().unwrap_or_default();
         return Ok((Text::Plain(line.trim_end().to_owned()), rest));
     };
-    let (mut value, mut letters) = (String::new(), text.char_indices().skip(1));
-    while let Some((at, letter)) = letters.next() {
-        if letter == quote {
+    let (mut value, mut characters) = (String::new(), text.char_indices().skip(1));
+    while let Some((at, character)) = characters.next() {
+        if character == quote {
             let rest = &text[at + 1..];
             let is_plain = quote == '"';
             return Ok((if is_plain { Text::Plain(value) } else { Text::Literal(value) }, rest));
         }
-        if letter != '\\' {
-            value.push(letter);
+        if character != '\\' {
+            value.push(character);
             continue;
         }
-        match letters.next().map(|(_, letter)| letter) {
-            Some(letter) if letter == quote => value.push(letter),
+        match characters.next().map(|(_, character)| character) {
+            Some(character) if character == quote => value.push(character),
             Some('n') if quote == '"' => value.push('\n'),
             Some('r') if quote == '"' => value.push('\r'),
             Some('t') if quote == '"' => value.push('\t'),
             Some('\\') if quote == '"' => value.push('\\'),
             Some('$') if quote == '"' => value.push_str("$$"),
-            Some(letter) => value.extend(['\\', letter]),
+            Some(character) => value.extend(['\\', character]),
             None => value.push('\\'),
         }
     }

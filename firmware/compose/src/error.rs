@@ -6,14 +6,14 @@ use bramble_api_types::ErrorDetail;
 
 /// An error in a Compose file, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}{reason}", location(.file, *.line, .place))]
+#[error("{}{reason}", location(.file, *.line, .key_path))]
 pub struct ComposeError {
     /// The file; empty if the error is not specific to one.
     pub file: String,
     /// The line, from 1; 0 if it is not known.
     pub line: usize,
     /// The key path, such as `services.web.ports`; may be empty.
-    pub place: String,
+    pub key_path: String,
     /// The error message.
     pub reason: String,
     /// Structured details for an editor to highlight.
@@ -25,14 +25,14 @@ impl ComposeError {
         Self {
             file: String::new(),
             line: 0,
-            place: String::new(),
+            key_path: String::new(),
             reason: reason.into(),
             detail: ErrorDetail::Whole,
         }
     }
 
-    pub(crate) fn at(place: &[String], reason: impl Into<String>) -> Self {
-        Self { place: place.join("."), ..Self::new(reason) }
+    pub(crate) fn at(key_path: &[String], reason: impl Into<String>) -> Self {
+        Self { key_path: key_path.join("."), ..Self::new(reason) }
     }
 
     /// Sets the details for an editor.
@@ -60,7 +60,7 @@ impl ComposeError {
     }
 }
 
-fn location(file: &str, line: usize, place: &str) -> String {
+fn location(file: &str, line: usize, key_path: &str) -> String {
     let mut text = String::new();
     if !file.is_empty() {
         text.push_str(file);
@@ -69,8 +69,8 @@ fn location(file: &str, line: usize, place: &str) -> String {
         }
         text.push_str(": ");
     }
-    if !place.is_empty() {
-        text.push_str(place);
+    if !key_path.is_empty() {
+        text.push_str(key_path);
         text.push_str(": ");
     }
     text

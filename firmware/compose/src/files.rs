@@ -7,7 +7,7 @@ use bramble_api_types::ErrorDetail;
 use crate::ComposeError;
 
 /// Maximum size of a text file.
-const BYTES: usize = 1 << 20;
+const BYTES_MAX: usize = 1 << 20;
 
 /// Variables and their values.
 pub type Environment = BTreeMap<String, String>;
@@ -21,8 +21,8 @@ pub trait Files {
 /// Reads a text file in UTF-8 or UTF-16.
 pub fn text(files: &dyn Files, path: &Path) -> io::Result<String> {
     let bytes = files.read(path)?;
-    if bytes.len() > BYTES {
-        let reason = format!("the file is larger than {BYTES} bytes");
+    if bytes.len() > BYTES_MAX {
+        let reason = format!("the file is larger than {BYTES_MAX} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
     let text = match bytes.as_slice() {

@@ -8,17 +8,17 @@ use crate::{
     canonical, dotenv,
     error::ComposeError,
     files::{is_absent, text},
-    loading::{Loading, Read},
+    key_path::KeyPath,
+    loader::{Loader, Read},
     merge, normalize,
-    place::Place,
 };
 
 /// Maximum `include` depth.
-const DEPTH: usize = 16;
+const DEPTH_MAX: usize = 16;
 
 /// Merges included files into `root`.
 pub(crate) fn apply(
-    loading: &mut Loading<'_>,
+    loader: &mut Loader<'_>,
     directory: &Path,
     root: &mut Value,
     read: Read,
@@ -26,28 +26,29 @@ pub(crate) fn apply(
     let Some(entries) = root.as_object_mut().and_then(|root| root.remove("include")) else {
         return Ok(());
     };
-    let refuse = |reason: &str| ComposeError::at(&["include".to_owned()], reason);
-    let Value::Array(entries) = entries else { return Err(refuse("expected a list")) };
-    if loading.open.len() > DEPTH {
-        return Err(refuse("includes are nested too deeply"));
+    let invalid = |reason: &str| ComposeError::at(&["include".to_owned()], reason);
+    let Value::Array(entries) = entries else { return Err(invalid("expected a list")) };
+    if loader.open.len() > DEPTH_MAX {
+        return Err(invalid("includes are nested too deeply"));
     }
     for entry in entries {
         let entry = if entry.is_string() { json!({"path": entry}) } else { entry };
         let paths = paths(&entry["path"]);
-        let Some(first) = paths.first() else { return Err(refuse("an entry has no path")) };
+        let Some(first) = paths.first() else { return Err(invalid("an entry has no path")) };
         let own_directory = match entry["project_directory"].as_str() {
             Some(named) => PathBuf::from(named),
             None => first.parent().unwrap_or_else(|| Path::new("")).to_owned(),
         };
-        let included = one(loading, directory, &own_directory, &paths, &entry["env_file"], read)?;
+        let included =
+            load_entry(loader, directory, &own_directory, &paths, &entry["env_file"], read)?;
         for kind in ["services", "volumes", "networks", "secrets", "configs"] {
             let Some(Value::Object(objects)) = included.get(kind).cloned() else { continue };
             for (name, object) in objects {
-                let place: Place = vec![kind.to_owned(), name.clone()];
+                let key_path: KeyPath = vec![kind.to_owned(), name.clone()];
                 let own = root[kind].as_object_mut().and_then(|known| known.remove(&name));
                 // The including file takes precedence.
                 root[kind][&name] = match own {
-                    Some(own) => merge::merge(object, own, &place)?,
+                    Some(own) => merge::merge(object, own, &key_path)?,
                     None => object,
                 };
             }
@@ -57,42 +58,42 @@ pub(crate) fn apply(
 }
 
 /// Loads one `include` entry, with paths relative to the including file's directory.
-fn one(
-    loading: &mut Loading<'_>,
+fn load_entry(
+    loader: &mut Loader<'_>,
     directory: &Path,
     own_directory: &Path,
     paths: &[PathBuf],
     environment_files: &Value,
     read: Read,
 ) -> Result<Value, ComposeError> {
-    let outer = loading.environment.clone();
-    loading.spend(outer.iter().map(|(name, value)| name.len() + value.len()).sum())?;
+    let outer = loader.environment.clone();
+    loader.spend(outer.iter().map(|(name, value)| name.len() + value.len()).sum())?;
     let named: Vec<PathBuf> = match environment_files {
         Value::Null => vec![own_directory.join(".env")],
         named => self::paths(named),
     };
     for file in &named {
         let name = file.display().to_string();
-        let text = match text(loading.files, &directory.join(file)) {
+        let text = match text(loader.files, &directory.join(file)) {
             Ok(text) => text,
             Err(error) if environment_files.is_null() && is_absent(&error) => continue,
             Err(error) => {
                 return Err(ComposeError::unreadable(&directory.join(file), &error).in_file(&name));
             }
         };
-        let found = dotenv::read(&text, &outer, &mut loading.budget)
+        let found = dotenv::read(&text, &outer, &mut loader.budget)
             .map_err(|error| error.in_file(&name))?;
         for (name, value) in found {
-            loading.environment.entry(name).or_insert(value);
+            loader.environment.entry(name).or_insert(value);
         }
     }
     let mut model = Value::Null;
     for path in paths {
-        model = read(loading, directory, path, model)?;
+        model = read(loader, directory, path, model)?;
     }
     canonical::fill_defaults(&mut model);
-    normalize::move_paths(&mut model, own_directory);
-    loading.environment = outer;
+    normalize::resolve_paths(&mut model, own_directory);
+    loader.environment = outer;
     Ok(model)
 }
 

@@ -12,17 +12,17 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    pub(crate) fn insert(&mut self, place: &[String], line: usize) {
-        match place {
+    pub(crate) fn insert(&mut self, key_path: &[String], line: usize) {
+        match key_path {
             [] => self.line = line,
             [key, rest @ ..] => self.inner.entry(key.clone()).or_default().insert(rest, line),
         }
     }
 
     /// Returns the line of a key path or its nearest parent, and the number of keys matched.
-    pub(crate) fn find(&self, place: &str) -> (usize, usize) {
+    pub(crate) fn find(&self, key_path: &str) -> (usize, usize) {
         let (mut lines, mut line, mut depth) = (self, 0, 0);
-        for key in place.split('.') {
+        for key in key_path.split('.') {
             let Some(inner) = lines.inner.get(key) else { break };
             lines = inner;
             depth += 1;
@@ -44,10 +44,10 @@ impl Origins {
     /// Adds the file and line to an error that has only a key path. If several files set the key,
     /// the last one wins.
     pub(crate) fn locate(&self, error: ComposeError) -> ComposeError {
-        if !error.file.is_empty() || error.place.is_empty() {
+        if !error.file.is_empty() || error.key_path.is_empty() {
             return error;
         }
-        let found = self.0.iter().map(|(file, lines)| (file, lines.find(&error.place)));
+        let found = self.0.iter().map(|(file, lines)| (file, lines.find(&error.key_path)));
         match found.max_by_key(|(_, (_, depth))| *depth) {
             Some((file, (line, depth))) if depth > 0 => {
                 ComposeError { file: file.clone(), line, ..error }

@@ -14,11 +14,10 @@ use crate::{
     extends,
     files::{Environment, Files},
     include,
+    key_path::KeyPath,
     lines::Origins,
-    loading::Loading,
-    merge, normalize,
-    place::Place,
-    project, references, shape, unique,
+    loader::Loader,
+    merge, normalize, project, references, shape, unique,
     yaml::Document,
 };
 
@@ -82,47 +81,47 @@ pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError>
             .entry("COMPOSE_PROJECT_NAME".to_owned())
             .or_insert_with(|| request.name.clone());
     }
-    let mut loading = Loading::new(files, environment, budget);
+    let mut loader = Loader::new(files, environment, budget);
     let mut model = Value::Null;
     for file in &request.files {
-        model = read(&mut loading, &request.directory, file, model)?;
+        model = read(&mut loader, &request.directory, file, model)?;
     }
-    let origins = std::mem::take(&mut loading.origins);
-    match settle(request, loading, model, files) {
+    let origins = std::mem::take(&mut loader.origins);
+    match resolve(request, loader, model, files) {
         Ok(model) => Ok(Model { origins, ..model }),
         Err(error) => Err(origins.locate(error)),
     }
 }
 
 /// Normalizes the merged files into a model.
-fn settle(
+fn resolve(
     request: &Request,
-    mut loading: Loading<'_>,
+    mut loader: Loader<'_>,
     mut model: Value,
     files: &dyn Files,
 ) -> Result<Model, ComposeError> {
-    let name = name(request, &model, &loading.environment)?;
-    loading.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
+    let name = name(request, &model, &loader.environment)?;
+    loader.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
     normalize::check_mappings(&model)?;
     canonical::fill_defaults(&mut model);
-    normalize::choose_services(
+    normalize::apply_profiles(
         &mut model,
-        &project::profiles(&request.profiles, &loading.environment),
+        &project::profiles(&request.profiles, &loader.environment),
     )?;
     let directory = (!request.keeps_paths).then_some(request.directory.as_path());
     normalize::read_files(
         &mut model,
         &request.directory,
-        &loading.environment,
+        &loader.environment,
         files,
-        &mut loading.budget,
+        &mut loader.budget,
     )?;
     let relative_paths = normalize::relative_paths(&model, &request.directory);
-    normalize::settle(&mut model, &name, &loading.environment, directory, &mut loading.budget)?;
-    references::keep_used(&mut model)?;
-    let mut warnings = loading.warnings;
+    normalize::resolve(&mut model, &name, &loader.environment, directory, &mut loader.budget)?;
+    references::remove_unused(&mut model)?;
+    let mut warnings = loader.warnings;
     warnings.extend(
-        loading
+        loader
             .missing
             .iter()
             .map(|name| format!("variable {name} is not set: using an empty string")),
@@ -134,8 +133,8 @@ fn settle(
         json,
         warnings,
         relative_paths,
-        unset_variables: loading.missing.into_iter().collect(),
-        environment: loading.environment,
+        unset_variables: loader.missing.into_iter().collect(),
+        environment: loader.environment,
         ..Model::default()
     })
 }
@@ -146,70 +145,74 @@ fn name(
     model: &Value,
     environment: &Environment,
 ) -> Result<String, ComposeError> {
-    let asked = [&request.name, environment.get("COMPOSE_PROJECT_NAME").unwrap_or(&request.name)];
-    let said = model["name"].as_str().unwrap_or_default();
+    let requested =
+        [&request.name, environment.get("COMPOSE_PROJECT_NAME").unwrap_or(&request.name)];
+    let declared = model["name"].as_str().unwrap_or_default();
     let directory =
         request.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let name =
-        asked.into_iter().map(String::as_str).chain([said, directory]).find(|it| !it.is_empty());
-    let mut plain = name.unwrap_or_default().to_lowercase();
-    plain.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
-    let plain = plain.trim_start_matches(['-', '_']);
-    if plain.is_empty() {
+    let name = requested
+        .into_iter()
+        .map(String::as_str)
+        .chain([declared, directory])
+        .find(|it| !it.is_empty());
+    let mut sanitized = name.unwrap_or_default().to_lowercase();
+    sanitized.retain(|character| character.is_ascii_alphanumeric() || "-_".contains(character));
+    let sanitized = sanitized.trim_start_matches(['-', '_']);
+    if sanitized.is_empty() {
         return Err(ComposeError::new("the stack needs a name that contains letters or digits"));
     }
-    Ok(plain.to_owned())
+    Ok(sanitized.to_owned())
 }
 
 /// Reads one file and merges it into `model`.
 fn read(
-    loading: &mut Loading<'_>,
+    loader: &mut Loader<'_>,
     directory: &Path,
     file: &Path,
     mut model: Value,
 ) -> Result<Value, ComposeError> {
     let path = directory.join(file);
     let name = file.display().to_string();
-    if loading.open.contains(&path) {
+    if loader.open.contains(&path) {
         return Err(
             ComposeError::new("circular reference: the file refers to itself").in_file(&name)
         );
     }
-    loading.open.push(path);
-    for mut document in loading.documents(directory, file)? {
+    loader.open.push(path);
+    for mut document in loader.documents(directory, file)? {
         let line = |error: ComposeError, document: &Document| {
             let is_own = error.file.is_empty() && error.line == 0;
-            let line = if is_own { document.line(&error.place) } else { error.line };
+            let line = if is_own { document.line(&error.key_path) } else { error.line };
             ComposeError { line, ..error }.in_file(&name)
         };
         let root = std::mem::take(&mut document.root);
-        let added = add(loading, directory, &name, root, &document, model);
+        let added = add(loader, directory, &name, root, &document, model);
         model = added.map_err(|error| line(error, &document))?;
-        loading.origins.add(&name, document.lines);
+        loader.origins.add(&name, document.lines);
     }
-    loading.open.pop();
+    loader.open.pop();
     Ok(model)
 }
 
 fn add(
-    loading: &mut Loading<'_>,
+    loader: &mut Loader<'_>,
     directory: &Path,
     name: &str,
     mut root: Value,
     document: &Document,
     mut model: Value,
 ) -> Result<Value, ComposeError> {
-    include::apply(loading, directory, &mut root, read)?;
-    merge::forget(&mut model, &document.resets, &Place::new());
-    extends::apply(loading, directory, name, &mut root)?;
+    include::apply(loader, directory, &mut root, read)?;
+    merge::apply_resets(&mut model, &document.resets, &KeyPath::new());
+    extends::apply(loader, directory, name, &mut root)?;
     let mut model = match model {
         Value::Null => root,
-        known => merge::merge(known, root, &Place::new())?,
+        known => merge::merge(known, root, &KeyPath::new())?,
     };
     canonical::check_ports(&model)?;
-    unique::enforce(&mut model, &Place::new());
-    canonical::expand_short_syntax(&mut model, &Place::new())?;
+    unique::deduplicate(&mut model, &KeyPath::new());
+    canonical::expand_short_syntax(&mut model, &KeyPath::new())?;
     // Expansion can reveal more duplicates.
-    unique::enforce(&mut model, &Place::new());
+    unique::deduplicate(&mut model, &KeyPath::new());
     Ok(model)
 }

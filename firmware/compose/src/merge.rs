@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     error::ComposeError,
-    place::{self, Place, next},
+    key_path::{self, KeyPath, next},
     shape::text,
 };
 
@@ -53,21 +53,25 @@ const RULES: &[(&str, Rule)] = &[
 ];
 
 /// Merges a later value into an earlier one.
-pub(crate) fn merge(earlier: Value, later: Value, place: &Place) -> Result<Value, ComposeError> {
-    match place::find(RULES, place) {
+pub(crate) fn merge(
+    earlier: Value,
+    later: Value,
+    key_path: &KeyPath,
+) -> Result<Value, ComposeError> {
+    match key_path::find(RULES, key_path) {
         Some(Rule::Replace) => return Ok(later),
         Some(Rule::Join) => {
             let mut all = as_list(earlier);
             all.extend(as_list(later));
             return Ok(all.into());
         }
-        Some(Rule::Keys) => return mappings(as_keys(earlier), as_keys(later), place),
+        Some(Rule::Keys) => return mappings(as_keys(earlier), as_keys(later), key_path),
         Some(Rule::Build) => {
-            let written = |build| match build {
+            let expand = |build| match build {
                 Value::String(context) => json!({"context": context}),
                 other => other,
             };
-            return mappings(as_keys(written(earlier)), as_keys(written(later)), place);
+            return mappings(as_keys(expand(earlier)), as_keys(expand(later)), key_path);
         }
         Some(Rule::SameDriver) => {
             let (one, other) = (earlier.get("driver"), later.get("driver"));
@@ -79,15 +83,16 @@ pub(crate) fn merge(earlier: Value, later: Value, place: &Place) -> Result<Value
     }
     match (earlier, later) {
         (earlier, Value::Null) => Ok(earlier),
-        (Value::Object(earlier), Value::Object(later)) => mappings(earlier, later, place),
+        (Value::Object(earlier), Value::Object(later)) => mappings(earlier, later, key_path),
         (Value::Array(mut earlier), Value::Array(later)) => {
             // Skip duplicates.
             let known: BTreeSet<String> = earlier.iter().map(Value::to_string).collect();
-            earlier.extend(later.into_iter().filter(|member| !known.contains(&member.to_string())));
+            earlier
+                .extend(later.into_iter().filter(|element| !known.contains(&element.to_string())));
             Ok(earlier.into())
         }
         (Value::Object(_), _) | (Value::Array(_), _) => {
-            Err(ComposeError::at(place, "cannot merge values of different types from two files"))
+            Err(ComposeError::at(key_path, "cannot merge values of different types from two files"))
         }
         (_, later) => Ok(later),
     }
@@ -96,11 +101,11 @@ pub(crate) fn merge(earlier: Value, later: Value, place: &Place) -> Result<Value
 fn mappings(
     mut earlier: Map<String, Value>,
     later: Map<String, Value>,
-    place: &Place,
+    key_path: &KeyPath,
 ) -> Result<Value, ComposeError> {
     for (key, value) in later {
         let merged = match earlier.remove(&key) {
-            Some(known) => merge(known, value, &next(place, &key))?,
+            Some(known) => merge(known, value, &next(key_path, &key))?,
             None => value,
         };
         earlier.insert(key, merged);
@@ -138,16 +143,16 @@ fn as_keys(value: Value) -> Map<String, Value> {
 }
 
 /// Removes the keys that a later file resets or overrides.
-pub(crate) fn forget(value: &mut Value, places: &BTreeSet<Place>, here: &Place) {
+pub(crate) fn apply_resets(value: &mut Value, key_paths: &BTreeSet<KeyPath>, parent: &KeyPath) {
     let Value::Object(mapping) = value else { return };
-    if places.is_empty() {
+    if key_paths.is_empty() {
         return;
     }
     mapping.retain(|key, value| {
-        let place = next(here, key);
-        let is_kept = !places.contains(&place);
+        let key_path = next(parent, key);
+        let is_kept = !key_paths.contains(&key_path);
         if is_kept {
-            forget(value, places, &place);
+            apply_resets(value, key_paths, &key_path);
         }
         is_kept
     });
@@ -167,7 +172,7 @@ mod tests {
             "command": "b", "environment": ["A=2"], "ports": ["81"],
             "networks": {"two": {"aliases": ["x"]}}, "image": "new", "group_add": ["b", "c"],
         }}});
-        let merged = merge(earlier, later, &Place::new()).expect("valid");
+        let merged = merge(earlier, later, &KeyPath::new()).expect("valid");
         assert_eq!(
             merged["services"]["web"],
             json!({
@@ -176,7 +181,7 @@ mod tests {
                 "group_add": ["a", "b", "c"],
             })
         );
-        let clash = merge(json!({"services": {}}), json!({"services": []}), &Place::new());
-        assert!(clash.is_err_and(|error| error.place == "services"));
+        let clash = merge(json!({"services": {}}), json!({"services": []}), &KeyPath::new());
+        assert!(clash.is_err_and(|error| error.key_path == "services"));
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     budget::Budget,
-    canonical::{services, wrong},
+    canonical::{services, type_error},
     dotenv,
     error::ComposeError,
     files::{Environment, Files, is_absent, text},
@@ -19,17 +19,18 @@ use crate::{
 /// Rejects other types where a mapping is required.
 pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
     for section in ["services", "networks", "volumes", "secrets", "configs"] {
-        let refuse =
-            |place: &[String], value| Err(ComposeError::at(place, wrong(value, "mapping")));
+        let invalid = |key_path: &[String], value| {
+            Err(ComposeError::at(key_path, type_error(value, "mapping")))
+        };
         let all = match &model[section] {
             Value::Null => continue,
             Value::Object(all) => all,
-            other => return refuse(&[section.to_owned()], other),
+            other => return invalid(&[section.to_owned()], other),
         };
         for (name, object) in all {
             // Only services may not be null.
             if !(object.is_object() || (object.is_null() && section != "services")) {
-                return refuse(&[section.to_owned(), name.clone()], object);
+                return invalid(&[section.to_owned(), name.clone()], object);
             }
         }
     }
@@ -37,7 +38,7 @@ pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
 }
 
 /// Removes services whose profiles are not enabled.
-pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<(), ComposeError> {
+pub(crate) fn apply_profiles(model: &mut Value, profiles: &[String]) -> Result<(), ComposeError> {
     let Some(all) = model.get_mut("services").and_then(Value::as_object_mut) else { return Ok(()) };
     all.retain(|_, service| {
         let own = service["profiles"].as_array().filter(|own| !own.is_empty());
@@ -48,11 +49,13 @@ pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<
     });
     let names: BTreeSet<String> = all.keys().cloned().collect();
     for (name, service) in all {
-        let Some(needed) = service["depends_on"].as_object_mut() else { continue };
-        needed.retain(|other, needed| names.contains(other) || needed["required"] != json!(false));
-        if let Some(other) = needed.keys().find(|other| !names.contains(*other)) {
-            let place = ["services".to_owned(), name.clone(), "depends_on".to_owned()];
-            return Err(ComposeError::at(&place, format!("undefined service `{other}`")));
+        let Some(dependencies) = service["depends_on"].as_object_mut() else { continue };
+        dependencies.retain(|other, dependencies| {
+            names.contains(other) || dependencies["required"] != json!(false)
+        });
+        if let Some(other) = dependencies.keys().find(|other| !names.contains(*other)) {
+            let key_path = ["services".to_owned(), name.clone(), "depends_on".to_owned()];
+            return Err(ComposeError::at(&key_path, format!("undefined service `{other}`")));
         }
     }
     Ok(())
@@ -67,7 +70,7 @@ pub(crate) fn read_files(
     budget: &mut Budget,
 ) -> Result<(), ComposeError> {
     for service in services(model) {
-        for (key, kept) in [("env_file", "environment"), ("label_file", "labels")] {
+        for (key, target_key) in [("env_file", "environment"), ("label_file", "labels")] {
             let Some(Value::Array(named)) = service.remove(key) else { continue };
             let mut found = Environment::new();
             for file in &named {
@@ -91,8 +94,8 @@ pub(crate) fn read_files(
             }
             let mut all: Map<String, Value> =
                 found.into_iter().map(|(name, value)| (name, value.into())).collect();
-            all.extend(mapping(service.remove(kept).unwrap_or_default()));
-            service.insert(kept.to_owned(), all.into());
+            all.extend(mapping(service.remove(target_key).unwrap_or_default()));
+            service.insert(target_key.to_owned(), all.into());
         }
     }
     Ok(())
@@ -123,7 +126,7 @@ pub(crate) fn mapping(value: Value) -> Map<String, Value> {
 }
 
 /// Resolves networks, names and dependencies, and relative paths against `directory` if given.
-pub(crate) fn settle(
+pub(crate) fn resolve(
     model: &mut Value,
     name: &str,
     environment: &Environment,
@@ -136,17 +139,17 @@ pub(crate) fn settle(
     let named = model["services"].as_object().into_iter().flatten();
     for (name, service) in named {
         if service.get("network_mode").is_some() && service.get("networks").is_some() {
-            let place = ["services".to_owned(), name.clone()];
+            let key_path = ["services".to_owned(), name.clone()];
             return Err(ComposeError::at(
-                &place,
+                &key_path,
                 "network_mode and networks cannot be combined: remove one",
             ));
         }
     }
     let mut uses_default = false;
     for service in services(model) {
-        settle_scale(service)?;
-        settle_variables(service, environment, budget).map_err(ComposeError::new)?;
+        resolve_scale(service)?;
+        resolve_variables(service, environment, budget).map_err(ComposeError::new)?;
         depend_on_links(service);
         if service.get("pull_policy") == Some(&json!("if_not_present")) {
             service.insert("pull_policy".to_owned(), "missing".into());
@@ -188,16 +191,16 @@ pub(crate) fn settle(
         }
     }
     if let Some(directory) = directory {
-        move_paths(model, directory);
+        resolve_paths(model, directory);
         if let Some(home) = environment.get("HOME") {
-            move_home(model, home);
+            expand_home(model, home);
         }
     }
     Ok(())
 }
 
 /// `scale` is an alias of `deploy.replicas`.
-fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
+fn resolve_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
     let Some(scale) = service.get("scale").filter(|scale| !scale.is_null()).cloned() else {
         return Ok(());
     };
@@ -219,7 +222,7 @@ fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
 }
 
 /// A variable without a value inherits it from the environment.
-fn settle_variables(
+fn resolve_variables(
     service: &mut Map<String, Value>,
     environment: &Environment,
     budget: &mut Budget,
@@ -250,21 +253,21 @@ fn depend_on_links(service: &mut Map<String, Value>) {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let first = |value: String| value.split(':').next().unwrap_or_default().to_owned();
     let list = |key: &str| service.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
-    let mut needed: Vec<(String, bool)> =
+    let mut dependencies: Vec<(String, bool)> =
         list("links").iter().filter_map(text).map(|link| (first(link), true)).collect();
     for key in ["network_mode", "ipc", "pid", "uts", "cgroup"] {
         let shared = service.get(key).and_then(Value::as_str);
         let shared = shared.and_then(|shared| shared.strip_prefix("service:"));
-        needed.extend(shared.map(|shared| (shared.to_owned(), true)));
+        dependencies.extend(shared.map(|shared| (shared.to_owned(), true)));
     }
     let volumes = list("volumes_from").iter().filter_map(text).collect::<Vec<_>>();
     let volumes = volumes.into_iter().filter(|from| !from.starts_with("container:"));
-    needed.extend(volumes.map(|from| (first(from), false)));
-    if needed.is_empty() {
+    dependencies.extend(volumes.map(|from| (first(from), false)));
+    if dependencies.is_empty() {
         return;
     }
     let known = service.entry("depends_on").or_insert_with(|| json!({}));
-    for (name, restarts) in needed {
+    for (name, restarts) in dependencies {
         if known.get(&name).is_none() {
             known[&name] =
                 json!({"condition": "service_started", "restart": restarts, "required": true});
@@ -273,7 +276,7 @@ fn depend_on_links(service: &mut Map<String, Value>) {
 }
 
 /// Expands `~` to the deploying user's home directory.
-fn move_home(model: &mut Value, home: &str) {
+fn expand_home(model: &mut Value, home: &str) {
     let mounts = services(model).filter_map(|service| service.get_mut("volumes"));
     for mount in mounts.filter_map(Value::as_array_mut).flatten() {
         let source = mount["source"].as_str().and_then(|source| source.strip_prefix('~'));
@@ -301,8 +304,8 @@ pub(crate) fn relative_paths(model: &Value, directory: &Path) -> BTreeMap<String
 }
 
 /// Resolves relative paths against `directory`.
-pub(crate) fn move_paths(model: &mut Value, directory: &Path) {
-    let moved = |path: &mut Value| {
+pub(crate) fn resolve_paths(model: &mut Value, directory: &Path) {
+    let resolve_path = |path: &mut Value| {
         let Some(text) = path.as_str() else { return };
         let is_remote = text.contains("://") || text.starts_with("git@") || text.starts_with('~');
         // Windows does not consider a node's path, such as `/etc/localtime`, absolute.
@@ -312,18 +315,18 @@ pub(crate) fn move_paths(model: &mut Value, directory: &Path) {
     };
     for service in services(model) {
         if let Some(context) = service.get_mut("build").and_then(|build| build.get_mut("context")) {
-            moved(context);
+            resolve_path(context);
         }
         for file in service.get_mut("env_file").and_then(Value::as_array_mut).into_iter().flatten()
         {
             if let Some(path) = file.get_mut("path") {
-                moved(path);
+                resolve_path(path);
             }
         }
         let mounts = service.get_mut("volumes").and_then(Value::as_array_mut);
         for mount in mounts.into_iter().flatten().filter(|mount| mount["type"] == "bind") {
             if let Some(source) = mount.get_mut("source") {
-                moved(source);
+                resolve_path(source);
             }
         }
     }
@@ -331,7 +334,7 @@ pub(crate) fn move_paths(model: &mut Value, directory: &Path) {
         let objects = model.get_mut(kind).and_then(Value::as_object_mut);
         for object in objects.into_iter().flat_map(Map::values_mut) {
             if let Some(file) = object.get_mut("file") {
-                moved(file);
+                resolve_path(file);
             }
         }
     }

@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use crate::error::ComposeError;
 
 /// Removes unused networks, volumes, secrets and configs, and rejects undefined ones.
-pub(crate) fn keep_used(model: &mut Value) -> Result<(), ComposeError> {
+pub(crate) fn remove_unused(model: &mut Value) -> Result<(), ComposeError> {
     for (kind, noun) in [
         ("networks", "network"),
         ("volumes", "volume"),
@@ -18,11 +18,11 @@ pub(crate) fn keep_used(model: &mut Value) -> Result<(), ComposeError> {
         for (name, service) in model["services"].as_object().into_iter().flatten() {
             let names = names(service, kind);
             if let Some(missing) = names.iter().find(|it| model[kind].get(it.as_str()).is_none()) {
-                let place = ["services".to_owned(), name.clone(), kind.to_owned()];
+                let key_path = ["services".to_owned(), name.clone(), kind.to_owned()];
                 let reason = format!(
                     "undefined {noun} `{missing}`: declare it under the top-level `{noun}s` key"
                 );
-                return Err(ComposeError::at(&place, reason));
+                return Err(ComposeError::at(&key_path, reason));
             }
             used.extend(names);
         }

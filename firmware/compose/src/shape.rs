@@ -5,10 +5,10 @@ use bramble_units::{DurationSyntax, format_duration, parse_duration, parse_signe
 use serde_json::{Map, Value, json};
 
 use crate::{
-    canonical::wrong,
+    canonical::type_error,
     error::ComposeError,
+    key_path::{ELEMENT, KeyPath, next},
     normalize::mapping,
-    place::{MEMBER, Place, next},
     schema::{Fields, Kind, MODEL},
 };
 
@@ -19,7 +19,7 @@ pub(crate) fn shape(model: Value, warnings: &mut Vec<String>) -> Result<Value, C
     };
     // The `version` key is obsolete.
     model.remove("version");
-    let mut shaped = object(model.clone(), MODEL, &Place::new(), warnings)?;
+    let mut shaped = object(model.clone(), MODEL, &KeyPath::new(), warnings)?;
     shaped.extend(model.into_iter().filter(|(key, _)| key.starts_with("x-")));
     Ok(shaped.into())
 }
@@ -27,36 +27,36 @@ pub(crate) fn shape(model: Value, warnings: &mut Vec<String>) -> Result<Value, C
 fn object(
     mut values: Map<String, Value>,
     fields: Fields,
-    place: &Place,
+    key_path: &KeyPath,
     warnings: &mut Vec<String>,
 ) -> Result<Map<String, Value>, ComposeError> {
     let mut shaped = Map::new();
     for (name, kind) in fields {
         let value = values.remove(*name).unwrap_or_default();
-        let place = next(place, name);
-        if let Some(value) = one(value, *kind, &place, warnings)? {
-            check_volume_options(&value, &place)?;
+        let key_path = next(key_path, name);
+        if let Some(value) = convert_value(value, *kind, &key_path, warnings)? {
+            check_volume_options(&value, &key_path)?;
             shaped.insert((*name).to_owned(), value);
         }
     }
     for key in values.keys().filter(|key| !key.starts_with("x-")) {
-        let at = next(place, key);
-        let misspelt = nearest(key, fields).filter(|meant| locates_data(place, meant));
-        if let Some(meant) = misspelt.map(str::to_owned).or_else(|| misplaced(&at)) {
-            return Err(misspelling(&at, &meant));
+        let at = next(key_path, key);
+        let misspelt = nearest(key, fields).filter(|intended| locates_data(key_path, intended));
+        if let Some(intended) = misspelt.map(str::to_owned).or_else(|| misplaced(&at)) {
+            return Err(misspelling(&at, &intended));
         }
         warnings.push(format!("{} is unknown and is ignored", at.join(".")));
     }
     Ok(shaped)
 }
 
-fn misspelling(place: &Place, meant: &str) -> ComposeError {
-    let reason = format!("unknown key, which would leave data unsaved: did you mean `{meant}`?");
-    ComposeError::at(place, reason)
+fn misspelling(key_path: &KeyPath, intended: &str) -> ComposeError {
+    let reason = format!("unknown key, which would leave data unsaved: did you mean `{intended}`?");
+    ComposeError::at(key_path, reason)
 }
 
 /// Refuses the misspelt names in a volume's `driver_opts`.
-fn check_volume_options(options: &Value, place: &Place) -> Result<(), ComposeError> {
+fn check_volume_options(options: &Value, key_path: &KeyPath) -> Result<(), ComposeError> {
     const OPTIONS: Fields = &[
         ("device", Kind::Text),
         ("o", Kind::Text),
@@ -64,17 +64,17 @@ fn check_volume_options(options: &Value, place: &Place) -> Result<(), ComposeErr
         ("size", Kind::Text),
         ("type", Kind::Text),
     ];
-    if !matches!(&place[..], [section, _, key] if section == "volumes" && key == "driver_opts") {
+    if !matches!(&key_path[..], [section, _, key] if section == "volumes" && key == "driver_opts") {
         return Ok(());
     }
     for key in options.as_object().into_iter().flat_map(Map::keys) {
-        let meant = match key.as_str() {
+        let intended = match key.as_str() {
             "0" | "opt" | "opts" | "options" => Some("o"),
             "copies" | "replicated" | "replication" => Some("replicas"),
             other => nearest(other, OPTIONS),
         };
-        if let Some(meant) = meant.filter(|meant| meant != key) {
-            return Err(misspelling(&next(place, key), meant));
+        if let Some(intended) = intended.filter(|intended| intended != key) {
+            return Err(misspelling(&next(key_path, key), intended));
         }
     }
     Ok(())
@@ -98,8 +98,8 @@ fn nearest(key: &str, fields: Fields) -> Option<&'static str> {
 }
 
 /// The right path of a key that locates data and is at the wrong level.
-fn misplaced(place: &Place) -> Option<String> {
-    match Vec::from_iter(place.iter().map(String::as_str)).as_slice() {
+fn misplaced(key_path: &KeyPath) -> Option<String> {
+    match Vec::from_iter(key_path.iter().map(String::as_str)).as_slice() {
         ["services", name, _, .., "volumes"] => Some(format!("services.{name}.volumes")),
         ["services", _, "volumes", _, "subpath"] => Some("volume.subpath".to_owned()),
         ["volumes", _, key @ ("device" | "replicas")] => Some(format!("driver_opts.{key}")),
@@ -107,9 +107,9 @@ fn misplaced(place: &Place) -> Option<String> {
     }
 }
 
-/// Whether a field of the mapping at `place` decides where data is stored.
-fn locates_data(place: &Place, field: &str) -> bool {
-    match Vec::from_iter(place.iter().map(String::as_str)).as_slice() {
+/// Whether a field of the mapping at `key_path` decides where data is stored.
+fn locates_data(key_path: &KeyPath, field: &str) -> bool {
+    match Vec::from_iter(key_path.iter().map(String::as_str)).as_slice() {
         [] | ["services", _] => matches!(field, "volumes" | "volumes_from"),
         ["services", _, "volumes", ..] => {
             matches!(field, "source" | "target" | "type" | "volume" | "subpath")
@@ -119,71 +119,72 @@ fn locates_data(place: &Place, field: &str) -> bool {
     }
 }
 
-fn one(
+fn convert_value(
     value: Value,
     kind: Kind,
-    place: &Place,
+    key_path: &KeyPath,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Value>, ComposeError> {
-    let wrong = |value: &Value, wanted: &str| ComposeError::at(place, wrong(value, wanted));
+    let type_error =
+        |value: &Value, expected: &str| ComposeError::at(key_path, type_error(value, expected));
     if value.is_null() {
         return match kind {
             Kind::Command => Ok(Some(Value::Null)),
             Kind::Always(fields) => {
-                object(Map::new(), fields, place, warnings).map(|it| Some(it.into()))
+                object(Map::new(), fields, key_path, warnings).map(|it| Some(it.into()))
             }
             _ => Ok(None),
         };
     }
     let time = |value: &Value| {
         let time = parse_duration(&text(value), DurationSyntax::Compose).map(format_duration);
-        time.ok_or_else(|| wrong(value, "duration, such as 10s or 1m30s"))
+        time.ok_or_else(|| type_error(value, "duration, such as 10s or 1m30s"))
     };
     let shaped = match kind {
         Kind::Text => match value {
-            Value::Object(_) | Value::Array(_) => return Err(wrong(&value, "string")),
+            Value::Object(_) | Value::Array(_) => return Err(type_error(&value, "string")),
             other => text(&other).into(),
         },
         Kind::Flag | Kind::OptionalFlag | Kind::OptOut => match value {
             Value::Bool(_) => value,
-            other => return Err(wrong(&other, "boolean (true or false)")),
+            other => return Err(type_error(&other, "boolean (true or false)")),
         },
         Kind::Number | Kind::OptionalNumber => {
-            number(&value).ok_or_else(|| wrong(&value, "number"))?
+            number(&value).ok_or_else(|| type_error(&value, "number"))?
         }
         Kind::Bytes => match parse_signed_size(&text(&value)) {
             Some(0) => return Ok(None),
             Some(bytes) => bytes.to_string().into(),
-            None => return Err(wrong(&value, "size, such as 512k or 50M")),
+            None => return Err(type_error(&value, "size, such as 512k or 50M")),
         },
         Kind::Time | Kind::OptionalTime => time(&value)?.into(),
-        Kind::Mode => mode(&value).ok_or_else(|| wrong(&value, "file mode, such as 0440"))?,
-        Kind::Command | Kind::Test => command(value, kind, place)?,
+        Kind::Mode => mode(&value).ok_or_else(|| type_error(&value, "file mode, such as 0440"))?,
+        Kind::Command | Kind::Test => command(value, kind, key_path)?,
         Kind::Texts => match value {
             Value::Array(list) => list.iter().map(text).collect(),
-            Value::Object(_) => return Err(wrong(&value, "list")),
+            Value::Object(_) => return Err(type_error(&value, "list")),
             other => json!([text(&other)]),
         },
         Kind::Mapping => texts(value, |value| text(&value).into()),
         Kind::Variables => {
             texts(value, |value| if value.is_null() { value } else { text(&value).into() })
         }
-        Kind::Hosts => hosts(value).map_err(|reason| ComposeError::at(place, reason))?,
-        Kind::Limits => limits(value, place)?,
+        Kind::Hosts => hosts(value).map_err(|reason| ComposeError::at(key_path, reason))?,
+        Kind::Limits => limits(value, key_path)?,
         Kind::Any => value,
         Kind::Object(fields) | Kind::Always(fields) => match value {
             Value::Object(values) => {
-                return object(values, fields, place, warnings).map(|it| Some(it.into()));
+                return object(values, fields, key_path, warnings).map(|it| Some(it.into()));
             }
-            other => return Err(wrong(&other, "mapping")),
+            other => return Err(type_error(&other, "mapping")),
         },
-        Kind::Objects(fields) => objects(value, fields, place, warnings)?,
+        Kind::Objects(fields) => objects(value, fields, key_path, warnings)?,
         Kind::List(fields) => match value {
-            Value::Array(members) => list(members, fields, place, warnings)?,
-            other => return Err(wrong(&other, "list")),
+            Value::Array(elements) => list(elements, fields, key_path, warnings)?,
+            other => return Err(type_error(&other, "list")),
         },
     };
-    Ok((!is_left_out(&shaped, kind)).then_some(shaped))
+    Ok((!is_omitted(&shaped, kind)).then_some(shaped))
 }
 
 /// A mapping whose values are text.
@@ -191,7 +192,7 @@ fn texts(value: Value, text: fn(Value) -> Value) -> Value {
     mapping(value).into_iter().map(|(key, value)| (key, text(value))).collect::<Map<_, _>>().into()
 }
 
-fn is_left_out(value: &Value, kind: Kind) -> bool {
+fn is_omitted(value: &Value, kind: Kind) -> bool {
     match kind {
         Kind::OptionalFlag | Kind::OptionalNumber | Kind::OptionalTime | Kind::Command => false,
         Kind::OptOut => *value == json!(true),
@@ -241,15 +242,15 @@ fn mode(value: &Value) -> Option<Value> {
     Some(format!("0{bits:o}").into())
 }
 
-fn command(value: Value, kind: Kind, place: &Place) -> Result<Value, ComposeError> {
+fn command(value: Value, kind: Kind, key_path: &KeyPath) -> Result<Value, ComposeError> {
     match (value, kind) {
         (Value::Array(list), _) => Ok(list.iter().map(text).collect()),
         (Value::String(line), Kind::Test) => Ok(json!(["CMD-SHELL", line])),
         (Value::String(line), _) => match bramble_units::split_command(&line) {
             Some(words) => Ok(words.into()),
-            None => Err(ComposeError::at(place, "unterminated quote")),
+            None => Err(ComposeError::at(key_path, "unterminated quote")),
         },
-        _ => Err(ComposeError::at(place, "invalid command: expected a string or a list")),
+        _ => Err(ComposeError::at(key_path, "invalid command: expected a string or a list")),
     }
 }
 
@@ -272,7 +273,7 @@ fn hosts(value: Value) -> Result<Value, String> {
             };
             list.iter().map(entry).collect::<Result<_, _>>()?
         }
-        other => return Err(wrong(&other, "list of hosts")),
+        other => return Err(type_error(&other, "list of hosts")),
     };
     let mut lines: Vec<String> = Vec::new();
     for (name, addresses) in entries {
@@ -286,25 +287,25 @@ fn hosts(value: Value) -> Result<Value, String> {
     Ok(lines.into())
 }
 
-fn limits(value: Value, place: &Place) -> Result<Value, ComposeError> {
+fn limits(value: Value, key_path: &KeyPath) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(place, wrong(&value, "mapping")));
+        return Err(ComposeError::at(key_path, type_error(&value, "mapping")));
     };
     let limit = |(name, value): (String, Value)| {
-        let wrong = || {
+        let type_error = || {
             ComposeError::at(
-                &next(place, &name),
+                &next(key_path, &name),
                 format!("invalid ulimit `{value}`: expected a number, or soft and hard limits"),
             )
         };
         let shaped = match &value {
             Value::Object(both) => {
                 let part = |key: &str| {
-                    both.get(key).map_or_else(|| Some(json!(0)), number).ok_or_else(wrong)
+                    both.get(key).map_or_else(|| Some(json!(0)), number).ok_or_else(type_error)
                 };
                 json!({"hard": part("hard")?, "soft": part("soft")?})
             }
-            other => number(other).ok_or_else(wrong)?,
+            other => number(other).ok_or_else(type_error)?,
         };
         Ok((name, shaped))
     };
@@ -312,36 +313,36 @@ fn limits(value: Value, place: &Place) -> Result<Value, ComposeError> {
 }
 
 fn list(
-    members: Vec<Value>,
+    elements: Vec<Value>,
     fields: Fields,
-    place: &Place,
+    key_path: &KeyPath,
     warnings: &mut Vec<String>,
 ) -> Result<Value, ComposeError> {
-    let place = next(place, MEMBER);
+    let key_path = next(key_path, ELEMENT);
     let shape = |value: Value| match value {
-        Value::Object(values) => object(values, fields, &place, warnings).map(Value::Object),
-        other => Err(ComposeError::at(&place, wrong(&other, "mapping"))),
+        Value::Object(values) => object(values, fields, &key_path, warnings).map(Value::Object),
+        other => Err(ComposeError::at(&key_path, type_error(&other, "mapping"))),
     };
-    members.into_iter().map(shape).collect::<Result<Vec<_>, _>>().map(Value::Array)
+    elements.into_iter().map(shape).collect::<Result<Vec<_>, _>>().map(Value::Array)
 }
 
 fn objects(
     value: Value,
     fields: Fields,
-    place: &Place,
+    key_path: &KeyPath,
     warnings: &mut Vec<String>,
 ) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(place, wrong(&value, "mapping")));
+        return Err(ComposeError::at(key_path, type_error(&value, "mapping")));
     };
     let mut shaped = Map::new();
     for (name, value) in all {
-        let inner = next(place, &name);
+        let inner = next(key_path, &name);
         let value = match value {
             Value::Object(values) => object(values, fields, &inner, warnings)?.into(),
             // A network attachment without options.
             Value::Null => Value::Null,
-            other => return Err(ComposeError::at(&inner, wrong(&other, "mapping"))),
+            other => return Err(ComposeError::at(&inner, type_error(&other, "mapping"))),
         };
         shaped.insert(name, value);
     }

@@ -4,11 +4,11 @@
 //! stacks. Dependencies are also supported, as are secrets and configs defined inline or by a
 //! variable.
 
-mod beside;
 mod build;
 mod colocation;
 mod container;
 mod fields;
+mod mounted_files;
 mod networking;
 mod plan;
 mod preview;
@@ -38,15 +38,15 @@ use self::{
 use crate::{
     error::ComposeError,
     files::{Environment, Files},
+    key_path::KeyPath,
     lines::Origins,
     load::Model,
-    place::Place,
     shape::text,
 };
 
-pub use beside::{Access, CONFIG_BYTES};
 pub use bramble_api_types::service::STACK_LABEL;
 pub use build::ImageBuild;
+pub use mounted_files::{Access, CONFIG_BYTES};
 pub use plan::{Existing, Step, plan, removal};
 pub(crate) use preview::changes;
 pub use preview::remarks;
@@ -113,8 +113,8 @@ impl Stack {
     /// Builds an error located at a service's definition.
     pub fn refuse(&self, service: &str, reason: impl Into<String>) -> ComposeError {
         let own = service.strip_prefix(&format!("{}_", self.name)).unwrap_or(service);
-        let place = ["services".to_owned(), own.to_owned()];
-        self.origins.locate(ComposeError::at(&place, reason))
+        let key_path = ["services".to_owned(), own.to_owned()];
+        self.origins.locate(ComposeError::at(&key_path, reason))
     }
 }
 
@@ -175,8 +175,8 @@ fn objects(
             if object["external"] == true {
                 continue;
             }
-            let place = vec![kind.to_owned(), key.clone()];
-            let data = content(object, &place, directory, environment, files)?;
+            let key_path = vec![kind.to_owned(), key.clone()];
+            let data = content(object, &key_path, directory, environment, files)?;
             let (name, labels) = (text(&object["name"]), labels(&stack.name, &object["labels"]));
             let spec = SecretOrConfigSpec { name, labels, ..SecretOrConfigSpec::default() }
                 .with_content(&data);
@@ -189,26 +189,26 @@ fn objects(
 /// Reads the content of a secret or config.
 fn content(
     object: &Value,
-    place: &Place,
+    key_path: &KeyPath,
     directory: &Path,
     environment: &Environment,
     files: &dyn Files,
 ) -> Result<Vec<u8>, ComposeError> {
-    let refuse = |reason: String| ComposeError::at(place, reason);
+    let invalid = |reason: String| ComposeError::at(key_path, reason);
     if let Some(content) = object["content"].as_str() {
         return Ok(content.as_bytes().to_vec());
     }
     if let Some(name) = object["environment"].as_str() {
         let value = environment.get(name).map(|value| value.as_bytes().to_vec());
-        return value.ok_or_else(|| refuse(format!("variable {name} is not set")));
+        return value.ok_or_else(|| invalid(format!("variable {name} is not set")));
     }
     let Some(file) = object["file"].as_str() else {
-        return Err(refuse("no content: set file, environment or content".to_owned()));
+        return Err(invalid("no content: set file, environment or content".to_owned()));
     };
     let path = directory.join(file);
-    files
-        .read(&path)
-        .map_err(|error| refuse(format!("failed to read {file}: {error}")).caused_by(&path, &error))
+    files.read(&path).map_err(|error| {
+        invalid(format!("failed to read {file}: {error}")).caused_by(&path, &error)
+    })
 }
 
 #[cfg(test)]

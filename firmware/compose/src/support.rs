@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     error::ComposeError,
-    place::{Place, next},
+    key_path::{KeyPath, next},
 };
 
 /// The treatment of a key.
@@ -51,13 +51,13 @@ pub fn rules() -> impl Iterator<Item = Rule> {
 pub(crate) fn check(model: &Value) -> Result<Vec<String>, ComposeError> {
     let mut warnings = Vec::new();
     for Rule { support, parent, keys, note } in rules().filter(|it| it.support != Support::Works) {
-        for (place, mapping) in mappings(model, parent) {
+        for (key_path, mapping) in mappings(model, parent) {
             for key in keys.split(' ').filter(|key| mapping.get(key).is_some()) {
-                let place = next(&place, key);
+                let key_path = next(&key_path, key);
                 if support == Support::Refused {
-                    return Err(ComposeError::at(&place, format!("not supported: {note}")));
+                    return Err(ComposeError::at(&key_path, format!("not supported: {note}")));
                 }
-                warnings.push(format!("{} is ignored: {note}", place.join(".")));
+                warnings.push(format!("{} is ignored: {note}", key_path.join(".")));
             }
         }
     }
@@ -65,15 +65,15 @@ pub(crate) fn check(model: &Value) -> Result<Vec<String>, ComposeError> {
     Ok(warnings)
 }
 
-fn mappings<'a>(model: &'a Value, path: &str) -> Vec<(Place, &'a Value)> {
-    let mut found = vec![(Place::new(), model)];
+fn mappings<'a>(model: &'a Value, path: &str) -> Vec<(KeyPath, &'a Value)> {
+    let mut found = vec![(KeyPath::new(), model)];
     for step in path.split_terminator('.') {
-        for (place, parent) in std::mem::take(&mut found) {
+        for (key_path, parent) in std::mem::take(&mut found) {
             let children = parent.as_object().into_iter().flatten();
             for (key, child) in children.filter(|(key, _)| step == "*" || *key == step) {
-                let members =
+                let elements =
                     child.as_array().map_or_else(|| std::slice::from_ref(child), Vec::as_slice);
-                found.extend(members.iter().map(|member| (next(&place, key), member)));
+                found.extend(elements.iter().map(|element| (next(&key_path, key), element)));
             }
         }
     }

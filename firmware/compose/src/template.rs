@@ -9,11 +9,11 @@ use crate::{
     budget::Budget,
     error::ComposeError,
     files::Environment,
-    place::{self, MEMBER, Place, next},
+    key_path::{self, ELEMENT, KeyPath, next},
 };
 
 /// Maximum nesting of variables in defaults.
-const DEPTH: usize = 32;
+const DEPTH_MAX: usize = 32;
 
 /// The message does not quote the text, which may be a password.
 const INVALID: &str = "invalid interpolation after `${`: use `$$` for a literal dollar sign";
@@ -73,13 +73,14 @@ const CASTS: &[(&str, Cast)] = &[
 ];
 
 /// Interpolates all values and adds unset variables to `missing`.
-pub(crate) fn fill(
+pub(crate) fn interpolate(
     value: &mut Value,
     environment: &Environment,
     missing: &mut BTreeSet<String>,
     budget: &mut Budget,
 ) -> Result<(), ComposeError> {
-    Filling { scopes: &[environment], missing, depth: 0, budget }.fill_all(value, &Place::new())
+    Interpolator { scopes: &[environment], missing, depth: 0, budget }
+        .interpolate_all(value, &KeyPath::new())
 }
 
 impl Cast {
@@ -94,11 +95,11 @@ impl Cast {
                 _ => None,
             },
         };
-        let wanted = match self {
+        let expected = match self {
             Self::Integer | Self::Float => "number",
             Self::Flag => "boolean",
         };
-        value.ok_or_else(|| format!("invalid value `{text}`: expected a {wanted}"))
+        value.ok_or_else(|| format!("invalid value `{text}`: expected a {expected}"))
     }
 }
 
@@ -109,38 +110,45 @@ pub(crate) fn substitute(
     budget: &mut Budget,
 ) -> Result<String, String> {
     let missing = &mut BTreeSet::new();
-    Filling { scopes, missing, depth: 0, budget }.fill(text)
+    Interpolator { scopes, missing, depth: 0, budget }.interpolate(text)
 }
 
-struct Filling<'a> {
+struct Interpolator<'a> {
     scopes: &'a [&'a Environment],
     missing: &'a mut BTreeSet<String>,
     depth: usize,
     budget: &'a mut Budget,
 }
 
-impl<'a> Filling<'a> {
+impl<'a> Interpolator<'a> {
     fn lookup(&self, name: &str) -> Option<&'a String> {
         self.scopes.iter().find_map(|scope| scope.get(name))
     }
 
-    fn fill_all(&mut self, value: &mut Value, place: &Place) -> Result<(), ComposeError> {
+    fn interpolate_all(
+        &mut self,
+        value: &mut Value,
+        key_path: &KeyPath,
+    ) -> Result<(), ComposeError> {
         match value {
             Value::Object(mapping) => {
                 for (key, value) in mapping {
-                    self.fill_all(value, &next(place, key))?;
+                    self.interpolate_all(value, &next(key_path, key))?;
                 }
             }
             Value::Array(list) => {
-                let member = next(place, MEMBER);
+                let element = next(key_path, ELEMENT);
                 for value in list {
-                    self.fill_all(value, &member)?;
+                    self.interpolate_all(value, &element)?;
                 }
             }
             Value::String(text) => {
-                let filled = self.fill(text).map_err(|reason| ComposeError::at(place, reason))?;
-                *value = match place::find(CASTS, place) {
-                    Some(cast) => cast.apply(filled).map_err(|why| ComposeError::at(place, why))?,
+                let filled =
+                    self.interpolate(text).map_err(|reason| ComposeError::at(key_path, reason))?;
+                *value = match key_path::find(CASTS, key_path) {
+                    Some(cast) => {
+                        cast.apply(filled).map_err(|reason| ComposeError::at(key_path, reason))?
+                    }
                     None => Value::String(filled),
                 };
             }
@@ -149,8 +157,8 @@ impl<'a> Filling<'a> {
         Ok(())
     }
 
-    fn fill(&mut self, text: &str) -> Result<String, String> {
-        if self.depth > DEPTH {
+    fn interpolate(&mut self, text: &str) -> Result<String, String> {
+        if self.depth > DEPTH_MAX {
             return Err("variables are nested too deeply".to_owned());
         }
         let mut filled = String::with_capacity(text.len());
@@ -163,7 +171,7 @@ impl<'a> Filling<'a> {
                 rest = &rest[1..];
                 "$".to_owned()
             } else if first == Some('{') {
-                let end = closing(rest).ok_or(INVALID)?;
+                let end = closing_brace(rest).ok_or(INVALID)?;
                 let value = self.braced(&rest[1..end]).ok_or(INVALID)??;
                 rest = &rest[end + 1..];
                 value
@@ -200,8 +208,8 @@ impl<'a> Filling<'a> {
         Some(match (operator, known) {
             ('-' | '?', Some(value)) => Ok(value),
             ('+', None) => Ok(String::new()),
-            ('-', None) | ('+', Some(_)) => self.inner(other),
-            ('?', None) => self.inner(other).and_then(|reason| {
+            ('-', None) | ('+', Some(_)) => self.interpolate_nested(other),
+            ('?', None) => self.interpolate_nested(other).and_then(|reason| {
                 let reason = if reason.is_empty() { reason } else { format!(": {reason}") };
                 Err(format!("required variable {name} is missing a value{reason}"))
             }),
@@ -209,9 +217,9 @@ impl<'a> Filling<'a> {
         })
     }
 
-    fn inner(&mut self, text: &str) -> Result<String, String> {
+    fn interpolate_nested(&mut self, text: &str) -> Result<String, String> {
         self.depth += 1;
-        let filled = self.fill(text);
+        let filled = self.interpolate(text);
         self.depth -= 1;
         filled
     }
@@ -233,7 +241,7 @@ fn name(text: &str) -> &str {
 }
 
 /// Finds the brace that matches the opening one.
-fn closing(text: &str) -> Option<usize> {
+fn closing_brace(text: &str) -> Option<usize> {
     let mut open = 0_u32;
     for (at, byte) in text.bytes().enumerate() {
         match byte {
@@ -256,7 +264,7 @@ mod tests {
     fn interpolation_matches_compose() {
         let environment: Environment =
             [("A", "one"), ("EMPTY", "")].map(|(name, value)| (name.into(), value.into())).into();
-        let fill = |text: &str| substitute(text, &[&environment], &mut Budget::default());
+        let interpolate = |text: &str| substitute(text, &[&environment], &mut Budget::default());
         for (text, expected) in [
             ("$A-${A}", "one-one"),
             ("$$A", "$A"),
@@ -268,12 +276,12 @@ mod tests {
             ("$", "$"),
             ("$5", "$5"),
         ] {
-            assert_eq!(fill(text).as_deref(), Ok(expected), "{text}");
+            assert_eq!(interpolate(text).as_deref(), Ok(expected), "{text}");
         }
         for text in ["${", "${}", "${A!}", "${1}"] {
-            assert!(fill(text).is_err(), "{text}");
+            assert!(interpolate(text).is_err(), "{text}");
         }
-        let error = fill("${NONE:?set it}").expect_err("it is required");
+        let error = interpolate("${NONE:?set it}").expect_err("it is required");
         assert!(error.ends_with("missing a value: set it"), "{error}");
     }
 }

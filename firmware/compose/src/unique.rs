@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::place::{self, Place, next};
+use crate::key_path::{self, KeyPath, next};
 
 /// Returns the deduplication key of an entry, if it has one.
 type Key = fn(&Value) -> Option<String>;
@@ -38,20 +38,20 @@ const LISTS: &[(&str, Key)] = &[
 ];
 
 /// Keeps the last duplicate, at the position of the first.
-pub(crate) fn enforce(value: &mut Value, place: &Place) {
+pub(crate) fn deduplicate(value: &mut Value, key_path: &KeyPath) {
     match value {
         Value::Object(mapping) => {
-            mapping.iter_mut().for_each(|(key, value)| enforce(value, &next(place, key)));
+            mapping.iter_mut().for_each(|(key, value)| deduplicate(value, &next(key_path, key)));
         }
         Value::Array(list) => {
-            let Some(key) = place::find(LISTS, place) else { return };
-            let mut places = BTreeMap::new();
+            let Some(key) = key_path::find(LISTS, key_path) else { return };
+            let mut indexes = BTreeMap::new();
             let mut kept: Vec<Value> = Vec::with_capacity(list.len());
-            for member in list.drain(..) {
+            for element in list.drain(..) {
                 let end = kept.len();
-                match key(&member).map(|key| *places.entry(key).or_insert(end)) {
-                    Some(at) if at < end => kept[at] = member,
-                    _ => kept.push(member),
+                match key(&element).map(|key| *indexes.entry(key).or_insert(end)) {
+                    Some(at) if at < end => kept[at] = element,
+                    _ => kept.push(element),
                 }
             }
             *list = kept;

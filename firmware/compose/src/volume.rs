@@ -84,13 +84,13 @@ pub(crate) fn mount(text: &str) -> Result<Value, String> {
 /// Splits at colons, except after a drive letter (`C:\`).
 fn sections(text: &str) -> Vec<String> {
     let (mut parts, mut part) = (Vec::new(), String::new());
-    for letter in text.chars() {
+    for character in text.chars() {
         let is_drive =
             part.len() == 1 && part.starts_with(|first: char| first.is_ascii_alphabetic());
-        if letter == ':' && !is_drive {
+        if character == ':' && !is_drive {
             parts.push(std::mem::take(&mut part));
         } else {
-            part.push(letter);
+            part.push(character);
         }
     }
     parts.push(part);

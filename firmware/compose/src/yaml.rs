@@ -7,23 +7,23 @@ use serde_json::{Map, Value};
 
 use crate::{
     error::ComposeError,
+    key_path::{ELEMENT, KeyPath, next},
     lines::Lines,
-    place::{MEMBER, Place, next},
     scalar,
 };
 
 /// Maximum file size.
-const BYTES: usize = 1 << 20;
+const BYTES_MAX: usize = 1 << 20;
 /// Maximum number of values in a file, after alias expansion.
-const VALUES: usize = 100_000;
+const VALUES_MAX: usize = 100_000;
 /// Maximum bytes of text in a file, after alias expansion.
-const TEXT: usize = 4 << 20;
+const TEXT_BYTES_MAX: usize = 4 << 20;
 /// Maximum nesting depth.
-const DEPTH: usize = 64;
+const DEPTH_MAX: usize = 64;
 /// Maximum length of a key path in bytes.
-const PLACE: usize = 1_024;
+const KEY_PATH_BYTES_MAX: usize = 1_024;
 /// Maximum number of `!reset` and `!override` tags.
-const RESETS: usize = 1_000;
+const RESETS_MAX: usize = 1_000;
 
 /// One document of a file.
 #[derive(Debug, Default)]
@@ -33,20 +33,20 @@ pub(crate) struct Document {
     /// Source lines.
     pub(crate) lines: Lines,
     /// Keys whose values from earlier files are discarded (`!reset`, `!override`).
-    pub(crate) resets: BTreeSet<Place>,
+    pub(crate) resets: BTreeSet<KeyPath>,
 }
 
 impl Document {
     /// The line of a key path or its nearest parent.
-    pub(crate) fn line(&self, place: &str) -> usize {
-        self.lines.find(place).0
+    pub(crate) fn line(&self, key_path: &str) -> usize {
+        self.lines.find(key_path).0
     }
 }
 
 /// Reads all documents of a file.
 pub(crate) fn read(text: &str) -> Result<Vec<Document>, ComposeError> {
-    if text.len() > BYTES {
-        return Err(ComposeError::new(format!("the file is larger than {BYTES} bytes")));
+    if text.len() > BYTES_MAX {
+        return Err(ComposeError::new(format!("the file is larger than {BYTES_MAX} bytes")));
     }
     parse(&crate::indentation::repaired(text), text)
 }
@@ -91,7 +91,7 @@ fn parse(text: &str, original: &str) -> Result<Vec<Document>, ComposeError> {
             Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
             event => {
                 reader.document = Document::default();
-                let root = reader.value(event, span, &Place::new())?.unwrap_or_default();
+                let root = reader.value(event, span, &KeyPath::new())?.unwrap_or_default();
                 documents.push(Document { root, ..std::mem::take(&mut reader.document) });
                 reader.anchors.clear();
             }
@@ -122,11 +122,11 @@ impl Size {
     fn grow(&mut self, by: Self) -> Result<(), String> {
         self.values += by.values;
         self.text += by.text;
-        if self.values > VALUES {
-            return Err(format!("the file has more than {VALUES} values"));
+        if self.values > VALUES_MAX {
+            return Err(format!("the file has more than {VALUES_MAX} values"));
         }
-        if self.text > TEXT {
-            return Err(format!("the file has more than {TEXT} bytes of text"));
+        if self.text > TEXT_BYTES_MAX {
+            return Err(format!("the file has more than {TEXT_BYTES_MAX} bytes of text"));
         }
         Ok(())
     }
@@ -134,12 +134,14 @@ impl Size {
 
 impl<'a> Reader<'a> {
     fn event(&mut self) -> Result<(Event<'a>, Span), ComposeError> {
-        let damaged = |error: &ScanError| {
+        let syntax_error = |error: &ScanError| {
             let line = error.marker().line();
             ComposeError { line, ..ComposeError::new(format!("invalid YAML: {}", error.info())) }
         };
         match self.parser.next_event() {
-            Some(event) => event.map_err(|error| with_paste_hint(damaged(&error), self.original)),
+            Some(event) => {
+                event.map_err(|error| with_paste_hint(syntax_error(&error), self.original))
+            }
             None => Ok((Event::StreamEnd, Span::default())),
         }
     }
@@ -149,26 +151,28 @@ impl<'a> Reader<'a> {
         &mut self,
         event: Event<'a>,
         span: Span,
-        place: &Place,
+        key_path: &KeyPath,
     ) -> Result<Option<Value>, ComposeError> {
         let line = span.start.line();
-        let refuse = |reason: &str| ComposeError { line, ..ComposeError::at(place, reason) };
-        if place.len() > DEPTH || place.iter().map(String::len).sum::<usize>() > PLACE {
-            return Err(refuse("the YAML is nested too deeply"));
+        let invalid = |reason: &str| ComposeError { line, ..ComposeError::at(key_path, reason) };
+        if key_path.len() > DEPTH_MAX
+            || key_path.iter().map(String::len).sum::<usize>() > KEY_PATH_BYTES_MAX
+        {
+            return Err(invalid("the YAML is nested too deeply"));
         }
         let before = self.size;
-        self.size.grow(Size { values: 1, text: 0 }).map_err(|reason| refuse(&reason))?;
+        self.size.grow(Size { values: 1, text: 0 }).map_err(|reason| invalid(&reason))?;
         let (anchor, tag, value) = match event {
             Event::Alias(anchor) => {
                 let Some(Some((value, size))) = self.anchors.get(&anchor) else {
-                    return Err(refuse("the alias refers to a value that contains it"));
+                    return Err(invalid("the alias refers to a value that contains it"));
                 };
-                self.size.grow(*size).map_err(|reason| refuse(&reason))?;
+                self.size.grow(*size).map_err(|reason| invalid(&reason))?;
                 return Ok(Some(value.clone()));
             }
             Event::Scalar(text, style, anchor, tag) => {
                 let size = Size { values: 0, text: text.len() };
-                self.size.grow(size).map_err(|reason| refuse(&reason))?;
+                self.size.grow(size).map_err(|reason| invalid(&reason))?;
                 let value = match tag.as_deref() {
                     Some(Tag { suffix, .. }) if suffix == "str" => Value::String(text.into_owned()),
                     _ if style == ScalarStyle::Plain => scalar::resolve(&text),
@@ -178,63 +182,64 @@ impl<'a> Reader<'a> {
             }
             Event::SequenceStart(anchor, tag) => {
                 self.anchors.insert(anchor, None);
-                (anchor, tag, self.list(place)?)
+                (anchor, tag, self.list(key_path)?)
             }
             Event::MappingStart(anchor, tag) => {
                 self.anchors.insert(anchor, None);
-                (anchor, tag, self.mapping(place)?)
+                (anchor, tag, self.mapping(key_path)?)
             }
-            _ => return Err(refuse("expected a value")),
+            _ => return Err(invalid("expected a value")),
         };
         if anchor > 0 {
             let size = Size {
                 values: self.size.values - before.values,
                 text: self.size.text - before.text,
             };
-            self.copies.grow(size).map_err(|reason| refuse(&reason))?;
+            self.copies.grow(size).map_err(|reason| invalid(&reason))?;
             self.anchors.insert(anchor, Some((value.clone(), size)));
         }
         Ok(match tag.as_deref().filter(|tag| tag.handle == "!").map(|tag| tag.suffix.as_str()) {
             Some(tag @ ("reset" | "override")) => {
-                if self.document.resets.len() >= RESETS {
-                    return Err(refuse(&format!(
-                        "more than {RESETS} `!reset` or `!override` tags"
+                if self.document.resets.len() >= RESETS_MAX {
+                    return Err(invalid(&format!(
+                        "more than {RESETS_MAX} `!reset` or `!override` tags"
                     )));
                 }
-                self.document.resets.insert(place.clone());
+                self.document.resets.insert(key_path.clone());
                 (tag == "override").then_some(value)
             }
             _ => Some(value),
         })
     }
 
-    fn list(&mut self, place: &Place) -> Result<Value, ComposeError> {
+    fn list(&mut self, key_path: &KeyPath) -> Result<Value, ComposeError> {
         let mut list = Vec::new();
-        let member = next(place, MEMBER);
+        let element = next(key_path, ELEMENT);
         loop {
             match self.event()? {
                 (Event::SequenceEnd, _) => return Ok(Value::Array(list)),
-                (event, span) => list.extend(self.value(event, span, &member)?),
+                (event, span) => list.extend(self.value(event, span, &element)?),
             }
         }
     }
 
-    fn mapping(&mut self, place: &Place) -> Result<Value, ComposeError> {
+    fn mapping(&mut self, key_path: &KeyPath) -> Result<Value, ComposeError> {
         let (mut mapping, mut merged) = (Map::new(), Vec::new());
         loop {
             let (event, span) = self.event()?;
             let line = span.start.line();
-            let refuse = |reason: String| ComposeError { line, ..ComposeError::at(place, reason) };
+            let invalid =
+                |reason: String| ComposeError { line, ..ComposeError::at(key_path, reason) };
             let key = match event {
                 Event::MappingEnd => break,
                 Event::Scalar(key, ..) => {
                     let size = Size { values: 0, text: key.len() };
-                    self.size.grow(size).map_err(refuse)?;
+                    self.size.grow(size).map_err(invalid)?;
                     key.into_owned()
                 }
-                _ => return Err(refuse("a key must be a scalar".to_owned())),
+                _ => return Err(invalid("a key must be a scalar".to_owned())),
             };
-            let inner = if key == "<<" { place.clone() } else { next(place, &key) };
+            let inner = if key == "<<" { key_path.clone() } else { next(key_path, &key) };
             let (event, span) = self.event()?;
             let value = self.value(event, span, &inner)?;
             match (key.as_str(), value) {
@@ -245,11 +250,11 @@ impl<'a> Reader<'a> {
                         _ => None,
                     }));
                 }
-                ("<<", _) => return Err(refuse("only mappings can be merged".to_owned())),
+                ("<<", _) => return Err(invalid("only mappings can be merged".to_owned())),
                 (_, None) => {}
                 (_, Some(value)) => {
                     if mapping.insert(key.clone(), value).is_some() {
-                        return Err(refuse(format!("duplicate key `{key}`")));
+                        return Err(invalid(format!("duplicate key `{key}`")));
                     }
                     self.document.lines.insert(&inner, line);
                 }
@@ -268,13 +273,14 @@ mod tests {
 
     use super::*;
 
-    fn one(text: &str) -> Document {
+    fn document(text: &str) -> Document {
         read(text).expect("it is YAML").pop().expect("a document")
     }
 
     #[test]
     fn anchors_and_merge_keys_are_expanded() {
-        let document = one("x-a: &a {restart: always, image: one}\nb:\n  <<: *a\n  image: two\n");
+        let document =
+            document("x-a: &a {restart: always, image: one}\nb:\n  <<: *a\n  image: two\n");
         assert_eq!(document.root["b"], json!({"restart": "always", "image": "two"}));
         assert_eq!(document.line("b.image.what"), 4);
     }
@@ -316,7 +322,8 @@ mod tests {
 
     #[test]
     fn resets_are_remembered() {
-        let document = one("services:\n  web:\n    ports: !reset []\n    command: !override [a]\n");
+        let document =
+            document("services:\n  web:\n    ports: !reset []\n    command: !override [a]\n");
         assert_eq!(document.resets.len(), 2);
         assert_eq!(document.root["services"]["web"], json!({"command": ["a"]}));
     }

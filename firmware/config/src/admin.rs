@@ -5,7 +5,7 @@ use std::{fmt, ops::Range};
 use serde::{Deserialize, Deserializer};
 use toml::de::DeTable;
 
-use super::{lenient::gather, text::Text, validation::admin_password};
+use super::{lenient::parse_settings, text::Text, validation::admin_password};
 
 /// `[owner]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -58,7 +58,7 @@ fn password_span(section: &DeTable<'_>) -> Option<Range<usize>> {
 
 /// Locates the password that the lenient reader uses when another line is invalid.
 fn span_in_invalid_file(text: &Text) -> Option<Range<usize>> {
-    let (settings, _) = gather(text);
+    let (settings, _) = parse_settings(text);
     // A second definition could leave a password in the file.
     if settings.has_duplicate {
         return None;

@@ -10,11 +10,13 @@ const PROGRAM: &str = "/usr/lib/raspberrypi-sys-mods/imager_custom ";
 impl Config {
     /// Fills in an unset hostname and Wi-Fi network from Imager's `firstrun.sh`. Returns warnings
     /// for unusable settings.
-    pub fn complete_by_imager(&mut self, script: &str) -> Vec<String> {
+    pub fn apply_imager_settings(&mut self, script: &str) -> Vec<String> {
         let mut problems = Vec::new();
         for call in script.lines().filter_map(|line| line.trim().strip_prefix(PROGRAM)) {
-            let words = words(call);
-            let (what, is_sound) = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            let arguments = split_arguments(call);
+            let (setting, is_valid) = match arguments.iter().map(String::as_str).collect::<Vec<_>>()
+                [..]
+            {
                 ["set_hostname", name] if self.board.hostname.is_none() => {
                     let board: Option<BoardConfig> = table(&[("hostname", name)]).try_into().ok();
                     self.board.hostname = board.and_then(|board| board.hostname);
@@ -25,47 +27,47 @@ impl Config {
                     continue;
                 }
                 ["set_wlan", ref flags @ .., ssid, password, country] if self.wifi.is_none() => {
-                    let said =
+                    let values =
                         table(&[("ssid", ssid), ("password", password), ("country", country)]);
-                    let wifi = said.try_into().ok().filter(|_| !ssid.is_empty());
+                    let wifi = values.try_into().ok().filter(|_| !ssid.is_empty());
                     self.wifi =
                         wifi.map(|wifi| WifiConfig { hidden: flags.contains(&"-h"), ..wifi });
                     ("wireless network", self.wifi.is_some())
                 }
                 _ => continue,
             };
-            if !is_sound && !problems.contains(&problem(what)) {
-                problems.push(problem(what));
+            if !is_valid && !problems.contains(&problem(setting)) {
+                problems.push(problem(setting));
             }
         }
         // Imager writes some networks in other forms, such as a wpa_supplicant.conf.
         let is_network =
             |line: &str| line.contains("set_wlan ") || line.trim().starts_with("ssid=");
-        let unread = problem("wireless network");
-        if self.wifi.is_none() && script.lines().any(is_network) && !problems.contains(&unread) {
-            problems.push(unread);
+        let warning = problem("wireless network");
+        if self.wifi.is_none() && script.lines().any(is_network) && !problems.contains(&warning) {
+            problems.push(warning);
         }
         problems
     }
 }
 
-fn problem(what: &str) -> String {
-    format!("Raspberry Pi Imager's {what} cannot be used: set it in bramble.toml")
+fn problem(setting: &str) -> String {
+    format!("Raspberry Pi Imager's {setting} cannot be used: set it in bramble.toml")
 }
 
 fn table(settings: &[(&str, &str)]) -> Table {
-    let said = settings.iter().filter(|(_, value)| !value.is_empty());
-    said.map(|(key, value)| ((*key).to_owned(), Value::from(*value))).collect()
+    let values = settings.iter().filter(|(_, value)| !value.is_empty());
+    values.map(|(key, value)| ((*key).to_owned(), Value::from(*value))).collect()
 }
 
 /// Splits a line with shell quoting rules. Empty if the line has an invalid byte or an unquoted
 /// expansion.
-fn words(line: &str) -> Vec<String> {
+fn split_arguments(line: &str) -> Vec<String> {
     let split = |line: &str| bramble_units::split_shell_words(line).unwrap_or_default();
-    let words = split(line);
+    let arguments = split(line);
     // The added spaces change the word count only outside quotes.
-    let has_expansion = split(&line.replace(['$', '`'], " $ $ ")).len() != words.len();
-    if has_expansion || line.contains(char::REPLACEMENT_CHARACTER) { Vec::new() } else { words }
+    let has_expansion = split(&line.replace(['$', '`'], " $ $ ")).len() != arguments.len();
+    if has_expansion || line.contains(char::REPLACEMENT_CHARACTER) { Vec::new() } else { arguments }
 }
 
 #[cfg(test)]
@@ -84,7 +86,9 @@ mod tests {
         for ssid in [r#"'Ann'"'"'s home'"#, r"'Ann'\''s home'"] {
             let mut config = Config::default();
             assert!(
-                config.complete_by_imager(&script(&format!(" -h {ssid} '{key}' 'DE'"))).is_empty()
+                config
+                    .apply_imager_settings(&script(&format!(" -h {ssid} '{key}' 'DE'")))
+                    .is_empty()
             );
             assert_eq!(config.board.hostname.as_deref(), Some("pi-4"));
             let (ssid, country) = ("Ann's home".to_owned(), Some("DE".to_owned()));
@@ -98,21 +102,21 @@ mod tests {
     #[test]
     fn bramble_toml_takes_precedence_and_warnings_omit_passwords() {
         let (mut config, _) = Config::read_lenient("[board]\nhostname = \"attic\"\n");
-        let problems = config.complete_by_imager(&script("'home' 'short' ''"));
+        let problems = config.apply_imager_settings(&script("'home' 'short' ''"));
         assert_eq!(
             problems,
             ["Raspberry Pi Imager's wireless network cannot be used: set it in bramble.toml"]
         );
         assert_eq!((config.board.hostname.as_deref(), &config.wifi), (Some("attic"), &None));
-        assert!(config.complete_by_imager(&script("'open' '' ''")).is_empty());
+        assert!(config.apply_imager_settings(&script("'open' '' ''")).is_empty());
         assert_eq!(config.wifi.map(|wifi| wifi.password), Some(None));
     }
 
     #[test]
     fn only_unquoted_expansions_are_rejected() {
-        assert_eq!(words("'#1' 'pa$$`word'"), ["#1", "pa$$`word"]);
+        assert_eq!(split_arguments("'#1' 'pa$$`word'"), ["#1", "pa$$`word"]);
         for line in ["$SSID", "a `b`", "'a'$", "'open"] {
-            assert!(words(line).is_empty(), "{line}");
+            assert!(split_arguments(line).is_empty(), "{line}");
         }
     }
 
@@ -122,10 +126,10 @@ mod tests {
         let calls = ["'home'", r"$'caf\xe9' '' 'DE'", "'caf\u{fffd}' '' 'DE'"].map(script);
         for script in calls.iter().chain([&supplicant]) {
             let mut config = Config::default();
-            assert_eq!(config.complete_by_imager(script), [problem("wireless network")]);
+            assert_eq!(config.apply_imager_settings(script), [problem("wireless network")]);
             assert_eq!(config.wifi, None);
             let (mut config, _) = Config::read_lenient("[wifi]\nssid = 'own'\n");
-            assert!(config.complete_by_imager(script).is_empty());
+            assert!(config.apply_imager_settings(script).is_empty());
         }
     }
 
@@ -133,7 +137,7 @@ mod tests {
         #[test]
         fn arbitrary_scripts_never_give_an_invalid_ssid(wlan in r#"[-h '"\\aé]{0,40}"#) {
             let mut config = Config::default();
-            config.complete_by_imager(&script(&wlan));
+            config.apply_imager_settings(&script(&wlan));
             proptest::prop_assert!(config.wifi.is_none_or(|wifi| (1..=32).contains(&wifi.ssid.len())));
         }
     }

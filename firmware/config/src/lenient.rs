@@ -11,7 +11,7 @@ use toml::{Table, Value, de::DeTable};
 use super::{
     Config,
     text::Text,
-    validation::{line_at, redact, shown, unknown_key},
+    validation::{display_key, line_at, redact, unknown_key},
 };
 
 /// The maximum number of bytes that are parsed. No real configuration is longer.
@@ -57,7 +57,7 @@ impl Settings {
 type Problem = (usize, String);
 
 /// Parses the settings, and reports the lines with syntax errors.
-pub(super) fn gather(decoded: &Text) -> (Settings, Vec<Problem>) {
+pub(super) fn parse_settings(decoded: &Text) -> (Settings, Vec<Problem>) {
     let mut problems: Vec<_> =
         decoded.warnings.iter().map(|it| (it.line, it.cause.clone())).collect();
     let text = &decoded.toml;
@@ -74,9 +74,9 @@ pub(super) fn gather(decoded: &Text) -> (Settings, Vec<Problem>) {
         (Ok(table), Ok(spanned)) => {
             Settings { table, lines: key_lines(text, spanned.get_ref()), has_duplicate: false }
         }
-        _ => by_lines(text, decoded, &mut problems),
+        _ => parse_by_line(text, decoded, &mut problems),
     };
-    (settings, curbed(problems))
+    (settings, limit_problems(problems))
 }
 
 /// Builds a configuration from the valid settings, and reports the invalid ones.
@@ -89,10 +89,10 @@ pub(super) fn validate_settings(settings: Settings) -> Validated {
     for (section, content) in table {
         let line = lines.get(&section).copied().unwrap_or(0);
         let Value::Table(content) = content else {
-            problems.push((line, format!("key {} is outside any section", shown(&section))));
+            problems.push((line, format!("key {} is outside any section", display_key(&section))));
             continue;
         };
-        if let Err(error) = tried(nested(&[&section], Table::new().into())) {
+        if let Err(error) = validate_strict(nested(&[&section], Table::new().into())) {
             may_affect_wifi |= error.is_unknown_key;
             problems.push((line, error.text.replacen("key", "section", 1)));
             continue;
@@ -118,27 +118,31 @@ pub(super) fn validate_settings(settings: Settings) -> Validated {
         Config::default()
     });
     problems.sort();
-    Validated { config, problems: curbed(problems), may_affect_wifi }
+    Validated { config, problems: limit_problems(problems), may_affect_wifi }
 }
 
 /// The valid part of a value, and the error for the rest. Lists and tables can be partly valid.
 fn valid_part(path: &[&str], value: Value) -> (Option<Value>, Option<Invalid>) {
-    let Err(error) = tried(nested(path, value.clone())) else { return (Some(value), None) };
+    let Err(error) = validate_strict(nested(path, value.clone())) else {
+        return (Some(value), None);
+    };
     match value {
         Value::Array(elements) => {
-            let is_sound =
-                |element: &Value| tried(nested(path, vec![element.clone()].into())).is_ok();
-            let kept: Vec<_> = elements.into_iter().filter(is_sound).collect();
+            let is_accepted = |element: &Value| {
+                validate_strict(nested(path, vec![element.clone()].into())).is_ok()
+            };
+            let kept: Vec<_> = elements.into_iter().filter(is_accepted).collect();
             // Valid elements can still exceed a limit together.
-            let is_valid = !kept.is_empty() && tried(nested(path, kept.clone().into())).is_ok();
+            let is_valid =
+                !kept.is_empty() && validate_strict(nested(path, kept.clone().into())).is_ok();
             (is_valid.then(|| kept.into()), Some(error))
         }
         Value::Table(content) => {
-            let is_sound = |(key, value): &(String, Value)| {
+            let is_accepted = |(key, value): &(String, Value)| {
                 let alone = Table::from_iter([(key.clone(), value.clone())]);
-                tried(nested(path, alone.into())).is_ok()
+                validate_strict(nested(path, alone.into())).is_ok()
             };
-            let kept: Table = content.into_iter().filter(is_sound).collect();
+            let kept: Table = content.into_iter().filter(is_accepted).collect();
             ((!kept.is_empty()).then(|| kept.into()), Some(error))
         }
         _ => (None, Some(error)),
@@ -146,7 +150,7 @@ fn valid_part(path: &[&str], value: Value) -> (Option<Value>, Option<Invalid>) {
 }
 
 /// Validates settings with the strict reader.
-fn tried(settings: Table) -> Result<(), Invalid> {
+fn validate_strict(settings: Table) -> Result<(), Invalid> {
     match Config::deserialize(Value::Table(settings)) {
         Ok(_) => Ok(()),
         Err(error) => Err(Invalid {
@@ -178,7 +182,7 @@ fn key_lines(text: &str, table: &DeTable<'_>) -> BTreeMap<String, usize> {
 }
 
 /// Parses invalid TOML one line, or one multi-line value, at a time.
-fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings {
+fn parse_by_line(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings {
     let lines: Vec<&str> = text.lines().map(|line| line.trim_end_matches('\r')).collect();
     let mut settings = Settings::default();
     // The current section; `None` after an invalid header.
@@ -199,8 +203,8 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings
                     merge(&mut settings.table, path_table(path, Table::new()), &mut false);
                 }
                 None => {
-                    let usual = "invalid section header: expected a header such as [board]";
-                    let cause = decoded.cause(number).unwrap_or_else(|| usual.to_owned());
+                    let default = "invalid section header: expected a header such as [board]";
+                    let cause = decoded.cause(number).unwrap_or_else(|| default.to_owned());
                     problems.push((number, cause));
                 }
             }
@@ -211,8 +215,8 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings
             continue;
         };
         // Searching for the end of unterminated values is slow.
-        let most = if problems.len() < PROBLEMS_MAX { VALUE_LINES_MAX } else { 1 };
-        let (entry, taken) = match entry(&lines[index - 1..], most) {
+        let max_lines = if problems.len() < PROBLEMS_MAX { VALUE_LINES_MAX } else { 1 };
+        let (entry, line_count) = match entry(&lines[index - 1..], max_lines) {
             Ok(found) => found,
             Err(message) => {
                 let cause = decoded.cause(number).unwrap_or_else(|| advice(line, message));
@@ -220,7 +224,7 @@ fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<Problem>) -> Settings
                 continue;
             }
         };
-        index += taken - 1;
+        index += line_count - 1;
         for key in entry.keys() {
             let name = path.iter().map(String::as_str).chain([key.as_str()]);
             settings.lines.entry(name.collect::<Vec<_>>().join(".")).or_insert(number);
@@ -251,8 +255,8 @@ pub fn heading(line: &str) -> Option<Vec<String>> {
 }
 
 /// Parses the setting at the start of `lines`. Also returns its line count, which is at most
-/// `most`.
-fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
+/// `max_lines`.
+fn entry(lines: &[&str], max_lines: usize) -> Result<(Table, usize), String> {
     let first = lines[0];
     let message = match first.parse::<Table>() {
         Ok(table) => return Ok((table, 1)),
@@ -260,9 +264,9 @@ fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
     };
     let value = first.split_once('=').map_or("", |(_, value)| value.trim_start());
     if ["[", "{", "\"\"\"", "'''"].iter().any(|opening| value.starts_with(opening)) {
-        for taken in 2..=lines.len().min(most) {
-            if let Ok(table) = lines[..taken].join("\n").parse::<Table>() {
-                return Ok((table, taken));
+        for line_count in 2..=lines.len().min(max_lines) {
+            if let Ok(table) = lines[..line_count].join("\n").parse::<Table>() {
+                return Ok((table, line_count));
             }
         }
     }
@@ -295,7 +299,7 @@ fn merge(into: &mut Table, from: Table, is_repeated: &mut bool) {
     }
 }
 
-fn curbed(mut problems: Vec<Problem>) -> Vec<Problem> {
+fn limit_problems(mut problems: Vec<Problem>) -> Vec<Problem> {
     if problems.len() > PROBLEMS_MAX {
         let more = problems.len() - PROBLEMS_MAX;
         problems.truncate(PROBLEMS_MAX);

@@ -33,7 +33,7 @@ use serde::Deserialize;
 pub use admin::{AdminConfig, AdminPassword, with_admin_password};
 pub use images::ImagesConfig;
 pub use lenient::heading;
-pub use network::{Method, NetworkConfig, ParsePrefixedError, Prefixed, TimeConfig, WifiConfig};
+pub use network::{CidrAddress, Method, NetworkConfig, ParseCidrError, TimeConfig, WifiConfig};
 use text::Text;
 pub use text::{SyntaxError, parse_file};
 use validation::{api_address, hostname, locate, mqtt_url};
@@ -173,15 +173,15 @@ pub enum Broker {
 impl MqttConfig {
     /// Points `url` at the built-in broker if that is enabled. Returns the reason if it is
     /// unusable.
-    fn settle_broker(&mut self) -> Option<&'static str> {
+    fn resolve_broker(&mut self) -> Option<&'static str> {
         self.broker?;
-        let is_word = |it: &Option<String>| {
+        let is_valid = |it: &Option<String>| {
             it.as_ref().is_some_and(|it| !it.is_empty() && !it.contains([':', '\n', '\r']))
         };
         if !self.url.is_empty() {
             self.broker = None;
             Some("[mqtt] broker: conflicts with `url`; remove one of the two")
-        } else if is_word(&self.username) && is_word(&self.password) {
+        } else if is_valid(&self.username) && is_valid(&self.password) {
             BUILTIN_BROKER_URL.clone_into(&mut self.url);
             None
         } else {
@@ -280,7 +280,7 @@ impl Config {
         let (text, _) = parse_file(&file).map_err(|error| invalid(error.to_string()))?;
         let mut config: Self =
             toml::from_str(&text).map_err(|error| invalid(locate(&text, &error)))?;
-        match config.settle().into_iter().next() {
+        match config.resolve_conflicts().into_iter().next() {
             None => Ok(config),
             Some(message) => Err(ReadConfigError::Invalid { path: path.to_owned(), message }),
         }
@@ -299,19 +299,20 @@ impl Config {
 
     /// [`Self::read_lenient`] with separate line numbers, which are 0 if unknown.
     pub fn read_with_lines(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<(usize, String)>) {
-        let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
+        let (settings, mut problems) = lenient::parse_settings(&Text::decode(file.as_ref()));
         let has_unread_lines = !problems.is_empty();
-        let lenient::Validated { mut config, problems: unsound, may_affect_wifi } =
+        let lenient::Validated { mut config, problems: invalid, may_affect_wifi } =
             lenient::validate_settings(settings);
-        problems.extend(unsound);
+        problems.extend(invalid);
         let downgrade =
             network::refuse_downgrade(&mut config.wifi, has_unread_lines || may_affect_wifi);
-        problems.extend(downgrade.into_iter().chain(config.settle()).map(|text| (0, text)));
+        problems
+            .extend(downgrade.into_iter().chain(config.resolve_conflicts()).map(|text| (0, text)));
         (config, problems)
     }
 
     /// Drops and reports conflicting or incomplete settings, leaving a consistent configuration.
-    fn settle(&mut self) -> Vec<String> {
+    fn resolve_conflicts(&mut self) -> Vec<String> {
         let mut problems = Vec::new();
         let cluster = &mut self.cluster;
         if cluster.token.is_some() && cluster.join.is_empty() {
@@ -322,14 +323,14 @@ impl Config {
             problems.push("[cluster] join: requires `token`".to_owned());
             cluster.join.clear();
         }
-        problems.extend(self.network.settle());
+        problems.extend(self.network.resolve_conflicts());
         if let Some(wifi) = self.wifi.take_if(|wifi| wifi.ssid.is_empty())
             && wifi != WifiConfig::default()
         {
             problems
                 .push("[wifi] ssid: required when other [wifi] settings are present".to_owned());
         }
-        problems.extend(self.mqtt.as_mut().and_then(MqttConfig::settle_broker).map(str::to_owned));
+        problems.extend(self.mqtt.as_mut().and_then(MqttConfig::resolve_broker).map(str::to_owned));
         if let Some(mqtt) = self.mqtt.take_if(|mqtt| mqtt.url.is_empty())
             && mqtt != MqttConfig::default()
         {

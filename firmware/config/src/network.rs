@@ -17,7 +17,7 @@ pub struct NetworkConfig {
     /// The addressing method. Defaults to static if `address` is set, and otherwise to DHCP.
     pub method: Option<Method>,
     /// The static address.
-    pub address: Option<Prefixed>,
+    pub address: Option<CidrAddress>,
     /// The default gateway.
     pub gateway: Option<Ipv4Addr>,
     /// DNS servers, which override those from DHCP.
@@ -45,12 +45,12 @@ pub enum Method {
 impl NetworkConfig {
     /// The effective method. [`Method::Static`] implies that `address` is set.
     pub fn method(&self) -> Method {
-        let by_default = if self.address.is_some() { Method::Static } else { Method::Dhcp };
-        self.method.unwrap_or(by_default)
+        let default = if self.address.is_some() { Method::Static } else { Method::Dhcp };
+        self.method.unwrap_or(default)
     }
 
     /// Drops and reports conflicting or incomplete settings.
-    pub(super) fn settle(&mut self) -> Vec<String> {
+    pub(super) fn resolve_conflicts(&mut self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.method == Some(Method::Static) && self.address.is_none() {
             problems.push("[network] address: required when method is static".to_owned());
@@ -69,7 +69,7 @@ impl NetworkConfig {
         if let Some(gateway) = self.gateway {
             let message = match self.address {
                 None => Some("requires `address`"),
-                Some(address) if !address.reaches(gateway) => {
+                Some(address) if !address.is_same_subnet(gateway) => {
                     Some("must be in the same subnet as `address`")
                 }
                 Some(_) => None,
@@ -86,16 +86,16 @@ impl NetworkConfig {
 /// An IPv4 address with the length of its network's prefix: `192.168.1.10/24`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct Prefixed {
+pub struct CidrAddress {
     /// The address.
     pub address: Ipv4Addr,
     /// The prefix length, 1 to 32.
     pub prefix: u8,
 }
 
-impl Prefixed {
+impl CidrAddress {
     /// Whether `other` is another host of the same network.
-    fn reaches(self, other: Ipv4Addr) -> bool {
+    fn is_same_subnet(self, other: Ipv4Addr) -> bool {
         let mask = u32::MAX << (32 - u32::from(self.prefix));
         other != self.address && (other.to_bits() ^ self.address.to_bits()) & mask == 0
     }
@@ -115,29 +115,29 @@ impl Prefixed {
 /// The text is not a host address in CIDR notation.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid address: expected a host address in CIDR notation, such as 192.168.1.10/24")]
-pub struct ParsePrefixedError;
+pub struct ParseCidrError;
 
-impl FromStr for Prefixed {
-    type Err = ParsePrefixedError;
+impl FromStr for CidrAddress {
+    type Err = ParseCidrError;
 
-    fn from_str(text: &str) -> Result<Self, ParsePrefixedError> {
-        let (address, prefix) = text.split_once('/').ok_or(ParsePrefixedError)?;
-        let address = address.parse().map_err(|_| ParsePrefixedError)?;
-        let prefix = prefix.parse().map_err(|_| ParsePrefixedError)?;
-        let prefixed = Self { address, prefix };
+    fn from_str(text: &str) -> Result<Self, ParseCidrError> {
+        let (address, prefix) = text.split_once('/').ok_or(ParseCidrError)?;
+        let address = address.parse().map_err(|_| ParseCidrError)?;
+        let prefix = prefix.parse().map_err(|_| ParseCidrError)?;
+        let cidr = Self { address, prefix };
         // Check the prefix first, because `is_host_address` shifts by it.
-        if (1..=32).contains(&prefix) && prefixed.is_host_address() {
-            Ok(prefixed)
+        if (1..=32).contains(&prefix) && cidr.is_host_address() {
+            Ok(cidr)
         } else {
-            Err(ParsePrefixedError)
+            Err(ParseCidrError)
         }
     }
 }
 
-impl TryFrom<String> for Prefixed {
-    type Error = ParsePrefixedError;
+impl TryFrom<String> for CidrAddress {
+    type Error = ParseCidrError;
 
-    fn try_from(text: String) -> Result<Self, ParsePrefixedError> {
+    fn try_from(text: String) -> Result<Self, ParseCidrError> {
         text.parse()
     }
 }
@@ -168,8 +168,8 @@ impl fmt::Debug for WifiConfig {
 
 /// Drops a network without a password if the password may have been lost to one of the file's
 /// errors. Otherwise a typo would make the node join any open network of the same name.
-pub(super) fn refuse_downgrade(wifi: &mut Option<WifiConfig>, is_doubtful: bool) -> Option<String> {
-    wifi.take_if(|wifi| is_doubtful && wifi.password.is_none() && !wifi.ssid.is_empty())?;
+pub(super) fn refuse_downgrade(wifi: &mut Option<WifiConfig>, has_errors: bool) -> Option<String> {
+    wifi.take_if(|wifi| has_errors && wifi.password.is_none() && !wifi.ssid.is_empty())?;
     Some("[wifi]: not used, because it has no valid password and the file has errors".to_owned())
 }
 

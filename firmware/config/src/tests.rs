@@ -141,8 +141,8 @@ fn secrets_are_not_shown_by_debug() {
          \"hunter222\"\n",
         key()
     );
-    let shown = format!("{:?}", read(&text).expect("it is valid"));
-    assert!(!shown.contains(&key()) && !shown.contains("hunter"), "{shown}");
+    let output = format!("{:?}", read(&text).expect("it is valid"));
+    assert!(!output.contains(&key()) && !output.contains("hunter"), "{output}");
 }
 
 #[test]
@@ -250,17 +250,17 @@ fn the_hash_replaces_only_the_admin_password() {
     }
 }
 
-/// Whether another `settle` changes nothing.
-fn is_settled(config: &Config) -> bool {
+/// Whether another `resolve_conflicts` changes nothing.
+fn is_consistent(config: &Config) -> bool {
     let mut again = config.clone();
-    again.settle().is_empty() && again == *config
+    again.resolve_conflicts().is_empty() && again == *config
 }
 
 proptest! {
     #[test]
     fn any_bytes_are_read_without_panic(bytes: Vec<u8>) {
         let (config, _) = Config::read_lenient(&bytes);
-        prop_assert!(is_settled(&config));
+        prop_assert!(is_consistent(&config));
     }
 
     #[test]
@@ -277,20 +277,20 @@ proptest! {
             bytes[at] = byte;
         }
         let (config, _) = Config::read_lenient(&bytes);
-        prop_assert!(is_settled(&config));
+        prop_assert!(is_consistent(&config));
     }
 }
 
 #[test]
 fn the_api_address_has_a_default_and_can_be_changed_or_disabled() {
     let read = |text: &str| Config::read_lenient(text);
-    let usual = "0.0.0.0:2376".parse().ok();
-    assert_eq!(read("").0.api.listen, usual);
+    let default = "0.0.0.0:2376".parse().ok();
+    assert_eq!(read("").0.api.listen, default);
     assert_eq!(read("[api]\nlisten = \"off\"").0.api.listen, None);
     let (config, problems) = read("[api]\nlisten = \"10.0.0.1:99\"");
     assert_eq!((config.api.listen, problems.len()), ("10.0.0.1:99".parse().ok(), 0));
     let (config, problems) = read("[api]\nlisten = \"2376\"");
-    assert_eq!((config.api.listen, problems.len()), (usual, 1));
+    assert_eq!((config.api.listen, problems.len()), (default, 1));
 }
 
 #[test]

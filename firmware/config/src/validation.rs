@@ -13,18 +13,28 @@ const KEY_SHOWN_MAX: usize = 24;
 /// The kernel's length limit for interface names.
 const INTERFACE_MAX: usize = 15;
 
-pub(super) fn hostname<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    text(from, is_hostname, "invalid hostname: expected at most 63 letters, digits and hyphens")
+pub(super) fn hostname<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
+    text(
+        deserializer,
+        is_hostname,
+        "invalid hostname: expected at most 63 letters, digits and hyphens",
+    )
 }
 
-pub(super) fn interface<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    text(from, is_interface, "invalid interface name: expected a name such as eth0")
+pub(super) fn interface<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
+    text(deserializer, is_interface, "invalid interface name: expected a name such as eth0")
 }
 
-pub(super) fn passphrase<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+pub(super) fn passphrase<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
     let rule = "invalid WPA2 password: expected 8 to 63 printable ASCII characters or 64 hexadecimal \
          digits";
-    match String::deserialize(from)? {
+    match String::deserialize(deserializer)? {
         text if is_passphrase(&text) => Ok(Some(text)),
         // The result of an unintended escape sequence such as `\n`.
         text if text.contains(char::is_control) => {
@@ -35,49 +45,60 @@ pub(super) fn passphrase<'de, D: Deserializer<'de>>(from: D) -> Result<Option<St
 }
 
 pub(super) fn admin_password<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<Option<String>, D::Error> {
-    let is_sound = |text: &str| text.chars().count() >= 8 && text.len() <= 256;
-    text(from, is_sound, "the admin password must have 8 to 256 characters")
+    let is_valid = |text: &str| text.chars().count() >= 8 && text.len() <= 256;
+    text(deserializer, is_valid, "the admin password must have 8 to 256 characters")
 }
 
-pub(super) fn country<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+pub(super) fn country<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
     let is_country =
         |text: &str| text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase());
-    text(from, is_country, "invalid country code: expected two capital letters, such as DE")
+    text(deserializer, is_country, "invalid country code: expected two capital letters, such as DE")
 }
 
-pub(super) fn ssid<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+pub(super) fn ssid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let is_ssid = |text: &str| (1..=32).contains(&text.len());
-    Ok(text(from, is_ssid, "invalid SSID: expected 1 to 32 bytes")?.unwrap_or_default())
+    Ok(text(deserializer, is_ssid, "invalid SSID: expected 1 to 32 bytes")?.unwrap_or_default())
 }
 
-pub(super) fn mqtt_url<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+pub(super) fn mqtt_url<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let rule = "invalid URL: expected mqtt://host[:port] or mqtts://host[:port]";
-    Ok(text(from, is_mqtt_url, rule)?.unwrap_or_default())
+    Ok(text(deserializer, is_mqtt_url, rule)?.unwrap_or_default())
 }
 
-pub(super) fn registries<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn registries<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<String>, D::Error> {
     let rule = "invalid registry: expected a host and port, such as nas.home:5000";
-    texts(from, is_host_and_port, rule)
+    texts(deserializer, is_host_and_port, rule)
 }
 
-pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+pub(super) fn mirrors<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     let is_mirror = |url: &str| {
-        let place = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-        place.is_some_and(|place| is_host_and_port(place.strip_suffix('/').unwrap_or(place)))
+        let authority = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
+        authority.is_some_and(|authority| {
+            is_host_and_port(authority.strip_suffix('/').unwrap_or(authority))
+        })
     };
-    texts(from, is_mirror, "invalid mirror: expected https://host[:port]")
+    texts(deserializer, is_mirror, "invalid mirror: expected https://host[:port]")
 }
 
-pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+pub(super) fn proxy<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
     let is_proxy = |url: &str| {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-        let place = rest.map(|rest| rest.rsplit_once('@').map_or(rest, |(_, place)| place));
-        place.is_some_and(|place| is_host_and_port(place.strip_suffix('/').unwrap_or(place)))
+        let authority =
+            rest.map(|rest| rest.rsplit_once('@').map_or(rest, |(_, authority)| authority));
+        authority.is_some_and(|authority| {
+            is_host_and_port(authority.strip_suffix('/').unwrap_or(authority))
+        })
     };
     text(
-        from,
+        deserializer,
         is_proxy,
         "invalid proxy: expected http://host:port or http://user:password@host:port",
     )
@@ -85,9 +106,9 @@ pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>
 
 /// An address with a port; `off` gives `None`.
 pub(super) fn api_address<'de, D: Deserializer<'de>>(
-    from: D,
+    deserializer: D,
 ) -> Result<Option<SocketAddr>, D::Error> {
-    let text = String::deserialize(from)?;
+    let text = String::deserialize(deserializer)?;
     if text == "off" {
         return Ok(None);
     }
@@ -95,51 +116,51 @@ pub(super) fn api_address<'de, D: Deserializer<'de>>(
     text.parse().map(Some).map_err(|_| D::Error::custom(rule))
 }
 
-pub(super) fn vlan<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
-    match u16::deserialize(from) {
+pub(super) fn vlan<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u16>, D::Error> {
+    match u16::deserialize(deserializer) {
         Ok(number @ 1..=4094) => Ok(Some(number)),
         _ => Err(D::Error::custom("invalid VLAN ID: expected a number from 1 to 4094")),
     }
 }
 
-pub(super) fn servers<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    texts(from, is_server, "invalid time server: expected a hostname or IP address")
+pub(super) fn servers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    texts(deserializer, is_server, "invalid time server: expected a hostname or IP address")
 }
 
 fn texts<'de, D: Deserializer<'de>>(
-    from: D,
-    is_sound: impl Fn(&str) -> bool,
+    deserializer: D,
+    is_valid: impl Fn(&str) -> bool,
     rule: &str,
 ) -> Result<Vec<String>, D::Error> {
-    let texts = Vec::<String>::deserialize(from)?;
-    match texts.iter().all(|text| is_sound(text)) {
+    let texts = Vec::<String>::deserialize(deserializer)?;
+    match texts.iter().all(|text| is_valid(text)) {
         true => Ok(texts),
         false => Err(D::Error::custom(rule)),
     }
 }
 
 fn text<'de, D: Deserializer<'de>>(
-    from: D,
-    is_sound: impl Fn(&str) -> bool,
+    deserializer: D,
+    is_valid: impl Fn(&str) -> bool,
     rule: &str,
 ) -> Result<Option<String>, D::Error> {
-    let text = String::deserialize(from)?;
-    if is_sound(&text) { Ok(Some(text)) } else { Err(D::Error::custom(rule)) }
+    let text = String::deserialize(deserializer)?;
+    if is_valid(&text) { Ok(Some(text)) } else { Err(D::Error::custom(rule)) }
 }
 
 /// Whether this is a single-label hostname according to RFC 1123.
 fn is_hostname(name: &str) -> bool {
-    let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
     (1..=63).contains(&name.len())
-        && name.bytes().all(is_sound)
+        && name.bytes().all(is_valid)
         && !name.starts_with('-')
         && !name.ends_with('-')
 }
 
 fn is_interface(name: &str) -> bool {
-    let is_sound = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b':';
+    let is_valid = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b':';
     (1..=INTERFACE_MAX).contains(&name.len())
-        && name.bytes().all(is_sound)
+        && name.bytes().all(is_valid)
         && name != "."
         && name != ".."
 }
@@ -179,8 +200,8 @@ fn is_server(name: &str) -> bool {
 
 /// Whether this is a domain name or an IPv4 address.
 fn is_domain(name: &str) -> bool {
-    let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    (1..=253).contains(&name.len()) && name.bytes().all(is_sound) && !name.starts_with(['-', '.'])
+    let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    (1..=253).contains(&name.len()) && name.bytes().all(is_valid) && !name.starts_with(['-', '.'])
 }
 
 /// Formats a parse error with its line number. `toml`'s own display would quote secrets.
@@ -202,8 +223,8 @@ pub(super) fn line_at(text: &str, offset: usize) -> usize {
 /// boolean`.
 pub(super) fn redact(message: &str) -> String {
     let message = message.trim();
-    for beginning in ["invalid type: ", "invalid value: "] {
-        if let Some(rest) = message.strip_prefix(beginning) {
+    for prefix in ["invalid type: ", "invalid value: "] {
+        if let Some(rest) = message.strip_prefix(prefix) {
             let kind = rest.split([' ', ',']).next().unwrap_or("value");
             let expected =
                 rest.rsplit_once(", expected ").map_or("a different value", |(_, end)| end);
@@ -211,7 +232,7 @@ pub(super) fn redact(message: &str) -> String {
         }
     }
     match unknown_key(message) {
-        Some((key, rest)) => format!("unknown key {}{rest}", shown(key)),
+        Some((key, rest)) => format!("unknown key {}{rest}", display_key(key)),
         None if message.starts_with("unknown variant `") => {
             let expected =
                 message.rsplit_once(", expected ").map_or("a different value", |(_, end)| end);
@@ -227,7 +248,7 @@ pub(super) fn unknown_key(message: &str) -> Option<(&str, &str)> {
 }
 
 /// Formats a key for an error message.
-pub(super) fn shown(key: &str) -> String {
+pub(super) fn display_key(key: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     match key.len() <= KEY_SHOWN_MAX && key.bytes().all(is_plain) {
         true => format!("`{key}`"),

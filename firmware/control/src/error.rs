@@ -303,7 +303,7 @@ impl From<DiskError> for ControlError {
 impl From<ComposeError> for ControlError {
     fn from(error: ComposeError) -> Self {
         let message = error.to_string();
-        let ComposeError { file, line, place: key, reason, detail } = error;
+        let ComposeError { file, line, key_path: key, reason, detail } = error;
         let location = Box::new(ErrorLocation { file, line, key, reason, missing: None, detail });
         Self::Located { status: StatusCode::BAD_REQUEST, message, location }
     }

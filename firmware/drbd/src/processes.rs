@@ -26,9 +26,9 @@ const MAPS_TIMEOUT: Duration = Duration::from_secs(10);
 /// Kills every process with an open or mapped file on the volume, except the caller and its
 /// supervisor. A process that is waiting for I/O then exits without seeing the result.
 pub(crate) fn kill_users(minor: u32) -> Result {
-    let spared = [1, process::id(), parent_id()].map(u32::cast_signed);
+    let exempt = [1, process::id(), parent_id()].map(u32::cast_signed);
     for (pid, path) in all()? {
-        if spared.contains(&pid.as_raw_pid()) {
+        if exempt.contains(&pid.as_raw_pid()) {
             continue;
         }
         let is_user = match uses(&path, minor) {

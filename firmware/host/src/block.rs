@@ -15,7 +15,7 @@ use nix::libc;
 pub use self::erase::{EraseError, erase};
 pub use crate::data::check::{CheckError, Repair, check};
 use crate::{
-    Places,
+    SystemPaths,
     data::read_superblock,
     disk::{SECTOR, number},
     ioctl,
@@ -65,9 +65,9 @@ impl BlockDevice {
 }
 
 /// All disks by name, each followed by its partitions. Reads only sysfs, and so wakes no disk.
-pub fn list(places: &Places) -> Vec<BlockDevice> {
+pub fn list(paths: &SystemPaths) -> Vec<BlockDevice> {
     let mut all = Vec::new();
-    for (disk, directory) in entries(&places.sources.sys.join("block")) {
+    for (disk, directory) in entries(&paths.sources.sys.join("block")) {
         let is_hidden =
             HIDDEN.iter().any(|prefix| disk.starts_with(prefix)) || disk.contains("boot");
         // Replicated volumes and a host's packages use loop devices.
@@ -86,7 +86,7 @@ pub fn list(places: &Places) -> Vec<BlockDevice> {
         parts.retain(|(_, path)| path.join("partition").exists());
         for (name, directory) in [(disk.clone(), directory)].into_iter().chain(parts) {
             all.push(BlockDevice {
-                path: places.dev.join(&name),
+                path: paths.dev.join(&name),
                 name,
                 disk: disk.clone(),
                 number: text(&directory.join("dev")),

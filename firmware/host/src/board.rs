@@ -38,12 +38,12 @@ pub enum ReadHostError {
         source: io::Error,
     },
     /// The file has unexpected content.
-    #[error("{} does not contain {what}", path.display())]
+    #[error("{} does not contain {expected}", path.display())]
     Content {
         /// The file's path.
         path: PathBuf,
         /// The missing value.
-        what: &'static str,
+        expected: &'static str,
     },
 }
 
@@ -94,10 +94,10 @@ pub fn boot_id(sources: &Sources) -> Result<String, ReadHostError> {
 /// How long the machine has been up.
 pub fn uptime(sources: &Sources) -> Result<Duration, ReadHostError> {
     let path = sources.proc.join("uptime");
-    let seconds = read(&path)?.split_ascii_whitespace().next().and_then(|word| word.parse().ok());
+    let seconds = read(&path)?.split_ascii_whitespace().next().and_then(|field| field.parse().ok());
     seconds
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or(ReadHostError::Content { path, what: "the uptime" })
+        .ok_or(ReadHostError::Content { path, expected: "the uptime" })
 }
 
 /// The OCI names of the operating system and architecture that this binary was built for.
@@ -121,19 +121,19 @@ pub fn resources(sources: &Sources) -> Result<Resources, ReadHostError> {
         .count();
     let nano_cpus = u64::try_from(cpus).unwrap_or(u64::MAX).saturating_mul(1_000_000_000);
     if nano_cpus == 0 {
-        return Err(ReadHostError::Content { path, what: "the number of CPUs" });
+        return Err(ReadHostError::Content { path, expected: "the number of CPUs" });
     }
     let path = sources.proc.join("meminfo");
     let memory_bytes = kibibytes(&read(&path)?, "MemTotal:")
-        .ok_or(ReadHostError::Content { path, what: "the total memory" })?;
+        .ok_or(ReadHostError::Content { path, expected: "the total memory" })?;
     Ok(Resources { nano_cpus, memory_bytes })
 }
 
 /// The board's model (`Raspberry Pi 4 Model B Rev 1.4`), from the device tree or the BIOS.
 pub fn model(sources: &Sources) -> Option<String> {
-    let places =
+    let paths =
         [sources.proc.join("device-tree/model"), sources.sys.join("class/dmi/id/product_name")];
-    places.iter().find_map(|place| text(place))
+    paths.iter().find_map(|path| text(path))
 }
 
 /// The board's serial number, from the device tree or the BIOS.
@@ -151,7 +151,7 @@ pub(crate) fn kibibytes(meminfo: &str, key: &str) -> Option<u64> {
 
 pub(crate) fn text(path: &Path) -> Option<String> {
     let text = fs::read_to_string(path).ok()?;
-    let text = text.trim_matches(|letter: char| letter == '\0' || letter.is_whitespace());
+    let text = text.trim_matches(|character: char| character == '\0' || character.is_whitespace());
     (!text.is_empty()).then(|| text.to_owned())
 }
 

@@ -17,8 +17,8 @@ use nix::{
 };
 
 use crate::{
-    Places,
-    findings::{Findings, print_console},
+    SystemPaths,
+    phase_output::{PhaseOutput, print_console},
 };
 
 /// The file whose modification time is the time that was saved.
@@ -69,16 +69,16 @@ pub fn step(to: Duration) -> Result<(), ClockError> {
         .map_err(|source| ClockError::Set { to: seconds, source: source.into() })
 }
 
-/// A lower bound for the build time, since the Unix epoch. `stated` is in seconds.
-pub fn built_at(stated: Option<&str>) -> Duration {
-    let build = stated.and_then(|text| text.parse().ok()).unwrap_or(FIRST_BUILD);
+/// A lower bound for the build time, since the Unix epoch. `timestamp` is in seconds.
+pub fn built_at(timestamp: Option<&str>) -> Duration {
+    let build = timestamp.and_then(|text| text.parse().ok()).unwrap_or(FIRST_BUILD);
     Duration::from_secs(build.clamp(FIRST_BUILD, LATEST))
 }
 
 /// The latest time known to have passed, since the Unix epoch. `image` is the OS image's metadata
 /// directory, and `data` the data directory.
 pub fn floor(built_at: Duration, image: &Path, data: &Path) -> Duration {
-    let times = [image.join("version"), data.join(FILE)].map(|path| written(&path));
+    let times = [image.join("version"), data.join(FILE)].map(|path| modified_at(&path));
     times.into_iter().flatten().fold(built_at, Duration::max)
 }
 
@@ -99,21 +99,23 @@ pub fn since_power_on() -> Duration {
 }
 
 /// Sets the clock to the floor if it is behind it.
-pub(crate) fn raise_to_floor(built_at: Duration, places: &Places, findings: &mut Findings) {
+pub(crate) fn advance_to_floor(built_at: Duration, paths: &SystemPaths, output: &mut PhaseOutput) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let floor = floor(built_at, &places.image, &places.bramble());
+    let floor = floor(built_at, &paths.image, &paths.data_dir());
     if now + TOLERANCE >= floor {
         return;
     }
-    let (said, floor_seconds) = (now.as_secs(), floor.as_secs());
-    print_console(&format!("the clock was behind at {said} s; advancing it to {floor_seconds} s"));
+    let (now_seconds, floor_seconds) = (now.as_secs(), floor.as_secs());
+    print_console(&format!(
+        "the clock was behind at {now_seconds} s; advancing it to {floor_seconds} s"
+    ));
     if let Err(error) = step(floor) {
-        findings.problem(chain(&error));
+        output.warn(chain(&error));
     }
 }
 
 /// A file's modification time, if it is plausible.
-fn written(path: &Path) -> Option<Duration> {
+fn modified_at(path: &Path) -> Option<Duration> {
     let time = fs::metadata(path).ok()?.modified().ok()?;
     let time = time.duration_since(SystemTime::UNIX_EPOCH).ok()?;
     (time.as_secs() <= LATEST).then_some(time)
@@ -134,21 +136,21 @@ mod tests {
         let (image, data) = (directory.path().join("image"), directory.path().join("data"));
         fs::create_dir_all(&image).unwrap();
         fs::create_dir_all(&data).unwrap();
-        let bare = floor(built_at(None), &image, &data);
-        assert!(bare.as_secs() >= FIRST_BUILD);
-        write(&image.join("version"), bare.as_secs() + 100);
-        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 100);
-        write(&data.join(FILE), bare.as_secs() + 200);
-        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 200);
+        let initial = floor(built_at(None), &image, &data);
+        assert!(initial.as_secs() >= FIRST_BUILD);
+        write(&image.join("version"), initial.as_secs() + 100);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), initial.as_secs() + 100);
+        write(&data.join(FILE), initial.as_secs() + 200);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), initial.as_secs() + 200);
         write(&data.join(FILE), LATEST + 1);
-        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 100);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), initial.as_secs() + 100);
     }
 
     #[test]
     fn a_saved_time_is_the_next_floor() {
         let directory = tempfile::tempdir().unwrap();
         save(directory.path()).unwrap();
-        let saved = written(&directory.path().join(FILE)).unwrap();
+        let saved = modified_at(&directory.path().join(FILE)).unwrap();
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
         assert!(now - saved < Duration::from_secs(60));
         assert!(matches!(save(&directory.path().join("none")), Err(ClockError::Save { .. })));

@@ -9,7 +9,7 @@ use std::{
 
 use rustix::fs::{Mode, OFlags, fstat, makedev, open};
 
-use crate::Places;
+use crate::SystemPaths;
 
 /// The major and minor number of `/dev/console`.
 const CONSOLE_DEVICE: (u32, u32) = (5, 1);
@@ -17,7 +17,7 @@ const CONSOLE_DEVICE: (u32, u32) = (5, 1);
 static OTHERS: LazyLock<Vec<File>> = LazyLock::new(|| {
     let (major, minor) = CONSOLE_DEVICE;
     let is_console = fstat(io::stderr()).is_ok_and(|stat| stat.st_rdev == makedev(major, minor));
-    if is_console { open_others(&Places::default()) } else { Vec::new() }
+    if is_console { open_others(&SystemPaths::default()) } else { Vec::new() }
 });
 
 /// Standard error and, if that is `/dev/console`, the kernel's other consoles.
@@ -46,10 +46,10 @@ impl Write for Consoles {
 }
 
 /// Opens the active consoles except the last, which is `/dev/console`.
-fn open_others(places: &Places) -> Vec<File> {
-    let active = fs::read_to_string(places.sources.sys.join("class/tty/console/active"));
+fn open_others(paths: &SystemPaths) -> Vec<File> {
+    let active = fs::read_to_string(paths.sources.sys.join("class/tty/console/active"));
     let flags = OFlags::WRONLY | OFlags::NOCTTY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let open = |name| open(places.dev.join(name), flags, Mode::empty()).ok().map(File::from);
+    let open = |name| open(paths.dev.join(name), flags, Mode::empty()).ok().map(File::from);
     active.unwrap_or_default().split_whitespace().rev().skip(1).filter_map(open).collect()
 }
 
@@ -67,12 +67,15 @@ mod tests {
         for name in ["ttyS1", "tty0"] {
             fs::write(dev.join(name), "").unwrap();
         }
-        let places =
-            Places { dev, sources: Sources { sys, ..Sources::default() }, ..Places::default() };
-        for mut console in open_others(&places) {
+        let paths = SystemPaths {
+            dev,
+            sources: Sources { sys, ..Sources::default() },
+            ..SystemPaths::default()
+        };
+        for mut console in open_others(&paths) {
             console.write_all(b"ready").unwrap();
         }
-        let read = |name| fs::read_to_string(places.dev.join(name)).unwrap();
+        let read = |name| fs::read_to_string(paths.dev.join(name)).unwrap();
         assert_eq!([read("ttyS1"), read("tty0")], ["ready", ""]);
     }
 }

@@ -38,10 +38,10 @@ pub use self::{
     request_file::RequestFile,
 };
 use crate::{
-    Places,
+    SystemPaths,
     disk::{Disk, Extent, SECTOR},
-    findings::Findings,
     ioctl::{self, PartitionChange},
+    phase_output::PhaseOutput,
 };
 
 /// The partition's number.
@@ -54,19 +54,19 @@ const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV);
 /// because the default is root, and most containers run as root.
 const OPTIONS: &str = "data=ordered,errors=remount-ro,resuid=2147483646";
 /// Otherwise, growing to 32 GiB would zero 500 MiB of unused inode tables in the following hours.
-const LAZY: &str = "noinit_itable";
+const LAZY_INIT: &str = "noinit_itable";
 /// Needed during a resize, which would otherwise zero the inode tables synchronously.
-const GROWING: &str = "init_itable";
+const RESIZE_OPTION: &str = "init_itable";
 
 /// The card's data cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum OpenError {
     #[error("the SD card is write-protected or worn out: cannot write to {}", device.display())]
     ReadOnly { device: PathBuf },
-    #[error("{} cannot be {what}", device.display())]
+    #[error("{} cannot be {operation}", device.display())]
     Disk {
         device: PathBuf,
-        what: &'static str,
+        operation: &'static str,
         #[source]
         source: io::Error,
     },
@@ -129,7 +129,7 @@ enum OpenError {
 
 impl OpenError {
     /// Whether erasing the partition would make the card usable.
-    const fn is_about_contents(&self) -> bool {
+    const fn is_content_error(&self) -> bool {
         matches!(
             self,
             Self::Unrecognized
@@ -141,24 +141,24 @@ impl OpenError {
     }
 }
 
-/// Mounts the data partition, creating it if necessary. Calls `pulse` during long operations.
+/// Mounts the data partition, creating it if necessary. Calls `keep_alive` during long operations.
 /// Returns whether `/data` fell back to a tmpfs.
 pub fn open(
-    places: &Places,
+    paths: &SystemPaths,
     disk: Option<&Disk>,
-    findings: &mut Findings,
-    pulse: &mut dyn FnMut(),
+    output: &mut PhaseOutput,
+    keep_alive: &mut dyn FnMut(),
 ) -> bool {
-    let mut opening = Opening { places, findings, pulse, notes: Vec::new() };
-    let is_temporary = match disk.map(|disk| opening.open(disk)) {
+    let mut mounter = DataMounter { paths, output, keep_alive, notes: Vec::new() };
+    let is_temporary = match disk.map(|disk| mounter.open(disk)) {
         Some(Ok(())) => false,
         // The phase that looked for the card has reported that there is none.
         None => true,
         Some(Err(error)) => {
             // Separate warnings, because each has a length limit.
-            opening.findings.problem(chain(&error));
-            if error.is_about_contents() {
-                opening.findings.problem(format!(
+            mounter.output.warn(chain(&error));
+            if error.is_content_error() {
+                mounter.output.warn(format!(
                     "the data partition was not formatted; to give up its data, write the word \
                      `erase` into a file {} on the BRAMBLE drive and boot again",
                     request_file::ERASE_FILE
@@ -167,60 +167,66 @@ pub fn open(
             true
         }
     };
-    let note = opening.notes.join(", ");
+    let note = mounter.notes.join(", ");
     if is_temporary {
-        findings.note("in memory");
-        findings.problem(
+        output.set_summary("in memory");
+        output.warn(
             "the node runs from memory under a temporary identity, and accepts no volumes and no \
              tasks that store data",
         );
-        mount_memory(places, findings);
+        mount_tmpfs(paths, output);
     } else {
-        findings.note(note);
+        output.set_summary(note);
     }
-    if let Err(error) = fs::create_dir_all(places.bramble()) {
-        findings.problem(format!("cannot create {}: {error}", places.bramble().display()));
+    if let Err(error) = fs::create_dir_all(paths.data_dir()) {
+        output.warn(format!("cannot create {}: {error}", paths.data_dir().display()));
     }
     if !is_temporary {
-        reserve::keep(&places.bramble());
+        reserve::reconcile(&paths.data_dir());
     }
     is_temporary
 }
 
-struct Opening<'a> {
-    places: &'a Places,
-    findings: &'a mut Findings,
-    pulse: &'a mut dyn FnMut(),
+struct DataMounter<'a> {
+    paths: &'a SystemPaths,
+    output: &'a mut PhaseOutput,
+    keep_alive: &'a mut dyn FnMut(),
     notes: Vec<String>,
 }
 
-impl Opening<'_> {
+impl DataMounter<'_> {
     fn open(&mut self, disk: &Disk) -> Result<(), OpenError> {
         if disk.is_read_only() {
             return Err(OpenError::ReadOnly { device: disk.device().to_owned() });
         }
         let (device, partition) = (disk.device(), disk.partition(PARTITION));
         let file = OpenOptions::new().read(true).write(true).open(device);
-        let file = file.map_err(cannot_be("opened", device))?;
+        let file = file.map_err(disk_error("opened", device))?;
         let mut sector = [0; mbr::BYTES];
-        file.read_exact_at(&mut sector, 0).map_err(cannot_be("read", device))?;
+        file.read_exact_at(&mut sector, 0).map_err(disk_error("read", device))?;
         let table =
             Table::parse(sector).ok_or_else(|| OpenError::NoTable { device: device.to_owned() })?;
-        let request = RequestFile::erase(device, table.settings(), self.findings);
-        let (listed, extent) = match table.place_data(disk.sectors().unwrap_or_default()) {
+        let request = RequestFile::erase(device, table.settings(), self.output);
+        let (listed, extent) = match table.plan_data_partition(disk.sectors().unwrap_or_default()) {
             Placement::Keep(extent) | Placement::Grow(extent) => (Some(table.data()), extent),
             Placement::Create(extent) => (None, extent),
             Placement::Invalid { replacement, .. } if request.is_some() => (None, replacement),
             Placement::Invalid { reason, .. } => return Err(OpenError::InvalidEntry(reason)),
             Placement::Impossible(reason) => return Err(OpenError::Impossible(reason)),
         };
-        let template = self.places.image.join(TEMPLATE);
+        let template = self.paths.image.join(TEMPLATE);
         let contents = if request.is_some() {
             Contents::Blank
         } else {
             // Beyond the listed extent, a reflashed card has the bytes of its previous use.
-            Contents::of(&file, listed.unwrap_or(extent), &template, listed.is_some(), self.pulse)
-                .map_err(cannot_be("read", &partition))?
+            Contents::of(
+                &file,
+                listed.unwrap_or(extent),
+                &template,
+                listed.is_some(),
+                self.keep_alive,
+            )
+            .map_err(disk_error("read", &partition))?
         };
         if listed.is_none() && contents != Contents::Blank {
             return Err(OpenError::Unlisted { start: extent.start });
@@ -231,30 +237,29 @@ impl Opening<'_> {
             let changed = table.with_data(extent).filter(|_| listed != Some(extent));
             let Some(changed) = changed else { return Ok(()) };
             let written = file.write_all_at(changed.sector(), 0).and_then(|()| file.sync_all());
-            written.map_err(cannot_be("written", device))
+            written.map_err(disk_error("written", device))
         };
         match contents {
             Contents::Unknown => return Err(OpenError::Unrecognized),
             Contents::Ext4(superblock) => {
                 self.mount(&partition, superblock, extent)?;
                 if let Err(error) = write_table() {
-                    self.findings.problem(format!("cannot grow the partition: {}", chain(&error)));
+                    self.output.warn(format!("cannot grow the partition: {}", chain(&error)));
                     return Ok(());
                 }
             }
             Contents::Blank => {
                 self.notes.push("formatted".to_owned());
-                format(&template, &partition, self.pulse).map_err(OpenError::Format)?;
+                format(&template, &partition, self.keep_alive).map_err(OpenError::Format)?;
                 write_table()?;
                 // The request must be spent before the partition can receive data.
                 if let Some(request) = request {
                     request.complete().map_err(OpenError::RequestRemains)?;
-                    self.findings.problem("the data partition was erased on request");
+                    self.output.warn("the data partition was erased on request");
                 } else if listed.is_none() {
-                    self.findings
-                        .problem("the SD card had no data partition: created an empty one");
+                    self.output.warn("the SD card had no data partition: created an empty one");
                 }
-                mount_data(&partition, &self.places.data)
+                mount_data(&partition, &self.paths.data)
                     .map_err(|source| OpenError::Mount { partition: partition.clone(), source })?;
             }
         }
@@ -278,26 +283,29 @@ impl Opening<'_> {
         let symptom = match superblock {
             None => "damaged superblock".to_owned(),
             Some(found) if found.has_errors => "file system errors".to_owned(),
-            Some(_) => match mount_data(partition, &self.places.data) {
+            Some(_) => match mount_data(partition, &self.paths.data) {
                 Ok(()) => return Ok(()),
                 Err(error) => format!("mount failed: {error}"),
             },
         };
-        let how = check::repair(&self.places.checker, partition, superblock.is_some(), self.pulse)
-            .map_err(|source| OpenError::Unrepaired { symptom: symptom.clone(), source })?;
-        mount_data(partition, &self.places.data).map_err(OpenError::Refused)?;
+        let method =
+            check::repair(&self.paths.checker, partition, superblock.is_some(), self.keep_alive)
+                .map_err(|source| OpenError::Unrepaired { symptom: symptom.clone(), source })?;
+        mount_data(partition, &self.paths.data).map_err(OpenError::Refused)?;
         self.notes.push("repaired".to_owned());
-        self.report_repair(&symptom, how);
+        self.report_repair(&symptom, method);
         Ok(())
     }
 
-    fn report_repair(&mut self, failed: &str, how: Repair) {
-        let loss = match how {
+    fn report_repair(&mut self, symptom: &str, method: Repair) {
+        let loss = match method {
             Repair::IfNeeded | Repair::Preen => "no data loss is expected",
-            Repair::Whole | Repair::FromCopy => "files may be missing or in /data/lost+found",
+            Repair::Full | Repair::BackupSuperblock => {
+                "files may be missing or in /data/lost+found"
+            }
         };
-        self.findings.problem(format!(
-            "the data file system was repaired ({failed}): {loss}; if it happens again, replace \
+        self.output.warn(format!(
+            "the data file system was repaired ({symptom}): {loss}; if it happens again, replace \
              the card"
         ));
     }
@@ -307,38 +315,38 @@ impl Opening<'_> {
         let Some(extent) = disk.extent(PARTITION) else { return };
         let Some(superblock) = read_superblock(partition) else { return };
         let Some(blocks) = superblock.growth(extent.length.saturating_mul(SECTOR)) else { return };
-        (self.pulse)();
-        let grown = grow_mounted(&self.places.data, blocks);
+        (self.keep_alive)();
+        let grown = grow_mounted(&self.paths.data, blocks);
         match grown {
             Ok(()) => {
                 let mebibytes = blocks.saturating_mul(superblock.block_bytes) >> 20;
                 self.notes.push(format!("grown to {mebibytes} MiB"));
             }
-            Err(error) => self.findings.problem(format!(
+            Err(error) => self.output.warn(format!(
                 "failed to grow the data file system to fill its partition: {error}"
             )),
         }
-        (self.pulse)();
+        (self.keep_alive)();
     }
 }
 
-fn cannot_be(what: &'static str, device: &Path) -> impl FnOnce(io::Error) -> OpenError {
-    move |source| OpenError::Disk { device: device.to_owned(), what, source }
+fn disk_error(operation: &'static str, device: &Path) -> impl FnOnce(io::Error) -> OpenError {
+    move |source| OpenError::Disk { device: device.to_owned(), operation, source }
 }
 
 /// Updates the kernel's extent of the data partition.
-fn update_kernel_extent(disk: &Disk, file: &File, wanted: Extent) -> io::Result<()> {
-    let Some(known) = disk.extent(PARTITION) else {
-        return ioctl::change_partition(file, PartitionChange::Add, PARTITION, wanted);
+fn update_kernel_extent(disk: &Disk, file: &File, desired: Extent) -> io::Result<()> {
+    let Some(current) = disk.extent(PARTITION) else {
+        return ioctl::change_partition(file, PartitionChange::Add, PARTITION, desired);
     };
-    if known == wanted {
+    if current == desired {
         return Ok(());
     }
-    if known.start == wanted.start {
-        return ioctl::change_partition(file, PartitionChange::Resize, PARTITION, wanted);
+    if current.start == desired.start {
+        return ioctl::change_partition(file, PartitionChange::Resize, PARTITION, desired);
     }
-    ioctl::change_partition(file, PartitionChange::Remove, PARTITION, known)?;
-    ioctl::change_partition(file, PartitionChange::Add, PARTITION, wanted)
+    ioctl::change_partition(file, PartitionChange::Remove, PARTITION, current)?;
+    ioctl::change_partition(file, PartitionChange::Add, PARTITION, desired)
 }
 
 pub(crate) fn read_superblock(partition: &Path) -> Option<Superblock> {
@@ -352,9 +360,9 @@ fn grow_mounted(directory: &Path, blocks: u64) -> io::Result<()> {
         let flags = FLAGS | MsFlags::MS_REMOUNT;
         mount(None::<&str>, directory, None::<&str>, flags, Some(option))
     };
-    remount(GROWING)?;
+    remount(RESIZE_OPTION)?;
     let grown = File::open(directory).and_then(|root| ioctl::resize_ext4(root, blocks));
-    remount(LAZY)?;
+    remount(LAZY_INIT)?;
     grown
 }
 
@@ -362,15 +370,15 @@ fn mount_data(partition: &Path, directory: &Path) -> Result<(), Errno> {
     // If this fails, the mount reports the error.
     let _ = fs::create_dir_all(directory);
     let has_quotas = read_superblock(partition).is_some_and(|it| it.has_quotas);
-    let options = format!("{OPTIONS},{LAZY}{}", if has_quotas { ",prjquota" } else { "" });
+    let options = format!("{OPTIONS},{LAZY_INIT}{}", if has_quotas { ",prjquota" } else { "" });
     mount(Some(partition), directory, Some("ext4"), FLAGS, Some(options.as_str()))
 }
 
-fn mount_memory(places: &Places, findings: &mut Findings) {
-    let _ = fs::create_dir_all(&places.data);
+fn mount_tmpfs(paths: &SystemPaths, output: &mut PhaseOutput) {
+    let _ = fs::create_dir_all(&paths.data);
     let mounted =
-        mount(Some("tmpfs"), &places.data, Some("tmpfs"), FLAGS, Some("mode=0755,size=50%"));
+        mount(Some("tmpfs"), &paths.data, Some("tmpfs"), FLAGS, Some("mode=0755,size=50%"));
     if let Err(error) = mounted {
-        findings.problem(format!("failed to mount a tmpfs at {}: {error}", places.data.display()));
+        output.warn(format!("failed to mount a tmpfs at {}: {error}", paths.data.display()));
     }
 }

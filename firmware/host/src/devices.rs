@@ -13,7 +13,7 @@ use std::{
 
 use bramble_cluster::{NodeDevice, UsbDevice, limits};
 
-use crate::Places;
+use crate::SystemPaths;
 
 /// The size limit of a sysfs attribute.
 const TEXT_MAX: usize = 4096;
@@ -23,8 +23,8 @@ const HUB_VENDOR: u16 = 0x1d6b;
 const SERIAL_NAMES: &str = "serial/by-id";
 
 /// This node's devices, sorted by path.
-pub fn devices(places: &Places) -> Vec<NodeDevice> {
-    let kinds = ["char", "block"].map(|kind| places.sources.sys.join("dev").join(kind));
+pub fn devices(paths: &SystemPaths) -> Vec<NodeDevice> {
+    let kinds = ["char", "block"].map(|kind| paths.sources.sys.join("dev").join(kind));
     let entries = kinds.iter().flat_map(|directory| fs::read_dir(directory).into_iter().flatten());
     let mut all: Vec<NodeDevice> =
         entries.flatten().filter_map(|entry| device(&entry.path())).collect();
@@ -34,18 +34,18 @@ pub fn devices(places: &Places) -> Vec<NodeDevice> {
 }
 
 /// Creates persistent device names and removes stale ones. For hosts without udev.
-pub fn link(places: &Places, devices: &[NodeDevice]) -> io::Result<()> {
-    let directory = places.dev.join(SERIAL_NAMES);
+pub fn link(paths: &SystemPaths, devices: &[NodeDevice]) -> io::Result<()> {
+    let directory = paths.dev.join(SERIAL_NAMES);
     let names = devices.iter().flat_map(|device| {
         let file = |name: &String| Path::new(name).file_name().map(|name| name.to_owned());
         device.names.iter().filter_map(file).map(|name| (name, &device.path))
     });
-    let mut wanted = BTreeSet::new();
+    let mut desired = BTreeSet::new();
     for (name, path) in names {
         let Some(file) = path.strip_prefix("/dev/") else { continue };
         let (link, target) = (directory.join(&name), Path::new("../..").join(file));
-        wanted.insert(name);
-        if fs::read_link(&link).is_ok_and(|there| there == target) {
+        desired.insert(name);
+        if fs::read_link(&link).is_ok_and(|existing| existing == target) {
             continue;
         }
         fs::create_dir_all(&directory)?;
@@ -53,7 +53,7 @@ pub fn link(places: &Places, devices: &[NodeDevice]) -> io::Result<()> {
         symlink(target, link)?;
     }
     for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-        if !wanted.contains(&entry.file_name()) {
+        if !desired.contains(&entry.file_name()) {
             fs::remove_file(entry.path())?;
         }
     }
@@ -69,19 +69,20 @@ fn device(number: &Path) -> Option<NodeDevice> {
     if NodeDevice::is_standard_device(&path) {
         return None;
     }
-    let usb_directory = above(&directory, "idVendor");
+    let usb_directory = ancestor_with(&directory, "idVendor");
     let usb = usb_directory.as_deref().and_then(usb);
     if usb.as_ref().is_some_and(|usb| usb.vendor == HUB_VENDOR) {
         return None;
     }
     let is_serial = name.starts_with("ttyUSB") || name.starts_with("ttyACM");
-    let lasting = usb_directory.filter(|_| is_serial).and_then(|usb| serial_name(&directory, &usb));
-    let names = lasting.map(|name| format!("/dev/{SERIAL_NAMES}/{name}"));
+    let persistent_name =
+        usb_directory.filter(|_| is_serial).and_then(|usb| serial_name(&directory, &usb));
+    let names = persistent_name.map(|name| format!("/dev/{SERIAL_NAMES}/{name}"));
     Some(NodeDevice { path, names: names.into_iter().collect(), usb })
 }
 
 /// The nearest ancestor directory that contains `file`.
-fn above(directory: &Path, file: &str) -> Option<PathBuf> {
+fn ancestor_with(directory: &Path, file: &str) -> Option<PathBuf> {
     let found = directory.ancestors().find(|directory| directory.join(file).is_file());
     found.map(Path::to_owned)
 }
@@ -94,26 +95,34 @@ fn usb(directory: &Path) -> Option<UsbDevice> {
 
 /// udev's name: manufacturer, product, serial number and interface.
 fn serial_name(directory: &Path, usb: &Path) -> Option<String> {
-    let word = |file: &str, number: &str| {
-        let said = text(usb, file).filter(|text| !text.is_empty());
-        said.or_else(|| text(usb, number)).map(|text| plain(&text))
+    let attribute = |file: &str, number: &str| {
+        let value = text(usb, file).filter(|text| !text.is_empty());
+        value.or_else(|| text(usb, number)).map(|text| sanitize(&text))
     };
-    let mut name =
-        format!("usb-{}_{}", word("manufacturer", "idVendor")?, word("product", "idProduct")?);
+    let mut name = format!(
+        "usb-{}_{}",
+        attribute("manufacturer", "idVendor")?,
+        attribute("product", "idProduct")?
+    );
     if let Some(serial) = text(usb, "serial").filter(|serial| !serial.is_empty()) {
-        name = format!("{name}_{}", plain(&serial));
+        name = format!("{name}_{}", sanitize(&serial));
     }
-    let part = above(directory, "bInterfaceNumber").and_then(|it| text(&it, "bInterfaceNumber"))?;
-    let port = above(directory, "port_number").and_then(|it| text(&it, "port_number"));
+    let interface = ancestor_with(directory, "bInterfaceNumber")
+        .and_then(|it| text(&it, "bInterfaceNumber"))?;
+    let port = ancestor_with(directory, "port_number").and_then(|it| text(&it, "port_number"));
     let port = port.map(|port| format!("-port{port}")).unwrap_or_default();
-    Some(format!("{name}-if{part}{port}"))
+    Some(format!("{name}-if{interface}{port}"))
 }
 
 /// Replaces whitespace and disallowed characters with `_`.
-fn plain(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     let words: Vec<&str> = text.split_whitespace().collect();
-    let is_plain = |letter: char| letter.is_alphanumeric() || "#+-.:=@_".contains(letter);
-    words.join("_").chars().map(|letter| if is_plain(letter) { letter } else { '_' }).collect()
+    let is_plain = |character: char| character.is_alphanumeric() || "#+-.:=@_".contains(character);
+    words
+        .join("_")
+        .chars()
+        .map(|character| if is_plain(character) { character } else { '_' })
+        .collect()
 }
 
 fn text(directory: &Path, file: &str) -> Option<String> {
@@ -127,9 +136,9 @@ mod tests {
     use crate::Sources;
 
     /// A fixture with a USB serial adapter (`ttyUSB0`), its bus, a console and GPIO.
-    fn places(root: &Path) -> Places {
+    fn fixture(root: &Path) -> SystemPaths {
         let sys = root.join("sys");
-        let stick = sys.join("devices/usb1/1-1");
+        let adapter = sys.join("devices/usb1/1-1");
         let write = |directory: &Path, files: &[(&str, &str)]| {
             fs::create_dir_all(directory).unwrap();
             for (name, text) in files {
@@ -137,7 +146,7 @@ mod tests {
             }
         };
         write(
-            &stick,
+            &adapter,
             &[
                 ("idVendor", "10c4\n"),
                 ("idProduct", "ea60\n"),
@@ -147,10 +156,10 @@ mod tests {
                 ("uevent", "DEVNAME=bus/usb/001/004\n"),
             ],
         );
-        let part = stick.join("1-1:1.0");
-        write(&part, &[("bInterfaceNumber", "00\n")]);
-        write(&part.join("ttyUSB0"), &[("port_number", "0\n")]);
-        let tty = part.join("ttyUSB0/tty/ttyUSB0");
+        let interface = adapter.join("1-1:1.0");
+        write(&interface, &[("bInterfaceNumber", "00\n")]);
+        write(&interface.join("ttyUSB0"), &[("port_number", "0\n")]);
+        let tty = interface.join("ttyUSB0/tty/ttyUSB0");
         write(&tty, &[("uevent", "MAJOR=188\nMINOR=0\nDEVNAME=ttyUSB0\n")]);
         let (console, pins) = (sys.join("devices/tty1"), sys.join("devices/gpiomem"));
         write(&console, &[("uevent", "DEVNAME=tty1\n")]);
@@ -158,19 +167,19 @@ mod tests {
         let numbers = sys.join("dev/char");
         fs::create_dir_all(&numbers).unwrap();
         for (number, device) in
-            [("188:0", &tty), ("189:3", &stick), ("4:1", &console), ("243:0", &pins)]
+            [("188:0", &tty), ("189:3", &adapter), ("4:1", &console), ("243:0", &pins)]
         {
             symlink(device, numbers.join(number)).unwrap();
         }
         let sources = Sources { sys, proc: root.join("proc") };
-        Places { sources, dev: root.join("dev"), ..Places::default() }
+        SystemPaths { sources, dev: root.join("dev"), ..SystemPaths::default() }
     }
 
     #[test]
     fn a_usb_serial_adapter_gets_its_udev_name() {
         let root = tempfile::tempdir().unwrap();
-        let places = places(root.path());
-        let found = devices(&places);
+        let system_paths = fixture(root.path());
+        let found = devices(&system_paths);
         let paths: Vec<&str> = found.iter().map(|device| device.path.as_str()).collect();
         assert_eq!(paths, ["/dev/bus/usb/001/004", "/dev/gpiomem", "/dev/ttyUSB0"]);
         let usb = UsbDevice { vendor: 0x10c4, product: 0xea60, serial: "0001".to_owned() };
@@ -178,11 +187,11 @@ mod tests {
         let name = "usb-Silicon_Labs_CP2102_USB_UART_0001-if00-port0";
         assert_eq!(found[2].names, [format!("/dev/serial/by-id/{name}")]);
 
-        link(&places, &found).unwrap();
-        let made = places.dev.join(SERIAL_NAMES).join(name);
-        assert_eq!(fs::read_link(&made).unwrap(), Path::new("../../ttyUSB0"));
-        link(&places, &found).unwrap();
-        link(&places, &[]).unwrap();
-        assert!(fs::symlink_metadata(made).is_err(), "the unplugged device's link is removed");
+        link(&system_paths, &found).unwrap();
+        let link_path = system_paths.dev.join(SERIAL_NAMES).join(name);
+        assert_eq!(fs::read_link(&link_path).unwrap(), Path::new("../../ttyUSB0"));
+        link(&system_paths, &found).unwrap();
+        link(&system_paths, &[]).unwrap();
+        assert!(fs::symlink_metadata(link_path).is_err(), "the unplugged device's link is removed");
     }
 }

@@ -14,7 +14,7 @@ use std::{
 };
 
 use self::boot_medium::BootMedium;
-use crate::{Places, findings::Findings};
+use crate::{SystemPaths, phase_output::PhaseOutput};
 
 /// The sector size in sysfs and the partition table, regardless of the physical one.
 pub const SECTOR: u64 = 512;
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of disks that are examined.
 const DISKS_MAX: usize = 64;
 /// Name prefixes of virtual and other devices that cannot be the boot disk.
-const NO_CARD: &[&str] = &["loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd"];
+const IGNORED_PREFIXES: &[&str] = &["loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd"];
 
 /// A disk of this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,11 +56,11 @@ impl Extent {
 
 impl Disk {
     /// The disk with a kernel name such as `mmcblk0`.
-    pub fn named(places: &Places, name: &str) -> Self {
+    pub fn named(paths: &SystemPaths, name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            device: places.dev.join(name),
-            directory: places.sources.sys.join("block").join(name),
+            device: paths.dev.join(name),
+            directory: paths.sources.sys.join("block").join(name),
         }
     }
 
@@ -91,21 +91,21 @@ impl Disk {
         Some(Extent { start, length: number(&directory.join("size"))? })
     }
 
-    /// Waits for the disk that booted, and calls `meanwhile` between polls. A card of another kind
+    /// Waits for the disk that booted, and calls `on_poll` between polls. A card of another kind
     /// never stands in for it: its data belongs to another node, and updates to it would not boot.
     pub(crate) fn wait_for_card(
-        places: &Places,
-        findings: &mut Findings,
-        meanwhile: &mut dyn FnMut(),
+        paths: &SystemPaths,
+        output: &mut PhaseOutput,
+        on_poll: &mut dyn FnMut(),
     ) -> Option<Self> {
-        let (began, medium) = (Instant::now(), BootMedium::read(places));
+        let (started, medium) = (Instant::now(), BootMedium::read(paths));
         loop {
-            let mut cards = Self::cards(places);
+            let mut cards = Self::cards(paths);
             if let Some(index) = cards.iter().position(|card| medium.includes(&card.name)) {
                 let card = cards.remove(index);
-                findings.note(card.device.display().to_string());
+                output.set_summary(card.device.display().to_string());
                 for other in cards {
-                    findings.problem(format!(
+                    output.warn(format!(
                         "{} is also a Bramble card; using {}: remove one of them",
                         other.device.display(),
                         card.device.display()
@@ -113,31 +113,31 @@ impl Disk {
                 }
                 return Some(card);
             }
-            if began.elapsed() >= medium.timeout() {
-                findings.problem(format!(
+            if started.elapsed() >= medium.timeout() {
+                output.warn(format!(
                     "no {medium} found with a first FAT partition labelled BRAMBLE; the node runs \
                      from memory and will lose all data at power-off"
                 ));
                 return None;
             }
-            meanwhile();
+            on_poll();
             thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// All disks with Bramble's label, USB disks last.
-    fn cards(places: &Places) -> Vec<Self> {
-        let Ok(directory) = fs::read_dir(places.sources.sys.join("block")) else {
+    fn cards(paths: &SystemPaths) -> Vec<Self> {
+        let Ok(directory) = fs::read_dir(paths.sources.sys.join("block")) else {
             return Vec::new();
         };
         let mut names: Vec<String> = directory
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-            .filter(|name| !NO_CARD.iter().any(|prefix| name.starts_with(prefix)))
+            .filter(|name| !IGNORED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
             .take(DISKS_MAX)
             .collect();
         // USB card readers are named `sd…`, and sort last.
         names.sort_by_key(|name| (name.starts_with("sd"), name.clone()));
-        let disks = names.iter().map(|name| Self::named(places, name));
+        let disks = names.iter().map(|name| Self::named(paths, name));
         disks.filter(|disk| disk.extent(1).is_some() && has_label(&disk.partition(1))).collect()
     }
 
@@ -184,24 +184,24 @@ mod tests {
     }
 
     /// A machine with disks, given by name, partition name, and label of the first partition.
-    fn machine(disks: &[(&str, &str, &[u8; 11])]) -> (tempfile::TempDir, Places) {
+    fn machine(disks: &[(&str, &str, &[u8; 11])]) -> (tempfile::TempDir, SystemPaths) {
         let root = tempfile::tempdir().unwrap();
-        let places = Places {
+        let paths = SystemPaths {
             sources: Sources { sys: root.path().join("sys"), proc: root.path().join("proc") },
             dev: root.path().join("dev"),
-            ..Places::default()
+            ..SystemPaths::default()
         };
-        fs::create_dir_all(&places.dev).unwrap();
+        fs::create_dir_all(&paths.dev).unwrap();
         for (name, partition, label) in disks {
-            let directory = places.sources.sys.join("block").join(name);
+            let directory = paths.sources.sys.join("block").join(name);
             fs::create_dir_all(directory.join(partition)).unwrap();
             fs::write(directory.join("size"), "794624\n").unwrap();
             fs::write(directory.join("ro"), "0\n").unwrap();
             fs::write(directory.join(partition).join("start"), "8192\n").unwrap();
             fs::write(directory.join(partition).join("size"), "131072\n").unwrap();
-            fs::write(places.dev.join(partition), boot_sector(label, true)).unwrap();
+            fs::write(paths.dev.join(partition), boot_sector(label, true)).unwrap();
         }
-        (root, places)
+        (root, paths)
     }
 
     #[test]
@@ -214,61 +214,61 @@ mod tests {
 
     #[test]
     fn the_card_is_the_disk_with_the_label() {
-        let (_root, places) = machine(&[
+        let (_root, paths) = machine(&[
             ("loop0", "loop0p1", LABEL),
             ("mmcblk0", "mmcblk0p1", LABEL),
             ("vda", "vda1", b"EFI        "),
         ]);
-        let mut findings = Findings::default();
-        let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();
-        assert_eq!(card.device(), places.dev.join("mmcblk0"));
-        assert_eq!(card.partition(4), places.dev.join("mmcblk0p4"));
+        let mut output = PhaseOutput::default();
+        let card = Disk::wait_for_card(&paths, &mut output, &mut || {}).unwrap();
+        assert_eq!(card.device(), paths.dev.join("mmcblk0"));
+        assert_eq!(card.partition(4), paths.dev.join("mmcblk0p4"));
         assert_eq!(card.extent(1), Some(Extent { start: 8192, length: 131_072 }));
         assert_eq!(card.extent(4), None);
         assert_eq!(card.sectors(), Some(794_624));
         assert!(!card.is_read_only());
-        assert_eq!(findings.problems, Vec::<String>::new());
+        assert_eq!(output.problems, Vec::<String>::new());
     }
 
-    fn booted_by(places: &Places, mode: u32) {
-        let bootloader = places.sources.proc.join("device-tree/chosen/bootloader");
+    fn set_boot_mode(paths: &SystemPaths, mode: u32) {
+        let bootloader = paths.sources.proc.join("device-tree/chosen/bootloader");
         fs::create_dir_all(&bootloader).unwrap();
         fs::write(bootloader.join("boot-mode"), mode.to_be_bytes()).unwrap();
     }
 
     #[test]
     fn the_bootloader_decides_among_several_cards() {
-        let (_root, places) = machine(&[
+        let (_root, paths) = machine(&[
             ("mmcblk0", "mmcblk0p1", LABEL),
             ("nvme0n1", "nvme0n1p1", LABEL),
             ("sda", "sda1", LABEL),
         ]);
         for (mode, disk) in [(1, "mmcblk0"), (2, "mmcblk0"), (4, "sda"), (5, "sda"), (6, "nvme0n1")]
         {
-            booted_by(&places, mode);
-            let mut findings = Findings::default();
-            let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();
-            assert_eq!((card.name.as_str(), findings.problems.len()), (disk, 2), "mode {mode}");
+            set_boot_mode(&paths, mode);
+            let mut output = PhaseOutput::default();
+            let card = Disk::wait_for_card(&paths, &mut output, &mut || {}).unwrap();
+            assert_eq!((card.name.as_str(), output.problems.len()), (disk, 2), "mode {mode}");
         }
     }
 
     #[test]
     fn a_card_left_in_its_slot_does_not_replace_a_slow_boot_disk() {
-        let (_root, places) = machine(&[("mmcblk0", "mmcblk0p1", LABEL), ("sda", "sda1", LABEL)]);
-        booted_by(&places, 4);
-        let (partition, hidden) = (places.dev.join("sda1"), places.dev.join("hidden"));
+        let (_root, paths) = machine(&[("mmcblk0", "mmcblk0p1", LABEL), ("sda", "sda1", LABEL)]);
+        set_boot_mode(&paths, 4);
+        let (partition, hidden) = (paths.dev.join("sda1"), paths.dev.join("hidden"));
         fs::rename(&partition, &hidden).unwrap();
         let mut appear = || fs::rename(&hidden, &partition).unwrap();
-        let card = Disk::wait_for_card(&places, &mut Findings::default(), &mut appear).unwrap();
+        let card = Disk::wait_for_card(&paths, &mut PhaseOutput::default(), &mut appear).unwrap();
         assert_eq!(card.name, "sda");
     }
 
     #[test]
     fn a_card_in_a_usb_reader_is_chosen_last() {
-        let (_root, places) = machine(&[("sda", "sda1", LABEL), ("vda", "vda1", LABEL)]);
-        let mut findings = Findings::default();
-        let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();
-        assert_eq!(card.partition(4), places.dev.join("vda4"));
-        assert!(findings.problems[0].contains("sda is also a Bramble card"));
+        let (_root, paths) = machine(&[("sda", "sda1", LABEL), ("vda", "vda1", LABEL)]);
+        let mut output = PhaseOutput::default();
+        let card = Disk::wait_for_card(&paths, &mut output, &mut || {}).unwrap();
+        assert_eq!(card.partition(4), paths.dev.join("vda4"));
+        assert!(output.problems[0].contains("sda is also a Bramble card"));
     }
 }

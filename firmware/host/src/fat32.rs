@@ -16,13 +16,13 @@ const BYTES_MAX: u64 = 1 << 20;
 /// The size of a directory entry.
 const ENTRY: usize = 32;
 /// The maximum number of entries for a long name.
-const LONG_PIECES_MAX: u8 = 20;
+const LONG_ENTRIES_MAX: u8 = 20;
 /// The cluster number in a FAT entry. The other bits are reserved and preserved.
 const CLUSTER_BITS: u32 = 0x0fff_ffff;
 /// This and higher values mark the end of a chain.
 const CHAIN_END: u32 = 0x0fff_fff8;
 /// The attribute bits of directories and volume labels.
-const NO_FILE: u8 = 0x18;
+const NON_FILE_ATTRIBUTES: u8 = 0x18;
 /// The padding byte, which TOML reads as empty lines.
 const PADDING: u8 = b'\n';
 
@@ -132,9 +132,9 @@ impl<'a> Volume<'a> {
             return Err(Fat32Error::Damaged("the size does not match the partition"));
         }
         let data_sector = reserved + tables * table_sectors;
-        let room = sectors.saturating_sub(data_sector) / sectors_per_cluster;
+        let cluster_count = sectors.saturating_sub(data_sector) / sectors_per_cluster;
         let entries = table_sectors * sector_bytes / 4;
-        let cluster_end = entries.min(room + 2).min(u64::from(CHAIN_END - 16));
+        let cluster_end = entries.min(cluster_count + 2).min(u64::from(CHAIN_END - 16));
         let cluster_end =
             u32::try_from(cluster_end).map_err(|_| Fat32Error::Damaged("invalid size"))?;
         let info_sector = short(48);
@@ -164,7 +164,7 @@ impl<'a> Volume<'a> {
         let mut long = LongName::default();
         let mut cluster = self.root;
         for _ in 0..self.clusters_of(BYTES_MAX) {
-            let start = self.place(cluster)?;
+            let start = self.cluster_offset(cluster)?;
             let content = read(self.medium, start, self.cluster_bytes)?;
             for (index, entry) in content.as_chunks::<ENTRY>().0.iter().enumerate() {
                 match entry[0] {
@@ -172,7 +172,7 @@ impl<'a> Volume<'a> {
                     0xe5 => long = LongName::default(),
                     _ if entry[11] & 0x3f == 0x0f => long.add(entry),
                     _ => {
-                        let is_file = entry[11] & NO_FILE == 0;
+                        let is_file = entry[11] & NON_FILE_ATTRIBUTES == 0;
                         let found = std::mem::take(&mut long).name(entry);
                         if is_file && found.eq_ignore_ascii_case(name) {
                             return Ok(file_entry(name, start + (index * ENTRY) as u64, entry));
@@ -196,7 +196,7 @@ impl<'a> Volume<'a> {
         if u64::from(entry.size) != SECTOR {
             return Err(Fat32Error::NotOneSector { name: entry.name.clone(), size: entry.size });
         }
-        Ok(self.place(entry.first)? / SECTOR)
+        Ok(self.cluster_offset(entry.first)? / SECTOR)
     }
 
     /// Reads a file.
@@ -210,8 +210,8 @@ impl<'a> Volume<'a> {
         }
         let mut content = Vec::new();
         for cluster in self.clusters(entry)? {
-            let place = self.place(cluster)?;
-            content.extend(read(self.medium, place, self.cluster_bytes)?);
+            let offset = self.cluster_offset(cluster)?;
+            content.extend(read(self.medium, offset, self.cluster_bytes)?);
         }
         if (content.len() as u64) < size {
             return Err(Fat32Error::Damaged("a file is longer than its cluster chain"));
@@ -225,24 +225,24 @@ impl<'a> Volume<'a> {
     /// # Errors
     /// If the content is too large, the volume is full, or I/O fails.
     pub fn replace(&mut self, entry: &Entry, content: &[u8]) -> Result<(), Fat32Error> {
-        let former = usize::try_from(entry.size).unwrap_or(usize::MAX);
-        if content.len().max(former) as u64 > BYTES_MAX {
+        let old_size = usize::try_from(entry.size).unwrap_or(usize::MAX);
+        if content.len().max(old_size) as u64 > BYTES_MAX {
             return Err(Fat32Error::TooLarge(entry.name.clone()));
         }
         let mut chain = self.clusters(entry)?;
-        let needed = self.clusters_of(content.len().max(former) as u64);
-        let taken =
-            if needed > chain.len() { self.free(needed - chain.len())? } else { Vec::new() };
+        let needed = self.clusters_of(content.len().max(old_size) as u64);
+        let allocated =
+            if needed > chain.len() { self.find_free(needed - chain.len())? } else { Vec::new() };
         let last = chain.last().copied();
-        chain.extend(&taken);
+        chain.extend(&allocated);
         let mut padded = content.to_vec();
-        padded.resize(content.len().max(former), PADDING);
-        for (piece, cluster) in
+        padded.resize(content.len().max(old_size), PADDING);
+        for (chunk, cluster) in
             padded.chunks(usize::try_from(self.cluster_bytes).unwrap_or(1)).zip(&chain)
         {
-            self.write(self.place(*cluster)?, piece)?;
+            self.write(self.cluster_offset(*cluster)?, chunk)?;
         }
-        self.link(last, &taken)?;
+        self.link(last, &allocated)?;
         let mut changed = entry.clone();
         changed.first = chain.first().copied().unwrap_or(0);
         changed.size = u32::try_from(padded.len()).map_err(|_| Fat32Error::Full)?;
@@ -261,16 +261,16 @@ impl<'a> Volume<'a> {
         self.medium.sync().map_err(|source| Fat32Error::Write { at: self.data_at, source })
     }
 
-    /// Appends `taken` to the chain that ends with `last`, in every copy of the table.
-    fn link(&mut self, last: Option<u32>, taken: &[u32]) -> Result<(), Fat32Error> {
-        let next = taken.iter().skip(1).copied().chain([CLUSTER_BITS]);
-        for (cluster, next) in taken.iter().copied().zip(next) {
+    /// Appends `allocated` to the chain that ends with `last`, in every copy of the table.
+    fn link(&mut self, last: Option<u32>, allocated: &[u32]) -> Result<(), Fat32Error> {
+        let next = allocated.iter().skip(1).copied().chain([CLUSTER_BITS]);
+        for (cluster, next) in allocated.iter().copied().zip(next) {
             self.set_next(cluster, next)?;
         }
-        if let (Some(last), Some(first)) = (last, taken.first()) {
+        if let (Some(last), Some(first)) = (last, allocated.first()) {
             self.set_next(last, *first)?;
         }
-        if let Some(info_at) = self.info_at.filter(|_| !taken.is_empty()) {
+        if let Some(info_at) = self.info_at.filter(|_| !allocated.is_empty()) {
             // Mark the free cluster count as unknown, so that readers recompute it.
             self.write(info_at + 488, &u32::MAX.to_le_bytes())?;
         }
@@ -278,12 +278,12 @@ impl<'a> Volume<'a> {
     }
 
     /// Finds `count` free clusters.
-    fn free(&mut self, count: usize) -> Result<Vec<u32>, Fat32Error> {
+    fn find_free(&mut self, count: usize) -> Result<Vec<u32>, Fat32Error> {
         let mut found = Vec::new();
         for first in (0..self.cluster_end).step_by(1_024) {
             let at = u64::from(first) * 4;
-            let piece = read(self.medium, self.table_at + at, (self.table_bytes - at).min(4_096))?;
-            for (cluster, entry) in (first..self.cluster_end).zip(piece.as_chunks().0) {
+            let chunk = read(self.medium, self.table_at + at, (self.table_bytes - at).min(4_096))?;
+            for (cluster, entry) in (first..self.cluster_end).zip(chunk.as_chunks().0) {
                 if cluster >= 2 && u32::from_le_bytes(*entry) & CLUSTER_BITS == 0 {
                     found.push(cluster);
                     if found.len() == count {
@@ -323,26 +323,26 @@ impl<'a> Volume<'a> {
 
     fn set_next(&mut self, cluster: u32, next: u32) -> Result<(), Fat32Error> {
         for table in 0..self.tables {
-            let kept = self.entry_of(table, cluster)? & !CLUSTER_BITS;
-            let entry = kept | (next & CLUSTER_BITS);
+            let reserved_bits = self.entry_of(table, cluster)? & !CLUSTER_BITS;
+            let entry = reserved_bits | (next & CLUSTER_BITS);
             self.write(self.entry_at(table, cluster)?, &entry.to_le_bytes())?;
         }
         Ok(())
     }
 
     fn entry_at(&self, table: u64, cluster: u32) -> Result<u64, Fat32Error> {
-        let own = u64::from(self.bounded(cluster)?) * 4;
-        Ok(self.table_at + table * self.table_bytes + own)
+        let offset = u64::from(self.check_cluster(cluster)?) * 4;
+        Ok(self.table_at + table * self.table_bytes + offset)
     }
 
-    fn place(&self, cluster: u32) -> Result<u64, Fat32Error> {
-        Ok(self.data_at + (u64::from(self.bounded(cluster)?) - 2) * self.cluster_bytes)
+    fn cluster_offset(&self, cluster: u32) -> Result<u64, Fat32Error> {
+        Ok(self.data_at + (u64::from(self.check_cluster(cluster)?) - 2) * self.cluster_bytes)
     }
 
     /// Checks that a cluster number is in range.
-    fn bounded(&self, cluster: u32) -> Result<u32, Fat32Error> {
-        let has = (2..self.cluster_end).contains(&cluster);
-        has.then_some(cluster).ok_or(Fat32Error::Damaged("broken cluster chain"))
+    fn check_cluster(&self, cluster: u32) -> Result<u32, Fat32Error> {
+        let is_in_range = (2..self.cluster_end).contains(&cluster);
+        is_in_range.then_some(cluster).ok_or(Fat32Error::Damaged("broken cluster chain"))
     }
 
     /// Writes unaligned bytes with a read-modify-write of their sectors.
@@ -377,38 +377,38 @@ struct LongName {
     /// The next entry's sequence number. The entries are stored in reverse order.
     expected: u8,
     checksum: u8,
-    letters: Vec<u16>,
+    units: Vec<u16>,
 }
 
 impl LongName {
     fn add(&mut self, entry: &[u8; ENTRY]) {
         let number = entry[0] & 0x3f;
         if entry[0] & 0x40 != 0 {
-            *self = Self { expected: number, checksum: entry[13], letters: Vec::new() };
+            *self = Self { expected: number, checksum: entry[13], units: Vec::new() };
         }
-        let is_next = number == self.expected && (1..=LONG_PIECES_MAX).contains(&number);
+        let is_next = number == self.expected && (1..=LONG_ENTRIES_MAX).contains(&number);
         if !is_next || entry[13] != self.checksum {
             *self = Self::default();
             return;
         }
         self.expected = number - 1;
-        let places = [1..11, 14..26, 28..32];
-        let mut piece: Vec<u16> = places
+        let ranges = [1..11, 14..26, 28..32];
+        let mut chunk: Vec<u16> = ranges
             .into_iter()
-            .flat_map(|place| entry[place].as_chunks::<2>().0)
-            .map(|letter| u16::from_le_bytes(*letter))
-            .take_while(|letter| *letter != 0)
+            .flat_map(|range| entry[range].as_chunks::<2>().0)
+            .map(|unit| u16::from_le_bytes(*unit))
+            .take_while(|unit| *unit != 0)
             .collect();
-        piece.append(&mut self.letters);
-        self.letters = piece;
+        chunk.append(&mut self.units);
+        self.units = chunk;
     }
 
     /// The file name, given the short entry that follows the long-name entries.
     fn name(self, entry: &[u8; ENTRY]) -> String {
         let sum = |sum: u8, byte: &u8| sum.rotate_right(1).wrapping_add(*byte);
         let checksum = entry[..11].iter().fold(0, sum);
-        if !self.letters.is_empty() && self.expected == 0 && self.checksum == checksum {
-            return String::from_utf16_lossy(&self.letters);
+        if !self.units.is_empty() && self.expected == 0 && self.checksum == checksum {
+            return String::from_utf16_lossy(&self.units);
         }
         let part = |range| String::from_utf8_lossy(&entry[range]).trim_end().to_owned();
         let (name, extension): (String, String) = (part(0..8), part(8..11));

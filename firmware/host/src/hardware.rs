@@ -10,7 +10,7 @@ use std::{
 use bramble_cluster::chain;
 
 use crate::{
-    Places, Sensors,
+    Sensors, SystemPaths,
     board::text,
     boot::Report,
     disk::number,
@@ -34,11 +34,11 @@ const PROBES: &[(&str, Probe)] = &[
     ("Ethernet", |node| links(node, false)),
     ("Wi-Fi", |node| links(node, true)),
     ("Bluetooth", |node| listed(names(&node.sys("class/bluetooth"), "hci"))),
-    ("GPU (/dev/dri)", |node| listed(names(&node.places.dev.join("dri"), ""))),
-    ("TUN device", |node| node.required(listed(names(&node.places.dev.join("net"), "tun")))),
-    ("I2C", |node| listed(names(&node.places.dev, "i2c-"))),
-    ("SPI", |node| listed(names(&node.places.dev, "spidev"))),
-    ("GPIO", |node| node.required(listed(names(&node.places.dev, "gpiochip")))),
+    ("GPU (/dev/dri)", |node| listed(names(&node.paths.dev.join("dri"), ""))),
+    ("TUN device", |node| node.required(listed(names(&node.paths.dev.join("net"), "tun")))),
+    ("I2C", |node| listed(names(&node.paths.dev, "i2c-"))),
+    ("SPI", |node| listed(names(&node.paths.dev, "spidev"))),
+    ("GPIO", |node| node.required(listed(names(&node.paths.dev, "gpiochip")))),
     ("Panic log (pstore)", pstore),
     ("Devices without a driver", unbound_devices),
 ];
@@ -74,25 +74,25 @@ type Probe = fn(&Node<'_>) -> Outcome;
 type Outcome = (Status, String);
 
 struct Node<'a> {
-    places: &'a Places,
+    paths: &'a SystemPaths,
     boot: Option<&'a Report>,
     is_pi_appliance: bool,
     /// `None` on a Linux host, whose firmware belongs to its own operating system.
     throttled: Option<Result<Throttled, MailboxError>>,
 }
 
-/// Probes the hardware below `places`. `boot` is an appliance's boot report. Blocks.
-pub fn observe(places: &Places, boot: Option<&Report>) -> Vec<Observation> {
-    observe_with(places, boot, boot.map(|_| Mailbox::open(&places.sources)?.throttled()))
+/// Probes the hardware below `paths`. `boot` is an appliance's boot report. Blocks.
+pub fn observe(paths: &SystemPaths, boot: Option<&Report>) -> Vec<Observation> {
+    observe_with(paths, boot, boot.map(|_| Mailbox::open(&paths.sources)?.throttled()))
 }
 
 fn observe_with(
-    places: &Places,
+    paths: &SystemPaths,
     boot: Option<&Report>,
     throttled: Option<Result<Throttled, MailboxError>>,
 ) -> Vec<Observation> {
-    let is_pi = is_raspberry_pi(&places.sources);
-    let node = Node { places, boot, is_pi_appliance: is_pi && boot.is_some(), throttled };
+    let is_pi = is_raspberry_pi(&paths.sources);
+    let node = Node { paths, boot, is_pi_appliance: is_pi && boot.is_some(), throttled };
     let observe = |&(name, probe): &(&'static str, Probe)| {
         let (status, detail) = probe(&node);
         Observation { name, status, detail }
@@ -102,11 +102,11 @@ fn observe_with(
 
 impl Node<'_> {
     fn sys(&self, path: &str) -> PathBuf {
-        self.places.sources.sys.join(path)
+        self.paths.sources.sys.join(path)
     }
 
     fn tree(&self, property: &str) -> PathBuf {
-        self.places.sources.proc.join("device-tree").join(property)
+        self.paths.sources.proc.join("device-tree").join(property)
     }
 
     /// A device tree property of one cell.
@@ -123,11 +123,11 @@ impl Node<'_> {
 
 fn model(node: &Node<'_>) -> Outcome {
     let revision = node.cell("system/linux,revision").map(|code| format!("revision code {code:x}"));
-    listed(crate::model(&node.places.sources).into_iter().chain(revision))
+    listed(crate::model(&node.paths.sources).into_iter().chain(revision))
 }
 
 fn memory(node: &Node<'_>) -> Outcome {
-    listed(crate::resources(&node.places.sources).ok().map(|resources| {
+    listed(crate::resources(&node.paths.sources).ok().map(|resources| {
         let cpus = resources.nano_cpus / 1_000_000_000;
         format!("{cpus} CPUs, {} MiB", resources.memory_bytes >> 20)
     }))
@@ -188,7 +188,7 @@ fn cpu_frequency(node: &Node<'_>) -> Outcome {
 }
 
 fn temperature(node: &Node<'_>) -> Outcome {
-    let readings = Sensors::new(node.places.sources.clone(), node.places.data.clone()).read();
+    let readings = Sensors::new(node.paths.sources.clone(), node.paths.data.clone()).read();
     let celsius = readings.temperature_millicelsius.map(|it| f64::from(it) / 1_000.0);
     node.required(listed_or(celsius.map(|it| format!("{it:.1} °C")), "no sensor"))
 }
@@ -205,7 +205,7 @@ fn throttling(node: &Node<'_>) -> Outcome {
 }
 
 fn led(node: &Node<'_>) -> Outcome {
-    let profile = profile::of_this_board(&node.places.sources);
+    let profile = profile::of_this_board(&node.paths.sources);
     let Some(name) = profile.and_then(|profile| profile.leds.status.as_deref()) else {
         return absent("none in the board's profile");
     };

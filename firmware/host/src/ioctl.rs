@@ -94,18 +94,18 @@ pub(crate) fn change_partition(
     Ok(())
 }
 
-/// Grows a mounted ext4 file system to `blocks`. `inside` is any file or directory on it.
-pub(crate) fn resize_ext4(inside: impl AsFd, blocks: u64) -> io::Result<()> {
+/// Grows a mounted ext4 file system to `blocks`. `file` is any file or directory on it.
+pub(crate) fn resize_ext4(file: impl AsFd, blocks: u64) -> io::Result<()> {
     // SAFETY: the descriptor is open, and the kernel reads the one number that is passed.
-    unsafe { ext4_resize(inside.as_fd().as_raw_fd(), &raw const blocks) }?;
+    unsafe { ext4_resize(file.as_fd().as_raw_fd(), &raw const blocks) }?;
     Ok(())
 }
 
 /// Discards the free blocks of a mounted file system.
-pub(crate) fn trim(inside: impl AsFd) -> io::Result<()> {
+pub(crate) fn trim(file: impl AsFd) -> io::Result<()> {
     let mut range = [0, u64::MAX, 0];
     // SAFETY: the descriptor is open, and the array is laid out as `struct fstrim_range`.
-    unsafe { fitrim(inside.as_fd().as_raw_fd(), &raw mut range) }?;
+    unsafe { fitrim(file.as_fd().as_raw_fd(), &raw mut range) }?;
     Ok(())
 }
 
@@ -147,8 +147,8 @@ pub(crate) fn swap_on(device: &Path, priority: u16) -> io::Result<()> {
 
 /// Reboots with an argument for the firmware (reboot(2), `LINUX_REBOOT_CMD_RESTART2`). Returns only
 /// on failure.
-pub(crate) fn reboot_with(words: &str) -> io::Result<()> {
-    let words = CString::new(words)?;
+pub(crate) fn reboot_with(argument: &str) -> io::Result<()> {
+    let argument = CString::new(argument)?;
     // SAFETY: the magic numbers are reboot(2)'s, and the kernel reads the string and keeps nothing.
     let result = unsafe {
         libc::syscall(
@@ -156,7 +156,7 @@ pub(crate) fn reboot_with(words: &str) -> io::Result<()> {
             libc::LINUX_REBOOT_MAGIC1,
             libc::LINUX_REBOOT_MAGIC2,
             libc::LINUX_REBOOT_CMD_RESTART2,
-            words.as_ptr(),
+            argument.as_ptr(),
         )
     };
     if result == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }

@@ -9,7 +9,7 @@ use std::{
 use nix::time::{ClockId, clock_gettime};
 use rustix::fs::{Mode, OFlags, open};
 
-use crate::Places;
+use crate::SystemPaths;
 
 /// `KERN_WARNING`. Lower values are more severe; from 8 on, the record is from user space.
 const WARNING: u32 = 4;
@@ -23,9 +23,9 @@ const RECORDS_MAX: usize = 100_000;
 pub(crate) struct Reader(File);
 
 impl Reader {
-    pub(crate) fn open(places: &Places) -> io::Result<Self> {
+    pub(crate) fn open(paths: &SystemPaths) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        Ok(Self(File::from(open(places.dev.join("kmsg"), flags, Mode::empty())?)))
+        Ok(Self(File::from(open(paths.dev.join("kmsg"), flags, Mode::empty())?)))
     }
 
     /// The messages logged since the last call, each with its time since the Unix epoch. The kernel
@@ -53,8 +53,8 @@ impl Reader {
 }
 
 /// The kernel's last `count` different warnings and errors, oldest first and without timestamps.
-pub fn warnings(places: &Places, count: usize) -> io::Result<Vec<String>> {
-    Ok(last_warnings(&Reader::open(places)?.records()?, count))
+pub fn warnings(paths: &SystemPaths, count: usize) -> io::Result<Vec<String>> {
+    Ok(last_warnings(&Reader::open(paths)?.records()?, count))
 }
 
 /// Formats records as `dmesg` does. The kernel has already escaped their control characters.

@@ -51,7 +51,7 @@ impl LedState {
 #[derive(Debug)]
 pub struct Led {
     directory: PathBuf,
-    shown: Option<LedState>,
+    current: Option<LedState>,
 }
 
 impl Led {
@@ -66,19 +66,19 @@ impl Led {
         let directory = sources.sys.join("class/leds");
         let names = profile.into_iter().chain(NAMES.iter().copied());
         let found = names.map(|name| directory.join(name)).find(|path| path.exists())?;
-        Some(Self { directory: found, shown: None })
+        Some(Self { directory: found, current: None })
     }
 
     /// Shows a state. Repeating the current one does nothing, so that the blinking stays even.
-    pub fn show(&mut self, sign: LedState) -> io::Result<()> {
-        if self.shown == Some(sign) {
+    pub fn show(&mut self, state: LedState) -> io::Result<()> {
+        if self.current == Some(state) {
             return Ok(());
         }
-        match sign.pattern() {
+        match state.pattern() {
             Pattern::On => {
                 self.write("trigger", "none")?;
-                let brightest = fs::read_to_string(self.directory.join("max_brightness"));
-                self.write("brightness", brightest.as_deref().map_or("1", str::trim))?;
+                let max_brightness = fs::read_to_string(self.directory.join("max_brightness"));
+                self.write("brightness", max_brightness.as_deref().map_or("1", str::trim))?;
             }
             Pattern::Blink(on, off) => {
                 // The delay attributes exist only after the trigger is selected.
@@ -87,7 +87,7 @@ impl Led {
                 self.write("delay_off", &off.to_string())?;
             }
         }
-        self.shown = Some(sign);
+        self.current = Some(state);
         Ok(())
     }
 

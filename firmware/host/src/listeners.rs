@@ -7,7 +7,7 @@ use bramble_cluster::PortProtocol;
 use crate::board::Sources;
 
 /// `TCP_LISTEN` in `/proc/net/tcp`.
-const LISTENS: &str = "0A";
+const TCP_LISTEN: &str = "0A";
 /// The state of an unconnected UDP socket.
 const UNCONNECTED: &str = "07";
 /// The start of the ephemeral port range, in which UDP clients look like listeners.
@@ -49,7 +49,7 @@ fn listener(line: &str, protocol: PortProtocol) -> Option<Listener> {
     let inode = fields.get(9)?.parse().ok()?;
     let is_listening = match protocol {
         PortProtocol::Udp => *fields.get(3)? == UNCONNECTED && port < FIRST_EPHEMERAL_PORT,
-        PortProtocol::Tcp | PortProtocol::Sctp => *fields.get(3)? == LISTENS,
+        PortProtocol::Tcp | PortProtocol::Sctp => *fields.get(3)? == TCP_LISTEN,
     };
     (is_listening && !STUB_RESOLVERS.contains(fields.get(1)?)).then_some(Listener {
         protocol,
@@ -91,10 +91,10 @@ mod tests {
         let socket = TcpListener::bind("127.0.0.1:0")?;
         let port = socket.local_addr()?.port();
         let sources = Sources::default();
-        let is_its = |it: &Listener| it.port == port && it.protocol == PortProtocol::Tcp;
-        let found = listeners(&sources).into_iter().find(is_its).expect("it listens");
-        let own = fs::read_to_string("/proc/self/comm")?;
-        assert_eq!(found.program(&sources).as_deref(), Some(own.trim()));
+        let has_port = |it: &Listener| it.port == port && it.protocol == PortProtocol::Tcp;
+        let found = listeners(&sources).into_iter().find(has_port).expect("it listens");
+        let own_name = fs::read_to_string("/proc/self/comm")?;
+        assert_eq!(found.program(&sources).as_deref(), Some(own_name.trim()));
         drop(socket);
         assert_eq!(found.program(&sources), None);
         Ok(())

@@ -15,7 +15,7 @@ const MODULE: &str = "kernel/bramble_firmware";
 /// The kernel's firmware driver, below `/sys`.
 const DRIVER: &str = "bus/platform/drivers/raspberrypi-firmware";
 /// The reboot flag that selects the `[tryboot]` partition for one boot.
-const TRY_ONCE: &str = "1";
+const TRYBOOT_FLAG: &str = "1";
 
 /// The firmware mailbox of a Raspberry Pi.
 #[derive(Debug, Clone)]
@@ -56,13 +56,13 @@ impl Throttled {
     }
 
     /// Whether the CPU is currently throttled, because of heat or undervoltage.
-    pub fn is_slowed(self) -> bool {
+    pub fn is_throttled(self) -> bool {
         self.flags & 0b1110 != 0
     }
 
     /// Health warnings for current and past conditions.
     pub fn problems(self) -> Vec<String> {
-        let says = |bit: u32, now: &str, before: &str| {
+        let warning = |bit: u32, now: &str, before: &str| {
             if self.flags & 1 << bit != 0 {
                 Some(now.to_owned())
             } else {
@@ -70,13 +70,13 @@ impl Throttled {
             }
         };
         let problems = [
-            says(
+            warning(
                 0,
                 "undervoltage detected: use a better power supply or cable",
                 "undervoltage has occurred since boot: use a better power supply or cable",
             ),
-            says(2, "the CPU is throttled", "the CPU has been throttled since boot"),
-            says(
+            warning(2, "the CPU is throttled", "the CPU has been throttled since boot"),
+            warning(
                 3,
                 "the CPU is too hot: add a heat sink or a fan",
                 "the CPU has overheated since boot: add a heat sink or a fan",
@@ -117,7 +117,7 @@ impl Mailbox {
     /// Makes the next reboot, and only that one, start the other slot.
     pub fn try_other_slot_once(&self) -> Result<(), MailboxError> {
         let path = self.module.join("reboot_flags");
-        fs::write(&path, TRY_ONCE).map_err(|error| MailboxError::Request(path, error))
+        fs::write(&path, TRYBOOT_FLAG).map_err(|error| MailboxError::Request(path, error))
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn throttling_flags_become_health_warnings() {
         let now = Throttled::from_flags(0x5_0005);
-        assert!(now.is_undervolted() && now.is_slowed());
+        assert!(now.is_undervolted() && now.is_throttled());
         assert_eq!(now.problems().len(), 2);
         assert!(now.problems()[0].contains("undervoltage detected"));
         let before = Throttled::from_flags(0x1_0000);

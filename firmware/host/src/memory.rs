@@ -6,7 +6,9 @@ use std::{
     os::unix::fs::FileExt,
 };
 
-use crate::{Places, board::kibibytes, disk::number, findings::Findings, ioctl, modules::Modules};
+use crate::{
+    SystemPaths, board::kibibytes, disk::number, ioctl, modules::Modules, phase_output::PhaseOutput,
+};
 
 /// The device that the zram module creates.
 const NAME: &str = "zram0";
@@ -19,33 +21,33 @@ const HEADER: usize = 1024;
 const SIGNATURE: &[u8; 10] = b"SWAPSPACE2";
 
 /// Enables zram swap of half the memory size.
-pub(crate) fn swap_to_memory(places: &Places, modules: &Modules, findings: &mut Findings) {
-    let block = places.sources.sys.join("block").join(NAME);
+pub(crate) fn enable_zram(paths: &SystemPaths, modules: &Modules, output: &mut PhaseOutput) {
+    let block = paths.sources.sys.join("block").join(NAME);
     if !block.exists() && modules.load("zram").is_err() {
         // A kernel without zram is not a fault.
         return;
     }
-    match swap_on(places) {
-        Ok(bytes) => findings.note(format!("{} MiB of compressed swap", bytes >> 20)),
-        Err(error) => findings.problem(format!("failed to enable compressed swap: {error}")),
+    match swap_on(paths) {
+        Ok(bytes) => output.set_summary(format!("{} MiB of compressed swap", bytes >> 20)),
+        Err(error) => output.warn(format!("failed to enable compressed swap: {error}")),
     }
 }
 
-fn swap_on(places: &Places) -> io::Result<u64> {
-    let block = places.sources.sys.join("block").join(NAME);
+fn swap_on(paths: &SystemPaths) -> io::Result<u64> {
+    let block = paths.sources.sys.join("block").join(NAME);
     if number(&block.join("disksize")).is_some_and(|size| size != 0) {
         return Err(io::Error::other("the zram device is already in use"));
     }
-    let meminfo = fs::read_to_string(places.sources.proc.join("meminfo"))?;
+    let meminfo = fs::read_to_string(paths.sources.proc.join("meminfo"))?;
     let total = kibibytes(&meminfo, "MemTotal:").ok_or(io::ErrorKind::InvalidData)?;
     let page = rustix::param::page_size();
     let bytes = size_of_swap(total, page);
-    let offered = fs::read_to_string(block.join("comp_algorithm")).unwrap_or_default();
-    if let Some(algorithm) = best_algorithm(&offered) {
+    let available = fs::read_to_string(block.join("comp_algorithm")).unwrap_or_default();
+    if let Some(algorithm) = best_algorithm(&available) {
         fs::write(block.join("comp_algorithm"), algorithm)?;
     }
     fs::write(block.join("disksize"), bytes.to_string())?;
-    let device = places.dev.join(NAME);
+    let device = paths.dev.join(NAME);
     let header = swap_header(bytes, page).ok_or(io::ErrorKind::InvalidInput)?;
     OpenOptions::new().write(true).open(&device)?.write_all_at(&header, 0)?;
     ioctl::swap_on(&device, PRIORITY)?;
@@ -59,9 +61,9 @@ fn size_of_swap(memory: u64, page: usize) -> u64 {
 }
 
 /// Chooses from the kernel's list, such as `lzo [lzo-rle] zstd`. Brackets mark the current one.
-fn best_algorithm(offered: &str) -> Option<&'static str> {
+fn best_algorithm(available: &str) -> Option<&'static str> {
     let has = |name: &str| {
-        offered.split_ascii_whitespace().any(|word| word.trim_matches(['[', ']']) == name)
+        available.split_ascii_whitespace().any(|field| field.trim_matches(['[', ']']) == name)
     };
     ALGORITHMS.iter().copied().find(|name| has(name))
 }

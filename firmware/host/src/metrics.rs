@@ -1,10 +1,10 @@
 //! Host metrics under node_exporter's names, which existing dashboards expect. Metrics that the
 //! kernel lacks are omitted.
 
+mod cpu;
 mod disks;
 mod interfaces;
 mod memory;
-mod processors;
 
 use std::{
     fs,
@@ -18,21 +18,22 @@ use nix::sys::utsname::uname;
 use crate::board::Sources;
 
 /// Collects all metrics. `hostname` is the node's name in the cluster, and `data` its data
-/// directory. Container interfaces, whose names start with `links`, are omitted.
-pub fn metrics(sources: &Sources, hostname: &str, data: &Path, links: &str) -> Vec<Metric> {
+/// directory. Container interfaces, whose names start with `veth_prefix`, are omitted.
+pub fn metrics(sources: &Sources, hostname: &str, data: &Path, veth_prefix: &str) -> Vec<Metric> {
     let read = |name: &str| fs::read_to_string(sources.proc.join(name)).unwrap_or_default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let clock = Metric::gauge("node_time_seconds", "System time in seconds since the Unix epoch.");
     let mut metrics = vec![system(hostname), clock.with(&[], now.as_secs_f64())];
-    metrics.extend(processors::times(&read("stat")));
-    metrics.extend(processors::load(&read("loadavg")));
-    for (what, text) in ["cpu", "io", "irq", "memory"].map(|it| (it, format!("pressure/{it}"))) {
-        metrics.extend(processors::pressure(what, &read(&text)));
+    metrics.extend(cpu::times(&read("stat")));
+    metrics.extend(cpu::load(&read("loadavg")));
+    for (resource, text) in ["cpu", "io", "irq", "memory"].map(|it| (it, format!("pressure/{it}")))
+    {
+        metrics.extend(cpu::pressure(resource, &read(&text)));
     }
     metrics.extend(memory::memory(&read("meminfo")));
     metrics.extend(disks::traffic(&read("diskstats")));
     metrics.extend(disks::file_systems(&read("self/mounts"), data));
-    metrics.extend(interfaces::traffic(&read("net/dev"), links));
+    metrics.extend(interfaces::traffic(&read("net/dev"), veth_prefix));
     metrics.retain(|metric| !metric.samples.is_empty());
     metrics
 }

@@ -28,7 +28,7 @@ pub use self::{
     coldplug::Coldplug,
     hotplug::{HotplugError, watch},
 };
-use crate::Places;
+use crate::SystemPaths;
 
 /// `MODULE_INIT_COMPRESSED_FILE` of linux/module.h, which nix has no name for.
 const COMPRESSED: ModuleInitFlags = ModuleInitFlags::from_bits_retain(4);
@@ -54,7 +54,7 @@ const INDEX_BYTES_MAX: u64 = 16 << 20;
 /// The modules of one kernel release.
 #[derive(Debug)]
 pub struct Modules {
-    places: Places,
+    paths: SystemPaths,
     directory: PathBuf,
     index: Index,
 }
@@ -90,19 +90,19 @@ pub enum LoadError {
 
 impl Modules {
     /// The modules of the running kernel.
-    pub fn of_this_kernel(places: &Places) -> Result<Self, LoadError> {
-        let release = fs::read_to_string(places.sources.proc.join("sys/kernel/osrelease"));
+    pub fn of_this_kernel(paths: &SystemPaths) -> Result<Self, LoadError> {
+        let release = fs::read_to_string(paths.sources.proc.join("sys/kernel/osrelease"));
         let release = release.unwrap_or_default();
-        Self::of_directory(places, places.modules.join(release.trim()))
+        Self::of_directory(paths, paths.modules.join(release.trim()))
     }
 
     /// An empty index, which leaves only the built-in drivers.
-    pub fn none(places: &Places) -> Self {
+    pub fn none(paths: &SystemPaths) -> Self {
         let index = Index::default();
-        Self { places: places.clone(), directory: places.modules.clone(), index }
+        Self { paths: paths.clone(), directory: paths.modules.clone(), index }
     }
 
-    fn of_directory(places: &Places, directory: PathBuf) -> Result<Self, LoadError> {
+    fn of_directory(paths: &SystemPaths, directory: PathBuf) -> Result<Self, LoadError> {
         let dependencies = read(&directory.join("modules.dep"))
             .map_err(|source| LoadError::Index { directory: directory.clone(), source })?;
         let text = |name: &str| read(&directory.join(name)).unwrap_or_default();
@@ -112,7 +112,7 @@ impl Modules {
             &text("modules.softdep"),
             &text("modules.builtin"),
         );
-        Ok(Self { places: places.clone(), directory, index })
+        Ok(Self { paths: paths.clone(), directory, index })
     }
 
     /// Loads a module and its dependencies by name or alias. Returns the number of modules loaded.
@@ -126,7 +126,7 @@ impl Modules {
         }
         let mut loaded = 0;
         for name in names {
-            loaded += self.load_with_needs(&name)?;
+            loaded += self.load_with_dependencies(&name)?;
         }
         Ok(loaded)
     }
@@ -136,23 +136,23 @@ impl Modules {
         let mut loaded = 0;
         for name in self.index.matching(modalias).into_iter().filter(|name| name != DISPLAY_DRIVER)
         {
-            loaded += self.load_with_needs(&name)?;
+            loaded += self.load_with_dependencies(&name)?;
         }
         Ok(loaded)
     }
 
     /// Routes the kernel's module requests to [`modprobe_main`].
     pub fn register_modprobe(&self) -> io::Result<()> {
-        fs::write(self.places.sources.proc.join("sys/kernel/modprobe"), MODPROBE)
+        fs::write(self.paths.sources.proc.join("sys/kernel/modprobe"), MODPROBE)
     }
 
-    fn load_with_needs(&self, name: &str) -> Result<usize, LoadError> {
+    fn load_with_dependencies(&self, name: &str) -> Result<usize, LoadError> {
         let mut loaded = 0;
         for step in self.index.order(name) {
             if self.is_loaded(&step.name) {
                 continue;
             }
-            let parameters = parameters(&step.name, &self.places.command_line());
+            let parameters = parameters(&step.name, &self.paths.command_line());
             match insert(&self.directory.join(&step.path), parameters) {
                 Ok(()) => loaded += 1,
                 // A soft dependency is optional.
@@ -166,7 +166,7 @@ impl Modules {
     /// Whether a module is live. One that is still initializing is not, and loading it again blocks
     /// until it is.
     fn is_loaded(&self, name: &str) -> bool {
-        let directory = self.places.sources.sys.join("module").join(alias::canonical(name));
+        let directory = self.paths.sources.sys.join("module").join(alias::canonical(name));
         match fs::read_to_string(directory.join("initstate")) {
             Ok(state) => state.trim() == "live",
             // Built-in modules have no `initstate`, and a directory only if they have parameters.
@@ -184,7 +184,7 @@ pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         // Parameters come from `PARAMETERS`, whichever program loads the module.
         .filter(|arg| !arg.starts_with('-') && !arg.contains('='))
         .collect();
-    let Ok(modules) = Modules::of_this_kernel(&Places::default()) else {
+    let Ok(modules) = Modules::of_this_kernel(&SystemPaths::default()) else {
         return ExitCode::FAILURE;
     };
     let mut seen = BTreeSet::new();
@@ -198,7 +198,7 @@ pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
 /// A module's defaults, then each `MODULE.PARAMETER` of the kernel's command line. The kernel passes
 /// those only to built-in modules.
 fn parameters(module: &str, command_line: &[String]) -> String {
-    let given = command_line.iter().filter_map(|word| word.split_once('.'));
+    let given = command_line.iter().filter_map(|argument| argument.split_once('.'));
     let all = PARAMETERS.iter().copied().chain(given);
     let own = all.filter(|(name, _)| alias::canonical(name) == module);
     own.map(|(_, parameter)| parameter).collect::<Vec<_>>().join(" ")

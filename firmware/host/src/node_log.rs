@@ -8,7 +8,7 @@ use std::{
 
 use bramble_durable::if_exists;
 
-use crate::{Places, daemon_log, kernel_log, panics};
+use crate::{SystemPaths, daemon_log, kernel_log, panics};
 
 /// One line of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,9 +48,8 @@ impl NodeLog {
     ///
     /// # Errors
     /// If the daemon runs in a sandbox that hides it.
-    pub fn kernel(places: &Places) -> Result<Self, KernelLogError> {
-        let reader =
-            kernel_log::Reader::open(places).map_err(|source| KernelLogError { source })?;
+    pub fn kernel(paths: &SystemPaths) -> Result<Self, KernelLogError> {
+        let reader = kernel_log::Reader::open(paths).map_err(|source| KernelLogError { source })?;
         Ok(Self(Source::Kernel(reader)))
     }
 
@@ -130,7 +129,8 @@ mod tests {
     #[test]
     fn a_missing_kernel_log_is_explained() {
         let dev = tempfile::tempdir().unwrap();
-        let error = NodeLog::kernel(&Places { dev: dev.path().into(), ..Places::default() });
+        let error =
+            NodeLog::kernel(&SystemPaths { dev: dev.path().into(), ..SystemPaths::default() });
         assert!(error.unwrap_err().to_string().contains("/dev/kmsg does not exist"));
     }
 }

@@ -19,7 +19,7 @@ use nix::{
     unistd::{Pid, sync},
 };
 
-use crate::{Places, boot::print_console, clock, ioctl};
+use crate::{SystemPaths, boot::print_console, clock, ioctl};
 
 /// The file with the reboot argument, below `/run`.
 pub(crate) const ARGUMENT: &str = "bramble/reboot-argument";
@@ -34,42 +34,45 @@ const MOUNTS_MAX: usize = 4096;
 
 /// Terminates all other processes and flushes the disks, so that power can be cut. Does nothing
 /// unless called by PID 1.
-pub fn settle(places: &Places) {
+pub fn prepare_shutdown(paths: &SystemPaths) {
     if process::id() != 1 {
         return;
     }
-    end_all_processes();
+    terminate_all_processes();
     if let Err(error) = bramble_drbd::shut_down() {
         print_console(&format!("problem: failed to stop a replicated volume: {}", chain(&error)));
     }
-    if let Err(error) = clock::save(&places.bramble()) {
+    if let Err(error) = clock::save(&paths.data_dir()) {
         print_console(&chain(&error));
     }
     sync();
-    let table = fs::read_to_string(places.sources.proc.join("self/mountinfo")).unwrap_or_default();
-    let disks = places.bramble_run().join("disks");
-    for mount_point in mounts_below(&table, &[&places.data, &places.card, &disks]) {
+    let table = fs::read_to_string(paths.sources.proc.join("self/mountinfo")).unwrap_or_default();
+    let disks = paths.run_dir().join("disks");
+    for mount_point in mounts_below(&table, &[&paths.data, &paths.card, &disks]) {
         if umount2(&mount_point, MntFlags::empty()).is_err() {
-            seal(&mount_point);
+            remount_read_only(&mount_point);
         }
     }
     sync();
 }
 
-/// Reboots. Call [`settle`] first.
+/// Reboots. Call [`prepare_shutdown`] first.
 ///
 /// Passes the content of `reboot-argument` in the run directory, if any, to the firmware.
 pub fn reboot() -> ! {
-    let words = fs::read_to_string(Places::default().run.join(ARGUMENT)).unwrap_or_default();
-    if !words.is_empty()
-        && let Err(error) = ioctl::reboot_with(&words)
+    let argument =
+        fs::read_to_string(SystemPaths::default().run.join(ARGUMENT)).unwrap_or_default();
+    if !argument.is_empty()
+        && let Err(error) = ioctl::reboot_with(&argument)
     {
-        print_console(&format!("problem: failed to reboot with the argument `{words}`: {error}"));
+        print_console(&format!(
+            "problem: failed to reboot with the argument `{argument}`: {error}"
+        ));
     }
     finish(RebootMode::RB_AUTOBOOT)
 }
 
-/// Switches the board off. Call [`settle`] first.
+/// Switches the board off. Call [`prepare_shutdown`] first.
 pub fn power_off() -> ! {
     finish(RebootMode::RB_POWER_OFF)
 }
@@ -84,15 +87,15 @@ fn finish(mode: RebootMode) -> ! {
 }
 
 /// Sends SIGTERM, then SIGKILL. From PID 1, the PID -1 addresses all other processes.
-fn end_all_processes() {
+fn terminate_all_processes() {
     for (signal, grace) in [(Signal::SIGTERM, GRACE), (Signal::SIGKILL, KILLED_GRACE)] {
-        let everybody = Pid::from_raw(-1);
-        if kill(everybody, signal) == Err(Errno::ESRCH) {
+        let all_processes = Pid::from_raw(-1);
+        if kill(all_processes, signal) == Err(Errno::ESRCH) {
             return;
         }
-        let asked = Instant::now();
-        while asked.elapsed() < grace {
-            match waitpid(everybody, Some(WaitPidFlag::WNOHANG)) {
+        let signalled_at = Instant::now();
+        while signalled_at.elapsed() < grace {
+            match waitpid(all_processes, Some(WaitPidFlag::WNOHANG)) {
                 Err(Errno::ECHILD) => return,
                 Ok(status) if status.pid().is_some() => {}
                 _ => thread::sleep(POLL_INTERVAL),
@@ -102,7 +105,7 @@ fn end_all_processes() {
 }
 
 /// Remounts a busy file system read-only, so that no data is lost.
-fn seal(mount_point: &Path) {
+fn remount_read_only(mount_point: &Path) {
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     if let Err(error) = mount(None::<&str>, mount_point, None::<&str>, flags, None::<&str>) {
         print_console(&format!(

@@ -62,7 +62,7 @@ static PROFILES: LazyLock<Vec<Profile>> =
 
 /// The profile of the board this runs on.
 pub fn of_this_board(sources: &Sources) -> Option<&'static Profile> {
-    best(&PROFILES, &compatible(sources))
+    best_match(&PROFILES, &compatible(sources))
 }
 
 /// This board's `compatible` strings, most specific first.
@@ -71,20 +71,20 @@ pub(crate) fn compatible(sources: &Sources) -> Vec<String> {
     let names = bytes.split(|byte| *byte == 0).filter(|name| !name.is_empty());
     let mut names: Vec<String> =
         names.map(|name| String::from_utf8_lossy(name).into_owned()).collect();
-    if names.is_empty() && board_maker(sources) == "QEMU" {
+    if names.is_empty() && system_vendor(sources) == "QEMU" {
         names.push(QEMU_PC.to_owned());
     }
     names
 }
 
 /// The DMI system vendor.
-fn board_maker(sources: &Sources) -> String {
+fn system_vendor(sources: &Sources) -> String {
     let name = fs::read_to_string(sources.sys.join("class/dmi/id/sys_vendor"));
     name.unwrap_or_default().trim().to_owned()
 }
 
 /// The profile that matches the most specific of `names`.
-fn best<'a>(profiles: &'a [Profile], names: &[String]) -> Option<&'a Profile> {
+fn best_match<'a>(profiles: &'a [Profile], names: &[String]) -> Option<&'a Profile> {
     names.iter().find_map(|name| profiles.iter().find(|profile| profile.compatible.contains(name)))
 }
 
@@ -132,7 +132,7 @@ mod tests {
         let names = "raspberrypi,4-model-b\0brcm,bcm2711\0";
         fs::write(proc.path().join("device-tree/compatible"), names).unwrap();
         let sources = Sources { proc: proc.path().to_owned(), ..Sources::default() };
-        assert_eq!(best(&profiles, &compatible(&sources)).unwrap().name, "Pi 4");
-        assert!(best(&profiles[..1], &["other".to_owned()]).is_none());
+        assert_eq!(best_match(&profiles, &compatible(&sources)).unwrap().name, "Pi 4");
+        assert!(best_match(&profiles[..1], &["other".to_owned()]).is_none());
     }
 }

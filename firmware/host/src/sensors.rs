@@ -16,10 +16,10 @@ pub struct Sensors {
     /// The directory whose file system usage is reported.
     data: PathBuf,
     /// The CPU's thermal zone, found once.
-    thermometer: Option<PathBuf>,
+    thermal_zone: Option<PathBuf>,
     /// The fallback temperature source: some kernels have no thermal zone for a Raspberry Pi.
     firmware: Option<Mailbox>,
-    processor: Option<CpuTime>,
+    cpu_time: Option<CpuTime>,
 }
 
 /// The total CPU time of all cores since boot, in kernel ticks.
@@ -32,28 +32,28 @@ struct CpuTime {
 /// A lower bound for flash wear, in percent. eMMC reports it in steps of 10 % for two cell types;
 /// SD cards do not report it.
 pub fn card_wear(sources: &Sources) -> Option<u8> {
-    let told = |card| {
+    let life_time = |card| {
         std::fs::read_to_string(sources.sys.join(format!("block/mmcblk{card}/device/life_time")))
     };
-    let told = (0..3).find_map(|card| told(card).ok())?;
-    let tenth = |word: &str| u8::from_str_radix(word.strip_prefix("0x")?, 16).ok();
-    Some(told.split_whitespace().filter_map(tenth).max()?.checked_sub(1)?.min(10) * 10)
+    let life_time = (0..3).find_map(|card| life_time(card).ok())?;
+    let tenth = |field: &str| u8::from_str_radix(field.strip_prefix("0x")?, 16).ok();
+    Some(life_time.split_whitespace().filter_map(tenth).max()?.checked_sub(1)?.min(10) * 10)
 }
 
 impl Sensors {
     /// Sensors of the machine at `sources`, and of the file system that holds `data`.
     pub fn new(sources: Sources, data: PathBuf) -> Self {
-        let thermometer = find_thermometer(&sources);
-        let processor = read_processor(&sources);
+        let thermal_zone = find_thermal_zone(&sources);
+        let cpu_time = read_cpu_time(&sources);
         let firmware = Mailbox::open(&sources).ok();
-        Self { sources, data, thermometer, firmware, processor }
+        Self { sources, data, thermal_zone, firmware, cpu_time }
     }
 
     /// Takes a reading. Unavailable values are zero or `None`.
     pub fn read(&mut self) -> SensorReadings {
-        let before = self.processor;
-        self.processor = read_processor(&self.sources);
-        let cpu_permille = match (before, self.processor) {
+        let before = self.cpu_time;
+        self.cpu_time = read_cpu_time(&self.sources);
+        let cpu_permille = match (before, self.cpu_time) {
             (Some(before), Some(now)) => load_permille(before, now),
             _ => 0,
         };
@@ -73,7 +73,7 @@ impl Sensors {
     }
 
     fn temperature(&self) -> Option<i32> {
-        match &self.thermometer {
+        match &self.thermal_zone {
             Some(path) => fs::read_to_string(path).ok()?.trim().parse().ok(),
             None => self.firmware.as_ref()?.temperature().ok(),
         }
@@ -88,31 +88,31 @@ impl Sensors {
 }
 
 /// The CPU's thermal zone, or else the first one.
-fn find_thermometer(sources: &Sources) -> Option<PathBuf> {
+fn find_thermal_zone(sources: &Sources) -> Option<PathBuf> {
     let directory = fs::read_dir(sources.sys.join("class/thermal")).ok()?;
     let mut zones: Vec<PathBuf> = directory
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.join("temp").exists())
         .collect();
     zones.sort();
-    let is_processor = |zone: &&PathBuf| {
+    let is_cpu = |zone: &&PathBuf| {
         let kind = fs::read_to_string(zone.join("type")).unwrap_or_default();
         kind.contains("cpu") || kind.contains("x86_pkg")
     };
-    let zone = zones.iter().find(is_processor).or_else(|| zones.first())?;
+    let zone = zones.iter().find(is_cpu).or_else(|| zones.first())?;
     Some(zone.join("temp"))
 }
 
-fn read_processor(sources: &Sources) -> Option<CpuTime> {
-    parse_processor(&fs::read_to_string(sources.proc.join("stat")).ok()?)
+fn read_cpu_time(sources: &Sources) -> Option<CpuTime> {
+    parse_cpu_time(&fs::read_to_string(sources.proc.join("stat")).ok()?)
 }
 
 /// Parses the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq and steal.
 /// The remaining columns are already included in user time (proc_stat(5)).
-fn parse_processor(stat: &str) -> Option<CpuTime> {
+fn parse_cpu_time(stat: &str) -> Option<CpuTime> {
     let line = stat.lines().next()?.strip_prefix("cpu ")?;
     let times: Vec<u64> =
-        line.split_ascii_whitespace().take(8).map_while(|word| word.parse().ok()).collect();
+        line.split_ascii_whitespace().take(8).map_while(|field| field.parse().ok()).collect();
     let total = times.iter().sum();
     let idle = times.get(3)? + times.get(4).unwrap_or(&0);
     Some(CpuTime { busy: total - idle, total })

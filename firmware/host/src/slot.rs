@@ -4,7 +4,7 @@ use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Places;
+use crate::SystemPaths;
 
 /// The kernel parameter that names the slot if the firmware does not.
 const SLOT_PARAMETER: &str = "bramble.slot=";
@@ -46,27 +46,31 @@ impl Slot {
     }
 
     /// The running slot, according to the firmware or else the kernel command line.
-    pub fn running(places: &Places) -> Option<Self> {
-        let told = places.sources.proc.join("device-tree/chosen/bootloader/partition");
-        let by_firmware = fs::read(told)
+    pub fn running(paths: &SystemPaths) -> Option<Self> {
+        let path = paths.sources.proc.join("device-tree/chosen/bootloader/partition");
+        let by_firmware = fs::read(path)
             .ok()
             .and_then(|bytes| Some(u32::from_be_bytes(bytes.as_slice().try_into().ok()?)))
             .and_then(Self::of_partition);
         by_firmware.or_else(|| {
-            let words = places.command_line();
-            words.iter().rev().find_map(|word| Self::parse(word.strip_prefix(SLOT_PARAMETER)?))
+            let arguments = paths.command_line();
+            arguments
+                .iter()
+                .rev()
+                .find_map(|argument| Self::parse(argument.strip_prefix(SLOT_PARAMETER)?))
         })
     }
 
     /// `command_line` as the content of this slot's `cmdline.txt`, naming this slot and no other.
     pub fn label(self, command_line: &str) -> String {
-        let words =
-            command_line.split_ascii_whitespace().filter(|word| !word.starts_with(SLOT_PARAMETER));
-        format!("{} {SLOT_PARAMETER}{self}\n", Vec::from_iter(words).join(" "))
+        let arguments = command_line
+            .split_ascii_whitespace()
+            .filter(|argument| !argument.starts_with(SLOT_PARAMETER));
+        format!("{} {SLOT_PARAMETER}{self}\n", Vec::from_iter(arguments).join(" "))
     }
 
-    fn parse(letter: &str) -> Option<Self> {
-        match letter {
+    fn parse(character: &str) -> Option<Self> {
+        match character {
             "a" => Some(Self::A),
             "b" => Some(Self::B),
             _ => None,
@@ -88,7 +92,7 @@ mod tests {
     use super::*;
     use crate::Sources;
 
-    fn places(command_line: &str, partition: Option<&[u8]>) -> (tempfile::TempDir, Places) {
+    fn fixture(command_line: &str, partition: Option<&[u8]>) -> (tempfile::TempDir, SystemPaths) {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("cmdline"), command_line).unwrap();
         if let Some(bytes) = partition {
@@ -97,17 +101,18 @@ mod tests {
             fs::write(directory.join("partition"), bytes).unwrap();
         }
         let sources = Sources { proc: root.path().to_owned(), ..Sources::default() };
-        let places = Places { sources, ..Places::default() };
-        (root, places)
+        let paths = SystemPaths { sources, ..SystemPaths::default() };
+        (root, paths)
     }
 
     #[test]
     fn the_firmware_overrides_the_command_line() {
-        let (_root, by_firmware) = places("quiet bramble.slot=a\n", Some(&[0, 0, 0, 3]));
+        let (_root, by_firmware) = fixture("quiet bramble.slot=a\n", Some(&[0, 0, 0, 3]));
         assert_eq!(Slot::running(&by_firmware), Some(Slot::B));
-        let (_root, by_words) = places("bramble.slot=b bramble.slot=a", Some(&[0, 0, 0, 1]));
-        assert_eq!(Slot::running(&by_words), Some(Slot::A));
-        let (_root, garbled) = places("bramble.slot=c", Some(&[3]));
+        let (_root, by_command_line) =
+            fixture("bramble.slot=b bramble.slot=a", Some(&[0, 0, 0, 1]));
+        assert_eq!(Slot::running(&by_command_line), Some(Slot::A));
+        let (_root, garbled) = fixture("bramble.slot=c", Some(&[3]));
         assert_eq!(Slot::running(&garbled), None);
     }
 
@@ -115,7 +120,7 @@ mod tests {
     fn a_labelled_slot_is_known_when_the_firmware_reports_partition_zero() {
         let line = Slot::B.label("quiet bramble.slot=a panic=10\r\n");
         assert_eq!(line, "quiet panic=10 bramble.slot=b\n");
-        let (_root, old_eeprom) = places(&line, Some(&[0; 4]));
+        let (_root, old_eeprom) = fixture(&line, Some(&[0; 4]));
         assert_eq!(Slot::running(&old_eeprom), Some(Slot::B));
     }
 

@@ -6,7 +6,7 @@
 use std::{io, path::Path};
 
 use crate::{
-    Places,
+    SystemPaths,
     disk::{Disk, SECTOR},
     fat32::{Fat32Error, Volume},
     update::{self, Medium},
@@ -36,9 +36,9 @@ pub enum WriteStatusError {
 }
 
 /// Stores `text` on a disk, truncated to the file's length. Returns whether it differed. Blocks.
-pub fn write(places: &Places, device: &Path, text: &str) -> Result<bool, WriteStatusError> {
+pub fn write(paths: &SystemPaths, device: &Path, text: &str) -> Result<bool, WriteStatusError> {
     let name = device.file_name().unwrap_or_default().to_string_lossy();
-    let extent = Disk::named(places, &name).extent(1);
+    let extent = Disk::named(paths, &name).extent(1);
     let extent = extent.ok_or_else(|| WriteStatusError::Open(io::ErrorKind::NotFound.into()))?;
     let mut medium = update::Disk::open(device).map_err(WriteStatusError::Open)?;
     replace(&mut medium, (extent.start * SECTOR, extent.length * SECTOR), text)

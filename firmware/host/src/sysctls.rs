@@ -2,7 +2,7 @@
 
 use std::{fs, io};
 
-use crate::{Places, findings::Findings};
+use crate::{SystemPaths, phase_output::PhaseOutput};
 
 /// Each setting's path below `/proc/sys`, and its value.
 const SETTINGS: &[(&str, &str)] = &[
@@ -50,14 +50,14 @@ const SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Writes all settings, skipping those that this kernel lacks.
-pub(crate) fn write_all(places: &Places, findings: &mut Findings) {
-    let root = places.sources.proc.join("sys");
+pub(crate) fn write_all(paths: &SystemPaths, output: &mut PhaseOutput) {
+    let root = paths.sources.proc.join("sys");
     for (name, value) in SETTINGS {
         match fs::write(root.join(name), value) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                findings.problem(format!("failed to set sysctl {name} = {value}: {error}"));
+                output.warn(format!("failed to set sysctl {name} = {value}: {error}"));
             }
         }
     }
@@ -65,10 +65,10 @@ pub(crate) fn write_all(places: &Places, findings: &mut Findings) {
 
 /// Raises the CPU share of this session, which the daemon inherits. By default all its threads
 /// together weigh as much as one kernel worker, so busy DRBD and WireGuard workers cause elections.
-pub(crate) fn prioritize_session(places: &Places, findings: &mut Findings) {
-    let written = fs::write(places.sources.proc.join("self/autogroup"), "-10");
+pub(crate) fn prioritize_session(paths: &SystemPaths, output: &mut PhaseOutput) {
+    let written = fs::write(paths.sources.proc.join("self/autogroup"), "-10");
     if let Err(error) = bramble_durable::if_exists(written) {
-        findings.problem(format!("failed to raise the daemon's priority: {error}"));
+        output.warn(format!("failed to raise the daemon's priority: {error}"));
     }
 }
 
@@ -87,11 +87,11 @@ mod tests {
         // A directory simulates a setting that rejects the write.
         fs::create_dir_all(root.path().join("sys/kernel/panic")).unwrap();
         // Unlike in /proc, a write here can create a missing file.
-        let mut findings = Findings::default();
-        write_all(&Places { sources, ..Places::default() }, &mut findings);
+        let mut output = PhaseOutput::default();
+        write_all(&SystemPaths { sources, ..SystemPaths::default() }, &mut output);
         assert_eq!(fs::read_to_string(swappiness).unwrap(), "100");
-        assert_eq!(findings.problems.len(), 1, "{:?}", findings.problems);
-        assert!(findings.problems[0].starts_with("failed to set sysctl kernel/panic = 10"));
+        assert_eq!(output.problems.len(), 1, "{:?}", output.problems);
+        assert!(output.problems[0].starts_with("failed to set sysctl kernel/panic = 10"));
     }
 
     #[test]

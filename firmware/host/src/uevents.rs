@@ -51,18 +51,18 @@ impl Uevents {
         Ok(Self { socket, message: vec![0; MESSAGE_MAX] })
     }
 
-    /// Waits until a device node is added or removed, and then for `settle`, because one device
+    /// Waits until a device node is added or removed, and then for `debounce`, because one device
     /// produces several uevents.
-    pub fn wait_for_change(&mut self, settle: Duration) -> io::Result<()> {
+    pub fn wait_for_change(&mut self, debounce: Duration) -> io::Result<()> {
         let is_change = |message: &[u8]| {
-            message.split(|byte| *byte == 0).any(|word| word.starts_with(b"DEVNAME="))
+            message.split(|byte| *byte == 0).any(|field| field.starts_with(b"DEVNAME="))
         };
         while !match self.next()? {
             Received::Device(message) => is_change(message),
             Received::Overflow => true,
             Received::Nothing => false,
         } {}
-        sleep(settle);
+        sleep(debounce);
         while recv(self.socket.as_raw_fd(), &mut self.message, MsgFlags::MSG_DONTWAIT).is_ok() {}
         Ok(())
     }

@@ -25,8 +25,8 @@ mod boot_settings;
 mod card;
 mod config_txt;
 mod disk;
+mod history;
 mod install;
-mod ledger;
 mod medium;
 mod settings_trial;
 mod slot_files;
@@ -39,10 +39,10 @@ pub use bramble_update::{
     Compression, Content, Header, ReadHeadError, Trust, TrustError, peek_head, read_head,
     signed_bytes, write_head,
 };
-pub use card::{BootVerdict, Card, CardError, at_boot};
+pub use card::{Card, CardError, TrialState, at_boot};
 pub use disk::Disk;
+pub use history::{Failure, HistoryError, Staged, Trial, UpdateHistory};
 pub use install::{InstallError, Installed, RunningSystem, family, install};
-pub use ledger::{Failure, Ledger, LedgerError, Staged, Trial};
 pub use medium::{Medium, SECTOR};
 pub use settings_trial::{SettingsState, begin_settings_trial, check_settings, commit_settings};
 pub use try_boot::{

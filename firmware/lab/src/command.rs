@@ -210,9 +210,9 @@ pub(crate) async fn up(directory: &LabDirectory, nodes: u8, kind: LabKind) -> Re
     }
     let result = bring_up(directory, nodes, kind).await;
     if result.is_err() {
-        let kept = directory.save_logs();
+        let saved_logs = directory.save_logs();
         down(directory).await.context("the lab failed to start and could not be removed")?;
-        if let Some(logs) = kept {
+        if let Some(logs) = saved_logs {
             eprintln!("the nodes' logs are in {}", logs.display());
         }
     }
@@ -246,11 +246,15 @@ async fn wait_until_ready(
                 break;
             }
             if started.elapsed() > UP_TIMEOUT {
-                let seen = match ready {
+                let status = match ready {
                     Ok(ready) => format!("reports {ready} of {} nodes Ready", nodes.len()),
                     Err(error) => format!("is not responding: {error:#}"),
                 };
-                bail!("no cluster after {} s: node {} {seen}", UP_TIMEOUT.as_secs(), node.number());
+                bail!(
+                    "no cluster after {} s: node {} {status}",
+                    UP_TIMEOUT.as_secs(),
+                    node.number()
+                );
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

@@ -102,7 +102,7 @@ impl Demo {
 
         println!("plugging the cable back in");
         victim.set_cable(true).await?;
-        until("the node to rejoin", &rest[0], |overview| ready_nodes(overview) == nodes.len())
+        wait_until("the node to rejoin", &rest[0], |overview| ready_nodes(overview) == nodes.len())
             .await?;
         println!("{} has rejoined the cluster; tasks are rebalanced gradually", victim.hostname());
         if self.once || !std::io::stdout().is_terminal() {
@@ -115,12 +115,12 @@ impl Demo {
 
 /// Shows the live table for a while; prints it once where there is no terminal.
 async fn watch(nodes: &[Node], observers: &[Node], pause: Duration) -> Result<()> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let table = table(nodes, observers).await;
         print!("{table}");
         std::io::stdout().flush()?;
-        if began.elapsed() >= pause || !std::io::stdout().is_terminal() {
+        if started.elapsed() >= pause || !std::io::stdout().is_terminal() {
             return Ok(());
         }
         tokio::time::sleep(REDRAW_INTERVAL).await;
@@ -149,24 +149,28 @@ async fn deploy(nodes: &[Node], directory: &Path) -> Result<()> {
 }
 
 /// Waits until all replicas run, none of them on `excluded`.
-async fn wait_for_replicas(observer: &Node, excluded: Option<&Node>, what: &str) -> Result<()> {
+async fn wait_for_replicas(
+    observer: &Node,
+    excluded: Option<&Node>,
+    description: &str,
+) -> Result<()> {
     let excluded = excluded.map(Node::hostname);
-    until(what, observer, |overview| {
+    wait_until(description, observer, |overview| {
         let nodes = overview.nodes.iter().filter(|node| Some(&node.hostname) != excluded.as_ref());
         nodes.map(|node| node.tasks_running).sum::<usize>() == REPLICAS
     })
     .await
 }
 
-async fn until(
-    what: &str,
+async fn wait_until(
+    description: &str,
     observer: &Node,
     condition: impl Fn(&ClusterOverview) -> bool,
 ) -> Result<()> {
     let started = Instant::now();
     while !observer.overview().await.is_ok_and(|overview| condition(&overview)) {
         if started.elapsed() > STEP_TIMEOUT {
-            bail!("timed out waiting for {what} after {} s", STEP_TIMEOUT.as_secs());
+            bail!("timed out waiting for {description} after {} s", STEP_TIMEOUT.as_secs());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

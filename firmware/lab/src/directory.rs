@@ -79,7 +79,7 @@ impl LabDirectory {
         let name = self
             .path
             .to_string_lossy()
-            .replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+            .replace(|character: char| !character.is_ascii_alphanumeric(), "-");
         format!("bramble-lab{name}")
     }
 

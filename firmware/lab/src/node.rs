@@ -240,12 +240,12 @@ impl LabDirectory {
 
     /// Copies the nodes' logs out of the lab, to diagnose a failed start.
     pub(crate) fn save_logs(&self) -> Option<PathBuf> {
-        let kept = PathBuf::from(format!("{}-logs", self.path().display()));
-        fs::create_dir_all(&kept).ok()?;
+        let directory = PathBuf::from(format!("{}-logs", self.path().display()));
+        fs::create_dir_all(&directory).ok()?;
         for node in self.nodes().ok()? {
-            let _ = fs::copy(node.log(), kept.join(format!("board{}.log", node.number())));
+            let _ = fs::copy(node.log(), directory.join(format!("board{}.log", node.number())));
         }
-        Some(kept)
+        Some(directory)
     }
 }
 

@@ -22,8 +22,9 @@ fn choose(texts: &[String]) -> Option<String> {
             line.trim().strip_prefix("nameserver").map(|rest| rest.trim().parse::<Ipv4Addr>())
         };
         let is_reachable = |address: &Ipv4Addr| !address.is_loopback() && !address.is_unspecified();
-        let fits = |line: &&str| server(line).is_none_or(|it| it.as_ref().is_ok_and(is_reachable));
-        let kept: Vec<&str> = text.lines().filter(fits).collect();
+        let is_usable =
+            |line: &&str| server(line).is_none_or(|it| it.as_ref().is_ok_and(is_reachable));
+        let kept: Vec<&str> = text.lines().filter(is_usable).collect();
         let has_server = kept.iter().any(|line| server(line).is_some());
         has_server.then(|| kept.join("\n") + "\n")
     })

@@ -17,7 +17,7 @@ use std::{
 use bramble_cluster::chain;
 use bramble_config::{AdminPassword, with_admin_password};
 use bramble_control::{Control, admin::set_password};
-use bramble_host::{Places, disk, fat32::Volume, update};
+use bramble_host::{SystemPaths, disk, fat32::Volume, update};
 use bramble_peering::Peering;
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -130,7 +130,7 @@ fn write_to_disk(device: &Path, hash: &str) -> Result<()> {
 /// The opened disk, with the partition's offset and length in bytes.
 fn first_partition(device: &Path) -> Result<(update::Disk, u64, u64)> {
     let name = device.file_name().and_then(|name| name.to_str()).ok_or("the device has no name")?;
-    let card = disk::Disk::named(&Places::default(), name);
+    let card = disk::Disk::named(&SystemPaths::default(), name);
     let extent = card.extent(1).ok_or("the first partition was not found")?;
     Ok((update::Disk::open(device)?, extent.start * SECTOR, extent.length * SECTOR))
 }

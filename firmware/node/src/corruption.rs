@@ -121,7 +121,7 @@ fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use bramble_cluster::format::SchemaCapabilities;
-    use bramble_host::update::Ledger;
+    use bramble_host::update::UpdateHistory;
     use bramble_manager::consensus::SnapshotError;
     use bramble_peering::{IdentityError, StartError};
 
@@ -164,9 +164,9 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let (data, warnings) = (data.path(), HealthWarnings::default());
         let read = async || {
-            Ok::<_, Box<dyn Error + Send + Sync>>((Ledger::read(data), at_start(data, true)))
+            Ok::<_, Box<dyn Error + Send + Sync>>((UpdateHistory::read(data), at_start(data, true)))
         };
-        Ledger { counter: 7, ..Ledger::default() }.write(data).unwrap();
+        UpdateHistory { counter: 7, ..UpdateHistory::default() }.write(data).unwrap();
         at_start(data, false);
         assert_eq!(start(data, true, &warnings, read).await.unwrap().0.counter, 7);
         assert_eq!(warnings.texts(), [""; 0]);

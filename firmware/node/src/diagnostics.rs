@@ -25,7 +25,7 @@ use bramble_control::{
 };
 use bramble_engine::Container;
 use bramble_host::{
-    Places,
+    SystemPaths,
     hardware::{self, Observation, Status},
     node_log::NodeLog,
 };
@@ -48,7 +48,7 @@ impl Diagnostics for ThisNode {
     async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, NodeError> {
         let log = match query.source {
             NodeLogSource::Daemon => NodeLog::daemon(self.supervisor.layout().run_dir()),
-            NodeLogSource::Kernel => NodeLog::kernel(&Places::default())
+            NodeLogSource::Kernel => NodeLog::kernel(&SystemPaths::default())
                 .map_err(|error| NodeError::Unsupported(error.to_string()))?,
             NodeLogSource::Panic => NodeLog::last_panic(&self.data_dir),
         };
@@ -71,7 +71,7 @@ impl Diagnostics for ThisNode {
         let state = Arc::clone(&sources.cluster.states.borrow());
         let (config, now) = (self.config.clone(), (sources.cluster.now)());
         bramble_threads::blocking(move || {
-            let observed = hardware::observe(&Places::default(), boot.as_ref());
+            let observed = hardware::observe(&SystemPaths::default(), boot.as_ref());
             report.hardware = observed.into_iter().map(hardware_row).collect();
             report.containers = containers.iter().map(|it| summarize(it)).collect();
             report.cluster = ClusterSummary::from_cluster(&state);

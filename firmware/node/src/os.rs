@@ -28,7 +28,7 @@ use bramble_host::{
     boot::Report,
     slot::Slot,
     update::{
-        ArmError, Card, InstallError, Ledger, Reboot, RunningSystem, Trust, choose_try_boot,
+        ArmError, Card, InstallError, Reboot, RunningSystem, Trust, UpdateHistory, choose_try_boot,
         family, install,
     },
 };
@@ -136,7 +136,7 @@ impl LocalOs {
             Ok(opened) => opened,
             Err(error) => return OsStatus { problem: Some(error.to_string()), ..status },
         };
-        let state = Ledger::read(&self.data_dir);
+        let state = UpdateHistory::read(&self.data_dir);
         status.is_appliance = true;
         status.slot = slot.to_string();
         match card.default_slot() {
@@ -165,7 +165,7 @@ impl LocalOs {
     ) -> Result<String, NodeError> {
         let (slot, mut card) = self.open()?;
         let trust = Trust::read(&self.image_dir.join(TRUST)).map_err(failed)?;
-        let mut state = Ledger::read(&self.data_dir);
+        let mut state = UpdateHistory::read(&self.data_dir);
         let running = RunningSystem {
             slot: Some(slot),
             board: family(&Sources::default()),
@@ -210,7 +210,7 @@ impl LocalOs {
         if card.default_slot().map_err(failed)? != slot {
             return Err(NodeError::InUse("this node is already in a trial boot".to_owned()));
         }
-        let mut state = Ledger::read(&self.data_dir);
+        let mut state = UpdateHistory::read(&self.data_dir);
         let Some(staged) = state.begin_trial(now()) else {
             return Err(NodeError::InUse("no update is staged on this node".to_owned()));
         };
@@ -236,8 +236,8 @@ impl LocalOs {
         card.commit(slot).map_err(failed)?;
         capabilities::commit(&self.data_dir);
         self.peering.set_capabilities(SchemaCapabilities::own().clone());
-        let mut state = Ledger::read(&self.data_dir);
-        state.kept();
+        let mut state = UpdateHistory::read(&self.data_dir);
+        state.mark_committed();
         state.write(&self.data_dir).map_err(failed)?;
         info!(%slot, "committed the running OS");
         Ok(())

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use bramble_host::{Places, boot::Report, kernel_log, status_file};
+use bramble_host::{SystemPaths, boot::Report, kernel_log, status_file};
 use bramble_network::uplink::Status;
 use bramble_peering::Peering;
 use tokio::{sync::watch, time::sleep};
@@ -84,7 +84,7 @@ impl Facts {
 
 /// Returns whether the file is usable. It has no timestamps, so the same fault is written once.
 fn store(disk: &Path, description: Option<String>) -> bool {
-    let paths = Places::default();
+    let paths = SystemPaths::default();
     let text = description.map_or_else(
         || status_file::NO_PROBLEMS.to_owned(),
         |description| {

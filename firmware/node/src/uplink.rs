@@ -6,7 +6,7 @@ pub mod settings;
 use std::{convert::Infallible, time::Duration};
 
 use bramble_config::Config;
-use bramble_host::{Places, Sources, programs};
+use bramble_host::{Sources, SystemPaths, programs};
 use bramble_network::uplink::{self, Origin, Status, UplinkError};
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
@@ -27,9 +27,9 @@ pub async fn run(
 ) -> Result<Infallible, UplinkError> {
     let hostname = bramble_host::hostname(&Sources::default()).unwrap_or_default();
     let mut settings = settings::uplink(&config, &hostname);
-    settings.leases = Some(Places::default().bramble().join("leases"));
+    settings.leases = Some(SystemPaths::default().data_dir().join("leases"));
     if settings.wifi.is_none()
-        && let Err(error) = programs::discard(&Places::default(), "wpa_supplicant")
+        && let Err(error) = programs::discard(&SystemPaths::default(), "wpa_supplicant")
     {
         warn!(%error, "failed to free the memory of the unused Wi-Fi supplicant");
     }

@@ -91,7 +91,7 @@ pub(crate) fn node_state(report: &NodeReport) -> Value {
     }
     if let Some(power) = report.power {
         state["undervoltage"] = power.is_undervolted().into();
-        state["slowed"] = power.is_slowed().into();
+        state["slowed"] = power.is_throttled().into();
     }
     state
 }

@@ -19,7 +19,7 @@ use std::{
 use tokio::task::{AbortHandle, JoinError, JoinHandle};
 
 type Task<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-type Anything = Box<dyn Any + Send>;
+type AnyValue = Box<dyn Any + Send>;
 
 /// Starts a task.
 pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
@@ -66,20 +66,20 @@ impl<T> DerefMut for JoinSet<T> {
 
 /// Runs blocking or CPU-bound work on the blocking pool, even if the result is never awaited.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    let work: Box<dyn FnOnce() -> Anything + Send> = Box::new(|| Box::new(work()));
+    let work: Box<dyn FnOnce() -> AnyValue + Send> = Box::new(|| Box::new(work()));
     Blocking(tokio::task::spawn_blocking(work), PhantomData)
 }
 
 /// The join handle that [`spawn_blocking`] returns.
 #[derive(Debug)]
-pub struct Blocking<T>(JoinHandle<Anything>, PhantomData<fn() -> T>);
+pub struct Blocking<T>(JoinHandle<AnyValue>, PhantomData<fn() -> T>);
 
 impl<T: 'static> Future for Blocking<T> {
     type Output = Result<T, JoinError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let done = Pin::new(&mut self.0).poll(context);
-        done.map_ok(|value| *value.downcast().expect("the closure returned this type"))
+        let poll = Pin::new(&mut self.0).poll(context);
+        poll.map_ok(|value| *value.downcast().expect("the closure returned this type"))
     }
 }
 
@@ -87,11 +87,11 @@ impl<T: 'static> Future for Blocking<T> {
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match spawn_blocking(work).await {
         Ok(value) => value,
-        Err(error) => pass_on(error).await,
+        Err(error) => propagate_panic(error).await,
     }
 }
 
-async fn pass_on<T>(error: JoinError) -> T {
+async fn propagate_panic<T>(error: JoinError) -> T {
     match error.try_into_panic() {
         Ok(panic) => std::panic::resume_unwind(panic),
         // The runtime is shutting down and will drop this task.
@@ -107,14 +107,14 @@ mod tests {
 
     #[tokio::test]
     async fn blocking_work_runs_without_being_awaited() {
-        let (sender, begun) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         drop(spawn_blocking(move || sender.send(())));
-        assert_eq!(begun.await, Ok(()));
+        assert_eq!(receiver.await, Ok(()));
     }
 
     #[tokio::test]
     async fn the_caller_gets_the_value_or_the_panic() {
-        let boxed: Anything = blocking(|| -> Anything { Box::new(7_u8) }).await;
+        let boxed: AnyValue = blocking(|| -> AnyValue { Box::new(7_u8) }).await;
         assert_eq!(boxed.downcast_ref(), Some(&7_u8));
         let panicked = spawn(blocking(|| -> u8 { panic!("on purpose") })).await;
         assert!(panicked.is_err_and(|error| error.is_panic()));

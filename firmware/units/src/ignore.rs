@@ -17,9 +17,10 @@ impl Ignore {
     /// Creates rules from patterns, in order. A leading `!` makes an exception.
     pub fn new<'a>(patterns: impl Iterator<Item = &'a str>) -> Self {
         let rule = |line: &str| {
-            let (line, is_kept) = line.strip_prefix('!').map_or((line, false), |line| (line, true));
+            let (line, is_exception) =
+                line.strip_prefix('!').map_or((line, false), |line| (line, true));
             let names = line.trim().split('/').filter(|name| !matches!(*name, "" | "."));
-            Some((Pattern::tree(&names.collect::<Vec<_>>().join("/"))?, is_kept))
+            Some((Pattern::tree(&names.collect::<Vec<_>>().join("/"))?, is_exception))
         };
         Self(patterns.filter_map(rule).collect())
     }
@@ -27,7 +28,9 @@ impl Ignore {
     /// Whether an exception may apply inside an ignored directory, so that it has to be searched.
     pub fn may_include_below(&self, directory: &str) -> bool {
         let prefix = format!("{directory}/");
-        self.0.iter().any(|(pattern, is_kept)| *is_kept && pattern.may_start_with(&prefix))
+        self.0
+            .iter()
+            .any(|(pattern, is_exception)| *is_exception && pattern.may_start_with(&prefix))
     }
 
     /// Whether a path is excluded. Excluding a directory covers its content, unless a later rule
@@ -35,10 +38,10 @@ impl Ignore {
     pub fn is_ignored(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         let directories: Vec<&str> = ends.map(|end| &path[..end]).collect();
-        let is_about =
+        let applies =
             |pattern: &Pattern| directories.iter().any(|directory| pattern.matches(directory));
-        let last = self.0.iter().rev().find(|(pattern, _)| is_about(pattern));
-        last.is_some_and(|(_, is_kept)| !is_kept)
+        let last = self.0.iter().rev().find(|(pattern, _)| applies(pattern));
+        last.is_some_and(|(_, is_exception)| !is_exception)
     }
 }
 

@@ -8,7 +8,7 @@ pub struct Pattern(Vec<Part>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
-    One(char),
+    Literal(char),
     /// `?`: any character. The flag allows a slash.
     Any(bool),
     /// `[a-z]`, `[^a-z]`.
@@ -52,8 +52,8 @@ impl Pattern {
                 '*' => Part::Some(is_flat),
                 '?' => Part::Any(is_flat),
                 '[' if !is_flat => class(&mut rest)?,
-                '\\' => Part::One(rest.next()?),
-                character => Part::One(character),
+                '\\' => Part::Literal(rest.next()?),
+                character => Part::Literal(character),
             });
         }
         Some(Self(parts))
@@ -62,11 +62,11 @@ impl Pattern {
     /// Whether some path that starts with `prefix` may match. It errs towards `true`.
     pub(crate) fn may_start_with(&self, prefix: &str) -> bool {
         let literal = self.0.iter().map_while(|part| match part {
-            Part::One(character) => Some(*character),
+            Part::Literal(character) => Some(*character),
             _ => None,
         });
         let has_depth =
-            |part: &Part| matches!(part, Part::One('/') | Part::Some(true) | Part::Directories);
+            |part: &Part| matches!(part, Part::Literal('/') | Part::Some(true) | Part::Directories);
         literal.zip(prefix.chars()).all(|(expected, found)| expected == found)
             && (!prefix.contains('/') || self.0.iter().any(has_depth))
     }
@@ -89,13 +89,14 @@ impl Pattern {
                         next[end - 1] && (*has_slashes || last != '/')
                     }
                     (Part::Directories, Some(last)) => was_reached && last == '/',
-                    (Part::One(wanted), Some(last)) => reached[end - 1] && last == *wanted,
+                    (Part::Literal(expected), Some(last)) => reached[end - 1] && last == *expected,
                     (Part::Any(has_slashes), Some(last)) => {
                         reached[end - 1] && (*has_slashes || last != '/')
                     }
                     (Part::Class { ranges, is_negated }, Some(last)) => {
-                        let is_in = ranges.iter().any(|(from, to)| (*from..=*to).contains(&last));
-                        reached[end - 1] && last != '/' && is_in != *is_negated
+                        let is_in_class =
+                            ranges.iter().any(|(from, to)| (*from..=*to).contains(&last));
+                        reached[end - 1] && last != '/' && is_in_class != *is_negated
                     }
                 };
                 was_reached |= reached[end];

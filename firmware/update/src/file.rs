@@ -118,8 +118,8 @@ fn split_head(file: &mut dyn Read) -> Result<(Vec<u8>, String), ReadHeadError> {
         return Err(ReadHeadError::Length(header_bytes, signature_bytes));
     }
     let mut take = |bytes: u32| {
-        let mut piece = vec![0; usize::try_from(bytes).unwrap_or(0)];
-        file.read_exact(&mut piece).map_err(ReadHeadError::Read).map(|()| piece)
+        let mut chunk = vec![0; usize::try_from(bytes).unwrap_or(0)];
+        file.read_exact(&mut chunk).map_err(ReadHeadError::Read).map(|()| chunk)
     };
     let (header, signature) = (take(header_bytes)?, take(signature_bytes)?);
     Ok((header, String::from_utf8_lossy(&signature).into_owned()))

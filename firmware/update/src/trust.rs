@@ -85,8 +85,8 @@ impl Trust {
     /// If none did.
     pub fn verify(&self, bytes: &[u8], signature: &str) -> Result<(), TrustError> {
         let signature = Signature::decode(signature).map_err(TrustError::Signature)?;
-        let is_by = |key: PublicKey| key.verify(bytes, &signature, false).is_ok();
+        let is_signed_by = |key: PublicKey| key.verify(bytes, &signature, false).is_ok();
         let mut keys = self.0.iter().filter_map(|text| PublicKey::decode(text).ok());
-        keys.any(is_by).then_some(()).ok_or(TrustError::Untrusted)
+        keys.any(is_signed_by).then_some(()).ok_or(TrustError::Untrusted)
     }
 }

@@ -4,7 +4,9 @@ use std::convert::Infallible;
 
 use anyhow::{Context, Result};
 use bramble_config::Config;
-use bramble_host::{Places, boot::Report, clock, consoles::Consoles, mailbox::Throttled, modules};
+use bramble_host::{
+    SystemPaths, boot::Report, clock, consoles::Consoles, mailbox::Throttled, modules,
+};
 use bramble_network::uplink::Status;
 use bramble_node::{HealthWarnings, health, uplink};
 use bramble_threads::JoinSet;
@@ -42,17 +44,17 @@ pub(crate) fn print_ready(report: Option<&Report>) {
 
 /// Loads drivers for hotplugged devices on a dedicated thread.
 async fn load_drivers() -> Result<Infallible> {
-    let (ended, end) = tokio::sync::oneshot::channel();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("drivers".to_owned())
         .stack_size(256 * 1024)
         .spawn(move || {
-            let Err(error) = modules::watch(&Places::default());
+            let Err(error) = modules::watch(&SystemPaths::default());
             // The receiver is gone if the daemon is exiting.
-            let _ = ended.send(error);
+            let _ = sender.send(error);
         })
         .context("cannot start the driver loading thread")?;
-    if let Ok(error) = end.await {
+    if let Ok(error) = receiver.await {
         warn!(error = %bramble_cluster::chain(&error), "drivers will not be loaded for hotplugged devices");
     }
     std::future::pending().await

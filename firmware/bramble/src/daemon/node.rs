@@ -2,7 +2,7 @@
 //!
 //! They start in dependency order and stop in reverse.
 
-mod ending;
+mod shutdown;
 mod tasks;
 
 use std::{
@@ -61,7 +61,7 @@ use super::Daemon;
 use crate::appliance::services;
 
 /// The capacity of the queue for `docker swarm init` and `join` requests.
-const REQUESTS: usize = 4;
+const REQUEST_QUEUE_CAPACITY: usize = 4;
 
 /// The reason why the daemon exits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,13 +176,13 @@ async fn supervise(
             Power::Reboot => ExitReason::Reboot,
             Power::Off => ExitReason::PowerOff,
         }),
-        ended = run_agent(daemon, parts) => ended,
-        error = ending::first_failure(&mut tasks, &daemon.data_dir) => Err(error),
+        result = run_agent(daemon, parts) => result,
+        error = shutdown::first_failure(&mut tasks, &daemon.data_dir) => Err(error),
         error = parts.peering.failed() => Err(anyhow!(error).context("peering has stopped")),
         reason = parts.manager.failed() => Err(anyhow!(reason).context("the manager has stopped")),
     };
     if let Ok(end) = end {
-        ending::end(end, parts, socket, tasks).await;
+        shutdown::shut_down(end, parts, socket, tasks).await;
     }
     end
 }
@@ -196,8 +196,8 @@ fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
             report
         }
         Err(error) => {
-            let what = "OS updates are unavailable until the node is rebooted";
-            warnings.add("boot", format!("{}: {what}", chain(&error)));
+            let consequence = "OS updates are unavailable until the node is rebooted";
+            warnings.add("boot", format!("{}: {consequence}", chain(&error)));
             None
         }
     }
@@ -266,11 +266,12 @@ async fn start(
     }
     let (agent, restart) = (CurrentAgent::default(), Arc::default());
     let links = ContainerLinks::new(daemon.run_dir.join(bramble_agent::LINKS));
-    let look_around = host_network_usage(&peering, &agent);
-    let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, look_around);
+    let environment = host_network_usage(&peering, &agent);
+    let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, environment);
     let networks = networks.context("failed to load this node's networks")?;
-    let own = EngineOptions { supervisor: supervisor.clone(), images: images.clone(), networks };
-    let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
+    let engine_options =
+        EngineOptions { supervisor: supervisor.clone(), images: images.clone(), networks };
+    let engine = bramble_threads::spawn_blocking(|| Engine::open(engine_options)).await??;
     let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone())
         .with_host_config(daemon.config.as_deref().filter(|_| !daemon.appliance));
     let warnings = warnings.clone();
@@ -360,7 +361,7 @@ fn start_discovery(
     tasks.spawn(names.err_into());
     let intent = Intent::from_config(&config.cluster, &daemon.data_dir, daemon.appliance)?;
     let (discovers, data_dir) = (!matches!(intent, Intent::Wait), daemon.data_dir.clone());
-    let (requests, queue) = mpsc::channel(REQUESTS);
+    let (requests, queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let discovery =
         discovery::Discovery::new(peering.clone(), manager.clone(), data_dir, intent, queue);
     tasks.spawn(discovery.announce().err_into());
@@ -423,8 +424,8 @@ async fn control(
         JoinTokens { worker: tokens.worker.to_string(), manager: tokens.manager.to_string() }
     };
     let boot_disk = report.and_then(|report| report.disk.as_ref()?.file_name()?.to_str());
-    let own = (peering.node_id(), peering.description().hostname);
-    let disks = disks::Disks::new(supervisor.clone(), own, boot_disk.map(str::to_owned));
+    let identity = (peering.node_id(), peering.description().hostname);
+    let disks = disks::Disks::new(supervisor.clone(), identity, boot_disk.map(str::to_owned));
     let builder = Builder::new(engine.clone());
     builder.clean().await;
     Arc::new(Control {
@@ -453,8 +454,8 @@ fn describe(daemon: &Daemon, config: &Config) -> Result<NodeDescription> {
     let (configured, labels) = (config.board.hostname.as_deref(), config.board.labels.clone());
     // An appliance's kernel may have the name that the cluster assigned.
     let resolve = || hostname::resolve(configured, &daemon.data_dir, &mut Vec::new());
-    let own = daemon.appliance.then(resolve);
-    let hostname = own.as_deref().or(configured);
+    let resolved = daemon.appliance.then(resolve);
+    let hostname = resolved.as_deref().or(configured);
     let version = bramble_node::os::image::version();
     bramble_host::description(&Sources::default(), hostname, version, labels)
         .context("failed to read this host's system information")
@@ -465,10 +466,10 @@ fn peering_config(
     config: &Config,
     description: &NodeDescription,
 ) -> Result<PeeringConfig> {
-    let anywhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT));
+    let any_address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT));
     Ok(PeeringConfig {
         directory: daemon.data_dir.join("peering"),
-        listen: config.board.listen.unwrap_or(anywhere),
+        listen: config.board.listen.unwrap_or(any_address),
         cluster_key: config.cluster.key.map(|key| ClusterKey::from_bytes(key.bytes())),
         requests_approval: discovery::requests_approval(&config.cluster, daemon.appliance),
         discovery: Discovery::Mdns(uplink::settings::discovery_interfaces(config)),

@@ -162,8 +162,12 @@ impl<'a> Draft<'a> {
 
     fn mount_data(&mut self) {
         let Self { entry, installed, answers, .. } = *self;
-        let (sources, locations) =
-            directories::place(&entry.mounts, &self.record.services, installed, &answers.locations);
+        let (sources, locations) = directories::assign(
+            &entry.mounts,
+            &self.record.services,
+            installed,
+            &answers.locations,
+        );
         for Location { id, default, .. } in locations {
             let is_inner = answers.locations.keys().any(|it| *it != id && below(it, &id).is_some());
             self.notes.extend(is_inner.then(|| format!("{id} is kept separately, in {default}")));

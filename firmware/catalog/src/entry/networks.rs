@@ -21,8 +21,8 @@ pub(super) fn read(entry: &mut Entry, model: &Value) -> Result<(), ReadError> {
         fields(networks).count() > 1 || fields(networks).any(|(_, it)| it["internal"] == true);
     for (name, network) in fields(networks) {
         if !matches!(string(&network["driver"]), "" | "bridge" | "overlay" | "default") {
-            let place = format!("networks.{name}.driver");
-            return Err(ReadError::forbidden(place, "attach a network to a node's interfaces"));
+            let key_path = format!("networks.{name}.driver");
+            return Err(ReadError::forbidden(key_path, "attach a network to a node's interfaces"));
         }
         if network["external"] == true || network["ipam"].get("config").is_some() {
             let note =
@@ -59,8 +59,8 @@ fn mode(name: &str, services: &Value) -> Result<Option<String>, ReadError> {
         _ => None,
     };
     owner.map(|(owner, _)| Some(format!("service:{owner}"))).ok_or_else(|| {
-        let place = format!("services.{name}.network_mode");
-        ReadError::forbidden(place, "join a network outside its stack")
+        let key_path = format!("services.{name}.network_mode");
+        ReadError::forbidden(key_path, "join a network outside its stack")
     })
 }
 

@@ -111,7 +111,7 @@ pub(super) fn read(entry: &mut Entry, name: &str, service: &Value) -> Result<(),
 
 /// The part of a value that the stack gets.
 fn allowed(
-    place: &str,
+    key_path: &str,
     key: &str,
     value: &Value,
     notes: &mut Vec<String>,
@@ -127,12 +127,12 @@ fn allowed(
             fields(value).map(|it| (it.0, json!({"condition": it.1["condition"]}))).collect()
         }
         "pid" | "ipc" | "volumes_from" if is_foreign(value) || items(value).any(is_foreign) => {
-            return Err(ReadError::forbidden(place, "use a container outside its stack"));
+            return Err(ReadError::forbidden(key_path, "use a container outside its stack"));
         }
         "volumes_from" => value.clone(),
         "pid" | "ipc" if value == "host" => value.clone(),
         "logging" if matches!(string(&value["driver"]), "" | "json-file" | "local") => Value::Null,
-        "cap_add" => items(value).map(|it| capability(place, it)).collect::<Result<_, _>>()?,
+        "cap_add" => items(value).map(|it| capability(key_path, it)).collect::<Result<_, _>>()?,
         "security_opt" => {
             let options = items(value).map(|it| string(it).replace('=', ":"));
             options.filter(|it| it == UNCONFINED || it.starts_with("no-new-privileges")).collect()
@@ -144,20 +144,20 @@ fn allowed(
                     || string(value).contains(MARK)
             });
             let names = Vec::from_iter(reserved.iter().map(|it| it.0.as_str())).join(", ");
-            notes.extend((!names.is_empty()).then(|| format!("{place}: left out {names}")));
+            notes.extend((!names.is_empty()).then(|| format!("{key_path}: left out {names}")));
             others.into_iter().map(owned).collect()
         }
         _ => {
-            notes.push(format!("{place} is left out"));
+            notes.push(format!("{key_path} is left out"));
             Value::Null
         }
     })
 }
 
-fn capability(place: &str, name: &Value) -> Result<String, ReadError> {
+fn capability(key_path: &str, name: &Value) -> Result<String, ReadError> {
     let name = string(name).to_ascii_uppercase();
     if !is_word(&name, "_") || name.len() > NAME_BYTES {
-        return Err(ReadError::invalid(format!("{place}: invalid capability `{name}`")));
+        return Err(ReadError::invalid(format!("{key_path}: invalid capability `{name}`")));
     }
     Ok(name.trim_start_matches("CAP_").to_owned())
 }

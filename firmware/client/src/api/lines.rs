@@ -12,13 +12,13 @@ use super::next_chunk;
 pub(crate) struct Lines {
     body: Incoming,
     unread: BytesMut,
-    longest: usize,
+    max_line_bytes: usize,
 }
 
 impl Lines {
-    /// Reads a response with lines of at most `longest` bytes.
-    pub(crate) fn of(body: Incoming, longest: usize) -> Self {
-        Self { body, unread: BytesMut::new(), longest }
+    /// Reads a response with lines of at most `max_line_bytes` bytes.
+    pub(crate) fn of(body: Incoming, max_line_bytes: usize) -> Self {
+        Self { body, unread: BytesMut::new(), max_line_bytes }
     }
 
     /// The next line; `None` at the end of the response.
@@ -34,7 +34,7 @@ impl Lines {
                 return serde_json::from_slice(&line).context("invalid response from the node");
             }
             searched = self.unread.len();
-            if searched > self.longest {
+            if searched > self.max_line_bytes {
                 bail!("invalid response from the node: a line is too long");
             }
             let chunk = next_chunk(&mut self.body).await.context("the response was interrupted")?;

@@ -7,7 +7,7 @@ use tokio::{
 
 /// Serves the scripted responses in order and returns the requests.
 pub(crate) async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> Vec<String> {
-    let mut asked = Vec::new();
+    let mut requests = Vec::new();
     for (head, body) in script {
         let (mut stream, _) = listener.accept().await.expect("a connection");
         let mut request = Vec::new();
@@ -15,9 +15,9 @@ pub(crate) async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> V
             stream.read_buf(&mut request).await.expect("a request");
         }
         let request = String::from_utf8_lossy(&request);
-        asked.push(request.split(" HTTP").next().unwrap_or_default().to_owned());
-        let answer = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(answer.as_bytes()).await.expect("a response");
+        requests.push(request.split(" HTTP").next().unwrap_or_default().to_owned());
+        let response = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await.expect("a response");
     }
-    asked
+    requests
 }

@@ -27,7 +27,7 @@ pub(crate) struct Disks {
 struct Mount {
     device: String,
     source: PathBuf,
-    at: String,
+    mount_point: String,
 }
 
 /// A disk.
@@ -52,7 +52,7 @@ pub(crate) struct Disk {
 pub(crate) enum RefusedError {
     /// The device cannot be inspected.
     #[error("cannot access {path}")]
-    Look {
+    Inspect {
         /// The device.
         path: PathBuf,
         /// The cause.
@@ -93,10 +93,10 @@ pub(crate) enum RefusedError {
 
 impl Disks {
     /// Reads the mount and swap tables.
-    pub(crate) fn look() -> Result<Self, RefusedError> {
+    pub(crate) fn scan() -> Result<Self, RefusedError> {
         let read = |path: &str| {
-            let failed = |source| RefusedError::Look { path: path.into(), source };
-            fs::read_to_string(path).map_err(failed)
+            let to_error = |source| RefusedError::Inspect { path: path.into(), source };
+            fs::read_to_string(path).map_err(to_error)
         };
         // A kernel without swap has no such file.
         let swaps = fs::read_to_string("/proc/swaps").unwrap_or_default();
@@ -122,16 +122,17 @@ impl Disks {
 
     /// The disk behind a device, if it may be written to.
     pub(crate) fn writable(&self, path: &Path) -> Result<Disk, RefusedError> {
-        let look = |source| RefusedError::Look { path: path.to_owned(), source };
-        let metadata = path.metadata().map_err(look)?;
+        let inspect_error = |source| RefusedError::Inspect { path: path.to_owned(), source };
+        let metadata = path.metadata().map_err(inspect_error)?;
         if !metadata.file_type().is_block_device() {
             return Err(RefusedError::NoDevice { path: path.to_owned() });
         }
-        let number = number(metadata.rdev());
-        let place = self.sys.join("dev/block").join(&number).canonicalize().map_err(look)?;
-        let name = file_name(&place);
-        if place.join("partition").exists() {
-            let disk = place.parent().map(file_name).unwrap_or_default();
+        let number = device_number(metadata.rdev());
+        let sysfs_path =
+            self.sys.join("dev/block").join(&number).canonicalize().map_err(inspect_error)?;
+        let name = file_name(&sysfs_path);
+        if sysfs_path.join("partition").exists() {
+            let disk = sysfs_path.parent().map(file_name).unwrap_or_default();
             return Err(RefusedError::Partition { path: path.to_owned(), disk });
         }
         let disk = self.disk(&name);
@@ -146,42 +147,46 @@ impl Disks {
     }
 
     fn disk(&self, name: &str) -> Disk {
-        let place = self.sys.join("block").join(name);
+        let sysfs_path = self.sys.join("block").join(name);
         let text = |file: &str| {
-            let text = fs::read_to_string(place.join(file)).unwrap_or_default();
+            let text = fs::read_to_string(sysfs_path.join(file)).unwrap_or_default();
             text.trim().to_owned()
         };
-        let words = ["device/vendor", "device/model", "device/name"].map(text);
-        let model = words.iter().filter(|word| !word.is_empty()).cloned().collect::<Vec<_>>();
-        let bus = place.canonicalize().unwrap_or_default();
-        let is_by_usb =
+        let attributes = ["device/vendor", "device/model", "device/name"].map(text);
+        let model = attributes
+            .iter()
+            .filter(|attribute| !attribute.is_empty())
+            .cloned()
+            .collect::<Vec<_>>();
+        let bus = sysfs_path.canonicalize().unwrap_or_default();
+        let is_usb =
             bus.components().any(|part| part.as_os_str().to_string_lossy().starts_with("usb"));
         let is_card = text("device/type") == "SD";
         Disk {
             name: name.to_owned(),
             model: model.join(" "),
             size: text("size").parse::<u64>().unwrap_or(0).saturating_mul(SECTOR),
-            is_removable: text("removable") == "1" || is_by_usb || is_card,
+            is_removable: text("removable") == "1" || is_usb || is_card,
             is_read_only: text("ro") == "1",
-            uses: self.uses(&place, LAYERS_MAX),
+            uses: self.uses(&sysfs_path, LAYERS_MAX),
         }
     }
 
     /// Lists the uses of a disk or partition, including those of devices stacked on it.
-    fn uses(&self, place: &Path, layers: usize) -> BTreeSet<String> {
-        let name = file_name(place);
-        let device = fs::read_to_string(place.join("dev")).unwrap_or_default();
+    fn uses(&self, sysfs_path: &Path, layers: usize) -> BTreeSet<String> {
+        let name = file_name(sysfs_path);
+        let device = fs::read_to_string(sysfs_path.join("dev")).unwrap_or_default();
         let path = Path::new("/dev").join(&name);
         let is_same = |other: &Path| {
             let rdev = other.metadata().ok().filter(|other| other.file_type().is_block_device());
-            other == path || rdev.is_some_and(|other| number(other.rdev()) == device.trim())
+            other == path || rdev.is_some_and(|other| device_number(other.rdev()) == device.trim())
         };
         let mut uses = BTreeSet::new();
         for mount in &self.mounts {
             if mount.device == device.trim() || is_same(&mount.source) {
-                uses.insert(match mount.at.as_str() {
+                uses.insert(match mount.mount_point.as_str() {
                     "/" => format!("{name} contains this machine's operating system"),
-                    at => format!("{name} is mounted at {at}"),
+                    mount_point => format!("{name} is mounted at {mount_point}"),
                 });
             }
         }
@@ -191,13 +196,13 @@ impl Disks {
         if layers == 0 {
             return uses;
         }
-        for holder in entries(&place.join("holders")) {
+        for holder in entries(&sysfs_path.join("holders")) {
             uses.insert(format!("{name} is part of {holder}"));
             uses.extend(self.uses(&self.sys.join("block").join(holder), layers - 1));
         }
-        for part in entries(place) {
-            if place.join(&part).join("partition").exists() {
-                uses.extend(self.uses(&place.join(part), layers - 1));
+        for part in entries(sysfs_path) {
+            if sysfs_path.join(&part).join("partition").exists() {
+                uses.extend(self.uses(&sysfs_path.join(part), layers - 1));
             }
         }
         uses
@@ -209,12 +214,12 @@ fn mounts(text: &str) -> Vec<Mount> {
     let mount = |line: &str| {
         let (before, after) = line.split_once(" - ")?;
         let mut before = before.split(' ').skip(2);
-        let (device, at) = (before.next()?, before.nth(1)?);
+        let (device, mount_point) = (before.next()?, before.nth(1)?);
         let source = after.split(' ').nth(1)?;
         Some(Mount {
             device: device.to_owned(),
             source: unescaped(source).into(),
-            at: unescaped(at),
+            mount_point: unescaped(mount_point),
         })
     };
     text.lines().filter_map(mount).collect()
@@ -224,10 +229,10 @@ fn mounts(text: &str) -> Vec<Mount> {
 fn unescaped(field: &str) -> String {
     [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")]
         .into_iter()
-        .fold(field.to_owned(), |field, (code, letter)| field.replace(code, letter))
+        .fold(field.to_owned(), |field, (code, character)| field.replace(code, character))
 }
 
-fn number(rdev: u64) -> String {
+fn device_number(rdev: u64) -> String {
     format!("{}:{}", nix::sys::stat::major(rdev), nix::sys::stat::minor(rdev))
 }
 

@@ -68,26 +68,26 @@ impl fmt::Debug for Image {
 impl Image {
     /// Opens and validates an image.
     pub(crate) fn open(path: &Path) -> Result<Self, ImageError> {
-        let failed = |source| ImageError::Read { path: path.to_owned(), source };
-        let mut file = File::open(path).map_err(failed)?;
-        let metadata = file.metadata().map_err(failed)?;
+        let to_error = |source| ImageError::Read { path: path.to_owned(), source };
+        let mut file = File::open(path).map_err(to_error)?;
+        let metadata = file.metadata().map_err(to_error)?;
         if !metadata.is_file() {
             return Err(ImageError::NoImage {
                 path: path.to_owned(),
                 reason: "it is not a regular file",
             });
         }
-        let is_compressed = is_compressed(&mut file).map_err(failed)?;
-        let source = file.try_clone().map_err(failed)?;
+        let is_compressed = is_compressed(&mut file).map_err(to_error)?;
+        let source = file.try_clone().map_err(to_error)?;
         let mut reader: Box<dyn Read> = match is_compressed {
             true => {
                 let buffered = BufReader::with_capacity(CHUNK_BYTES, source);
-                Box::new(zstd_decoder(buffered, IMAGE_WINDOW_LOG).map_err(failed)?)
+                Box::new(zstd_decoder(buffered, IMAGE_WINDOW_LOG).map_err(to_error)?)
             }
             false => Box::new(source),
         };
         let mut first = Vec::new();
-        reader.by_ref().take(512).read_to_end(&mut first).map_err(failed)?;
+        reader.by_ref().take(512).read_to_end(&mut first).map_err(to_error)?;
         let sector = <&[u8; 512]>::try_from(first.as_slice()).map_err(|_| "it is too short");
         sector
             .and_then(first_partition)
@@ -113,11 +113,11 @@ impl Image {
         (&self.file).stream_position().unwrap_or(0)
     }
 
-    /// Fills `piece`; a short read means end of file.
-    pub(crate) fn read(&mut self, piece: &mut [u8]) -> Result<usize, ImageError> {
+    /// Fills `chunk`; a short read means end of file.
+    pub(crate) fn read(&mut self, chunk: &mut [u8]) -> Result<usize, ImageError> {
         let mut filled = 0;
-        while filled < piece.len() {
-            match self.reader.read(&mut piece[filled..]) {
+        while filled < chunk.len() {
+            match self.reader.read(&mut chunk[filled..]) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -127,33 +127,33 @@ impl Image {
         Ok(filled)
     }
 
-    /// Decompresses the image to a new sparse file. Reports input bytes read to `tell`.
+    /// Decompresses the image to a new sparse file. Reports input bytes read to `on_progress`.
     pub(crate) fn copy_to(
         mut self,
         out: &Path,
-        mut tell: impl FnMut(u64),
+        mut on_progress: impl FnMut(u64),
     ) -> Result<(), ImageError> {
-        let failed = |source| ImageError::Write { path: out.to_owned(), source };
-        let mut file = File::create(out).map_err(failed)?;
-        let mut piece = vec![0; CHUNK_BYTES];
+        let to_error = |source| ImageError::Write { path: out.to_owned(), source };
+        let mut file = File::create(out).map_err(to_error)?;
+        let mut chunk = vec![0; CHUNK_BYTES];
         let mut length = 0;
         loop {
-            let count = self.read(&mut piece)?;
-            for part in piece[..count].chunks(HOLE) {
+            let count = self.read(&mut chunk)?;
+            for part in chunk[..count].chunks(HOLE) {
                 if part.iter().all(|byte| *byte == 0) {
                     let hole = i64::try_from(part.len()).unwrap_or(0);
-                    file.seek(SeekFrom::Current(hole)).map_err(failed)?;
+                    file.seek(SeekFrom::Current(hole)).map_err(to_error)?;
                 } else {
-                    file.write_all(part).map_err(failed)?;
+                    file.write_all(part).map_err(to_error)?;
                 }
             }
             length += count as u64;
-            tell(self.consumed());
-            if count < piece.len() {
+            on_progress(self.consumed());
+            if count < chunk.len() {
                 break;
             }
         }
-        file.set_len(length).and_then(|()| file.sync_all()).map_err(failed)
+        file.set_len(length).and_then(|()| file.sync_all()).map_err(to_error)
     }
 }
 

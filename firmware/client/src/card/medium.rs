@@ -71,13 +71,13 @@ pub(crate) struct Medium {
 }
 
 impl Medium {
-    /// Opens a medium, with write access if `is_written` is set.
-    pub(crate) fn open(path: &Path, is_written: bool) -> Result<Self, MediumError> {
+    /// Opens a medium, with write access if `is_writable` is set.
+    pub(crate) fn open(path: &Path, is_writable: bool) -> Result<Self, MediumError> {
         let open = |source| MediumError::Open { path: path.to_owned(), source };
         let kind = path.metadata().map_err(open)?.file_type();
         let mut options = OpenOptions::new();
-        options.read(true).write(is_written);
-        if kind.is_block_device() && is_written {
+        options.read(true).write(is_writable);
+        if kind.is_block_device() && is_writable {
             // The kernel refuses a device that is mounted, or that has a mounted partition.
             options.custom_flags(nix::fcntl::OFlag::O_EXCL.bits());
         } else if !kind.is_block_device() && !kind.is_file() {

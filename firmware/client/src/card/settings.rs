@@ -19,7 +19,7 @@ pub(crate) enum EditError {
         "cannot edit [{section}] {key} in bramble.toml because of its formatting: edit the file \
          manually"
     )]
-    Unusual {
+    UnsupportedLayout {
         /// The section.
         section: String,
         /// The setting.
@@ -58,17 +58,17 @@ impl Settings {
 
     /// Replaces a setting or its commented example, or inserts it below its section header.
     pub(crate) fn set(&mut self, section: &str, key: &str, value: Value) -> Result<(), EditError> {
-        let written = convert(&value).to_string();
+        let formatted = convert(&value).to_string();
         let text = match self.span(section, key) {
-            Some(span) => replaced(&self.text, span, &written),
-            None => self.with_line(section, key, &format!("{key} = {written}")),
+            Some(span) => replaced(&self.text, span, &formatted),
+            None => self.with_line(section, key, &format!("{key} = {formatted}")),
         };
         let mut table = self.table.clone();
         let content = table.entry(section).or_insert_with(|| Table::new().into());
         if let Value::Table(content) = content {
             content.insert(key.to_owned(), value);
         }
-        self.take(text, table, section, key)
+        self.commit(text, table, section, key)
     }
 
     /// Removes a setting, with the rest of its lines.
@@ -82,11 +82,11 @@ impl Settings {
         if let Some(Value::Table(content)) = table.get_mut(section) {
             content.remove(key);
         }
-        self.take(text, table, section, key)
+        self.commit(text, table, section, key)
     }
 
     /// Accepts the new text only if it parses to `table`.
-    fn take(
+    fn commit(
         &mut self,
         text: String,
         table: Table,
@@ -98,7 +98,10 @@ impl Settings {
                 *self = Self { text, table };
                 Ok(())
             }
-            _ => Err(EditError::Unusual { section: section.to_owned(), key: key.to_owned() }),
+            _ => Err(EditError::UnsupportedLayout {
+                section: section.to_owned(),
+                key: key.to_owned(),
+            }),
         }
     }
 
@@ -107,22 +110,22 @@ impl Settings {
         Document::parse(self.text.as_str()).ok()?.get(section)?.get(key)?.span()
     }
 
-    fn with_line(&self, section: &str, key: &str, written: &str) -> String {
+    fn with_line(&self, section: &str, key: &str, formatted: &str) -> String {
         let line_end = if self.text.contains("\r\n") { "\r\n" } else { "\n" };
         let mut lines: Vec<String> = self.text.lines().map(str::to_owned).collect();
         let is_heading = |line: &String| line.trim_start().starts_with('[');
-        let begins = |line: &String| {
+        let starts_section = |line: &String| {
             is_heading(line) && heading(line.trim()).is_some_and(|path| path == [section])
         };
-        match lines.iter().position(begins) {
-            None => lines.extend([String::new(), format!("[{section}]"), written.to_owned()]),
+        match lines.iter().position(starts_section) {
+            None => lines.extend([String::new(), format!("[{section}]"), formatted.to_owned()]),
             Some(at) => {
                 let body = at + 1;
                 let next = lines[body..].iter().position(is_heading);
                 let end = next.map_or(lines.len(), |end| body + end);
                 match lines[body..end].iter().position(|line| is_example(line, key)) {
-                    Some(example) => lines[body + example] = written.to_owned(),
-                    None => lines.insert(body, written.to_owned()),
+                    Some(example) => lines[body + example] = formatted.to_owned(),
+                    None => lines.insert(body, formatted.to_owned()),
                 }
             }
         }

@@ -60,31 +60,31 @@ pub(crate) enum SignatureError {
     },
     /// The signature does not match the image.
     #[error("{path} is corrupt or a different image: its signature does not match")]
-    Differs {
+    Mismatch {
         /// The image.
         path: PathBuf,
     },
 }
 
 /// The path of an image's signature file.
-pub(crate) fn beside(image: &Path) -> PathBuf {
+pub(crate) fn path_for(image: &Path) -> PathBuf {
     let mut name = image.as_os_str().to_owned();
     name.push(".minisig");
     name.into()
 }
 
-/// Verifies the image's signature and returns the matching key file. Calls `tell` for each chunk.
+/// Verifies the image's signature and returns the matching key file. Calls `on_progress` for each chunk.
 pub(crate) fn verify(
     image: &Path,
     trusted: &[PathBuf],
-    mut tell: impl FnMut(u64),
+    mut on_progress: impl FnMut(u64),
 ) -> Result<PathBuf, SignatureError> {
     let mut keys = Vec::new();
     for path in trusted {
         let key = PublicKey::decode(&text(path)?);
         keys.push(key.map_err(|source| SignatureError::Key { path: path.clone(), source })?);
     }
-    let path = beside(image);
+    let path = path_for(image);
     if !path.exists() {
         return Err(SignatureError::Missing { path });
     }
@@ -104,13 +104,13 @@ pub(crate) fn verify(
     }
     let read = read_chunks(image, |chunk| {
         verifiers.iter_mut().for_each(|(verifier, _)| verifier.update(chunk));
-        tell(chunk.len() as u64);
+        on_progress(chunk.len() as u64);
     });
     read.map_err(|source| SignatureError::Read { path: image.to_owned(), source })?;
     verifiers
         .into_iter()
         .find_map(|(mut verifier, key)| verifier.finalize().is_ok().then(|| key.clone()))
-        .ok_or_else(|| SignatureError::Differs { path: image.to_owned() })
+        .ok_or_else(|| SignatureError::Mismatch { path: image.to_owned() })
 }
 
 /// Reads a small text file.
@@ -171,7 +171,7 @@ mod tests {
         assert!(matches!(refused(&["a", "none"]), SignatureError::Read { .. }));
         assert!(matches!(refused(&["image.minisig"]), SignatureError::Key { .. }));
         fs::write(path("image"), "another").expect("it is written");
-        assert!(matches!(refused(&["a"]), SignatureError::Differs { .. }));
+        assert!(matches!(refused(&["a"]), SignatureError::Mismatch { .. }));
         fs::write(path("image.minisig"), "rubbish").expect("it is written");
         assert!(matches!(refused(&["a"]), SignatureError::Signature { .. }));
         fs::remove_file(path("image.minisig")).expect("it is removed");

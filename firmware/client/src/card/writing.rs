@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Bytes between flushes, which keep the progress display accurate.
-const FLUSH_EVERY: u64 = 16 << 20;
+const FLUSH_INTERVAL_BYTES: u64 = 16 << 20;
 /// Buffer alignment for `O_DIRECT`.
 const ALIGNMENT: usize = 4_096;
 
@@ -46,30 +46,30 @@ pub(crate) enum WriteError {
         needed: u64,
     },
     /// A write failed.
-    #[error("failed to write {path} at byte {at}; the image is incomplete")]
+    #[error("failed to write {path} at byte {offset}; the image is incomplete")]
     Write {
         /// The affected path.
         path: PathBuf,
         /// The byte offset.
-        at: u64,
+        offset: u64,
         /// The cause.
         #[source]
         source: io::Error,
     },
     /// The disk cannot be read back.
-    #[error("failed to read back {path} at byte {at}; the SD card is worn out or was removed")]
+    #[error("failed to read back {path} at byte {offset}; the SD card is worn out or was removed")]
     ReadBack {
         /// The affected path.
         path: PathBuf,
         /// The byte offset.
-        at: u64,
+        offset: u64,
         /// The cause.
         #[source]
         source: io::Error,
     },
     /// The data read back differs from the image.
     #[error("verification of {path} failed: the SD card is worn out or counterfeit")]
-    Differs {
+    Mismatch {
         /// The affected path.
         path: PathBuf,
     },
@@ -91,7 +91,7 @@ pub(crate) fn write(
     mut image: Image,
     path: &Path,
     disk: &Disk,
-    mut tell: impl FnMut(Step),
+    mut on_progress: impl FnMut(Step),
 ) -> Result<u64, WriteError> {
     let too_small =
         |needed| WriteError::TooSmall { path: path.to_owned(), size: disk.size, needed };
@@ -100,31 +100,32 @@ pub(crate) fn write(
     }
     // `O_EXCL` fails if the disk was mounted since the check, and blocks mounts during the write.
     let mut device = open(path, OpenOptions::new().write(true), OFlag::O_EXCL)?;
-    let mut sum = Context::new(&SHA256);
-    let mut piece = vec![0; CHUNK_BYTES];
-    let (mut at, mut flushed) = (0, 0);
+    let mut checksum = Context::new(&SHA256);
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let (mut offset, mut flushed) = (0, 0);
     loop {
-        let count = image.read(&mut piece)?;
-        let failed = |at| move |source| WriteError::Write { path: path.to_owned(), at, source };
-        if at + count as u64 > disk.size {
-            return Err(too_small(at + count as u64));
+        let count = image.read(&mut chunk)?;
+        let to_error =
+            |offset| move |source| WriteError::Write { path: path.to_owned(), offset, source };
+        if offset + count as u64 > disk.size {
+            return Err(too_small(offset + count as u64));
         }
-        sum.update(&piece[..count]);
-        device.write_all(&piece[..count]).map_err(failed(at))?;
-        at += count as u64;
-        if at - flushed >= FLUSH_EVERY || count < piece.len() {
-            device.sync_all().map_err(failed(at))?;
-            flushed = at;
-            tell(Step::Written(image.consumed()));
+        checksum.update(&chunk[..count]);
+        device.write_all(&chunk[..count]).map_err(to_error(offset))?;
+        offset += count as u64;
+        if offset - flushed >= FLUSH_INTERVAL_BYTES || count < chunk.len() {
+            device.sync_all().map_err(to_error(offset))?;
+            flushed = offset;
+            on_progress(Step::Written(image.consumed()));
         }
-        if count < piece.len() {
+        if count < chunk.len() {
             break;
         }
     }
-    let found = read_back(path, &device, at, &mut tell)?;
-    match found.as_ref() == sum.finish().as_ref() {
-        true => Ok(at),
-        false => Err(WriteError::Differs { path: path.to_owned() }),
+    let found = read_back(path, &device, offset, &mut on_progress)?;
+    match found.as_ref() == checksum.finish().as_ref() {
+        true => Ok(offset),
+        false => Err(WriteError::Mismatch { path: path.to_owned() }),
     }
 }
 
@@ -133,12 +134,13 @@ fn read_back(
     path: &Path,
     written: &File,
     length: u64,
-    tell: &mut impl FnMut(Step),
+    on_progress: &mut impl FnMut(Step),
 ) -> Result<Digest, WriteError> {
-    let failed = |at| move |source| WriteError::ReadBack { path: path.to_owned(), at, source };
+    let to_error =
+        |offset| move |source| WriteError::ReadBack { path: path.to_owned(), offset, source };
     // Verification must read the disk, not the page cache.
     posix_fadvise(written, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
-        .map_err(|error| failed(0)(error.into()))?;
+        .map_err(|error| to_error(0)(error.into()))?;
     let mut options = OpenOptions::new();
     options.read(true);
     let mut device = match open(path, &mut options, OFlag::O_DIRECT) {
@@ -148,20 +150,20 @@ fn read_back(
     };
     let mut memory = vec![0; CHUNK_BYTES + ALIGNMENT];
     let offset = memory.as_ptr().align_offset(ALIGNMENT).min(ALIGNMENT);
-    let piece = &mut memory[offset..offset + CHUNK_BYTES];
-    let mut sum = Context::new(&SHA256);
-    let mut at = 0;
-    while at < length {
-        let count = device.read(piece).map_err(failed(at))?;
+    let chunk = &mut memory[offset..offset + CHUNK_BYTES];
+    let mut checksum = Context::new(&SHA256);
+    let mut offset = 0;
+    while offset < length {
+        let count = device.read(chunk).map_err(to_error(offset))?;
         if count == 0 {
-            return Err(failed(at)(io::ErrorKind::UnexpectedEof.into()));
+            return Err(to_error(offset)(io::ErrorKind::UnexpectedEof.into()));
         }
-        let wanted = usize::try_from(length - at).unwrap_or(usize::MAX).min(count);
-        sum.update(&piece[..wanted]);
-        at += wanted as u64;
-        tell(Step::ReadBack(at, length));
+        let used = usize::try_from(length - offset).unwrap_or(usize::MAX).min(count);
+        checksum.update(&chunk[..used]);
+        offset += used as u64;
+        on_progress(Step::ReadBack(offset, length));
     }
-    Ok(sum.finish())
+    Ok(checksum.finish())
 }
 
 fn open(path: &Path, options: &mut OpenOptions, flags: OFlag) -> Result<File, WriteError> {

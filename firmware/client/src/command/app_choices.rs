@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::{
     printable::printable,
-    question::{is_confirmed, typed},
+    prompt::{is_confirmed, typed},
 };
 
 /// The choices for an application from a store.

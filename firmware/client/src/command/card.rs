@@ -69,7 +69,7 @@ pub struct Card {
 }
 
 /// The location of the settings.
-enum Place {
+enum Location {
     /// An SD card or disk image.
     Medium(Medium),
     /// A standalone `bramble.toml`.
@@ -82,38 +82,42 @@ impl Card {
         if !is_changing && !self.show && self.out.is_none() {
             bail!("no changes specified: see `bramble card --help`, or use --show");
         }
-        let mut place = self.place(is_changing)?;
-        let content = place.read()?;
+        let mut location = self.locate(is_changing)?;
+        let content = location.read()?;
         let before = if self.reset { TEMPLATE.as_bytes() } else { &content };
         let mut settings = Settings::parse(before)?;
-        let was = problems(&settings);
+        let old_problems = problems(&settings);
         let outcome = std::mem::take(&mut self.changes).apply(&mut settings)?;
-        let now = problems(&settings);
-        let new: Vec<_> = now.iter().filter(|problem| !was.contains(problem)).cloned().collect();
+        let all_problems = problems(&settings);
+        let new: Vec<_> = all_problems
+            .iter()
+            .filter(|problem| !old_problems.contains(problem))
+            .cloned()
+            .collect();
         if is_changing && !new.is_empty() {
             bail!("nothing was changed: {}", new.join("; "));
         }
         if is_changing {
-            place.write(&settings, &self.file)?;
+            location.write(&settings, &self.file)?;
         }
-        self.tell(&settings, &outcome, &now)
+        self.print_outcome(&settings, &outcome, &all_problems)
     }
 
     /// Locates the settings, in a copy of the image if `--out` is set.
-    fn place(&self, is_changing: bool) -> Result<Place> {
+    fn locate(&self, is_changing: bool) -> Result<Location> {
         if self.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
             if self.out.is_some() {
                 bail!("--out applies only to disk images");
             }
-            return Ok(Place::Text(self.file.clone()));
+            return Ok(Location::Text(self.file.clone()));
         }
         let Some(out) = &self.out else {
-            let failed = || format!("cannot read {}", self.file.display());
-            let is_file = self.file.metadata().with_context(failed)?.is_file();
-            if is_file && is_compressed(&mut File::open(&self.file).with_context(failed)?)? {
+            let error_context = || format!("cannot read {}", self.file.display());
+            let is_file = self.file.metadata().with_context(error_context)?.is_file();
+            if is_file && is_compressed(&mut File::open(&self.file).with_context(error_context)?)? {
                 bail!("{} is compressed: use --out to write a modified copy", self.file.display());
             }
-            return Ok(Place::Medium(Medium::open(&self.file, is_changing)?));
+            return Ok(Location::Medium(Medium::open(&self.file, is_changing)?));
         };
         if out.exists() && out.canonicalize().ok() == self.file.canonicalize().ok() {
             bail!("--out must differ from the input image");
@@ -125,10 +129,10 @@ impl Card {
         let copied = image.copy_to(out, |consumed| bar.set_position(consumed));
         bar.finish_and_clear();
         copied?;
-        Ok(Place::Medium(Medium::open(out, true)?))
+        Ok(Location::Medium(Medium::open(out, true)?))
     }
 
-    fn tell(
+    fn print_outcome(
         &self,
         settings: &Settings,
         outcome: &changes::Outcome,
@@ -136,7 +140,7 @@ impl Card {
     ) -> Result<()> {
         if self.format.as_deref() == Some("json") {
             let all = json!({
-                "settings": shown(settings),
+                "settings": redacted(settings),
                 "changed": outcome.changed,
                 "problems": problems,
                 "drawn_key": outcome.generated_key,
@@ -161,7 +165,7 @@ impl Card {
     }
 }
 
-impl Place {
+impl Location {
     fn read(&mut self) -> Result<Vec<u8>> {
         match self {
             Self::Medium(medium) => Ok(medium.read_settings()?),
@@ -175,25 +179,25 @@ impl Place {
         match self {
             Self::Medium(medium) => {
                 // If the image has a valid checksum file, that file must be updated with the image.
-                let is_image = image.is_file() && checksum::beside(image).exists();
+                let is_image = image.is_file() && checksum::path_for(image).exists();
                 let is_in_place = medium.path() == image;
                 if is_image && is_in_place {
                     checksum::verify(image, |_| {})?;
                 }
                 medium.write_settings(settings.text().as_bytes())?;
                 if is_image && is_in_place {
-                    checksum::renew(image)?;
+                    checksum::write_file(image)?;
                 }
                 Ok(())
             }
             Self::Text(path) => {
-                let failed = || format!("cannot write {}", path.display());
+                let error_context = || format!("cannot write {}", path.display());
                 let directory = path.parent().unwrap_or_else(|| Path::new("."));
                 let new = directory.join(".bramble.toml.new");
-                let mut file = File::create(&new).with_context(failed)?;
-                file.write_all(settings.text().as_bytes()).with_context(failed)?;
-                file.sync_all().with_context(failed)?;
-                fs::rename(&new, &path).with_context(failed)
+                let mut file = File::create(&new).with_context(error_context)?;
+                file.write_all(settings.text().as_bytes()).with_context(error_context)?;
+                file.sync_all().with_context(error_context)?;
+                fs::rename(&new, &path).with_context(error_context)
             }
         }
     }
@@ -211,26 +215,26 @@ fn problems(settings: &Settings) -> Vec<String> {
 }
 
 /// The settings without secrets.
-fn shown(settings: &Settings) -> Value {
+fn redacted(settings: &Settings) -> Value {
     let mut sections = Map::new();
     for (section, content) in settings.table() {
-        let mut shown = Map::new();
+        let mut entries = Map::new();
         for (key, value) in content.as_table().into_iter().flatten() {
             let is_secret = SECRETS.contains(&(section, key));
             let value = match is_secret {
                 true => HIDDEN.into(),
                 false => serde_json::to_value(value).unwrap_or_default(),
             };
-            shown.insert(key.clone(), value);
+            entries.insert(key.clone(), value);
         }
-        sections.insert(section.clone(), shown.into());
+        sections.insert(section.clone(), entries.into());
     }
     sections.into()
 }
 
 fn table(settings: &Settings) -> Table {
     let mut table = Table::new(&[("SECTION", "Section"), ("SETTING", "Key"), ("VALUE", "Value")]);
-    for (section, content) in shown(settings).as_object().into_iter().flatten() {
+    for (section, content) in redacted(settings).as_object().into_iter().flatten() {
         for (key, value) in content.as_object().into_iter().flatten() {
             let value = match value {
                 Value::String(text) => text.clone(),

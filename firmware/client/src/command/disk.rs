@@ -16,7 +16,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
 use serde::Serialize;
 
-use super::{human::decimal_size, output::ListFormat, question::is_confirmed};
+use super::{human::decimal_size, output::ListFormat, prompt::is_confirmed};
 use crate::api::{Client, Query, escape, json_body};
 
 const ROUTE: &str = "/bramble/disks";
@@ -45,7 +45,7 @@ pub enum Disk {
         /// Its device, such as sda1, or its UUID
         device: String,
         #[command(flatten)]
-        place: Place,
+        place: MountOptions,
     },
     /// Put an NFS or SMB share behind a path on all nodes, or change its settings
     AddShare {
@@ -63,7 +63,7 @@ pub enum Disk {
         #[arg(short, long, value_name = "OPTIONS")]
         options: Option<String>,
         #[command(flatten)]
-        place: Place,
+        place: MountOptions,
     },
     /// Delete everything on a disk, and create an ext4 file system
     Erase {
@@ -95,7 +95,7 @@ pub enum Disk {
 
 /// How a disk or share appears to containers.
 #[derive(Debug, Args)]
-pub struct Place {
+pub struct MountOptions {
     /// The path that bind mounts use (default: /mnt/NAME)
     #[arg(long, value_name = "PATH")]
     path: Option<String>,
@@ -171,8 +171,8 @@ impl Disk {
     }
 }
 
-impl From<Place> for AddRequest {
-    fn from(Place { path, read_only, force }: Place) -> Self {
+impl From<MountOptions> for AddRequest {
+    fn from(MountOptions { path, read_only, force }: MountOptions) -> Self {
         Self { path: path.unwrap_or_default(), read_only, force, ..Self::default() }
     }
 }
@@ -198,8 +198,8 @@ impl MoveData {
             return Ok(());
         }
         eprintln!("waiting for {node} to return");
-        let began = Instant::now();
-        while began.elapsed() < MOVE_TIMEOUT {
+        let started = Instant::now();
+        while started.elapsed() < MOVE_TIMEOUT {
             tokio::time::sleep(POLL_INTERVAL).await;
             let found =
                 client.get::<NodeDisks>(NODE_ROUTE, &query).await.ok().and_then(|it| it.data);
@@ -227,12 +227,12 @@ async fn add(client: &Client, request: AddRequest) -> Result<()> {
 }
 
 async fn wait_for_mount(client: &Client, name: &str) -> Result<DiskStatus> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let disk = find(client, name).await?;
         match disk.state.as_str() {
             "mounted" => return Ok(disk),
-            "mounting" | "checking" if began.elapsed() < MOUNT_TIMEOUT => {}
+            "mounting" | "checking" if started.elapsed() < MOUNT_TIMEOUT => {}
             state => bail!("{name} is stored but {state}; its node keeps trying: {}", disk.message),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -264,7 +264,7 @@ async fn erase(client: &Client, node: &str, device: &str, confirm: Option<String
     eprintln!("{full}: {size} {}{}", disk.model, String::from_iter(parts));
     let answer = match confirm {
         Some(answer) => answer,
-        None => super::question::typed(
+        None => super::prompt::typed(
             &format!("Everything on this disk will be deleted. To continue, type {full}."),
             &format!("--confirm {full}"),
         )?,

@@ -19,7 +19,7 @@ use clap::Args;
 use ratatui_crossterm::crossterm::terminal;
 
 use self::streams::RawMode;
-use super::{ending::Exit, human::short_id, ps, values::environment};
+use super::{exit::Exit, human::short_id, ps, values::environment};
 use crate::api::{Client, Query, escape, is_not_found};
 
 /// The terminal's size is polled, because Windows has no signal for a change.

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{
     human::decimal_size,
     output::{ListFormat, Table, print},
-    question::is_confirmed,
+    prompt::is_confirmed,
     transfer::start_bar,
 };
 use crate::card::{
@@ -50,7 +50,7 @@ pub struct Flash {
 
 impl Flash {
     pub(super) fn run(self) -> Result<()> {
-        let disks = Disks::look()?;
+        let disks = Disks::scan()?;
         let (Some(file), Some(device)) = (&self.file, &self.device) else {
             if let Some(file) = &self.file {
                 // Report an invalid image before the user chooses a device.
@@ -102,17 +102,17 @@ impl Flash {
 /// explains how to verify an existing signature.
 pub(super) fn check_signature(file: &Path, trusted: &[PathBuf], is_quiet: bool) -> Result<bool> {
     if trusted.is_empty() {
-        let beside = signature::beside(file);
-        if beside.exists() {
+        let signature_path = signature::path_for(file);
+        if signature_path.exists() {
             eprintln!(
                 "bramble: {} was not verified: pass the publisher's public key with --trust PUB",
-                beside.display()
+                signature_path.display()
             );
         }
         return Ok(false);
     }
-    let read = || format!("cannot read {}", file.display());
-    let bar = bar(is_quiet, "signature", file.metadata().with_context(read)?.len());
+    let error_context = || format!("cannot read {}", file.display());
+    let bar = bar(is_quiet, "signature", file.metadata().with_context(error_context)?.len());
     let key = signature::verify(file, trusted, |count| bar.inc(count));
     bar.finish_and_clear();
     eprintln!("bramble: {} is signed by {}", file.display(), key?.display());

@@ -78,9 +78,9 @@ pub(super) fn short_id(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
-/// Shortens a text to `width` characters that end in an ellipsis, unless `is_whole`.
-pub(super) fn truncated(text: &str, width: usize, is_whole: bool) -> String {
-    if is_whole || text.chars().count() <= width {
+/// Shortens a text to `width` characters that end in an ellipsis, unless `no_trunc`.
+pub(super) fn truncated(text: &str, width: usize, no_trunc: bool) -> String {
+    if no_trunc || text.chars().count() <= width {
         return text.to_owned();
     }
     text.chars().take(width - 1).chain(['…']).collect()

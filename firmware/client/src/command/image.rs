@@ -22,7 +22,7 @@ use tokio::io::DuplexStream;
 use super::{
     human::{ago, decimal_size, short_id},
     output::{InspectFormat, ListFormat, Table, print},
-    question::is_confirmed,
+    prompt::is_confirmed,
     transfer::{Reader, body, open, progress},
 };
 use crate::api::{Client, Query, collect, escape};
@@ -124,10 +124,9 @@ impl Image {
                 Ok(())
             }
             Self::Prune { all, node, mut filters, force } => {
-                let which = if all { "unused" } else { "dangling" };
-                let place = node.as_ref().map_or_else(|| "all nodes".to_owned(), Clone::clone);
-                let question =
-                    format!("All {which} images will be removed from {place}. Continue?");
+                let kind = if all { "unused" } else { "dangling" };
+                let scope = node.as_ref().map_or_else(|| "all nodes".to_owned(), Clone::clone);
+                let question = format!("All {kind} images will be removed from {scope}. Continue?");
                 if !force && !is_confirmed(&question, "--force")? {
                     return Ok(());
                 }
@@ -260,8 +259,8 @@ fn layout_archive(directory: &Path) -> Result<DuplexStream> {
 }
 
 /// Collects Docker's JSON messages, failing on an error message.
-fn report(answer: &[u8]) -> Result<Vec<String>> {
-    let messages = serde_json::Deserializer::from_slice(answer).into_iter::<StreamMessage>();
+fn report(response: &[u8]) -> Result<Vec<String>> {
+    let messages = serde_json::Deserializer::from_slice(response).into_iter::<StreamMessage>();
     let mut lines = Vec::new();
     for message in messages {
         let message = message.context("invalid response from the node")?;

@@ -67,7 +67,7 @@ impl LogSelection {
             bail!("invalid --tail `{}`: expected a number or `all`", self.tail);
         }
         let query = Query::new().with("tail", &self.tail).with_flag("follow", self.follow);
-        Ok(query.with_optional("since", self.since.as_deref().map(instant).transpose()?))
+        Ok(query.with_optional("since", self.since.as_deref().map(parse_since).transpose()?))
     }
 }
 
@@ -194,20 +194,20 @@ impl LogOptions {
 }
 
 /// Converts a timestamp or a relative time to Unix seconds.
-fn instant(text: &str) -> Result<String> {
+fn parse_since(text: &str) -> Result<String> {
     if let Ok(at) = text.parse::<jiff::Timestamp>() {
         return Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()));
     }
     if text.parse::<f64>().is_ok() {
         return Ok(text.to_owned());
     }
-    let back = duration(text).map_err(|_| {
+    let age = duration(text).map_err(|_| {
         anyhow::anyhow!(
             "invalid --since `{text}`: expected a duration (10m) or a timestamp \
              (2026-01-31T12:00:00Z)"
         )
     })?;
-    let at = jiff::Timestamp::now() - jiff::SignedDuration::from_nanos(back);
+    let at = jiff::Timestamp::now() - jiff::SignedDuration::from_nanos(age);
     Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()))
 }
 
@@ -266,7 +266,7 @@ impl Printer<'_> {
 
     async fn label(&mut self, service: &str, task: &str, node: &str) -> String {
         if !self.tasks.contains_key(task) {
-            self.learn(service).await;
+            self.fetch_task_names(service).await;
         }
         let name = self.tasks.get(task).map_or("", String::as_str);
         let id = if self.options.no_trunc { task } else { short_id(task) };
@@ -279,7 +279,7 @@ impl Printer<'_> {
     }
 
     /// Fetches a service's task names. Unknown tasks stay unnamed.
-    async fn learn(&mut self, service: &str) {
+    async fn fetch_task_names(&mut self, service: &str) {
         for task in tasks(self.client, &[format!("service={service}")]).await.unwrap_or_default() {
             let name = self.names.task(&task);
             self.tasks.insert(task.id, name);
@@ -293,10 +293,10 @@ mod tests {
 
     #[test]
     fn timestamps_convert_to_unix_seconds() -> Result<()> {
-        assert_eq!(instant("2026-01-01T00:00:00.5Z")?, "1767225600.500000000");
-        assert_eq!(instant("1767225600")?, "1767225600");
-        assert!(instant("10m").is_ok());
-        assert!(instant("yesterday").is_err());
+        assert_eq!(parse_since("2026-01-01T00:00:00.5Z")?, "1767225600.500000000");
+        assert_eq!(parse_since("1767225600")?, "1767225600");
+        assert!(parse_since("10m").is_ok());
+        assert!(parse_since("yesterday").is_err());
         Ok(())
     }
 }

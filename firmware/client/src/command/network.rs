@@ -13,7 +13,7 @@ use clap::{Args, Subcommand};
 use super::{
     human::short_id,
     output::{InspectFormat, ListFormat, Table, print},
-    question::is_confirmed,
+    prompt::is_confirmed,
     values::labels,
 };
 use crate::api::{Client, Query, escape, is_not_found};
@@ -189,11 +189,11 @@ impl NetworkIds {
 
     /// Resolves a name or ID prefix. Unknown values pass through for the node to validate.
     pub(super) fn of<'a>(&'a self, network: &'a str) -> &'a str {
-        let by_beginning = || {
+        let by_prefix = || {
             let mut ids = self.0.values().filter(|id| id.starts_with(network));
             ids.next().filter(|_| !network.is_empty() && ids.next().is_none())
         };
-        self.0.get(network).or_else(by_beginning).map_or(network, String::as_str)
+        self.0.get(network).or_else(by_prefix).map_or(network, String::as_str)
     }
 }
 
@@ -240,8 +240,8 @@ mod tests {
     }
 
     fn request(line: &str) -> Result<Value> {
-        let words = std::iter::once("create").chain(line.split(' '));
-        Ok(serde_json::to_value(Line::try_parse_from(words)?.create.into_request())?)
+        let arguments = std::iter::once("create").chain(line.split(' '));
+        Ok(serde_json::to_value(Line::try_parse_from(arguments)?.create.into_request())?)
     }
 
     /// The flags in Docker's documentation produce the same request as in the Docker CLI.

@@ -202,12 +202,12 @@ impl Node {
 }
 
 /// Acts on the nodes in argument order.
-async fn power(client: &Client, nodes: &[String], what: &str) -> Result<()> {
+async fn power(client: &Client, nodes: &[String], action: &str) -> Result<()> {
     for name in nodes {
         // Requests name a node by ID. The connected node may be in no cluster.
         let id = if name == "self" { own_id(client).await? } else { fetch(client, name).await?.id };
         let query = Query::new().with("node", id);
-        client.trigger(&format!("/bramble/power/{what}"), &query).await?;
+        client.trigger(&format!("/bramble/power/{action}"), &query).await?;
         print(&format!("{name}\n"))?;
     }
     Ok(())
@@ -215,14 +215,15 @@ async fn power(client: &Client, nodes: &[String], what: &str) -> Result<()> {
 
 async fn pin(client: &Client, nodes: &[String], role: &str) -> Result<()> {
     for node in nodes {
-        let mut was_so = false;
+        let mut had_role = false;
         update(client, node, |spec| {
-            was_so = spec.role == role;
+            had_role = spec.role == role;
             role.clone_into(&mut spec.role);
         })
         .await?;
-        let deed = if role == "manager" { "promoted to a manager" } else { "demoted to a worker" };
-        let text = if was_so { format!("is already a {role}") } else { deed.to_owned() };
+        let action =
+            if role == "manager" { "promoted to a manager" } else { "demoted to a worker" };
+        let text = if had_role { format!("is already a {role}") } else { action.to_owned() };
         print(&format!("Node {node} {text} in the swarm.\n"))?;
     }
     Ok(())

@@ -20,9 +20,9 @@ use tokio::time::sleep;
 use super::{
     human::{ago, short_id},
     output::{ListFormat, Table},
-    question::typed,
+    prompt::typed,
 };
-use crate::api::{Client, Query, Refused, is_not_found, json_body};
+use crate::api::{ApiError, Client, Query, is_not_found, json_body};
 
 const ROUTE: &str = "/bramble/operations";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -257,7 +257,7 @@ impl<'a> Follower<'a> {
 }
 
 fn is_refusal(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status.as_u16() <= 501)
+    error.downcast_ref::<ApiError>().is_some_and(|refused| refused.status.as_u16() <= 501)
 }
 
 fn succeeded(status: OperationStatus) -> Result<()> {

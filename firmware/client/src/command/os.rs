@@ -97,12 +97,12 @@ async fn entries(client: &Client) -> Result<Vec<Entry>> {
     nodes.sort_by(|one, other| {
         (&one.description.hostname, &one.id).cmp(&(&other.description.hostname, &other.id))
     });
-    let asked = nodes.into_iter().map(|node| async {
+    let requests = nodes.into_iter().map(|node| async {
         let query = Query::new().with("node", &node.id);
         let system = client.get("/bramble/os", &query).await;
         Entry { node, system }
     });
-    Ok(futures_util::future::join_all(asked).await)
+    Ok(futures_util::future::join_all(requests).await)
 }
 
 async fn status(client: &Client, format: &ListFormat) -> Result<()> {

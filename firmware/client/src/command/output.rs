@@ -135,7 +135,7 @@ impl Table {
     fn render_columns(&self, template: &str) -> Result<String> {
         let template = template.trim_start().replace("\\t", "\t");
         // The fields come from the template, so that an empty list has a heading too.
-        let words = template.split(|letter: char| !letter.is_alphanumeric());
+        let words = template.split(|character: char| !character.is_alphanumeric());
         let titles: Map<String, Value> =
             words.map(|name| (name.to_owned(), self.title(name).into())).collect();
         let mut lines = Vec::new();

@@ -3,18 +3,18 @@
 /// Escapes control characters except tabs, and the characters that reorder or break a line.
 pub(super) fn printable(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '\t' => escaped.push(letter),
-            _ if letter.is_control() => escaped += &format!("\\x{:02x}", u32::from(letter)),
+    for character in text.chars() {
+        match character {
+            '\t' => escaped.push(character),
+            _ if character.is_control() => escaped += &format!("\\x{:02x}", u32::from(character)),
             '\u{61c}'
             | '\u{200e}'
             | '\u{200f}'
             | '\u{2028}'..='\u{202e}'
             | '\u{2066}'..='\u{2069}' => {
-                escaped.extend(letter.escape_unicode());
+                escaped.extend(character.escape_unicode());
             }
-            _ => escaped.push(letter),
+            _ => escaped.push(character),
         }
     }
     escaped

@@ -80,13 +80,13 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ("LOSS", "Loss"),
         ("DETAILS", "Message"),
     ]);
-    let answer = |holds: bool| if holds { "yes" } else { "no" }.to_owned();
+    let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
     for application in status(client).await?.applications {
         table.row([
             ("ID", application.name.clone()),
             ("Name", application.name),
-            ("StackPolicy", answer(application.is_protected)),
-            ("FailsOver", answer(application.fails_over)),
+            ("StackPolicy", yes_no(application.is_protected)),
+            ("FailsOver", yes_no(application.fails_over)),
             ("Loss", application.loss.replace('_', " ")),
             ("Message", application.message),
             ("Obstacle", application.obstacle),

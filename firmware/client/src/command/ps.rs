@@ -155,11 +155,11 @@ fn state_and_error(task: &Task, now: Timestamp) -> (String, &str) {
     (format!("{state} {since}").trim_end().to_owned(), status.err.as_str())
 }
 
-fn error(text: &str, is_whole: bool) -> String {
+fn error(text: &str, no_trunc: bool) -> String {
     if text.is_empty() {
         return String::new();
     }
-    format!("\"{}\"", truncated(text, ERROR_WIDTH, is_whole))
+    format!("\"{}\"", truncated(text, ERROR_WIDTH, no_trunc))
 }
 
 #[cfg(test)]

@@ -64,8 +64,8 @@ fn describe(rehearsal: &Rehearsal, now: Timestamp) -> String {
     }
     let width = lines.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
     let mut text = format!("{}\n", rehearsal.answer);
-    for (what, name, line) in lines {
-        text.push_str(&format!("  {what:<5}  {name:<width$}  {line}\n"));
+    for (kind, name, line) in lines {
+        text.push_str(&format!("  {kind:<5}  {name:<width$}  {line}\n"));
     }
     text
 }
@@ -80,8 +80,9 @@ fn data(volume: &Volume, now: Timestamp) -> String {
         age if age.is_empty() => "no known backup would survive".to_owned(),
         age => format!("last backup {age}"),
     };
-    let place = volume.surviving_backup.as_ref().map(|backup| format!(" in {}", backup.location));
-    format!("{size}on {}{services}; {backup}{}", volume.board, place.unwrap_or_default())
+    let location =
+        volume.surviving_backup.as_ref().map(|backup| format!(" in {}", backup.location));
+    format!("{size}on {}{services}; {backup}{}", volume.board, location.unwrap_or_default())
 }
 
 #[cfg(test)]

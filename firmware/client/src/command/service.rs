@@ -154,7 +154,7 @@ async fn restart(client: &Client, names: &[String], wait: WaitOptions) -> Result
 }
 
 async fn scale(client: &Client, scales: &[String], detach: bool) -> Result<()> {
-    let mut wanted = Vec::new();
+    let mut desired = Vec::new();
     for text in scales {
         let (name, replicas) = text
             .split_once('=')
@@ -162,10 +162,10 @@ async fn scale(client: &Client, scales: &[String], detach: bool) -> Result<()> {
         let replicas: u64 = replicas
             .parse()
             .with_context(|| format!("invalid scale `{text}`: `{replicas}` is not a number"))?;
-        wanted.push((name, replicas));
+        desired.push((name, replicas));
     }
     let mut scaled = Vec::new();
-    for (name, replicas) in wanted {
+    for (name, replicas) in desired {
         let mut service = fetch(client, name).await?;
         let Some(mode) = &mut service.spec.mode.replicated else {
             anyhow::bail!("cannot scale service {name}: only replicated services can be scaled");

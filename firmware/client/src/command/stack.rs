@@ -36,7 +36,7 @@ use self::{
     waiting::Deployment,
 };
 use super::{
-    ending::Exit,
+    exit::Exit,
     logs::StackLogs,
     output::{ListFormat, print, warn},
     ps::{self, TaskFormat},
@@ -170,8 +170,8 @@ impl Stack {
             Self::Diff { name, sources, prune, resolve_image, format } => {
                 let disk = Disk::default();
                 let is_unchanged = async {
-                    let wanted = sources.stack(name.as_deref(), resolve_image, &disk)?;
-                    let preview = diff(client, wanted, &disk, prune, &format).await?;
+                    let desired = sources.stack(name.as_deref(), resolve_image, &disk)?;
+                    let preview = diff(client, desired, &disk, prune, &format).await?;
                     if !preview.unknown_secrets.is_empty() {
                         bail!("failed to compare secrets: {}", preview.unknown_secrets.join(", "));
                     }
@@ -232,47 +232,47 @@ impl Deploy {
             return watch::watch(&self, client).await;
         }
         let disk = Disk::default();
-        let wanted = self.sources.stack(self.name.as_deref(), self.resolve_image, &disk)?;
+        let desired = self.sources.stack(self.name.as_deref(), self.resolve_image, &disk)?;
         if self.dry_run {
-            return diff(client, wanted, &disk, self.prune, &self.format).await.map(drop);
+            return diff(client, desired, &disk, self.prune, &self.format).await.map(drop);
         }
-        let has_files = !wanted.relative_paths.is_empty();
-        let deployment = self.apply(client, wanted, &disk, false).await?;
+        let has_files = !desired.relative_paths.is_empty();
+        let deployment = self.apply(client, desired, &disk, false).await?;
         if self.wait.detach {
             return Ok(());
         }
         if has_files { deployment.finish(client).await } else { deployment.wait(client).await }
     }
 
-    /// Deploys a stack. With `is_again`, prints the differences and does nothing if there are none.
+    /// Deploys a stack. With `is_redeploy`, prints the differences and does nothing if there are none.
     async fn apply(
         &self,
         client: &Client,
-        mut wanted: Objects,
+        mut desired: Objects,
         disk: &Disk,
-        is_again: bool,
+        is_redeploy: bool,
     ) -> Result<Deployment> {
-        let specs = wanted.services.iter().map(|service| &service.task_template.container_spec);
+        let specs = desired.services.iter().map(|service| &service.task_template.container_spec);
         self.auth.store(client, &Vec::from_iter(specs.map(|spec| spec.image.as_str()))).await?;
-        let builds = needed_builds(client, &mut wanted, self.build).await;
-        build_images(client, (&wanted, disk), &builds, self.prune, self.wait.quiet).await?;
-        data::supply(client, (&wanted, disk), &self.data, self.prune, self.wait.quiet).await?;
-        let (ref wanted, images) = prepare(client, wanted, disk).await?;
-        warn(&wanted.warnings);
-        let existing = existing(client, &wanted.name).await?;
-        let preview = preview(client, wanted, &existing, self.prune).await?;
-        let checked = check(client, wanted, self.prune, &[]).await?;
+        let builds = needed_builds(client, &mut desired, self.build).await;
+        build_images(client, (&desired, disk), &builds, self.prune, self.wait.quiet).await?;
+        data::supply(client, (&desired, disk), &self.data, self.prune, self.wait.quiet).await?;
+        let (ref desired, images) = prepare(client, desired, disk).await?;
+        warn(&desired.warnings);
+        let existing = existing(client, &desired.name).await?;
+        let preview = preview(client, desired, &existing, self.prune).await?;
+        let checked = check(client, desired, self.prune, &[]).await?;
         warn(&checked.warnings);
         warn(&preview.remarks);
         for image in images {
             files::upload(client, image, self.wait.quiet).await?;
         }
-        let mut steps = plan(wanted, &existing, self.prune);
-        if is_again && preview.is_unchanged() {
+        let mut steps = plan(desired, &existing, self.prune);
+        if is_redeploy && preview.is_unchanged() {
             steps.clear();
         }
         let rollback = self.rollback && !steps.is_empty();
-        let accepted = commit(client, (wanted, &checked), &steps, self.prune, rollback).await?;
+        let accepted = commit(client, (desired, &checked), &steps, self.prune, rollback).await?;
         let is_unwatched = rollback && accepted.operation.is_none();
         if is_unwatched {
             let limit = match checked.outdated_node.is_some() || self.wait.detach {
@@ -281,7 +281,7 @@ impl Deploy {
             };
             warn(&[format!("until all nodes are updated, --rollback {limit}")]);
         }
-        if is_again {
+        if is_redeploy {
             print_changes(&preview.changes, &self.format)?;
         } else {
             steps.iter().try_for_each(|step| print(&format!("{step}\n")))?;
@@ -291,11 +291,11 @@ impl Deploy {
             _ => None,
         });
         Ok(Deployment {
-            name: wanted.name.clone(),
+            name: desired.name.clone(),
             services: Some(services.collect()),
             operation: accepted.operation,
             reverts: (is_unwatched && !preview.is_unchanged()).then_some(accepted.revision),
-            warnings: wanted.warnings.clone(),
+            warnings: desired.warnings.clone(),
             is_quiet: self.wait.quiet,
         })
     }
@@ -304,14 +304,14 @@ impl Deploy {
 /// A build moves a tag and takes minutes, so the deployment's other errors are found first.
 async fn build_images(
     client: &Client,
-    (wanted, disk): (&Objects, &Disk),
+    (desired, disk): (&Objects, &Disk),
     builds: &[ImageBuild],
     prune: bool,
     is_quiet: bool,
 ) -> Result<()> {
     if !builds.is_empty() {
         builds.iter().try_for_each(build::check)?;
-        let (prepared, _) = prepare(client, wanted.clone(), disk).await?;
+        let (prepared, _) = prepare(client, desired.clone(), disk).await?;
         check(client, &prepared, prune, builds).await?;
     }
     for image in builds {
@@ -323,18 +323,18 @@ async fn build_images(
 /// Prints what a deployment would change.
 async fn diff(
     client: &Client,
-    mut wanted: Objects,
+    mut desired: Objects,
     disk: &Disk,
     prune: bool,
     format: &PlanFormat,
 ) -> Result<Preview> {
-    let builds = needed_builds(client, &mut wanted, false).await;
+    let builds = needed_builds(client, &mut desired, false).await;
     builds.iter().try_for_each(build::check)?;
-    let (wanted, _) = prepare(client, wanted, disk).await?;
-    warn(&wanted.warnings);
-    let existing = existing(client, &wanted.name).await?;
-    let preview = preview(client, &wanted, &existing, prune).await?;
-    warn(&check(client, &wanted, prune, &builds).await?.warnings);
+    let (desired, _) = prepare(client, desired, disk).await?;
+    warn(&desired.warnings);
+    let existing = existing(client, &desired.name).await?;
+    let preview = preview(client, &desired, &existing, prune).await?;
+    warn(&check(client, &desired, prune, &builds).await?.warnings);
     warn(&preview.remarks);
     print_changes(&preview.changes, format)?;
     Ok(preview)

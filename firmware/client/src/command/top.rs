@@ -50,35 +50,35 @@ enum StreamEvent {
 pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
     let mut lines = open(client).await?;
     let mut cluster = Cluster::default();
-    cluster.take(next(&mut lines).await?)?;
-    let is_asked = format.quiet || format.format.is_some();
+    cluster.apply(next(&mut lines).await?)?;
+    let has_format = format.quiet || format.format.is_some();
     let is_dumb = env::var("TERM").is_ok_and(|terminal| ["", "dumb"].contains(&&*terminal));
-    if is_asked || is_dumb || !io::stdout().is_terminal() {
+    if has_format || is_dumb || !io::stdout().is_terminal() {
         table(&cluster).print(format)?;
-        if !is_asked && !cluster.conditions.is_empty() {
+        if !has_format && !cluster.conditions.is_empty() {
             eprint!("{}", super::problems::describe(&cluster.conditions, jiff::Timestamp::now()));
             return Ok(());
         }
         // Standard output stays one table, which already has the problems of nodes.
         for problem in
-            cluster.problems.iter().flatten().filter(|it| !is_asked && it.object != "node")
+            cluster.problems.iter().flatten().filter(|it| !has_format && it.object != "node")
         {
             eprintln!("{} {}", problem.name, problem.text);
         }
         return Ok(());
     }
-    let (sender, news) = mpsc::channel(CHANGES_MAX);
+    let (sender, updates) = mpsc::channel(CHANGES_MAX);
     tokio::select! {
         never = follow(client, lines, sender) => match never? {},
-        ended = show(cluster, news) => ended,
+        result = show(cluster, updates) => result,
     }
 }
 
 async fn open(client: &Client) -> Result<Lines> {
     let query = Query::new();
-    let answer = timeout(READ_TIMEOUT, client.open("/bramble/live", &query));
-    let answer = answer.await.context("the node did not respond")??;
-    Ok(Lines::of(answer.into_body(), LINE_BYTES_MAX))
+    let response = timeout(READ_TIMEOUT, client.open("/bramble/live", &query));
+    let response = response.await.context("the node did not respond")??;
+    Ok(Lines::of(response.into_body(), LINE_BYTES_MAX))
 }
 
 async fn next(lines: &mut Lines) -> Result<Change> {
@@ -91,47 +91,47 @@ async fn next(lines: &mut Lines) -> Result<Change> {
 async fn follow(
     client: &Client,
     mut lines: Lines,
-    news: mpsc::Sender<StreamEvent>,
+    updates: mpsc::Sender<StreamEvent>,
 ) -> Result<Infallible> {
     loop {
         // A timeout does not mean the node is down: without a leader it has no changes to send.
         while let Ok(change) = next(&mut lines).await {
-            news.send(StreamEvent::Change(change)).await?;
+            updates.send(StreamEvent::Change(change)).await?;
         }
         lines = loop {
             sleep(RECONNECT_DELAY).await;
-            let reached = async {
+            let connect = async {
                 let mut lines = open(client).await?;
-                let everything = next(&mut lines).await?;
-                anyhow::Ok((lines, everything))
+                let snapshot = next(&mut lines).await?;
+                anyhow::Ok((lines, snapshot))
             };
-            match reached.await {
-                Ok((lines, everything)) => {
-                    news.send(StreamEvent::Snapshot(everything)).await?;
+            match connect.await {
+                Ok((lines, snapshot)) => {
+                    updates.send(StreamEvent::Snapshot(snapshot)).await?;
                     break lines;
                 }
-                Err(error) => news.send(StreamEvent::Lost(error)).await?,
+                Err(error) => updates.send(StreamEvent::Lost(error)).await?,
             }
         };
     }
 }
 
 /// Draws until the user quits.
-async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<StreamEvent>) -> Result<()> {
+async fn show(mut cluster: Cluster, mut updates: mpsc::Receiver<StreamEvent>) -> Result<()> {
     let mut terminal = Terminal::open().context("cannot draw on the terminal")?;
     let mut events = terminal::events();
     let is_coloured = env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let (mut view, mut lost, mut heard) = (View::default(), None, Instant::now());
+    let (mut view, mut disconnected, mut updated_at) = (View::default(), None, Instant::now());
     loop {
-        let elapsed = u64::try_from(heard.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let elapsed = u64::try_from(updated_at.elapsed().as_millis()).unwrap_or(u64::MAX);
         let lists = view.lists(&cluster, cluster.at.saturating_add(elapsed));
-        let summary = match &lost {
+        let summary = match &disconnected {
             Some(error) => (format!("{error:#}. Retrying \u{2026}"), false),
             None => cluster.summary(),
         };
         let summary = (summary.0.as_str(), summary.1);
-        let picture = Screen { summary, lists: &lists, view: &view, is_coloured };
-        terminal.draw(|buffer| picture.draw(buffer))?;
+        let screen = Screen { summary, lists: &lists, view: &view, is_coloured };
+        terminal.draw(|buffer| screen.draw(buffer))?;
         tokio::select! {
             event = events.recv() => match event.transpose()? {
                 Some(Event::Key(key)) if view.press(key, &lists) => {}
@@ -139,16 +139,16 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<StreamEvent>) -> Re
                 // A resize needs only the redraw that follows anyway.
                 Some(_) => {}
             },
-            told = news.recv() => match told {
-                Some(StreamEvent::Lost(error)) => lost = Some(error),
+            update = updates.recv() => match update {
+                Some(StreamEvent::Lost(error)) => disconnected = Some(error),
                 Some(StreamEvent::Change(change)) => {
-                    cluster.take(change)?;
-                    (lost, heard) = (None, Instant::now());
+                    cluster.apply(change)?;
+                    (disconnected, updated_at) = (None, Instant::now());
                 }
-                Some(StreamEvent::Snapshot(everything)) => {
+                Some(StreamEvent::Snapshot(snapshot)) => {
                     cluster = Cluster::default();
-                    cluster.take(everything)?;
-                    (lost, heard) = (None, Instant::now());
+                    cluster.apply(snapshot)?;
+                    (disconnected, updated_at) = (None, Instant::now());
                 }
                 None => return Ok(()),
             },

@@ -61,9 +61,9 @@ pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
         }
         return Ok((Box::new(tokio::io::stdin()), None));
     }
-    let failed = || format!("cannot read {}", file.display());
-    let opened = tokio::fs::File::open(file).await.with_context(failed)?;
-    let length = opened.metadata().await.with_context(failed)?.len();
+    let error_context = || format!("cannot read {}", file.display());
+    let opened = tokio::fs::File::open(file).await.with_context(error_context)?;
+    let length = opened.metadata().await.with_context(error_context)?.len();
     Ok((Box::new(opened), Some(length)))
 }
 
@@ -93,13 +93,13 @@ pub(super) async fn save_verified<T>(
     let name = file.file_name().context("expected a file, not a directory")?;
     let unfinished = [OsString::from("."), name.to_owned(), ".unfinished".into()];
     let unfinished = file.with_file_name(unfinished.into_iter().collect::<OsString>());
-    let failed = || format!("cannot write {}", file.display());
-    let opened = tokio::fs::File::create(&unfinished).await.with_context(failed)?;
+    let error_context = || format!("cannot write {}", file.display());
+    let opened = tokio::fs::File::create(&unfinished).await.with_context(error_context)?;
     let written = async {
         receive(response, opened.try_clone().await?).await?;
-        opened.sync_all().await.with_context(failed)?;
+        opened.sync_all().await.with_context(error_context)?;
         let verified = verify(&unfinished)?;
-        tokio::fs::rename(&unfinished, file).await.with_context(failed).map(|()| verified)
+        tokio::fs::rename(&unfinished, file).await.with_context(error_context).map(|()| verified)
     };
     let written = written.await;
     if written.is_err() {
@@ -109,15 +109,15 @@ pub(super) async fn save_verified<T>(
     written
 }
 
-/// Reads JSON progress lines until `judge` returns a result.
+/// Reads JSON progress lines until `on_line` returns a result.
 pub(super) async fn follow<L: DeserializeOwned, T>(
     body: Incoming,
-    mut judge: impl FnMut(L) -> Option<Result<T>>,
+    mut on_line: impl FnMut(L) -> Option<Result<T>>,
 ) -> Result<Option<T>> {
     let mut lines = Lines::of(body, LINE_BYTES_MAX);
     while let Some(line) = lines.next().await? {
-        if let Some(end) = judge(line) {
-            return end.map(Some);
+        if let Some(result) = on_line(line) {
+            return result.map(Some);
         }
     }
     Ok(None)
@@ -134,9 +134,9 @@ pub(super) fn check_output(file: &Path) -> Result<()> {
 async fn receive(response: Response<Incoming>, mut target: impl AsyncWrite + Unpin) -> Result<()> {
     let (mut body, bar) = (response.into_body(), progress(None, false));
     while let Some(frame) = body.frame().await {
-        let broken =
+        let message =
             "the transfer was interrupted: check the node's log and `bramble logs` for the service";
-        let frame = frame.context(broken)?;
+        let frame = frame.context(message)?;
         let data = frame.data_ref().map_or(&[][..], |data| data);
         target.write_all(data).await?;
         bar.inc(data.len() as u64);

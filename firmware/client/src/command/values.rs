@@ -90,10 +90,10 @@ pub(super) fn host(text: &str) -> Result<String> {
 
 /// Parses `nofile=1024:2048`. A single number sets both the soft and the hard limit.
 pub(super) fn ulimit(text: &str) -> Result<Ulimit> {
-    let wrong = || anyhow!("invalid ulimit `{text}`: expected name=soft[:hard]");
-    let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
+    let invalid = || anyhow!("invalid ulimit `{text}`: expected name=soft[:hard]");
+    let (name, limits) = text.split_once('=').ok_or_else(invalid)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
-    let number = |text: &str| text.parse::<i64>().map_err(|_| wrong());
+    let number = |text: &str| text.parse::<i64>().map_err(|_| invalid());
     Ok(Ulimit { name: name.to_owned(), soft: number(soft)?, hard: number(hard)? })
 }
 
@@ -123,7 +123,7 @@ pub(super) fn network(text: &str) -> Result<NetworkAttachment> {
 }
 
 /// Splits a command line into words, following shell quoting rules.
-pub(super) fn words(text: &str) -> Result<Vec<String>> {
+pub(super) fn split_arguments(text: &str) -> Result<Vec<String>> {
     bramble_units::split_command(text).with_context(|| format!("unterminated quote in `{text}`"))
 }
 
@@ -166,8 +166,11 @@ mod tests {
 
     #[test]
     fn words_are_split_as_a_shell_does() -> Result<()> {
-        assert_eq!(words("a  'b c' \"d \\\" e\"f \\ g ''")?, ["a", "b c", "d \" ef", " g", ""]);
-        assert!(words("'open").is_err());
+        assert_eq!(
+            split_arguments("a  'b c' \"d \\\" e\"f \\ g ''")?,
+            ["a", "b c", "d \" ef", " g", ""]
+        );
+        assert!(split_arguments("'open").is_err());
         Ok(())
     }
 

@@ -5,7 +5,7 @@ mod clone;
 mod copy;
 mod files;
 mod list;
-mod place;
+mod lookup;
 mod replicate;
 mod restore;
 mod stored;
@@ -19,7 +19,7 @@ use bramble_api_types::{
 use clap::{Args, Subcommand};
 use hyper::body::Incoming;
 
-use self::place::Place;
+use self::lookup::VolumeRef;
 use super::{
     output::{InspectFormat, ListFormat, print, print_objects, warn},
     transfer::{follow, progress},
@@ -143,9 +143,9 @@ impl Volume {
             Self::Ls { on, format } => list::list(client, on.node.as_deref(), &format).await,
             Self::Inspect { volumes, on, format } => {
                 let mut objects = Vec::new();
-                let all = place::list(client, on.node.as_deref(), true).await?;
+                let all = lookup::list(client, on.node.as_deref(), true).await?;
                 for name in &volumes {
-                    for volume in place::require(all.clone(), name, on.node.as_deref())? {
+                    for volume in lookup::require(all.clone(), name, on.node.as_deref())? {
                         objects.push(serde_json::to_value(volume)?);
                     }
                 }
@@ -159,16 +159,17 @@ impl Volume {
                     ..NewVolume::default()
                 };
                 warn(&label_warnings(&request.labels, LabelTarget::Volume));
-                let query = Place::new(client, &request.name, node.as_deref()).await?.query();
+                let query = VolumeRef::new(client, &request.name, node.as_deref()).await?.query();
                 let created: CreatedVolume =
                     client.post("/bramble/volumes", &query, &request).await?;
                 print(&format!("{}\n", created.name))
             }
             Self::Rm { volumes, delete_backups, on } => {
                 for name in &volumes {
-                    let place = Place::find_removable(client, name, on.node.as_deref()).await?;
-                    let query = place.query().with_flag("delete-backups", delete_backups);
-                    client.delete(&place.path(""), &query).await?;
+                    let volume_ref =
+                        VolumeRef::find_removable(client, name, on.node.as_deref()).await?;
+                    let query = volume_ref.query().with_flag("delete-backups", delete_backups);
+                    client.delete(&volume_ref.path(""), &query).await?;
                     print(&format!("{name}\n"))?;
                 }
                 Ok(())
@@ -188,8 +189,9 @@ impl Volume {
             Self::Cp(copy) => copy.run(client).await,
             Self::Move { volume, target, on } => {
                 let target = super::node::resolve(client, &target).await?;
-                let place = Place::find(client, &volume, on.node.as_deref()).await?;
-                let (path, query) = (place.path("/move"), place.query().with("to", target));
+                let volume_ref = VolumeRef::find(client, &volume, on.node.as_deref()).await?;
+                let (path, query) =
+                    (volume_ref.path("/move"), volume_ref.query().with("to", target));
                 let response = client.trigger(&path, &query).await?;
                 let hostname = follow_move(response.into_body()).await?;
                 eprintln!("moved volume {volume} to {hostname}");
@@ -200,17 +202,17 @@ impl Volume {
 }
 
 async fn switch(client: &Client, name: &str, node: Option<&str>) -> Result<()> {
-    let found = place::named(client, name, node).await?;
-    let chosen = place::only(&place::prefer(found.iter().collect(), ListedVolume::is_available))?;
+    let found = lookup::named(client, name, node).await?;
+    let chosen = lookup::only(&lookup::prefer(found.iter().collect(), ListedVolume::is_available))?;
     post(client, &chosen.id, "use").await?;
     eprintln!("services now use volume {} on {}", chosen.name, chosen.hostname);
     Ok(())
 }
 
 async fn discard(client: &Client, name: &str, node: Option<&str>) -> Result<()> {
-    let found = place::named(client, name, node).await?;
+    let found = lookup::named(client, name, node).await?;
     let chosen =
-        place::only(&place::prefer(found.iter().collect(), |it| it.needs_restore(&found)))?;
+        lookup::only(&lookup::prefer(found.iter().collect(), |it| it.needs_restore(&found)))?;
     post(client, &chosen.id, "discard").await?;
     let (name, hostname) = (&chosen.name, &chosen.hostname);
     eprintln!("discarded volume {name} on {hostname}: its services will start without its data");
@@ -218,10 +220,10 @@ async fn discard(client: &Client, name: &str, node: Option<&str>) -> Result<()> 
 }
 
 async fn accept(client: &Client, target: &str, node: Option<&str>) -> Result<()> {
-    let place = Place::new(client, target, node).await?;
-    let query = place.query().with("location", target);
+    let volume_ref = VolumeRef::new(client, target, node).await?;
+    let query = volume_ref.query().with("location", target);
     client.trigger("/bramble/backups/targets/accept", &query).await?;
-    eprintln!("accepted backup target {target} on {}", place.hostname);
+    eprintln!("accepted backup target {target} on {}", volume_ref.hostname);
     Ok(())
 }
 
@@ -236,7 +238,7 @@ async fn post(client: &Client, id: &str, action: &str) -> Result<()> {
 /// Shows the progress of a move, and returns the destination's host name.
 async fn follow_move(body: Incoming) -> Result<String> {
     let bar = progress(Some(0), false);
-    let ended = follow(body, |progress| {
+    let result = follow(body, |progress| {
         match progress {
             MoveProgress::Stopping { .. } => {}
             MoveProgress::Copying { bytes, total, .. } => {
@@ -251,7 +253,7 @@ async fn follow_move(body: Incoming) -> Result<String> {
         }
         None
     });
-    let ended = ended.await;
+    let result = result.await;
     bar.finish_and_clear();
-    ended?.context("the connection was lost: run `bramble volume ls` to see where the volume is")
+    result?.context("the connection was lost: run `bramble volume ls` to see where the volume is")
 }

@@ -50,7 +50,7 @@ pub async fn prepare<C: Cluster>(
         }
     };
     let access = |path: &Path| Some(files.entry(path).ok()??.access);
-    Ok((stack.with_files_beside(files, access)?, images))
+    Ok((stack.with_mounted_files(files, access)?, images))
 }
 
 fn local_paths(

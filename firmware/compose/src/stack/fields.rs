@@ -21,15 +21,15 @@ pub(super) fn differences(old: &Value, new: &Value) -> Vec<Difference> {
     let (old, new) = (fields(old), fields(new));
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let changed = names.into_iter().filter(|name| old.get(*name) != new.get(*name));
-    let shown = |value: Option<&String>, field: &str| match value {
+    let display = |value: Option<&String>, field: &str| match value {
         Some(value) if is_confidential(field, value) => HIDDEN.to_owned(),
         Some(value) => value.clone(),
         None => String::new(),
     };
     let difference = |field: &String| Difference {
         field: field.clone(),
-        old: shown(old.get(field), field),
-        new: shown(new.get(field), field),
+        old: display(old.get(field), field),
+        new: display(new.get(field), field),
     };
     changed.map(difference).collect()
 }
@@ -48,17 +48,17 @@ fn is_confidential(field: &str, value: &str) -> bool {
 
 /// The display format of a value.
 #[derive(Debug, Clone, Copy)]
-enum Form {
+enum Format {
     /// Mappings are flattened, lists are comma-separated, and other values are unchanged.
     Plain,
     /// A command and its arguments.
-    Words,
+    Command,
     /// `NAME=value` entries, with one field per variable.
     Variables,
     /// Nanoseconds.
     Time,
     /// Nano-CPUs.
-    Processors,
+    Cpus,
     /// Bytes.
     Bytes,
     /// An image, with its digest shortened.
@@ -66,93 +66,101 @@ enum Form {
     /// A list of objects, each formatted by this function.
     Each(fn(&Value) -> String),
     /// Omitted, because it is derived from other fields.
-    Left,
+    Omitted,
 }
 
 /// Maps API fields to Compose keys.
-const FIELDS: &[(&str, &str, Form)] = &[
-    ("Name", "", Form::Left),
-    ("Labels", "deploy.labels", Form::Plain),
-    ("Mode.Replicated.Replicas", "deploy.replicas", Form::Plain),
-    ("Mode.ReplicatedJob.TotalCompletions", "deploy.replicas", Form::Plain),
-    ("Mode.ReplicatedJob.MaxConcurrent", "deploy.replicas (concurrent)", Form::Plain),
-    ("TaskTemplate.ContainerSpec", "", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Image", "image", Form::Image),
-    ("TaskTemplate.ContainerSpec.Labels", "labels", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Command", "entrypoint", Form::Words),
-    ("TaskTemplate.ContainerSpec.Args", "command", Form::Words),
-    ("TaskTemplate.ContainerSpec.Hostname", "hostname", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Env", "environment", Form::Variables),
-    ("TaskTemplate.ContainerSpec.Dir", "working_dir", Form::Plain),
-    ("TaskTemplate.ContainerSpec.User", "user", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Groups", "group_add", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Init", "init", Form::Plain),
-    ("TaskTemplate.ContainerSpec.StopSignal", "stop_signal", Form::Plain),
-    ("TaskTemplate.ContainerSpec.TTY", "tty", Form::Plain),
-    ("TaskTemplate.ContainerSpec.OpenStdin", "stdin_open", Form::Plain),
-    ("TaskTemplate.ContainerSpec.ReadOnly", "read_only", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Mounts", "volumes", Form::Each(mount)),
-    ("TaskTemplate.ContainerSpec.StopGracePeriod", "stop_grace_period", Form::Time),
-    ("TaskTemplate.ContainerSpec.Healthcheck", "healthcheck", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Test", "healthcheck.test", Form::Words),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Interval", "healthcheck.interval", Form::Time),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Timeout", "healthcheck.timeout", Form::Time),
-    ("TaskTemplate.ContainerSpec.Healthcheck.StartPeriod", "healthcheck.start_period", Form::Time),
+const FIELDS: &[(&str, &str, Format)] = &[
+    ("Name", "", Format::Omitted),
+    ("Labels", "deploy.labels", Format::Plain),
+    ("Mode.Replicated.Replicas", "deploy.replicas", Format::Plain),
+    ("Mode.ReplicatedJob.TotalCompletions", "deploy.replicas", Format::Plain),
+    ("Mode.ReplicatedJob.MaxConcurrent", "deploy.replicas (concurrent)", Format::Plain),
+    ("TaskTemplate.ContainerSpec", "", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Image", "image", Format::Image),
+    ("TaskTemplate.ContainerSpec.Labels", "labels", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Command", "entrypoint", Format::Command),
+    ("TaskTemplate.ContainerSpec.Args", "command", Format::Command),
+    ("TaskTemplate.ContainerSpec.Hostname", "hostname", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Env", "environment", Format::Variables),
+    ("TaskTemplate.ContainerSpec.Dir", "working_dir", Format::Plain),
+    ("TaskTemplate.ContainerSpec.User", "user", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Groups", "group_add", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Init", "init", Format::Plain),
+    ("TaskTemplate.ContainerSpec.StopSignal", "stop_signal", Format::Plain),
+    ("TaskTemplate.ContainerSpec.TTY", "tty", Format::Plain),
+    ("TaskTemplate.ContainerSpec.OpenStdin", "stdin_open", Format::Plain),
+    ("TaskTemplate.ContainerSpec.ReadOnly", "read_only", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Mounts", "volumes", Format::Each(mount)),
+    ("TaskTemplate.ContainerSpec.StopGracePeriod", "stop_grace_period", Format::Time),
+    ("TaskTemplate.ContainerSpec.Healthcheck", "healthcheck", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Healthcheck.Test", "healthcheck.test", Format::Command),
+    ("TaskTemplate.ContainerSpec.Healthcheck.Interval", "healthcheck.interval", Format::Time),
+    ("TaskTemplate.ContainerSpec.Healthcheck.Timeout", "healthcheck.timeout", Format::Time),
+    (
+        "TaskTemplate.ContainerSpec.Healthcheck.StartPeriod",
+        "healthcheck.start_period",
+        Format::Time,
+    ),
     (
         "TaskTemplate.ContainerSpec.Healthcheck.StartInterval",
         "healthcheck.start_interval",
-        Form::Time,
+        Format::Time,
     ),
-    ("TaskTemplate.ContainerSpec.Healthcheck.Retries", "healthcheck.retries", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Hosts", "extra_hosts", Form::Plain),
-    ("TaskTemplate.ContainerSpec.DNSConfig.Nameservers", "dns", Form::Plain),
-    ("TaskTemplate.ContainerSpec.DNSConfig.Search", "dns_search", Form::Plain),
-    ("TaskTemplate.ContainerSpec.DNSConfig.Options", "dns_opt", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Isolation", "", Form::Left),
-    ("TaskTemplate.ContainerSpec.Sysctls", "sysctls", Form::Plain),
-    ("TaskTemplate.ContainerSpec.CapabilityAdd", "cap_add", Form::Plain),
-    ("TaskTemplate.ContainerSpec.CapabilityDrop", "cap_drop", Form::Plain),
-    ("TaskTemplate.ContainerSpec.Ulimits", "ulimits", Form::Each(limit)),
-    ("TaskTemplate.ContainerSpec.OomScoreAdj", "oom_score_adj", Form::Plain),
-    ("TaskTemplate.ContainerSpec.ShmSize", "shm_size", Form::Bytes),
-    ("TaskTemplate.ContainerSpec.StorageSize", "storage_opt.size", Form::Bytes),
-    ("TaskTemplate.ContainerSpec.Secrets", "secrets", Form::Each(mounted_file)),
-    ("TaskTemplate.ContainerSpec.Configs", "configs", Form::Each(mounted_file)),
-    ("TaskTemplate.Resources.Limits", "deploy.resources.limits", Form::Plain),
-    ("TaskTemplate.Resources.Limits.NanoCPUs", "deploy.resources.limits.cpus", Form::Processors),
-    ("TaskTemplate.Resources.Limits.MemoryBytes", "deploy.resources.limits.memory", Form::Bytes),
-    ("TaskTemplate.Resources.Limits.Pids", "deploy.resources.limits.pids", Form::Plain),
+    ("TaskTemplate.ContainerSpec.Healthcheck.Retries", "healthcheck.retries", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Hosts", "extra_hosts", Format::Plain),
+    ("TaskTemplate.ContainerSpec.DNSConfig.Nameservers", "dns", Format::Plain),
+    ("TaskTemplate.ContainerSpec.DNSConfig.Search", "dns_search", Format::Plain),
+    ("TaskTemplate.ContainerSpec.DNSConfig.Options", "dns_opt", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Isolation", "", Format::Omitted),
+    ("TaskTemplate.ContainerSpec.Sysctls", "sysctls", Format::Plain),
+    ("TaskTemplate.ContainerSpec.CapabilityAdd", "cap_add", Format::Plain),
+    ("TaskTemplate.ContainerSpec.CapabilityDrop", "cap_drop", Format::Plain),
+    ("TaskTemplate.ContainerSpec.Ulimits", "ulimits", Format::Each(limit)),
+    ("TaskTemplate.ContainerSpec.OomScoreAdj", "oom_score_adj", Format::Plain),
+    ("TaskTemplate.ContainerSpec.ShmSize", "shm_size", Format::Bytes),
+    ("TaskTemplate.ContainerSpec.StorageSize", "storage_opt.size", Format::Bytes),
+    ("TaskTemplate.ContainerSpec.Secrets", "secrets", Format::Each(mounted_file)),
+    ("TaskTemplate.ContainerSpec.Configs", "configs", Format::Each(mounted_file)),
+    ("TaskTemplate.Resources.Limits", "deploy.resources.limits", Format::Plain),
+    ("TaskTemplate.Resources.Limits.NanoCPUs", "deploy.resources.limits.cpus", Format::Cpus),
+    ("TaskTemplate.Resources.Limits.MemoryBytes", "deploy.resources.limits.memory", Format::Bytes),
+    ("TaskTemplate.Resources.Limits.Pids", "deploy.resources.limits.pids", Format::Plain),
     (
         "TaskTemplate.Resources.Reservations.NanoCPUs",
         "deploy.resources.reservations.cpus",
-        Form::Processors,
+        Format::Cpus,
     ),
     (
         "TaskTemplate.Resources.Reservations.MemoryBytes",
         "deploy.resources.reservations.memory",
-        Form::Bytes,
+        Format::Bytes,
     ),
-    ("TaskTemplate.RestartPolicy.Condition", "deploy.restart_policy.condition", Form::Plain),
-    ("TaskTemplate.RestartPolicy.Delay", "deploy.restart_policy.delay", Form::Time),
-    ("TaskTemplate.RestartPolicy.MaxAttempts", "deploy.restart_policy.max_attempts", Form::Plain),
-    ("TaskTemplate.RestartPolicy.Window", "deploy.restart_policy.window", Form::Time),
-    ("TaskTemplate.Placement.Constraints", "deploy.placement.constraints", Form::Plain),
-    ("TaskTemplate.Placement.Preferences", "deploy.placement.preferences", Form::Each(preference)),
-    ("TaskTemplate.Placement.MaxReplicas", "deploy.placement.max_replicas_per_node", Form::Plain),
-    ("TaskTemplate.Placement.Platforms", "", Form::Left),
-    ("TaskTemplate.Networks", "networks", Form::Each(network)),
-    ("TaskTemplate.LogDriver.Name", "logging.driver", Form::Plain),
-    ("TaskTemplate.LogDriver.Options", "logging.options", Form::Plain),
-    ("TaskTemplate.ForceUpdate", "", Form::Left),
-    ("TaskTemplate.Runtime", "", Form::Left),
-    ("UpdateConfig", "deploy.update_config", Form::Plain),
-    ("UpdateConfig.Delay", "deploy.update_config.delay", Form::Time),
-    ("UpdateConfig.Monitor", "deploy.update_config.monitor", Form::Time),
-    ("RollbackConfig", "deploy.rollback_config", Form::Plain),
-    ("RollbackConfig.Delay", "deploy.rollback_config.delay", Form::Time),
-    ("RollbackConfig.Monitor", "deploy.rollback_config.monitor", Form::Time),
-    ("EndpointSpec.Mode", "deploy.endpoint_mode", Form::Plain),
-    ("EndpointSpec.Ports", "ports", Form::Each(port)),
+    ("TaskTemplate.RestartPolicy.Condition", "deploy.restart_policy.condition", Format::Plain),
+    ("TaskTemplate.RestartPolicy.Delay", "deploy.restart_policy.delay", Format::Time),
+    ("TaskTemplate.RestartPolicy.MaxAttempts", "deploy.restart_policy.max_attempts", Format::Plain),
+    ("TaskTemplate.RestartPolicy.Window", "deploy.restart_policy.window", Format::Time),
+    ("TaskTemplate.Placement.Constraints", "deploy.placement.constraints", Format::Plain),
+    (
+        "TaskTemplate.Placement.Preferences",
+        "deploy.placement.preferences",
+        Format::Each(preference),
+    ),
+    ("TaskTemplate.Placement.MaxReplicas", "deploy.placement.max_replicas_per_node", Format::Plain),
+    ("TaskTemplate.Placement.Platforms", "", Format::Omitted),
+    ("TaskTemplate.Networks", "networks", Format::Each(network)),
+    ("TaskTemplate.LogDriver.Name", "logging.driver", Format::Plain),
+    ("TaskTemplate.LogDriver.Options", "logging.options", Format::Plain),
+    ("TaskTemplate.ForceUpdate", "", Format::Omitted),
+    ("TaskTemplate.Runtime", "", Format::Omitted),
+    ("UpdateConfig", "deploy.update_config", Format::Plain),
+    ("UpdateConfig.Delay", "deploy.update_config.delay", Format::Time),
+    ("UpdateConfig.Monitor", "deploy.update_config.monitor", Format::Time),
+    ("RollbackConfig", "deploy.rollback_config", Format::Plain),
+    ("RollbackConfig.Delay", "deploy.rollback_config.delay", Format::Time),
+    ("RollbackConfig.Monitor", "deploy.rollback_config.monitor", Format::Time),
+    ("EndpointSpec.Mode", "deploy.endpoint_mode", Format::Plain),
+    ("EndpointSpec.Ports", "ports", Format::Each(port)),
 ];
 
 /// Flattens a specification to Compose keys. Fields missing from [`FIELDS`] keep their API name in
@@ -177,7 +185,7 @@ fn mode_name(mode: &str) -> &str {
 
 fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, String>) {
     let known = FIELDS.iter().find(|(known, ..)| *known == path);
-    let (name, form) = known.map_or((name, Form::Plain), |(_, name, form)| (*name, *form));
+    let (name, format) = known.map_or((name, Format::Plain), |(_, name, format)| (*name, *format));
     let inner = |path: &str, key: &str| {
         if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
     };
@@ -186,9 +194,9 @@ fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, S
             found.insert(name.to_owned(), text);
         }
     };
-    match (form, value) {
-        (Form::Left, _) | (_, Value::Null) => {}
-        (Form::Plain, Value::Object(entries)) => {
+    match (format, value) {
+        (Format::Omitted, _) | (_, Value::Null) => {}
+        (Format::Plain, Value::Object(entries)) => {
             for (key, value) in entries {
                 // Generated labels are hidden or mapped back to their Compose key.
                 match key.as_str() {
@@ -206,32 +214,34 @@ fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, S
                 }
             }
         }
-        (Form::Variables, Value::Array(list)) => {
+        (Format::Variables, Value::Array(list)) => {
             for entry in list.iter().map(text) {
                 let (key, value) = entry.split_once('=').unwrap_or((&entry, ""));
                 found.insert(inner(name, key), value.to_owned());
             }
         }
-        (Form::Each(write), Value::Array(list)) => {
+        (Format::Each(write), Value::Array(list)) => {
             let all: Vec<String> = list.iter().map(write).collect();
             set(all.join(", "));
         }
-        (Form::Words, Value::Array(list)) => {
-            let quoted = |word: &Value| match text(word) {
-                word if word.is_empty() || word.contains([' ', '\n']) => format!("{word:?}"),
-                word => word,
+        (Format::Command, Value::Array(list)) => {
+            let quoted = |argument: &Value| match text(argument) {
+                argument if argument.is_empty() || argument.contains([' ', '\n']) => {
+                    format!("{argument:?}")
+                }
+                argument => argument,
             };
             set(list.iter().map(quoted).collect::<Vec<_>>().join(" "));
         }
-        (Form::Time, value) => {
+        (Format::Time, value) => {
             let time = value.as_u64().map(Duration::from_nanos);
             set(time.map_or_else(|| text(value), bramble_units::format_duration));
         }
-        (Form::Processors, value) => {
+        (Format::Cpus, value) => {
             set(value.as_f64().map_or_else(|| text(value), |it| (it / 1e9).to_string()));
         }
-        (Form::Bytes, value) => set(bytes(value)),
-        (Form::Image, value) => set(match text(value).split_once("@sha256:") {
+        (Format::Bytes, value) => set(bytes(value)),
+        (Format::Image, value) => set(match text(value).split_once("@sha256:") {
             Some((name, digest)) => format!("{name}@{:.12}", digest),
             None => text(value),
         }),
@@ -260,17 +270,17 @@ fn bytes(value: &Value) -> String {
 fn mount(mount: &Value) -> String {
     let part = |key: &str| text(&mount[key]);
     let source = if part("Type") == "tmpfs" { "tmpfs".to_owned() } else { part("Source") };
-    let mut words: Vec<String> =
-        [source, part("Target")].into_iter().filter(|word| !word.is_empty()).collect();
+    let mut parts: Vec<String> =
+        [source, part("Target")].into_iter().filter(|argument| !argument.is_empty()).collect();
     if mount.get("ReadOnly") == Some(&Value::Bool(true)) {
-        words.push("ro".to_owned());
+        parts.push("ro".to_owned());
     }
     let mut options = BTreeMap::new();
     for (key, value) in entries(mount).filter(|(key, _)| key.ends_with("Options")) {
         collect(key, "", value, &mut options);
     }
     let options = options.into_iter().map(|(key, value)| format!(" {key}={value}"));
-    words.join(":") + &options.collect::<String>()
+    parts.join(":") + &options.collect::<String>()
 }
 
 /// `nofile=1024:2048`
@@ -285,14 +295,14 @@ fn mounted_file(file: &Value) -> String {
     let target = file.get("File").unwrap_or(&Value::Null);
     let mode = target["Mode"].as_u64().unwrap_or_default();
     let owner = (text(&target["UID"]), text(&target["GID"]));
-    let mut words = format!("{} as {}", name.unwrap_or_default(), text(&target["Name"]));
+    let mut label = format!("{} as {}", name.unwrap_or_default(), text(&target["Name"]));
     if owner != ("0".to_owned(), "0".to_owned()) {
-        words.push_str(&format!(" owned by {}:{}", owner.0, owner.1));
+        label.push_str(&format!(" owned by {}:{}", owner.0, owner.1));
     }
     if mode != 0o444 {
-        words.push_str(&format!(" 0{mode:o}"));
+        label.push_str(&format!(" 0{mode:o}"));
     }
-    words
+    label
 }
 
 fn preference(preference: &Value) -> String {
@@ -311,18 +321,18 @@ fn network(network: &Value) -> String {
 /// `8080:80/udp`
 fn port(port: &Value) -> String {
     let part = |key: &str| text(&port[key]);
-    let mut word = [part("PublishedPort"), part("TargetPort")]
+    let mut label = [part("PublishedPort"), part("TargetPort")]
         .into_iter()
         .filter(|number| !number.is_empty() && number != "0")
         .collect::<Vec<_>>()
         .join(":");
     if part("Protocol") != "tcp" {
-        word.push_str(&format!("/{}", part("Protocol")));
+        label.push_str(&format!("/{}", part("Protocol")));
     }
     if part("PublishMode") == "host" {
-        word.push_str(" (host)");
+        label.push_str(" (host)");
     }
-    word
+    label
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(crate) fn changes(
     changed_secrets: &BTreeSet<String>,
     prunes: bool,
 ) -> Vec<Change> {
-    let (mut changes, mut renewed) = (Vec::new(), BTreeSet::new());
+    let (mut changes, mut updated) = (Vec::new(), BTreeSet::new());
     for step in plan(stack, existing, prunes) {
         let (kind, name) = step.object();
         let (action, differences) = match &step {
@@ -40,13 +40,13 @@ pub(crate) fn changes(
                     }
                     SecretOrConfigKind::Config => first_difference(&old.spec.data, &spec.data),
                 };
-                renewed.extend(content.is_some().then(|| (kind, name.to_owned())));
+                updated.extend(content.is_some().then(|| (kind, name.to_owned())));
                 (Action::Change, secret_or_config_differences(&old.spec, spec, content))
             }
             Step::UpdateService { spec, .. } => {
                 let Some(old) = existing.service(name) else { continue };
                 let mut found = differences(&json!(old.spec), &json!(spec));
-                let used = renewed.iter().filter(|(kind, name)| uses(spec, *kind, name));
+                let used = updated.iter().filter(|(kind, name)| uses(spec, *kind, name));
                 found.extend(used.map(|(kind, name)| Difference {
                     field: format!("{kind}s"),
                     old: name.clone(),
@@ -69,11 +69,10 @@ fn secret_or_config_differences(
     new: &SecretOrConfigSpec,
     content: Option<(String, String)>,
 ) -> Vec<Difference> {
-    let labels =
-        |of: &SecretOrConfigSpec| json!({"TaskTemplate": {"ContainerSpec": {"Labels": of.labels}}});
+    let labels = |spec: &SecretOrConfigSpec| json!({"TaskTemplate": {"ContainerSpec": {"Labels": spec.labels}}});
     let mut found = differences(&labels(old), &labels(new));
     found.extend(content.map(|(old, new)| Difference { field: "content".to_owned(), old, new }));
-    let driver = |of: &SecretOrConfigSpec| of.templating.clone().unwrap_or_default().name;
+    let driver = |spec: &SecretOrConfigSpec| spec.templating.clone().unwrap_or_default().name;
     let (old, new) = (driver(old), driver(new));
     if old != new {
         found.push(Difference { field: "template_driver".to_owned(), old, new });

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     error::ComposeError,
-    place::{Place, next},
+    key_path::{KeyPath, next},
     shape::text,
 };
 
@@ -33,17 +33,17 @@ pub(super) fn service<'a>(
     warnings: &mut Vec<String>,
 ) -> Result<ServiceSpec, ComposeError> {
     let Relations { stack, model, .. } = *relations;
-    let place: Place = vec!["services".to_owned(), name.to_owned()];
+    let key_path: KeyPath = vec!["services".to_owned(), name.to_owned()];
     let at = |key: &str| {
-        let place = next(&place, key);
-        move |reason: String| ComposeError::at(&place, reason)
+        let key_path = next(&key_path, key);
+        move |reason: String| ComposeError::at(&key_path, reason)
     };
     let image = match service["image"].as_str() {
         Some(image) => image.to_owned(),
         None if service.get("build").is_some() => format!("{stack}-{name}").to_lowercase(),
-        None => return Err(ComposeError::at(&place, "no image is set: add `image` or `build`")),
+        None => return Err(ComposeError::at(&key_path, "no image is set: add `image` or `build`")),
     };
-    warnings.extend(ignored_values(service).map(|what| format!("services.{name}: {what}")));
+    warnings.extend(ignored_values(service).map(|warning| format!("services.{name}: {warning}")));
     // A service whose completion others wait for becomes a job.
     let is_awaited = relations.awaited.contains(name);
     let deploy = &service["deploy"];
@@ -55,7 +55,7 @@ pub(super) fn service<'a>(
         image,
         mounts: mounts(stack, service, model).map_err(at("volumes"))?,
         privileges: privileges::security(name, service, warnings),
-        ..container(stack, service, model).map_err(|reason| ComposeError::at(&place, reason))?
+        ..container(stack, service, model).map_err(|reason| ComposeError::at(&key_path, reason))?
     };
     Ok(ServiceSpec {
         name: format!("{stack}_{name}"),
@@ -136,13 +136,13 @@ fn ignored_values(service: &Value) -> impl Iterator<Item = String> {
 
 /// Encodes a service's dependencies as a label value.
 fn dependencies(stack: &str, service: &Value) -> String {
-    let word = |needed: &Value| match needed["condition"].as_str() {
+    let condition = |needed: &Value| match needed["condition"].as_str() {
         Some("service_healthy") => "healthy",
         Some("service_completed_successfully") => "done",
         _ => "started",
     };
     let needed = entries(&service["depends_on"]);
-    let needed = needed.map(|(name, needed)| format!("{stack}_{name}={}", word(needed)));
+    let needed = needed.map(|(name, needed)| format!("{stack}_{name}={}", condition(needed)));
     needed.collect::<Vec<_>>().join(" ")
 }
 
@@ -179,9 +179,9 @@ fn mode(service: &Value, is_awaited: bool) -> Result<ServiceMode, String> {
     let deploy = &service["deploy"];
     let replicas = service["scale"].as_u64().or_else(|| deploy["replicas"].as_u64());
     let restart = service["restart"].as_str().unwrap_or("no");
-    let ends = is_awaited && (restart == "no" || restart.starts_with("on-failure"));
-    let usual = if ends { "replicated-job" } else { "replicated" };
-    let mode = deploy["mode"].as_str().unwrap_or(usual);
+    let is_job = is_awaited && (restart == "no" || restart.starts_with("on-failure"));
+    let default = if is_job { "replicated-job" } else { "replicated" };
+    let mode = deploy["mode"].as_str().unwrap_or(default);
     if replicas.is_some() && mode.starts_with("global") {
         return Err(
             "a global service cannot set replicas: it runs one task on every node".to_owned()
@@ -224,8 +224,8 @@ fn restart_policy(service: &Value) -> Result<Option<RestartPolicy>, String> {
 }
 
 /// Translates a `restart` value to a Swarm restart condition.
-fn restart_condition(word: &str) -> String {
-    match word {
+fn restart_condition(condition: &str) -> String {
+    match condition {
         "always" | "unless-stopped" => "any",
         "no" | "false" => "none",
         other => other,

@@ -105,7 +105,7 @@ configs: {conf: {content: 'a=${HOME_DIR:-b}'}}
 
 #[test]
 fn errors_include_the_line() {
-    for (text, words) in [
+    for (text, expected) in [
         (
             "services:\n  web:\n    image: x\n    ports: [\"80:x\"]\n",
             "compose.yml:4: services.web.ports",
@@ -129,7 +129,7 @@ fn errors_include_the_line() {
         ),
     ] {
         let error = deploy(&[("/lab/compose.yml", text)]).expect_err(text).to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
 }
 
@@ -258,7 +258,7 @@ configs: {site.conf: {content: own}}
     ];
     let stack = deploy(&files).expect("it is valid");
     let access = |_: &Path| Some(Access { mode: 0o750, user: 7, group: 8 });
-    let stack = stack.with_files_beside(&Directory(files.into()), access).expect("readable files");
+    let stack = stack.with_mounted_files(&Directory(files.into()), access).expect("readable files");
     let names: Vec<_> = stack.configs.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["lab_site.conf", "lab_site.conf-2", "lab_run.sh"]);
     assert_eq!(stack.configs[1].data, "bGlzdGVuIDgw");
@@ -392,7 +392,7 @@ volumes: {data: {}}
 
 #[test]
 fn a_misspelt_key_that_locates_data_is_refused() {
-    for (service, volume, meant) in [
+    for (service, volume, intended) in [
         ("volume: ['./data:/data']", "", "volumes"),
         ("Volumes: ['./data:/data']", "", "volumes"),
         ("mounts: ['./data:/data']", "", "volumes"),
@@ -410,7 +410,7 @@ fn a_misspelt_key_that_locates_data_is_refused() {
         let text =
             format!("services:\n  db: {{image: db, {service}}}\nvolumes: {{data: {{{volume}}}}}");
         let error = deploy(&[("/lab/compose.yml", text.leak())]).unwrap_err().to_string();
-        assert!(error.contains(&format!("did you mean `{meant}`?")), "{error}");
+        assert!(error.contains(&format!("did you mean `{intended}`?")), "{error}");
     }
 }
 

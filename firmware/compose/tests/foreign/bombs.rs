@@ -6,7 +6,7 @@ use crate::{cpu_time, deploy};
 
 /// Time limit, relative to a [`large`] file, for bombs that are detected only after parsing. The
 /// classic alias bomb gets a third of that file's time.
-const LONGER: u32 = 50;
+const TIME_FACTOR: u32 = 50;
 const MEMORY: u64 = 32 << 20;
 
 /// This process's peak memory usage in bytes.
@@ -21,9 +21,9 @@ fn peak() -> u64 {
 fn large() -> Duration {
     let values: String = (0..12_000).map(|number| format!("  a{number}: x\n")).collect();
     let text = format!("x-a:\n{values}services: {{web: {{image: x}}}}\n");
-    let began = cpu_time();
+    let started = cpu_time();
     assert_eq!(deploy(text.as_bytes(), &[]), Ok(1));
-    cpu_time() - began
+    cpu_time() - started
 }
 
 /// Ten levels of nine aliases each.
@@ -99,9 +99,9 @@ fn expansion_bombs_are_rejected_quickly() {
     ];
     let mut times = Vec::new();
     for (name, text, variables) in cases {
-        let (began, before) = (cpu_time(), peak());
+        let (started, before) = (cpu_time(), peak());
         let refused = deploy(text.as_bytes(), &[(".env", variables.as_bytes())]);
-        let (took, grown) = (cpu_time() - began, peak() - before);
+        let (took, grown) = (cpu_time() - started, peak() - before);
         println!("{name}: {} MiB: {refused:?}", grown >> 20);
         assert!(refused.is_err(), "{name} is deployed");
         assert!(grown < MEMORY, "{name} took {} MiB", grown >> 20);
@@ -111,7 +111,7 @@ fn expansion_bombs_are_rejected_quickly() {
     let large = large();
     for (name, took) in times {
         println!("{name}: {:.1} times", took.div_duration_f32(large));
-        let granted = if name == "aliases" { large / 3 } else { large * LONGER };
-        assert!(took < granted, "{name} took {took:?}, a large file {large:?}");
+        let limit = if name == "aliases" { large / 3 } else { large * TIME_FACTOR };
+        assert!(took < limit, "{name} took {took:?}, a large file {large:?}");
     }
 }

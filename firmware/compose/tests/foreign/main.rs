@@ -3,7 +3,7 @@
 #![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
 mod bombs;
-mod damaged;
+mod mutations;
 
 use std::{
     collections::BTreeMap,

@@ -145,7 +145,7 @@ const SERVICE: &[(&str, &[&str])] = &[
 ];
 
 /// Invalid settings.
-const WRONG: &[&str] = &[
+const INVALID: &[&str] = &[
     "depends_on: [missing]",
     "networks: [none-such]",
     "ports: ['80:x']",
@@ -155,7 +155,7 @@ const WRONG: &[&str] = &[
 ];
 
 /// Other top-level keys.
-const REST: &[(&str, &[&str])] = &[
+const TOP_LEVEL: &[(&str, &[&str])] = &[
     ("name", &["shop", "my_shop-2"]),
     ("version", &["'3'", "\"3.8\""]),
     ("x-notes", &["{a: [1, 2]}"]),
@@ -172,7 +172,7 @@ impl Rng {
         usize::try_from(self.0 % limit as u64).expect("it is small")
     }
 
-    fn one<'a>(&mut self, all: &[&'a str]) -> &'a str {
+    fn choose<'a>(&mut self, all: &[&'a str]) -> &'a str {
         all[self.below(all.len())]
     }
 }
@@ -182,9 +182,9 @@ pub(crate) fn file(seeds: &[u64]) -> String {
     let rng = |seed: u64| Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let mut text = String::new();
     let mut rest = rng(seeds[0] + 1_000_000);
-    for (key, values) in REST {
+    for (key, values) in TOP_LEVEL {
         if rest.below(4) == 0 {
-            let _ = writeln!(text, "{key}: {}", rest.one(values));
+            let _ = writeln!(text, "{key}: {}", rest.choose(values));
         }
     }
     text.push_str("services:\n  other: {image: redis}\n");
@@ -196,25 +196,28 @@ pub(crate) fn file(seeds: &[u64]) -> String {
         keys.sort_unstable();
         keys.dedup();
         for (key, values) in keys.into_iter().map(|key| SERVICE[key]) {
-            let _ = writeln!(text, "    {key}: {}", rng.one(values));
+            let _ = writeln!(text, "    {key}: {}", rng.choose(values));
         }
         if rng.below(24) == 0 {
-            let _ = writeln!(text, "    {}", rng.one(WRONG));
+            let _ = writeln!(text, "    {}", rng.choose(INVALID));
         }
     }
-    text.push_str(rest.one(&[
+    text.push_str(rest.choose(&[
         "networks: {front: null, back: {internal: true}}\n",
         "networks: {front: {driver: overlay, ipam: {config: [{subnet: 10.9.0.0/24}]}}, back: {external: true}}\n",
         "networks: {front: {attachable: true, labels: [a=b]}, back: {name: own}}\n",
     ]));
-    text.push_str(rest.one(&[
+    text.push_str(rest.choose(&[
         "volumes: {data: null}\n",
         "volumes: {data: {external: true}}\n",
         "volumes: {data: {driver: local, driver_opts: {type: nfs, device: ':/x'}}}\n",
     ]));
     text.push_str("secrets: {key: {file: ./key.txt}}\n");
     text.push_str(
-        rest.one(&["configs: {conf: {content: 'a: $$b'}}\n", "configs: {conf: {file: ./conf}}\n"]),
+        rest.choose(&[
+            "configs: {conf: {content: 'a: $$b'}}\n",
+            "configs: {conf: {file: ./conf}}\n",
+        ]),
     );
     text
 }

@@ -3,7 +3,7 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this is a test binary")]
 
+mod docker_compose;
+mod docker_stack;
 mod generated;
-mod judge;
 mod keys;
-mod stack_judge;

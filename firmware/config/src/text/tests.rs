@@ -24,7 +24,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 fn windows_1252(text: &str) -> Vec<u8> {
-    let byte = |letter| match letter {
+    let byte = |character| match character {
         '€' => 0x80,
         '‘' => 0x91,
         '’' => 0x92,

@@ -14,7 +14,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::{BlockDevice, gpt, list};
 use crate::{
-    Places,
+    SystemPaths,
     disk::{Disk, Extent, SECTOR, number},
     ioctl::{self, PartitionChange},
 };
@@ -44,7 +44,7 @@ pub enum EraseError {
 ///
 /// # Errors
 /// If the disk is in use or fails.
-pub fn erase(places: &Places, disk: &BlockDevice, has_quotas: bool) -> Result<(), EraseError> {
+pub fn erase(paths: &SystemPaths, disk: &BlockDevice, has_quotas: bool) -> Result<(), EraseError> {
     let program =
         ["/usr/sbin/mke2fs", "/sbin/mke2fs"].into_iter().find(|it| Path::new(it).exists());
     let program = program.ok_or(EraseError::Refused("mke2fs is missing: install e2fsprogs"))?;
@@ -54,12 +54,12 @@ pub fn erase(places: &Places, disk: &BlockDevice, has_quotas: bool) -> Result<()
     let file =
         disk.claim(true).map_err(|_| EraseError::Refused("the disk is in use or read-only"))?;
     // Checked with the device open, after which its name cannot pass to another disk.
-    if !list(places).contains(disk) {
+    if !list(paths).contains(disk) {
         return Err(EraseError::Refused("the disk was replaced"));
     }
-    write_table(places, disk, file)?;
-    let (partition, began) = (Disk::named(places, &disk.name).partition(1), Instant::now());
-    while !partition.exists() && began.elapsed() < PARTITION_TIMEOUT {
+    write_table(paths, disk, file)?;
+    let (partition, started) = (Disk::named(paths, &disk.name).partition(1), Instant::now());
+    while !partition.exists() && started.elapsed() < PARTITION_TIMEOUT {
         thread::sleep(Duration::from_millis(50));
     }
     let ratio = if disk.bytes > 256 << 30 { 65_536 } else { 16_384 };
@@ -76,12 +76,12 @@ pub fn erase(places: &Places, disk: &BlockDevice, has_quotas: bool) -> Result<()
     output.status.success().then_some(()).ok_or_else(message)
 }
 
-fn write_table(places: &Places, disk: &BlockDevice, file: File) -> io::Result<()> {
-    let known = Disk::named(places, &disk.name);
+fn write_table(paths: &SystemPaths, disk: &BlockDevice, file: File) -> io::Result<()> {
+    let known = Disk::named(paths, &disk.name);
     for (index, extent) in (1..=u8::MAX).filter_map(|index| Some((index, known.extent(index)?))) {
         ioctl::change_partition(&file, PartitionChange::Remove, index, extent)?;
     }
-    let queue = places.sources.sys.join("block").join(&disk.name).join("queue");
+    let queue = paths.sources.sys.join("block").join(&disk.name).join("queue");
     let sector = number(&queue.join("logical_block_size")).unwrap_or(SECTOR);
     let mut ids = [[0; 16]; 2];
     let drawn = SystemRandom::new().fill(ids.as_flattened_mut());

@@ -24,12 +24,12 @@ pub(super) fn table(bytes: u64, sector: u64, [disk, part]: [[u8; 16]; 2]) -> Vec
     let length = entries.len() as u64 / sector;
     let header = |own: u64, other: u64, entries_at: u64| {
         let words = [0x1_0000, HEADER_BYTES, 0, 0].map(u32::to_le_bytes);
-        let places = [own, other, 2 + length, last - length - 1].map(u64::to_le_bytes);
+        let paths = [own, other, 2 + length, last - length - 1].map(u64::to_le_bytes);
         let counts = [ENTRIES, ENTRY_BYTES, crc32fast::hash(&entries)].map(u32::to_le_bytes);
-        let (words, places, counts) =
-            (words.as_flattened(), places.as_flattened(), counts.as_flattened());
+        let (words, paths, counts) =
+            (words.as_flattened(), paths.as_flattened(), counts.as_flattened());
         let mut header =
-            [b"EFI PART", words, places, &disk, &entries_at.to_le_bytes(), counts].concat();
+            [b"EFI PART", words, paths, &disk, &entries_at.to_le_bytes(), counts].concat();
         let checksum = crc32fast::hash(&header);
         header[16..20].copy_from_slice(&checksum.to_le_bytes());
         (own * sector, header)

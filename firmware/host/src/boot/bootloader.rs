@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::{Places, mailbox::is_raspberry_pi, profile, slot::Slot};
+use crate::{SystemPaths, mailbox::is_raspberry_pi, profile, slot::Slot};
 
 const BUILT_AT: &str = "device-tree/chosen/bootloader/build-timestamp";
 /// For each SoC, the first EEPROM that boots and reports A/B slots: its date and Unix time.
@@ -10,9 +10,9 @@ const OLDEST_EEPROMS: [(&str, &str, u32); 2] =
     [("bcm2711", "2022-10-18", 1_666_051_200), ("bcm2712", "2024-05-13", 1_715_558_400)];
 
 /// Reports an outdated EEPROM and an unknown slot.
-pub(super) fn problems(places: &Places) -> Vec<String> {
-    let mut problems = Vec::from_iter(outdated_eeprom(places));
-    if is_raspberry_pi(&places.sources) && Slot::running(places).is_none() {
+pub(super) fn problems(paths: &SystemPaths) -> Vec<String> {
+    let mut problems = Vec::from_iter(outdated_eeprom(paths));
+    if is_raspberry_pi(&paths.sources) && Slot::running(paths).is_none() {
         problems.push(
             "OS updates are unavailable because the boot slot is unknown: add bramble.slot=a to \
              cmdline.txt on BRAMBLE-A, and bramble.slot=b on BRAMBLE-B"
@@ -22,10 +22,10 @@ pub(super) fn problems(places: &Places) -> Vec<String> {
     problems
 }
 
-fn outdated_eeprom(places: &Places) -> Option<String> {
-    let soc = profile::of_this_board(&places.sources)?.soc.as_deref()?;
+fn outdated_eeprom(paths: &SystemPaths) -> Option<String> {
+    let soc = profile::of_this_board(&paths.sources)?.soc.as_deref()?;
     let (_, date, oldest) = OLDEST_EEPROMS.into_iter().find(|(name, ..)| *name == soc)?;
-    let built_at = fs::read(places.sources.proc.join(BUILT_AT)).ok()?.try_into().ok()?;
+    let built_at = fs::read(paths.sources.proc.join(BUILT_AT)).ok()?.try_into().ok()?;
     (u32::from_be_bytes(built_at) < oldest).then(|| {
         format!(
             "the boot EEPROM is older than {date}, so OS updates may fail: update it with \
@@ -48,7 +48,10 @@ mod tests {
         fs::write(proc.join(BUILT_AT), built_at.to_be_bytes()).unwrap();
         fs::write(proc.join("device-tree/compatible"), model).unwrap();
         fs::write(proc.join("cmdline"), command_line).unwrap();
-        problems(&Places { sources: Sources { proc, ..Sources::default() }, ..Places::default() })
+        problems(&SystemPaths {
+            sources: Sources { proc, ..Sources::default() },
+            ..SystemPaths::default()
+        })
     }
 
     #[test]

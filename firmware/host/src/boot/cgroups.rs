@@ -2,37 +2,36 @@
 
 use std::fs;
 
-use crate::{Places, findings::Findings};
+use crate::{SystemPaths, phase_output::PhaseOutput};
 
 /// Without these, a service's limits would silently not be enforced.
-const NEEDED: &[&str] = &["cpu", "memory", "pids"];
+const REQUIRED_CONTROLLERS: &[&str] = &["cpu", "memory", "pids"];
 
 /// Enables every available controller for the children of the root cgroup.
-pub(super) fn enable_controllers(places: &Places, findings: &mut Findings) {
-    let root = places.sources.sys.join("fs/cgroup");
-    let offered = fs::read_to_string(root.join("cgroup.controllers")).unwrap_or_default();
+pub(super) fn enable_controllers(paths: &SystemPaths, output: &mut PhaseOutput) {
+    let root = paths.sources.sys.join("fs/cgroup");
+    let available = fs::read_to_string(root.join("cgroup.controllers")).unwrap_or_default();
     let mut enabled = Vec::new();
-    for controller in offered.split_ascii_whitespace() {
+    for controller in available.split_ascii_whitespace() {
         // One at a time, because a single failure rejects a whole list.
         match fs::write(root.join("cgroup.subtree_control"), format!("+{controller}")) {
             Ok(()) => enabled.push(controller),
             Err(error) => {
-                findings.problem(format!(
-                    "failed to enable the cgroup controller {controller}: {error}"
-                ));
+                output
+                    .warn(format!("failed to enable the cgroup controller {controller}: {error}"));
             }
         }
     }
     let missing: Vec<&str> =
-        NEEDED.iter().copied().filter(|name| !enabled.contains(name)).collect();
+        REQUIRED_CONTROLLERS.iter().copied().filter(|name| !enabled.contains(name)).collect();
     if !missing.is_empty() {
-        findings.problem(format!(
+        output.warn(format!(
             "this kernel cannot limit {} of containers; some kernels need cgroup_enable=memory \
              in cmdline.txt",
             missing.join(", ")
         ));
     }
-    findings.note(enabled.join(" "));
+    output.set_summary(enabled.join(" "));
 }
 
 #[cfg(test)]
@@ -46,9 +45,9 @@ mod tests {
         fs::create_dir_all(sys.path().join("fs/cgroup")).unwrap();
         fs::write(sys.path().join("fs/cgroup/cgroup.controllers"), "cpu io pids\n").unwrap();
         let sources = Sources { sys: sys.path().to_owned(), ..Sources::default() };
-        let mut findings = Findings::default();
-        enable_controllers(&Places { sources, ..Places::default() }, &mut findings);
-        assert_eq!(findings.note.as_deref(), Some("cpu io pids"));
-        assert!(findings.problems[0].contains("cannot limit memory"), "{:?}", findings.problems);
+        let mut output = PhaseOutput::default();
+        enable_controllers(&SystemPaths { sources, ..SystemPaths::default() }, &mut output);
+        assert_eq!(output.note.as_deref(), Some("cpu io pids"));
+        assert!(output.problems[0].contains("cannot limit memory"), "{:?}", output.problems);
     }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use nix::mount::{MsFlags, mount};
 
-use crate::{Places, disk::Disk, findings::Findings};
+use crate::{SystemPaths, disk::Disk, phase_output::PhaseOutput};
 
 /// The configuration file.
 const FILE: &str = "bramble.toml";
@@ -17,34 +17,34 @@ const BYTES_MAX: u64 = 256 * 1024;
 
 /// Mounts the card's first partition, read-only, and reads the configuration.
 pub(super) fn read(
-    places: &Places,
+    paths: &SystemPaths,
     disk: Option<&Disk>,
-    findings: &mut Findings,
+    output: &mut PhaseOutput,
 ) -> Option<Vec<u8>> {
     let partition = disk?.partition(1);
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // If this fails, the mount reports the error.
-    let _ = std::fs::create_dir_all(&places.card);
-    if let Err(error) = mount(Some(&partition), &places.card, Some("vfat"), flags, None::<&str>) {
-        findings.problem(format!(
+    let _ = std::fs::create_dir_all(&paths.card);
+    if let Err(error) = mount(Some(&partition), &paths.card, Some("vfat"), flags, None::<&str>) {
+        output.warn(format!(
             "cannot read the configuration from the SD card's first partition {}: {error}; flash \
              the card again",
             partition.display()
         ));
         return None;
     }
-    match read_file(&places.card.join(FILE)) {
+    match read_file(&paths.card.join(FILE)) {
         Ok(bytes) => Some(bytes),
         Err(problem) => {
-            findings.problem(problem);
+            output.warn(problem);
             None
         }
     }
 }
 
 /// Raspberry Pi Imager's first-run script; empty if there is none.
-pub fn imagers_script(places: &Places) -> String {
-    let script = read_file(&places.card.join("firstrun.sh")).unwrap_or_default();
+pub fn read_imager_script(paths: &SystemPaths) -> String {
+    let script = read_file(&paths.card.join("firstrun.sh")).unwrap_or_default();
     String::from_utf8_lossy(&script).into_owned()
 }
 

@@ -12,42 +12,42 @@ use nix::{
     unistd::{chdir, chroot},
 };
 
-use crate::findings::Findings;
+use crate::phase_output::PhaseOutput;
 
 /// Type, mount point, flags and options.
 type Mount = (&'static str, &'static str, MsFlags, &'static str);
 
-const QUIET: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
-const PLAIN: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
+const NO_EXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
+const ALLOW_EXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV);
 
 /// Parents come before the mounts below them.
 const MOUNTS: &[Mount] = &[
-    ("proc", "/proc", QUIET, ""),
-    ("sysfs", "/sys", QUIET, ""),
+    ("proc", "/proc", NO_EXEC, ""),
+    ("sysfs", "/sys", NO_EXEC, ""),
     // Debian's kernel is built without DEVTMPFS_MOUNT.
     ("devtmpfs", "/dev", MsFlags::MS_NOSUID, "mode=0755"),
     ("devpts", "/dev/pts", MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC), "mode=0620,ptmxmode=0666"),
-    ("tmpfs", "/dev/shm", PLAIN, "mode=1777"),
-    ("tmpfs", "/run", PLAIN, "mode=0755"),
-    ("tmpfs", "/tmp", PLAIN, "mode=1777"),
-    ("cgroup2", "/sys/fs/cgroup", QUIET, "nsdelegate"),
+    ("tmpfs", "/dev/shm", ALLOW_EXEC, "mode=1777"),
+    ("tmpfs", "/run", ALLOW_EXEC, "mode=0755"),
+    ("tmpfs", "/tmp", ALLOW_EXEC, "mode=1777"),
+    ("cgroup2", "/sys/fs/cgroup", NO_EXEC, "nsdelegate"),
 ];
 
 /// The temporary mount point for the bind mount of the root.
-const OTHER_ROOT: &str = "/mnt";
+const NEW_ROOT: &str = "/mnt";
 
 /// Mounts the virtual file systems, keeping existing mounts.
-pub(super) fn mount_all(findings: &mut Findings) {
+pub(super) fn mount_all(output: &mut PhaseOutput) {
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     if let Err(error) = leave_initial_rootfs() {
-        findings.problem(format!(
+        output.warn(format!(
             "containers may fail to start: cannot switch from the initial root file system: \
              {error}"
         ));
     }
     for (kind, directory, flags, options) in MOUNTS {
         if let Err(error) = mount_one(kind, Path::new(directory), *flags, options) {
-            findings.problem(format!("failed to mount {directory}: {error}"));
+            output.warn(format!("failed to mount {directory}: {error}"));
         }
     }
 }
@@ -76,9 +76,9 @@ fn leave_initial_rootfs() -> Result<(), Errno> {
     if kind != statfs::TMPFS_MAGIC && kind != RAMFS_MAGIC {
         return Ok(());
     }
-    let _ = fs::create_dir_all(OTHER_ROOT);
-    mount(Some("/"), OTHER_ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
-    chdir(OTHER_ROOT)?;
+    let _ = fs::create_dir_all(NEW_ROOT);
+    mount(Some("/"), NEW_ROOT, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+    chdir(NEW_ROOT)?;
     mount(Some("."), "/", None::<&str>, MsFlags::MS_MOVE, None::<&str>)?;
     chroot(".")?;
     chdir("/")

@@ -6,11 +6,11 @@ use bramble_cluster::chain;
 
 use super::{Report, print_console};
 use crate::{
-    Places, power, profile,
+    SystemPaths, power, profile,
     slot::Slot,
     update::{
-        BootSettings, Card, Ledger, Reboot, SettingsState, begin_settings_trial, check_settings,
-        choose_try_boot, commit_settings,
+        BootSettings, Card, Reboot, SettingsState, UpdateHistory, begin_settings_trial,
+        check_settings, choose_try_boot, commit_settings,
     },
 };
 
@@ -23,7 +23,7 @@ const OS_TRIAL_SECONDS_MIN: u64 = 60;
 
 /// The boot settings in `bramble.toml`, already checked for valid syntax.
 #[derive(Debug, Clone, Copy)]
-pub struct Requested<'a> {
+pub struct RequestedSettings<'a> {
     /// Overlay names, each with optional parameters after a comma.
     pub overlays: &'a [String],
     /// Additions to the kernel command line.
@@ -37,20 +37,20 @@ pub struct Requested<'a> {
 ///
 /// `requested` is `None` if the file is unreadable, which keeps the committed settings.
 pub fn apply_settings(
-    places: &Places,
+    paths: &SystemPaths,
     report: &mut Report,
-    requested: Option<Requested<'_>>,
+    requested: Option<RequestedSettings<'_>>,
     feed: &mut dyn FnMut(),
 ) {
-    if let Err(error) = reconcile(places, report, requested, feed) {
+    if let Err(error) = reconcile(paths, report, requested, feed) {
         report.problems.push(format!("{SUBJECT}: {}", chain(error.as_ref())));
     }
 }
 
 fn reconcile(
-    places: &Places,
+    paths: &SystemPaths,
     report: &mut Report,
-    requested: Option<Requested<'_>>,
+    requested: Option<RequestedSettings<'_>>,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
     let is_empty = requested.is_none_or(|it| {
@@ -62,30 +62,30 @@ fn reconcile(
     };
     let shipped = BootSettings::shipped_overlays(&mut card, slot)?;
     let applied = BootSettings::of_slot(&mut card, slot)?;
-    let mut wanted = match requested {
-        Some(requested) => resolve(places, requested, &shipped, &mut report.problems),
+    let mut desired = match requested {
+        Some(requested) => resolve(paths, requested, &shipped, &mut report.problems),
         None => applied.clone(),
     };
-    wanted.keep_edits_of(&applied);
+    desired.keep_edits_of(&applied);
     if report.is_trial {
         report.problems.extend(lost_edits(&mut card, slot, &applied));
     }
-    match check_settings(&mut card, slot, &applied, &wanted)? {
+    match check_settings(&mut card, slot, &applied, &desired)? {
         SettingsState::Applied => Ok(()),
         SettingsState::Changed => {
-            ensure_changeable(places, report, &mut card)?;
-            start_trial(places, &mut card, slot, &wanted, feed)
+            ensure_changeable(paths, report, &mut card)?;
+            start_trial(paths, &mut card, slot, &desired, feed)
         }
         // Once committed, settings that hide the file could never be changed again.
         SettingsState::OnTrial if requested.is_none() => {
             print_console(&format!("problem: {SUBJECT}: the file is unreadable with them"));
-            reboot(places)
+            reboot(paths)
         }
         SettingsState::OnTrial => {
             print_console(&format!("testing the new boot settings for {TRIAL_SECONDS} s"));
-            if let Err(error) = finish_trial(places, report, &mut card, slot, feed) {
+            if let Err(error) = finish_trial(paths, report, &mut card, slot, feed) {
                 print_console(&format!("problem: {SUBJECT}: {}", chain(error.as_ref())));
-                reboot(places);
+                reboot(paths);
             }
             Ok(())
         }
@@ -99,30 +99,30 @@ fn reconcile(
 
 /// The requested settings that this board can use. Each of the others becomes a health warning.
 fn resolve(
-    places: &Places,
-    requested: Requested<'_>,
+    paths: &SystemPaths,
+    requested: RequestedSettings<'_>,
     shipped: &[String],
     problems: &mut Vec<String>,
 ) -> BootSettings {
-    let soc = profile::of_this_board(&places.sources).and_then(|board| board.soc.as_deref());
+    let soc = profile::of_this_board(&paths.sources).and_then(|board| board.soc.as_deref());
     let is_pi_5 = soc == Some("bcm2712");
     let mut arguments = Vec::new();
     for word in requested.kernel_arguments.iter().flat_map(|line| line.split_whitespace()) {
-        match delayed_harm(word, is_pi_5) {
+        match delayed_risk(word, is_pi_5) {
             Some(harm) => problems.push(format!("[board] kernel_arguments: ignoring {harm}")),
             None => arguments.push(word.to_owned()),
         }
     }
-    let mut wanted = BootSettings::with_kernel_arguments(&arguments);
+    let mut desired = BootSettings::with_kernel_arguments(&arguments);
     for overlay in requested.overlays {
-        problems.extend(wanted.add_overlay(overlay, &places.card, shipped, is_pi_5).err());
+        problems.extend(desired.add_overlay(overlay, &paths.card, shipped, is_pi_5).err());
     }
-    problems.extend(requested.config_txt.iter().filter_map(|line| wanted.add_option(line).err()));
-    wanted
+    problems.extend(requested.config_txt.iter().filter_map(|line| desired.add_option(line).err()));
+    desired
 }
 
 /// Describes a kernel argument that could pass its trial and break updates later.
-fn delayed_harm(argument: &str, is_pi_5: bool) -> Option<String> {
+fn delayed_risk(argument: &str, is_pi_5: bool) -> Option<String> {
     let is_short = |seconds: &str| seconds.parse::<u64>().is_ok_and(|it| it < OS_TRIAL_SECONDS_MIN);
     let harm = if is_pi_5 && argument.starts_with("cma=") && !argument.contains('@') {
         "a Pi 5's firmware can reach only the first GiB; use cma=SIZE@0-1G".to_owned()
@@ -148,13 +148,13 @@ fn lost_edits(card: &mut Card, running: Slot, applied: &BootSettings) -> Option<
 
 /// Settings are committed only if a boot with them can still change them.
 fn ensure_changeable(
-    places: &Places,
+    paths: &SystemPaths,
     report: &Report,
     card: &mut Card,
 ) -> Result<(), &'static str> {
     if report.data_is_temporary {
         Err("the data partition is unavailable")
-    } else if choose_try_boot(card, &places.sources).is_one_shot() {
+    } else if choose_try_boot(card, &paths.sources).is_one_shot() {
         Ok(())
     } else {
         Err("this board's firmware does not respond, or cannot roll back a failed boot")
@@ -162,51 +162,51 @@ fn ensure_changeable(
 }
 
 fn start_trial(
-    places: &Places,
+    paths: &SystemPaths,
     card: &mut Card,
     running: Slot,
-    wanted: &BootSettings,
+    desired: &BootSettings,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
     print_console("applying the boot settings; the board will reboot");
     // The copy overwrites a staged update, and must not be mistaken for it.
-    let before = Ledger::read(&places.bramble());
-    let mut ledger = before.clone();
+    let before = UpdateHistory::read(&paths.data_dir());
+    let mut history = before.clone();
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    ledger.started(running, true, u64::try_from(now).unwrap_or(0));
-    ledger.begin_install();
-    if ledger != before {
-        ledger.write(&places.bramble())?;
+    history.started(running, true, u64::try_from(now).unwrap_or(0));
+    history.begin_install();
+    if history != before {
+        history.write(&paths.data_dir())?;
     }
-    begin_settings_trial(card, running, wanted, feed)?;
-    let armed = choose_try_boot(card, &places.sources).arm(card, running.other())?;
+    begin_settings_trial(card, running, desired, feed)?;
+    let armed = choose_try_boot(card, &paths.sources).arm(card, running.other())?;
     if let Reboot::Argument(argument) = armed {
-        fs::write(places.run.join(power::ARGUMENT), argument)?;
+        fs::write(paths.run.join(power::ARGUMENT), argument)?;
     }
-    reboot(places)
+    reboot(paths)
 }
 
 fn finish_trial(
-    places: &Places,
+    paths: &SystemPaths,
     report: &mut Report,
     card: &mut Card,
     running: Slot,
     feed: &mut dyn FnMut(),
 ) -> Result<(), Box<dyn Error>> {
-    ensure_changeable(places, report, card)?;
+    ensure_changeable(paths, report, card)?;
     for _ in 0..TRIAL_SECONDS {
         feed();
         thread::sleep(Duration::from_secs(1));
     }
     // A driver that started in the meantime may have broken the mailbox.
-    ensure_changeable(places, report, card)?;
+    ensure_changeable(paths, report, card)?;
     commit_settings(card, running)?;
     report.is_trial = false;
     Ok(())
 }
 
-fn reboot(places: &Places) -> ! {
-    power::settle(places);
+fn reboot(paths: &SystemPaths) -> ! {
+    power::prepare_shutdown(paths);
     power::reboot()
 }
 
@@ -220,10 +220,10 @@ mod tests {
         fs::create_dir(root.path().join("device-tree")).unwrap();
         fs::write(root.path().join("device-tree/compatible"), model).unwrap();
         let sources = Sources { proc: root.path().to_owned(), ..Sources::default() };
-        let (places, mut problems) = (Places { sources, ..Places::default() }, Vec::new());
+        let (paths, mut problems) = (SystemPaths { sources, ..SystemPaths::default() }, Vec::new());
         let kernel_arguments = &[arguments.to_owned()];
-        let requested = Requested { overlays: &[], kernel_arguments, config_txt: &[] };
-        (resolve(&places, requested, &[], &mut problems), problems)
+        let requested = RequestedSettings { overlays: &[], kernel_arguments, config_txt: &[] };
+        (resolve(&paths, requested, &[], &mut problems), problems)
     }
 
     #[test]

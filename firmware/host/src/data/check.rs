@@ -11,7 +11,7 @@ use std::{
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::Places;
+use crate::SystemPaths;
 
 /// How to run e2fsck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,9 +21,9 @@ pub enum Repair {
     /// Safe repairs only.
     Preen,
     /// All repairs.
-    Whole,
+    Full,
     /// All repairs, using the backup superblock in the second block group.
-    FromCopy,
+    BackupSuperblock,
 }
 
 /// Far longer than a repair of the largest card.
@@ -55,7 +55,7 @@ pub enum CheckError {
     Disk,
     /// The repair timed out.
     #[error("the repair took longer than {} minutes", TIMEOUT.as_secs() / 60)]
-    TooLong,
+    Timeout,
 }
 
 impl Repair {
@@ -64,8 +64,8 @@ impl Repair {
             Self::IfNeeded => &["-p"],
             // Force a full check, because replaying the journal was not enough.
             Self::Preen => &["-f", "-p"],
-            Self::Whole => &["-f", "-y"],
-            Self::FromCopy => &["-f", "-y", "-b", "32768", "-B", "4096"],
+            Self::Full => &["-f", "-y"],
+            Self::BackupSuperblock => &["-f", "-y", "-b", "32768", "-B", "4096"],
         }
     }
 }
@@ -78,30 +78,30 @@ pub(super) fn repair(
     program: &Path,
     partition: &Path,
     has_superblock: bool,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> Result<Repair, CheckError> {
-    let forced = if has_superblock { Repair::Whole } else { Repair::FromCopy };
-    match run(program, partition, Repair::Preen, TIMEOUT, pulse) {
+    let forced = if has_superblock { Repair::Full } else { Repair::BackupSuperblock };
+    match run(program, partition, Repair::Preen, TIMEOUT, keep_alive) {
         Err(CheckError::Uncorrected(status)) if status.code().is_some() => {
-            run(program, partition, forced, TIMEOUT, pulse).map(|()| forced)
+            run(program, partition, forced, TIMEOUT, keep_alive).map(|()| forced)
         }
         outcome => outcome.map(|()| Repair::Preen),
     }
 }
 
-/// Checks an ext4 file system that is not mounted, and calls `pulse` meanwhile.
+/// Checks an ext4 file system that is not mounted, and calls `keep_alive` meanwhile.
 ///
 /// # Errors
 /// If errors remain.
 pub fn check(
-    places: &Places,
+    paths: &SystemPaths,
     partition: &Path,
     method: Repair,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> Result<(), CheckError> {
     match method {
-        Repair::Whole => repair(&places.checker, partition, true, pulse).map(drop),
-        _ => run(&places.checker, partition, method, TIMEOUT, pulse),
+        Repair::Full => repair(&paths.checker, partition, true, keep_alive).map(drop),
+        _ => run(&paths.checker, partition, method, TIMEOUT, keep_alive),
     }
 }
 
@@ -110,26 +110,27 @@ fn run(
     partition: &Path,
     repair: Repair,
     timeout: Duration,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> Result<(), CheckError> {
-    let failed = |source| CheckError::Run { program: program.to_owned(), source };
+    let to_error = |source| CheckError::Run { program: program.to_owned(), source };
     let output = memfd_create("e2fsck", MemfdFlags::CLOEXEC).map_err(io::Error::from);
-    let mut output = File::from(output.map_err(failed)?);
+    let mut output = File::from(output.map_err(to_error)?);
     // The output of a forced repair has no bound.
     let sink = || match repair {
-        Repair::IfNeeded | Repair::Preen => output.try_clone().map(Stdio::from).map_err(failed),
-        Repair::Whole | Repair::FromCopy => Ok(Stdio::null()),
+        Repair::IfNeeded | Repair::Preen => output.try_clone().map(Stdio::from).map_err(to_error),
+        Repair::Full | Repair::BackupSuperblock => Ok(Stdio::null()),
     };
     let mut command = Command::new(program);
     command.args(repair.arguments()).arg(partition);
     command.stdin(Stdio::null()).stdout(sink()?).stderr(sink()?);
-    let mut child = command.spawn().map_err(failed)?;
-    let status = wait(&mut child, timeout, pulse).map_err(failed)?.ok_or(CheckError::TooLong)?;
+    let mut child = command.spawn().map_err(to_error)?;
+    let status =
+        wait(&mut child, timeout, keep_alive).map_err(to_error)?.ok_or(CheckError::Timeout)?;
     if status.code().is_some_and(|code| code < UNCORRECTED) {
         return Ok(());
     }
     let mut bytes = Vec::new();
-    output.rewind().and_then(|()| output.read_to_end(&mut bytes)).map_err(failed)?;
+    output.rewind().and_then(|()| output.read_to_end(&mut bytes)).map_err(to_error)?;
     let text = String::from_utf8_lossy(&bytes);
     let is_disk = IO_ERRORS.iter().any(|message| text.contains(message));
     Err(if is_disk { CheckError::Disk } else { CheckError::Uncorrected(status) })
@@ -138,19 +139,19 @@ fn run(
 fn wait(
     child: &mut Child,
     timeout: Duration,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> io::Result<Option<ExitStatus>> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(Some(status));
         }
-        if began.elapsed() > timeout {
+        if started.elapsed() > timeout {
             child.kill()?;
             child.wait()?;
             return Ok(None);
         }
-        pulse();
+        keep_alive();
         thread::sleep(POLL_INTERVAL);
     }
 }
@@ -179,6 +180,6 @@ mod tests {
         // Bash accepts the options `-f -p`, and runs the "partition".
         let outcome =
             run(Path::new("/bin/bash"), script.path(), Repair::Preen, POLL_INTERVAL, &mut || {});
-        assert!(matches!(outcome, Err(CheckError::TooLong)), "{outcome:?}");
+        assert!(matches!(outcome, Err(CheckError::Timeout)), "{outcome:?}");
     }
 }

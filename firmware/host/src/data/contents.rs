@@ -40,7 +40,7 @@ impl Contents {
         extent: Extent,
         template: &Path,
         is_listed: bool,
-        pulse: &mut dyn FnMut(),
+        keep_alive: &mut dyn FnMut(),
     ) -> io::Result<Self> {
         let start = extent.start * SECTOR;
         let read = |offset: u64| {
@@ -48,7 +48,7 @@ impl Contents {
             disk.read_exact_at(&mut bytes, start + offset).map(|()| bytes)
         };
         if let Some(primary) = Superblock::parse(&read(superblock::OFFSET)?) {
-            let is_blank = !is_listed && is_unused(disk, start, template, pulse)?;
+            let is_blank = !is_listed && is_unused(disk, start, template, keep_alive)?;
             return Ok(if is_blank { Self::Blank } else { Self::Ext4(Some(primary)) });
         }
         for (offset, signature) in OTHER_FORMATS {
@@ -62,7 +62,7 @@ impl Contents {
                 return Ok(Self::Ext4(None));
             }
         }
-        Ok(if is_unused(disk, start, template, pulse)? { Self::Blank } else { Self::Unknown })
+        Ok(if is_unused(disk, start, template, keep_alive)? { Self::Blank } else { Self::Unknown })
     }
 }
 
@@ -72,11 +72,11 @@ fn is_unused(
     disk: &File,
     mut offset: u64,
     template: &Path,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> io::Result<bool> {
     let mut template = unpack(template)?;
     loop {
-        pulse();
+        keep_alive();
         let expected = chunk(&mut template)?;
         if expected.is_empty() {
             return Ok(true);

@@ -39,37 +39,37 @@ pub enum FormatError {
     },
 }
 
-/// Writes an empty file system to a partition, calling `pulse` periodically.
+/// Writes an empty file system to a partition, calling `keep_alive` periodically.
 ///
 /// The superblock is written last, so that a partition looks unformatted after a power cut.
 /// Unchanged chunks are skipped to reduce wear.
 pub fn format(
     template: &Path,
     partition: &Path,
-    pulse: &mut dyn FnMut(),
+    keep_alive: &mut dyn FnMut(),
 ) -> Result<(), FormatError> {
-    let unread = |source| FormatError::Template { path: template.to_owned(), source };
-    let unwritten = |source| FormatError::Write { path: partition.to_owned(), source };
+    let read_error = |source| FormatError::Template { path: template.to_owned(), source };
+    let write_error = |source| FormatError::Write { path: partition.to_owned(), source };
 
-    let mut content = unpack(template).map_err(unread)?;
-    let disk = OpenOptions::new().read(true).write(true).open(partition).map_err(unwritten)?;
+    let mut content = unpack(template).map_err(read_error)?;
+    let disk = OpenOptions::new().read(true).write(true).open(partition).map_err(write_error)?;
 
-    let beginning = chunk(&mut content.by_ref().take(FIRST_BLOCK)).map_err(unread)?;
-    put(&disk, 0, &vec![0; beginning.len()]).map_err(unwritten)?;
-    disk.sync_all().map_err(unwritten)?;
-    let mut at = beginning.len();
+    let first_block = chunk(&mut content.by_ref().take(FIRST_BLOCK)).map_err(read_error)?;
+    write_if_changed(&disk, 0, &vec![0; first_block.len()]).map_err(write_error)?;
+    disk.sync_all().map_err(write_error)?;
+    let mut at = first_block.len();
     loop {
-        pulse();
-        let bytes = chunk(&mut content).map_err(unread)?;
+        keep_alive();
+        let bytes = chunk(&mut content).map_err(read_error)?;
         if bytes.is_empty() {
             break;
         }
-        put(&disk, at, &bytes).map_err(unwritten)?;
+        write_if_changed(&disk, at, &bytes).map_err(write_error)?;
         at += bytes.len();
     }
-    disk.sync_all().map_err(unwritten)?;
-    put(&disk, 0, &beginning).map_err(unwritten)?;
-    disk.sync_all().map_err(unwritten)
+    disk.sync_all().map_err(write_error)?;
+    write_if_changed(&disk, 0, &first_block).map_err(write_error)?;
+    disk.sync_all().map_err(write_error)
 }
 
 /// The bytes of the empty file system.
@@ -85,11 +85,11 @@ pub(super) fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
 }
 
 /// Writes `bytes` unless the disk already has them.
-fn put(disk: &File, at: usize, bytes: &[u8]) -> io::Result<()> {
+fn write_if_changed(disk: &File, at: usize, bytes: &[u8]) -> io::Result<()> {
     let at = u64::try_from(at).unwrap_or(u64::MAX);
-    let mut there = vec![0; bytes.len()];
-    let is_there = disk.read_exact_at(&mut there, at).is_ok() && there == bytes;
-    if is_there { Ok(()) } else { disk.write_all_at(bytes, at) }
+    let mut existing = vec![0; bytes.len()];
+    let is_unchanged = disk.read_exact_at(&mut existing, at).is_ok() && existing == bytes;
+    if is_unchanged { Ok(()) } else { disk.write_all_at(bytes, at) }
 }
 
 #[cfg(test)]
@@ -112,12 +112,12 @@ mod tests {
         encoder.finish().unwrap();
         fs::write(&partition, vec![0xaa; 4 * CHUNK]).unwrap();
 
-        let mut pulses = 0;
-        format(&template, &partition, &mut || pulses += 1).unwrap();
+        let mut calls = 0;
+        format(&template, &partition, &mut || calls += 1).unwrap();
         let written = fs::read(&partition).unwrap();
         assert!(written[..content.len()] == content, "the template was not written");
         assert!(written[content.len()..].iter().all(|byte| *byte == 0xaa));
-        assert!(pulses >= 3);
+        assert!(calls >= 3);
     }
 
     #[test]
@@ -128,11 +128,11 @@ mod tests {
             (0..=250).map(|at: u8| at.wrapping_mul(at)).cycle().take(3 * CHUNK).collect();
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         encoder.write_all(&noise).unwrap();
-        let whole = encoder.finish().unwrap();
-        fs::write(&template, &whole[..whole.len() - 40]).unwrap();
+        let compressed = encoder.finish().unwrap();
+        fs::write(&template, &compressed[..compressed.len() - 40]).unwrap();
         fs::write(&partition, vec![0xaa; 3 * CHUNK]).unwrap();
-        let failed = format(&template, &partition, &mut || {});
-        assert!(matches!(failed, Err(FormatError::Template { .. })), "{failed:?}");
+        let result = format(&template, &partition, &mut || {});
+        assert!(matches!(result, Err(FormatError::Template { .. })), "{result:?}");
         let written = fs::read(&partition).unwrap();
         assert!(written[..4096].iter().all(|byte| *byte == 0));
     }

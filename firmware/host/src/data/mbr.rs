@@ -59,17 +59,17 @@ impl Table {
 
     /// Plans the data partition: from its current start, or the end of the third partition, to the
     /// end of the disk.
-    pub(super) fn place_data(&self, disk_sectors: u64) -> Placement {
+    pub(super) fn plan_data_partition(&self, disk_sectors: u64) -> Placement {
         let limit = disk_sectors.min(SECTORS_MAX);
         let end = limit - limit % ALIGNMENT;
         let others_end = (0..DATA).map(|entry| self.extent(entry).end()).max().unwrap_or_default();
         let data = self.extent(DATA);
         let kind = self.kind(DATA);
-        let is_sound = kind == LINUX
+        let is_valid = kind == LINUX
             && data.start >= others_end
             && data.length >= SECTORS_MIN
             && data.end() <= disk_sectors;
-        if is_sound {
+        if is_valid {
             // A partial last mebibyte is not worth a change.
             return if end > data.end() {
                 Placement::Grow(Extent { start: data.start, length: end - data.start })
@@ -175,18 +175,18 @@ pub(super) mod tests {
         sector
     }
 
-    fn place(sector: [u8; BYTES], disk: u64) -> Placement {
-        Table::parse(sector).unwrap().place_data(disk)
+    fn plan(sector: [u8; BYTES], disk: u64) -> Placement {
+        Table::parse(sector).unwrap().plan_data_partition(disk)
     }
 
     #[test]
     fn a_new_card_grows_to_its_end() {
         let disk = 62_333_952;
         let grown = Extent { start: P3_END, length: disk / 2048 * 2048 - P3_END };
-        assert_eq!(place(card(LINUX, P3_END, SECTORS_MIN), disk), Placement::Grow(grown));
+        assert_eq!(plan(card(LINUX, P3_END, SECTORS_MIN), disk), Placement::Grow(grown));
         let table = Table::parse(card(LINUX, P3_END, SECTORS_MIN)).unwrap();
         let written = table.with_data(grown).unwrap();
-        assert_eq!(written.place_data(disk), Placement::Keep(grown));
+        assert_eq!(written.plan_data_partition(disk), Placement::Keep(grown));
         assert_eq!(written.sector()[..ENTRIES + 48], table.sector()[..ENTRIES + 48]);
     }
 
@@ -194,22 +194,22 @@ pub(super) mod tests {
     fn only_a_missing_entry_is_created() {
         let disk = 4 << 20;
         let whole = Extent { start: P3_END, length: disk - P3_END };
-        assert_eq!(place(card(0, 0, 0), disk), Placement::Create(whole));
+        assert_eq!(plan(card(0, 0, 0), disk), Placement::Create(whole));
         for sector in [card(LINUX, 4096, SECTORS_MIN), card(LINUX, P3_END, 8 << 20)] {
-            let placed = place(sector, disk);
+            let placement = plan(sector, disk);
             assert!(
-                matches!(placed, Placement::Invalid { replacement, .. } if replacement == whole)
+                matches!(placement, Placement::Invalid { replacement, .. } if replacement == whole)
             );
         }
     }
 
     #[test]
     fn a_foreign_partition_is_left_alone() {
-        let foreign = place(card(0x07, P3_END, SECTORS_MIN), 4 << 20);
+        let foreign = plan(card(0x07, P3_END, SECTORS_MIN), 4 << 20);
         assert!(
             matches!(foreign, Placement::Invalid { reason, .. } if reason.contains("type 0x07"))
         );
-        let small = place(card(0, 0, 0), P3_END + 2048);
+        let small = plan(card(0, 0, 0), P3_END + 2048);
         assert!(matches!(small, Placement::Impossible(reason) if reason.contains("1 MiB left")));
     }
 
@@ -223,7 +223,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_huge_disk_is_used_up_to_the_mbr_limit() {
-        let Placement::Grow(extent) = place(card(LINUX, P3_END, SECTORS_MIN), 1 << 40) else {
+        let Placement::Grow(extent) = plan(card(LINUX, P3_END, SECTORS_MIN), 1 << 40) else {
             panic!("it grows");
         };
         assert_eq!(extent.end(), SECTORS_MAX / 2048 * 2048);
@@ -236,7 +236,7 @@ pub(super) mod tests {
             start: u32, length: u32, disk: u64,
         ) {
             let table = Table::parse(card(kind, start.into(), length.into())).unwrap();
-            match table.place_data(disk) {
+            match table.plan_data_partition(disk) {
                 Placement::Keep(extent) | Placement::Grow(extent) | Placement::Create(extent)
                 | Placement::Invalid { replacement: extent, .. } => {
                     prop_assert!(extent.start >= P3_END && extent.end() <= disk);

@@ -6,10 +6,10 @@
 use std::{io, path::Path};
 
 use crate::{
-    Places,
+    SystemPaths,
     disk::{Disk, Extent, SECTOR},
     fat32::{Entry, Fat32Error, Volume},
-    findings::Findings,
+    phase_output::PhaseOutput,
     update,
 };
 
@@ -29,7 +29,8 @@ pub struct RequestFile {
 impl RequestFile {
     /// The file with this name and its word, unless it is absent, unreadable or completed.
     pub fn pending(device: &Path, name: &'static str) -> Option<(Self, String)> {
-        let settings = Disk::named(&Places::default(), device.file_name()?.to_str()?).extent(1)?;
+        let settings =
+            Disk::named(&SystemPaths::default(), device.file_name()?.to_str()?).extent(1)?;
         Self::read(device, settings, name)
     }
 
@@ -40,11 +41,10 @@ impl RequestFile {
     }
 
     /// The pending erase request on a disk's settings partition. An unreadable file requests nothing.
-    pub(super) fn erase(device: &Path, settings: Extent, findings: &mut Findings) -> Option<Self> {
+    pub(super) fn erase(device: &Path, settings: Extent, output: &mut PhaseOutput) -> Option<Self> {
         let (request, word) = Self::read(device, settings, ERASE_FILE)?;
         if word != REQUESTED {
-            findings
-                .problem(format!("{ERASE_FILE} was ignored: expected only the word `{REQUESTED}`"));
+            output.warn(format!("{ERASE_FILE} was ignored: expected only the word `{REQUESTED}`"));
         }
         (word == REQUESTED).then_some(request)
     }

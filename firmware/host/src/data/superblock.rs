@@ -25,14 +25,15 @@ pub(crate) struct Superblock {
 impl Superblock {
     /// Parses a superblock; `None` if its magic or sizes are invalid.
     pub(super) fn parse(bytes: &[u8; BYTES]) -> Option<Self> {
-        let half = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
-        let word = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| bytes[at + byte]));
-        let shift = word(24);
-        if half(56) != MAGIC || shift > BLOCK_SHIFT_MAX {
+        let read_u16 = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
+        let read_u32 = |at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| bytes[at + byte]));
+        let shift = read_u32(24);
+        if read_u16(56) != MAGIC || shift > BLOCK_SHIFT_MAX {
             return None;
         }
-        let high = if word(96) & INCOMPATIBLE_64_BITS == 0 { 0 } else { u64::from(word(0x150)) };
-        let blocks = high << 32 | u64::from(word(4));
+        let high =
+            if read_u32(96) & INCOMPATIBLE_64_BITS == 0 { 0 } else { u64::from(read_u32(0x150)) };
+        let blocks = high << 32 | u64::from(read_u32(4));
         let block_bytes = 1024_u64 << shift;
         // Reject an empty file system, and a size that overflows.
         if blocks == 0 || blocks.checked_mul(block_bytes).is_none() {
@@ -41,8 +42,8 @@ impl Superblock {
         Some(Self {
             block_bytes,
             blocks,
-            has_errors: half(58) & STATE_ERRORS != 0,
-            has_quotas: word(100) & PROJECT_QUOTAS == PROJECT_QUOTAS,
+            has_errors: read_u16(58) & STATE_ERRORS != 0,
+            has_quotas: read_u32(100) & PROJECT_QUOTAS == PROJECT_QUOTAS,
         })
     }
 
@@ -110,10 +111,10 @@ mod tests {
             let mut bytes: [u8; BYTES] = bytes.try_into().unwrap();
             bytes[56..58].copy_from_slice(&MAGIC.to_le_bytes());
             let superblock = Superblock::parse(&bytes);
-            if let Some((blocks, each)) =
-                superblock.and_then(|this| Some((this.growth(size)?, this.block_bytes)))
+            if let Some((blocks, block_bytes)) =
+                superblock.and_then(|parsed| Some((parsed.growth(size)?, parsed.block_bytes)))
             {
-                prop_assert!(blocks * each <= size);
+                prop_assert!(blocks * block_bytes <= size);
             }
         }
     }

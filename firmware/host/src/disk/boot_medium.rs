@@ -2,7 +2,7 @@
 
 use std::{fmt, fs, time::Duration};
 
-use crate::{Places, profile};
+use crate::{SystemPaths, profile};
 
 /// The bootloader's `BOOT_ORDER` digit for the mode that loaded the kernel.
 const BOOT_MODE: &str = "device-tree/chosen/bootloader/boot-mode";
@@ -18,12 +18,12 @@ pub(super) enum BootMedium {
 }
 
 impl BootMedium {
-    pub(super) fn read(places: &Places) -> Self {
+    pub(super) fn read(paths: &SystemPaths) -> Self {
         // The modes are defined by the EEPROM bootloader, which a Pi 3 or Zero 2 W does not have.
-        if profile::compatible(&places.sources).iter().any(|name| name == "brcm,bcm2837") {
+        if profile::compatible(&paths.sources).iter().any(|name| name == "brcm,bcm2837") {
             return Self::Unknown;
         }
-        let bytes = fs::read(places.sources.proc.join(BOOT_MODE)).unwrap_or_default();
+        let bytes = fs::read(paths.sources.proc.join(BOOT_MODE)).unwrap_or_default();
         match bytes.try_into().map(u32::from_be_bytes) {
             Ok(1) => Self::Mmc,
             Ok(4 | 5) => Self::Usb,

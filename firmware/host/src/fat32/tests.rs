@@ -38,7 +38,7 @@ fn open(image: &tempfile::NamedTempFile) -> Disk {
 }
 
 /// Reads a file with mtools.
-fn read_by_mtools(image: &tempfile::NamedTempFile, name: &str) -> Vec<u8> {
+fn read_with_mtools(image: &tempfile::NamedTempFile, name: &str) -> Vec<u8> {
     let output = Command::new("mtype")
         .arg("-i")
         .arg(image.path())
@@ -49,7 +49,7 @@ fn read_by_mtools(image: &tempfile::NamedTempFile, name: &str) -> Vec<u8> {
     output.stdout
 }
 
-fn is_clean(image: &tempfile::NamedTempFile) {
+fn assert_clean(image: &tempfile::NamedTempFile) {
     run(Command::new("fsck.fat").arg("-n").arg(image.path()));
 }
 
@@ -64,7 +64,7 @@ fn padded(text: &str, length: usize) -> Vec<u8> {
 fn a_padded_file_is_overwritten_in_place() {
     let before = padded("[board]\n", 16 << 10);
     let image = volume(&[("README.txt", b"read me"), ("bramble.toml", &before), ("z", b"z")]);
-    let whole_before = std::fs::read(image.path()).expect("it is read");
+    let image_before = std::fs::read(image.path()).expect("it is read");
     let mut disk = open(&image);
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
     let entry = volume.find("bramble.toml").expect("it exists");
@@ -72,17 +72,17 @@ fn a_padded_file_is_overwritten_in_place() {
     assert_eq!(volume.read(&entry).expect("it is read"), before);
     let text = "[board]\nhostname = \"pi-1\"\n".repeat(100);
     volume.replace(&entry, text.as_bytes()).expect("it is written");
-    assert_eq!(read_by_mtools(&image, "bramble.toml"), padded(&text, 16 << 10));
+    assert_eq!(read_with_mtools(&image, "bramble.toml"), padded(&text, 16 << 10));
     assert_eq!(volume.find("bramble.toml").expect("it exists"), entry);
-    is_clean(&image);
+    assert_clean(&image);
     // Only sectors of the file differ.
-    let whole_after = std::fs::read(image.path()).expect("it is read");
+    let image_after = std::fs::read(image.path()).expect("it is read");
     let differing = |(index, (a, b)): (usize, (&u8, &u8))| (a != b).then_some(index as u64);
-    let places = whole_before.iter().zip(&whole_after).enumerate().filter_map(differing);
+    let offsets = image_before.iter().zip(&image_after).enumerate().filter_map(differing);
     let clusters = volume.clusters(&entry).expect("a chain");
-    for place in places {
-        let cluster = 2 + (place - volume.data_at) / volume.cluster_bytes;
-        assert!(clusters.iter().any(|own| u64::from(*own) == cluster), "{place}");
+    for offset in offsets {
+        let cluster = 2 + (offset - volume.data_at) / volume.cluster_bytes;
+        assert!(clusters.iter().any(|own| u64::from(*own) == cluster), "{offset}");
     }
 }
 
@@ -97,9 +97,9 @@ fn a_file_grows_within_its_last_cluster_and_beyond() {
         let entry = volume.find("bramble.toml").expect("it exists");
         let longest = length.max(entry.size as usize);
         volume.replace(&entry, text.as_bytes()).expect("it is written");
-        assert_eq!(read_by_mtools(&image, "bramble.toml"), padded(&text, longest));
-        assert_eq!(read_by_mtools(&image, "other"), [7; 5_000]);
-        is_clean(&image);
+        assert_eq!(read_with_mtools(&image, "bramble.toml"), padded(&text, longest));
+        assert_eq!(read_with_mtools(&image, "other"), [7; 5_000]);
+        assert_clean(&image);
     }
     let entry = volume.find("bramble.toml").expect("it exists");
     let error = volume.replace(&entry, &[b'#'; (1 << 20) + 1]).expect_err("it is too large");
@@ -115,8 +115,8 @@ fn an_empty_file_gets_its_first_cluster() {
     let entry = volume.find("bramble.toml").expect("it exists");
     assert_eq!(volume.read(&entry).expect("it is read"), b"");
     volume.replace(&entry, b"[board]\n").expect("it is written");
-    assert_eq!(read_by_mtools(&image, "bramble.toml"), b"[board]\n");
-    is_clean(&image);
+    assert_eq!(read_with_mtools(&image, "bramble.toml"), b"[board]\n");
+    assert_clean(&image);
 }
 
 #[test]
@@ -127,15 +127,15 @@ fn a_write_to_a_full_volume_fails_and_changes_nothing() {
     let mut volume = Volume::open(&mut disk, 0, VOLUME).expect("a volume");
     // Mark every cluster as used. The first two entries are reserved.
     let length = usize::try_from(volume.table_bytes).expect("a length");
-    let ends = vec![0xff; length - 8];
+    let end_markers = vec![0xff; length - 8];
     for table in 0..volume.tables {
         let at = volume.table_at + table * volume.table_bytes + 8;
-        image.as_file().write_all_at(&ends, at).expect("it is written");
+        image.as_file().write_all_at(&end_markers, at).expect("it is written");
     }
     let entry = volume.find("bramble.toml").expect("it exists");
     let error = volume.replace(&entry, &[b'#'; 5_000]).expect_err("it is full");
     assert!(matches!(error, Fat32Error::Full), "{error}");
-    assert_eq!(read_by_mtools(&image, "bramble.toml"), b"[board]\n");
+    assert_eq!(read_with_mtools(&image, "bramble.toml"), b"[board]\n");
 }
 
 #[test]
@@ -172,8 +172,8 @@ fn a_single_sector_file_is_located() {
         let error = volume.only_sector(&entry).expect_err("it is not one sector").to_string();
         assert_eq!(error, format!("{name} has {size} bytes: expected 512"));
     }
-    let lost = Entry { first: volume.cluster_end, ..entry };
-    assert!(matches!(volume.only_sector(&lost), Err(Fat32Error::Damaged(_))));
+    let out_of_range = Entry { first: volume.cluster_end, ..entry };
+    assert!(matches!(volume.only_sector(&out_of_range), Err(Fat32Error::Damaged(_))));
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn walk(bytes: &[u8]) {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn damaged_volumes_are_walked_without_panic() {
-    let sound = head(&volume(&[("bramble.toml", b"[board]\n")]));
+    let valid = head(&volume(&[("bramble.toml", b"[board]\n")]));
     let strategy = proptest::collection::vec(
         (
             proptest::prop_oneof![
@@ -229,7 +229,7 @@ fn damaged_volumes_are_walked_without_panic() {
         1..12,
     );
     proptest!(|(damage in strategy)| {
-        let mut bytes = sound.clone();
+        let mut bytes = valid.clone();
         for (at, byte) in damage {
             bytes[at] = byte;
         }

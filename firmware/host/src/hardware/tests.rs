@@ -72,7 +72,7 @@ const PI_5: &[(&str, &[u8])] = &[
     ("dev/spidev0.0", b""),
 ];
 
-fn tree(files: &[(&str, &[u8])]) -> (tempfile::TempDir, Places) {
+fn tree(files: &[(&str, &[u8])]) -> (tempfile::TempDir, SystemPaths) {
     let root = tempfile::tempdir().unwrap();
     for (path, content) in files {
         let path = root.path().join(path);
@@ -83,8 +83,8 @@ fn tree(files: &[(&str, &[u8])]) -> (tempfile::TempDir, Places) {
         }
     }
     let sources = Sources { proc: root.path().join("proc"), sys: root.path().join("sys") };
-    let places = Places { sources, dev: root.path().join("dev"), ..Places::default() };
-    (root, places)
+    let paths = SystemPaths { sources, dev: root.path().join("dev"), ..SystemPaths::default() };
+    (root, paths)
 }
 
 fn rows(observations: &[Observation]) -> Vec<(&str, Status, &str)> {
@@ -93,10 +93,10 @@ fn rows(observations: &[Observation]) -> Vec<(&str, Status, &str)> {
 
 #[test]
 fn a_healthy_pi_4_fills_every_row() {
-    let (_root, places) = tree(PI_4);
+    let (_root, paths) = tree(PI_4);
     let boot =
         Report { disk: Some("/dev/mmcblk0".into()), slot: Some(Slot::A), ..Report::default() };
-    let observed = observe_with(&places, Some(&boot), Some(Ok(Throttled::from_flags(0))));
+    let observed = observe_with(&paths, Some(&boot), Some(Ok(Throttled::from_flags(0))));
     let expected = [
         ("Model and revision", Detected, "Raspberry Pi 4 Model B Rev 1.4; revision code c03114"),
         ("CPUs and memory", Detected, "4 CPUs, 3791 MiB"),
@@ -125,10 +125,10 @@ fn a_healthy_pi_4_fills_every_row() {
 
 #[test]
 fn a_pi_5_reports_its_faults_and_missing_drivers() {
-    let (_root, places) = tree(PI_5);
+    let (_root, paths) = tree(PI_5);
     let boot = Report { slot: Some(Slot::B), data_is_temporary: true, ..Report::default() };
     let undervoltage = Throttled::from_flags(1);
-    let observed = observe_with(&places, Some(&boot), Some(Ok(undervoltage)));
+    let observed = observe_with(&paths, Some(&boot), Some(Ok(undervoltage)));
     for expected in [
         ("Model and revision", Detected, "Raspberry Pi 5 Model B Rev 1.1; revision code d04171"),
         ("Boot medium and slot", Detected, "NVMe; tryboot; slot b"),
@@ -145,7 +145,7 @@ fn a_pi_5_reports_its_faults_and_missing_drivers() {
     ] {
         assert!(rows(&observed).contains(&expected), "{expected:?} in {observed:#?}");
     }
-    let without_mailbox = observe(&places, Some(&boot));
+    let without_mailbox = observe(&paths, Some(&boot));
     let mailbox = without_mailbox.iter().find(|it| it.name.starts_with("Firmware mailbox"));
     assert_eq!(mailbox.unwrap().status, Problem);
 }

@@ -3,7 +3,7 @@
 use bramble_cluster::{Metric, to_f64};
 
 /// The maximum number of reported interfaces.
-const INTERFACES: usize = 256;
+const INTERFACES_MAX: usize = 256;
 /// The receive columns of `/proc/net/dev`. The transmit columns are eight further on.
 const COLUMNS: [(&str, &str, usize); 4] = [
     ("bytes", "Bytes", 0),
@@ -12,8 +12,8 @@ const COLUMNS: [(&str, &str, usize); 4] = [
     ("drop", "Dropped packets", 3),
 ];
 
-/// Parses `/proc/net/dev`, omitting interfaces whose names start with `links`.
-pub(super) fn traffic(text: &str, links: &str) -> Vec<Metric> {
+/// Parses `/proc/net/dev`, omitting interfaces whose names start with `veth_prefix`.
+pub(super) fn traffic(text: &str, veth_prefix: &str) -> Vec<Metric> {
     let interfaces: Vec<(&str, Vec<u64>)> = text
         .lines()
         .filter_map(|line| {
@@ -21,16 +21,16 @@ pub(super) fn traffic(text: &str, links: &str) -> Vec<Metric> {
             let numbers = numbers.split_ascii_whitespace().map_while(|it| it.parse().ok());
             Some((name.trim(), numbers.collect()))
         })
-        .filter(|(name, _)| !name.starts_with(links))
-        .take(INTERFACES)
+        .filter(|(name, _)| !name.starts_with(veth_prefix))
+        .take(INTERFACES_MAX)
         .collect();
     let mut metrics = Vec::new();
-    for (way, was, offset) in [("receive", "received", 0), ("transmit", "sent", 8)] {
-        for (column, what, place) in COLUMNS {
-            let name = format!("node_network_{way}_{column}_total");
-            let mut metric = Metric::counter(name, &format!("{what} ({was})."));
+    for (direction, verb, offset) in [("receive", "received", 0), ("transmit", "sent", 8)] {
+        for (column, help, index) in COLUMNS {
+            let name = format!("node_network_{direction}_{column}_total");
+            let mut metric = Metric::counter(name, &format!("{help} ({verb})."));
             for (interface, numbers) in &interfaces {
-                let Some(number) = numbers.get(offset + place) else { continue };
+                let Some(number) = numbers.get(offset + index) else { continue };
                 metric.add(&[("device", interface)], to_f64(*number));
             }
             metrics.push(metric);

@@ -3,14 +3,14 @@
 use bramble_cluster::{Metric, to_f64};
 
 /// The maximum number of lines. Kernels have about sixty.
-const LINES: usize = 128;
+const LINES_MAX: usize = 128;
 
 pub(super) fn memory(meminfo: &str) -> Vec<Metric> {
-    let metrics = meminfo.lines().take(LINES).filter_map(|line| {
+    let metrics = meminfo.lines().take(LINES_MAX).filter_map(|line| {
         let (name, value) = line.split_once(':')?;
-        let mut words = value.split_ascii_whitespace();
-        let number: u64 = words.next()?.parse().ok()?;
-        let (factor, unit) = if words.next() == Some("kB") { (1_024, "_bytes") } else { (1, "") };
+        let mut fields = value.split_ascii_whitespace();
+        let number: u64 = fields.next()?.parse().ok()?;
+        let (factor, unit) = if fields.next() == Some("kB") { (1_024, "_bytes") } else { (1, "") };
         // `Active(anon)` is `Active_anon`.
         let name = name.trim_end_matches(')').replace('(', "_");
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');

@@ -2,16 +2,16 @@ use std::path::Path;
 
 use bramble_cluster::Metric;
 
-use super::{disks, interfaces, memory, metrics, processors};
+use super::{cpu, disks, interfaces, memory, metrics};
 use crate::Sources;
 
 /// The value of a sample with these labels.
 fn value(metrics: &[Metric], name: &str, labels: &[(&str, &str)]) -> Option<f64> {
     let metric = metrics.iter().find(|metric| metric.name == name)?;
-    let is_it = |all: &[(String, String)]| {
+    let has_labels = |all: &[(String, String)]| {
         labels.iter().all(|(name, value)| all.iter().any(|it| (&*it.0, &*it.1) == (*name, *value)))
     };
-    Some(metric.samples.iter().find(|sample| is_it(&sample.labels))?.value)
+    Some(metric.samples.iter().find(|sample| has_labels(&sample.labels))?.value)
 }
 
 #[test]
@@ -21,21 +21,22 @@ fn metrics_use_the_nodes_name_in_the_cluster() {
     for name in ["node_cpu_seconds_total", "node_load1", "node_memory_MemTotal_bytes"] {
         assert!(value(&found, name, &[]).is_some(), "{name}");
     }
-    let size = |place| value(&found, "node_filesystem_size_bytes", &[("mountpoint", place)]);
+    let size =
+        |mount_point| value(&found, "node_filesystem_size_bytes", &[("mountpoint", mount_point)]);
     assert!(size("/").is_some_and(|size| size > 0.0) && size("/") == size("/rootfs"));
 }
 
 #[test]
 fn the_kernels_units_become_seconds_and_bytes() {
     let stat = "cpu  9 9\ncpu0 100 0 50 800 0 0 0 0 50 0\nctxt 7\nbtime 1767225600\n";
-    let times = processors::times(stat);
+    let times = cpu::times(stat);
     let idle = [("cpu", "0"), ("mode", "idle")];
     assert_eq!(value(&times, "node_cpu_seconds_total", &idle), Some(8.0));
     assert_eq!(times[0].samples.len(), 8, "the aggregate line is skipped");
     assert_eq!(value(&times, "node_boot_time_seconds", &[]), Some(1_767_225_600.0));
     let text =
         "some avg10=0.00 avg60=0.00 avg300=0.00 total=2500000\nfull avg10=0.00 total=500000\n";
-    let waits = processors::pressure("io", text);
+    let waits = cpu::pressure("io", text);
     assert_eq!(value(&waits, "node_pressure_io_waiting_seconds_total", &[]), Some(2.5));
     assert_eq!(value(&waits, "node_pressure_io_stalled_seconds_total", &[]), Some(0.5));
     let found =
@@ -61,14 +62,15 @@ fn disks_are_reported_without_their_partitions() {
 #[test]
 fn an_appliance_reports_its_data_partition_as_the_root() {
     let directory = tempfile::tempdir().expect("a directory");
-    let place = directory.path().to_string_lossy().into_owned();
+    let mount_point = directory.path().to_string_lossy().into_owned();
     let mounts = format!(
-        "none / rootfs rw 0 0\n/dev/mmcblk0p4 {place} ext4 rw 0 0\nnas:/films /films nfs rw 0 0\n"
+        "none / rootfs rw 0 0\n/dev/mmcblk0p4 {mount_point} ext4 rw 0 0\nnas:/films /films nfs rw 0 0\n"
     );
     let found = disks::file_systems(&mounts, directory.path());
-    for place in ["/", "/rootfs", &place] {
-        let labels = [("mountpoint", place), ("fstype", "ext4"), ("device", "/dev/mmcblk0p4")];
-        assert!(value(&found, "node_filesystem_avail_bytes", &labels).is_some(), "{place}");
+    for mount_point in ["/", "/rootfs", &mount_point] {
+        let labels =
+            [("mountpoint", mount_point), ("fstype", "ext4"), ("device", "/dev/mmcblk0p4")];
+        assert!(value(&found, "node_filesystem_avail_bytes", &labels).is_some(), "{mount_point}");
     }
     assert_eq!(found[0].samples.len(), 3, "network mounts are skipped");
 }
@@ -83,9 +85,9 @@ fn both_directions_are_counted_and_invalid_values_skipped() {
     assert_eq!(value(&found, "node_network_transmit_drop_total", &device), Some(8.0));
     let nonsense = "x y z\ncpu0 a b\n:::\nsome total=x\n9 9 sda x\n";
     for found in [
-        processors::times(nonsense),
-        processors::load(nonsense),
-        processors::pressure("io", nonsense),
+        cpu::times(nonsense),
+        cpu::load(nonsense),
+        cpu::pressure("io", nonsense),
         memory::memory(nonsense),
         disks::traffic(nonsense),
         interfaces::traffic(nonsense, "brv-"),

@@ -16,13 +16,13 @@ impl Aliases {
     pub(super) fn parse(text: &str) -> Self {
         let mut by_bus: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
         for line in text.lines() {
-            let mut words = line.split_ascii_whitespace();
+            let mut fields = line.split_ascii_whitespace();
             let (Some("alias"), Some(pattern), Some(module)) =
-                (words.next(), words.next(), words.next())
+                (fields.next(), fields.next(), fields.next())
             else {
                 continue;
             };
-            let pattern = uniform(pattern);
+            let pattern = normalize(pattern);
             let entry = (pattern.clone(), canonical(module));
             by_bus.entry(bus(&pattern).to_owned()).or_default().push(entry);
         }
@@ -31,7 +31,7 @@ impl Aliases {
 
     /// The modules that have a matching pattern, each once.
     pub(super) fn matching(&self, modalias: &str) -> Vec<String> {
-        let modalias = uniform(modalias);
+        let modalias = normalize(modalias);
         let mut names: Vec<String> = Vec::new();
         for (pattern, module) in self.by_bus.get(bus(&modalias)).into_iter().flatten() {
             if !names.contains(module) && is_match(pattern.as_bytes(), modalias.as_bytes()) {
@@ -48,15 +48,15 @@ pub(super) fn canonical(name: &str) -> String {
 }
 
 /// Replaces `-` with `_` outside character classes.
-fn uniform(pattern: &str) -> String {
+fn normalize(pattern: &str) -> String {
     let mut is_inside = false;
-    let each = pattern.chars().map(|letter| {
-        match letter {
+    let each = pattern.chars().map(|character| {
+        match character {
             '[' => is_inside = true,
             ']' => is_inside = false,
             _ => {}
         }
-        if letter == '-' && !is_inside { '_' } else { letter }
+        if character == '-' && !is_inside { '_' } else { character }
     });
     each.collect()
 }
@@ -77,14 +77,14 @@ fn is_match(pattern: &[u8], text: &[u8]) -> bool {
             at += 1;
             continue;
         }
-        match (one(&pattern[at..], text.get(position).copied()), text.get(position)) {
+        match (match_element(&pattern[at..], text.get(position).copied()), text.get(position)) {
             (Some(length), Some(_)) => {
                 at += length;
                 position += 1;
             }
             (_, None) if at == pattern.len() => return true,
-            (_, letter) => match retry {
-                Some((after, from)) if letter.is_some() && from < text.len() => {
+            (_, character) => match retry {
+                Some((after, from)) if character.is_some() && from < text.len() => {
                     retry = Some((after, from + 1));
                     (at, position) = (after, from + 1);
                 }
@@ -95,20 +95,20 @@ fn is_match(pattern: &[u8], text: &[u8]) -> bool {
     false
 }
 
-/// The length of the pattern's first element, if that matches `letter`.
-fn one(pattern: &[u8], letter: Option<u8>) -> Option<usize> {
-    let letter = letter?;
+/// The length of the pattern's first element, if that matches `character`.
+fn match_element(pattern: &[u8], character: Option<u8>) -> Option<usize> {
+    let character = character?;
     match pattern.first()? {
         b'?' => Some(1),
         b'[' => {
             let end = pattern.iter().position(|byte| *byte == b']')?;
-            is_in_class(&pattern[1..end], letter).then_some(end + 1)
+            is_in_class(&pattern[1..end], character).then_some(end + 1)
         }
-        other => (*other == letter).then_some(1),
+        other => (*other == character).then_some(1),
     }
 }
 
-fn is_in_class(class: &[u8], letter: u8) -> bool {
+fn is_in_class(class: &[u8], character: u8) -> bool {
     let (class, is_negated) = match class.split_first() {
         Some((b'!' | b'^', rest)) => (rest, true),
         _ => (class, false),
@@ -117,10 +117,10 @@ fn is_in_class(class: &[u8], letter: u8) -> bool {
     let mut is_inside = false;
     while at < class.len() {
         if class.get(at + 1) == Some(&b'-') && at + 2 < class.len() {
-            is_inside |= (class[at]..=class[at + 2]).contains(&letter);
+            is_inside |= (class[at]..=class[at + 2]).contains(&character);
             at += 3;
         } else {
-            is_inside |= class[at] == letter;
+            is_inside |= class[at] == character;
             at += 1;
         }
     }

@@ -32,7 +32,7 @@ impl Coldplug {
         let mut loaded = 0;
         for _ in 0..ROUNDS_MAX {
             let before = loaded;
-            for modalias in self.new_devices(&modules.places.sources.sys) {
+            for modalias in self.new_devices(&modules.paths.sources.sys) {
                 match modules.load_for(&modalias) {
                     Ok(count) => loaded += count,
                     Err(error) if is_mismatch(&error) => {}

@@ -7,7 +7,7 @@ use std::{convert::Infallible, io};
 
 use super::{Coldplug, LoadError, Modules};
 use crate::{
-    Places,
+    SystemPaths,
     uevents::{Received, Uevents},
 };
 
@@ -23,13 +23,13 @@ pub enum HotplugError {
 }
 
 /// Loads drivers as devices appear. Blocks forever, so run it on its own thread in the daemon.
-pub fn watch(places: &Places) -> Result<Infallible, HotplugError> {
-    let modules = Modules::of_this_kernel(places).map_err(HotplugError::Modules)?;
-    let mut announcements = Uevents::listen().map_err(HotplugError::Listen)?;
+pub fn watch(paths: &SystemPaths) -> Result<Infallible, HotplugError> {
+    let modules = Modules::of_this_kernel(paths).map_err(HotplugError::Modules)?;
+    let mut uevents = Uevents::listen().map_err(HotplugError::Listen)?;
     // Catch up on devices that appeared between boot and the subscription.
     Coldplug::default().load_new(&modules);
     loop {
-        match announcements.next().map_err(HotplugError::Listen)? {
+        match uevents.next().map_err(HotplugError::Listen)? {
             Received::Device(message) => {
                 if let Some(modalias) = new_device(message) {
                     // As in coldplug, a failure affects only this device.
@@ -44,11 +44,11 @@ pub fn watch(places: &Places) -> Result<Infallible, HotplugError> {
 
 /// The modalias in an `add` uevent: `add@/devices/…`, then NUL-terminated `KEY=value` pairs.
 fn new_device(message: &[u8]) -> Option<&str> {
-    let mut words = message.split(|byte| *byte == 0);
-    if !words.next()?.starts_with(b"add@") {
+    let mut fields = message.split(|byte| *byte == 0);
+    if !fields.next()?.starts_with(b"add@") {
         return None;
     }
-    let value = words.find_map(|word| word.strip_prefix(b"MODALIAS="))?;
+    let value = fields.find_map(|field| field.strip_prefix(b"MODALIAS="))?;
     std::str::from_utf8(value).ok()
 }
 

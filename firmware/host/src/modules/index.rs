@@ -19,7 +19,7 @@ pub(super) struct Index {
 struct Module {
     path: String,
     /// In the order of `modules.dep`: the deepest dependency comes last.
-    needs: Vec<String>,
+    dependencies: Vec<String>,
     before: Vec<String>,
     after: Vec<String>,
 }
@@ -39,9 +39,10 @@ impl Index {
     pub(super) fn parse(dependencies: &str, aliases: &str, soft: &str, builtin: &str) -> Self {
         let mut modules = BTreeMap::new();
         for line in dependencies.lines() {
-            let Some((path, needs)) = line.split_once(':') else { continue };
-            let needs = needs.split_ascii_whitespace().map(name_of).collect();
-            let module = Module { path: path.to_owned(), needs, ..Module::default() };
+            let Some((path, required)) = line.split_once(':') else { continue };
+            let required = required.split_ascii_whitespace().map(name_of).collect();
+            let module =
+                Module { path: path.to_owned(), dependencies: required, ..Module::default() };
             modules.insert(name_of(path), module);
         }
         for line in soft.lines() {
@@ -96,8 +97,8 @@ impl Order<'_> {
         for request in module.before.iter().flat_map(|request| self.index.named(request)) {
             self.add(&request, true);
         }
-        for need in module.needs.iter().rev() {
-            self.add(need, is_soft);
+        for dependency in module.dependencies.iter().rev() {
+            self.add(dependency, is_soft);
         }
         let path = module.path.clone();
         self.steps.push(Step { name: name.to_owned(), path, is_soft });
@@ -109,16 +110,16 @@ impl Order<'_> {
 
 /// `softdep NAME pre: A B post: C`
 fn add_soft(modules: &mut BTreeMap<String, Module>, line: &str) {
-    let mut words = line.split_ascii_whitespace();
-    if words.next() != Some("softdep") {
+    let mut fields = line.split_ascii_whitespace();
+    if fields.next() != Some("softdep") {
         return;
     }
-    let Some(module) = words.next().and_then(|name| modules.get_mut(&canonical(name))) else {
+    let Some(module) = fields.next().and_then(|name| modules.get_mut(&canonical(name))) else {
         return;
     };
     let mut is_before = true;
-    for word in words {
-        match word {
+    for field in fields {
+        match field {
             "pre:" => is_before = true,
             "post:" => is_before = false,
             request if is_before => module.before.push(request.to_owned()),

@@ -39,7 +39,7 @@ impl Modules {
         for node in NODES {
             let alias = format!("char-major-{}-{}", node.major, node.minor);
             if !self.index.matching(&alias).is_empty() {
-                node.create(&self.places.dev).map_err(|error| {
+                node.create(&self.paths.dev).map_err(|error| {
                     io::Error::new(error.kind(), format!("/dev/{}: {error}", node.path))
                 })?;
             }

@@ -61,43 +61,43 @@ fn names_aliases_and_builtins_are_found() {
 #[test]
 fn a_module_gets_its_parameters_from_the_command_line() {
     let line = "quiet usb-storage.quirks=152d:0578:u usb_storage.delay_use=1 nfsv4.x=1 root=a.b";
-    let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
-    assert_eq!(parameters("usb_storage", &words), "quirks=152d:0578:u delay_use=1");
-    assert_eq!(parameters("nfsv4", &words), "directory_delegations=N x=1");
-    assert_eq!(parameters("uas", &words), "");
+    let arguments: Vec<_> = line.split(' ').map(str::to_owned).collect();
+    assert_eq!(parameters("usb_storage", &arguments), "quirks=152d:0578:u delay_use=1");
+    assert_eq!(parameters("nfsv4", &arguments), "directory_delegations=N x=1");
+    assert_eq!(parameters("uas", &arguments), "");
 }
 
 #[test]
 fn a_loaded_module_is_not_loaded_again() {
     let root = tempfile::tempdir().unwrap();
-    let places = Places {
+    let paths = SystemPaths {
         sources: Sources { sys: root.path().join("sys"), proc: root.path().join("proc") },
         modules: root.path().join("modules"),
-        ..Places::default()
+        ..SystemPaths::default()
     };
-    let release = places.modules.join("7.2.12");
+    let release = paths.modules.join("7.2.12");
     fs::create_dir_all(&release).unwrap();
-    fs::create_dir_all(places.sources.proc.join("sys/kernel")).unwrap();
-    fs::write(places.sources.proc.join("sys/kernel/osrelease"), "7.2.12\n").unwrap();
-    assert!(matches!(Modules::of_this_kernel(&places), Err(LoadError::Index { .. })));
+    fs::create_dir_all(paths.sources.proc.join("sys/kernel")).unwrap();
+    fs::write(paths.sources.proc.join("sys/kernel/osrelease"), "7.2.12\n").unwrap();
+    assert!(matches!(Modules::of_this_kernel(&paths), Err(LoadError::Index { .. })));
     fs::write(release.join("modules.dep"), DEPENDENCIES).unwrap();
     fs::write(release.join("modules.alias"), ALIASES).unwrap();
-    let modules = Modules::of_this_kernel(&places).unwrap();
+    let modules = Modules::of_this_kernel(&paths).unwrap();
 
     for name in ["crc16", "mbcache", "jbd2", "ext4"] {
-        let directory = places.sources.sys.join("module").join(name);
+        let directory = paths.sources.sys.join("module").join(name);
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("initstate"), "live\n").unwrap();
     }
     assert_eq!(modules.load("fs-ext4").unwrap(), 0);
-    fs::write(places.sources.sys.join("module/ext4/initstate"), "coming\n").unwrap();
+    fs::write(paths.sources.sys.join("module/ext4/initstate"), "coming\n").unwrap();
     let refused = modules.load("ext4").unwrap_err();
     assert!(refused.to_string().starts_with("failed to load kernel module ext4"), "{refused}");
     assert!(matches!(modules.load("nothing"), Err(LoadError::Unknown { .. })));
-    fs::create_dir_all(places.sources.sys.join("module/nothing")).unwrap();
+    fs::create_dir_all(paths.sources.sys.join("module/nothing")).unwrap();
     assert_eq!(modules.load("nothing").unwrap(), 0);
 
-    let device = places.sources.sys.join("bus/usb/devices/1-1");
+    let device = paths.sources.sys.join("bus/usb/devices/1-1");
     fs::create_dir_all(&device).unwrap();
     fs::write(device.join("modalias"), "usb:v9999p0001\n").unwrap();
     let mut coldplug = Coldplug::default();
@@ -114,10 +114,10 @@ fn a_loaded_module_is_not_loaded_again() {
 fn the_display_driver_is_loaded_only_by_name() {
     let root = tempfile::tempdir().unwrap();
     let sources = Sources { sys: root.path().to_owned(), proc: root.path().to_owned() };
-    let places = Places { sources, modules: root.path().to_owned(), ..Places::default() };
+    let paths = SystemPaths { sources, modules: root.path().to_owned(), ..SystemPaths::default() };
     let index =
         Index::parse("vc4.ko:\nv3d.ko:\n", "alias of:Ngpu* vc4\nalias of:Nv3d* v3d\n", "", "");
-    let modules = Modules { index, ..Modules::none(&places) };
+    let modules = Modules { index, ..Modules::none(&paths) };
     assert_eq!(modules.load_for("of:NgpuT").unwrap(), 0);
     // The files are missing, so each attempt to load one fails.
     assert!(matches!(modules.load_for("of:Nv3dT"), Err(LoadError::Refused { .. })));

@@ -5,8 +5,8 @@ use crate::board::tests::machine;
 
 #[test]
 fn cpu_load_is_the_difference_between_two_readings() {
-    let before = parse_processor("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 ...").expect("times");
-    let now = parse_processor("cpu  150 0 150 750 150 0 0 0 9 9\ncpu0 ...").expect("times");
+    let before = parse_cpu_time("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 ...").expect("times");
+    let now = parse_cpu_time("cpu  150 0 150 750 150 0 0 0 9 9\ncpu0 ...").expect("times");
     assert_eq!(load_permille(before, now), 500);
     assert_eq!(load_permille(now, now), 0, "no time passed");
     assert_eq!(load_permille(now, before), 0, "counters ran backwards");
@@ -14,9 +14,9 @@ fn cpu_load_is_the_difference_between_two_readings() {
 
 #[test]
 fn an_invalid_stat_line_is_rejected() {
-    assert_eq!(parse_processor(""), None);
-    assert_eq!(parse_processor("cpu  1 2 3"), None);
-    assert_eq!(parse_processor("intr 1 2 3 4 5"), None);
+    assert_eq!(parse_cpu_time(""), None);
+    assert_eq!(parse_cpu_time("cpu  1 2 3"), None);
+    assert_eq!(parse_cpu_time("intr 1 2 3 4 5"), None);
 }
 
 #[test]
@@ -59,10 +59,10 @@ fn wear_is_that_of_the_worst_cell_type() {
     let sources = Sources { sys: sys.path().to_owned(), ..Sources::default() };
     let card = sys.path().join("block/mmcblk0/device");
     std::fs::create_dir_all(&card).unwrap();
-    for (told, wear) in
+    for (life_time, wear) in
         [("0x00 0x00\n", None), ("0x01 0x03\n", Some(20)), ("0x0b 0x01\n", Some(100))]
     {
-        std::fs::write(card.join("life_time"), told).unwrap();
+        std::fs::write(card.join("life_time"), life_time).unwrap();
         assert_eq!(super::card_wear(&sources), wear);
     }
 }

@@ -33,8 +33,8 @@ impl Attempts {
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8] = self.trial.partition();
         bytes[9] = self.left;
-        let sum = crc32fast::hash(&bytes[..CHECKSUM]);
-        bytes[CHECKSUM..].copy_from_slice(&sum.to_le_bytes());
+        let checksum = crc32fast::hash(&bytes[..CHECKSUM]);
+        bytes[CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
         bytes
     }
 
@@ -45,8 +45,8 @@ impl Attempts {
 
     /// Parses the sector; `None` if it is invalid, like the zeros on a new card.
     pub fn parse(bytes: &[u8; 512]) -> Option<Self> {
-        let sum = crc32fast::hash(&bytes[..CHECKSUM]).to_le_bytes();
-        if bytes[..8] != *MAGIC || bytes[CHECKSUM..] != sum {
+        let checksum = crc32fast::hash(&bytes[..CHECKSUM]).to_le_bytes();
+        if bytes[..8] != *MAGIC || bytes[CHECKSUM..] != checksum {
             return None;
         }
         Some(Self { trial: Slot::of_partition(bytes[8].into())?, left: bytes[9] })

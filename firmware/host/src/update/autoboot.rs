@@ -21,8 +21,8 @@ impl Autoboot {
             self.default.other().partition()
         );
         let mut bytes = [b'\n'; AUTOBOOT_BYTES];
-        for (byte, letter) in bytes.iter_mut().zip(text.bytes()) {
-            *byte = letter;
+        for (byte, character) in bytes.iter_mut().zip(text.bytes()) {
+            *byte = character;
         }
         bytes
     }

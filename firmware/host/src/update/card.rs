@@ -184,9 +184,9 @@ fn find_autoboot(medium: &mut dyn Medium, boot: Extent) -> Result<u64, Fat32Erro
 
 /// The validated extents of the boot partition and the two slots.
 fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError> {
-    let no = CardError::NotACard;
+    let invalid = CardError::NotACard;
     if table[510..] != [0x55, 0xaa] {
-        return Err(no("it has no partition table"));
+        return Err(invalid("it has no partition table"));
     }
     let mut found = [Extent { start: 0, bytes: 0 }; 3];
     // Partitions must follow the records and each other.
@@ -197,10 +197,10 @@ fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError>
             |at: usize| u64::from(u32::from_le_bytes([0, 1, 2, 3].map(|byte| entry[at + byte])));
         let (start, length) = (number(8), number(12));
         if entry[4] != FAT32 {
-            return Err(no("its first three partitions are not FAT32"));
+            return Err(invalid("its first three partitions are not FAT32"));
         }
         if start < end || length == 0 || start + length > sectors {
-            return Err(no("its partitions overlap or lie past its end"));
+            return Err(invalid("its partitions overlap or lie past its end"));
         }
         end = start + length;
         *partition = Extent { start: start * SECTOR, bytes: length * SECTOR };
@@ -210,34 +210,34 @@ fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError>
 
 /// The state of a counted trial at boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum BootVerdict {
+pub enum TrialState {
     /// No counted trial is in progress.
-    Settled,
+    NoTrial,
     /// A counted trial has started. Any reset boots the other slot.
     Trial,
     /// A counted trial ended without a commit, and the old slot is running.
-    FellBack,
+    RolledBack,
     /// This slot has no attempts left, and the other is now the default. The caller must reboot.
-    GiveUp,
+    Exhausted,
     /// The state is unknown, for the given reason. The boot continues.
     Unknown(String),
 }
 
 /// Consumes an attempt of a counted trial and restores the old default, so that any later reset
 /// rolls back. PID 1 calls this as early as it can.
-pub fn at_boot(card: &mut Card, running: Slot) -> BootVerdict {
-    let looked = |card: &mut Card| {
-        let Some(attempts) = card.attempts()? else { return Ok(BootVerdict::Settled) };
+pub fn at_boot(card: &mut Card, running: Slot) -> TrialState {
+    let update = |card: &mut Card| {
+        let Some(attempts) = card.attempts()? else { return Ok(TrialState::NoTrial) };
         let old = attempts.trial.other();
         if attempts.trial == running && attempts.left > 0 {
             let left = attempts.left - 1;
             card.set_attempts(Some(Attempts { left, ..attempts }))?;
             card.set_default(old)?;
-            return Ok(BootVerdict::Trial);
+            return Ok(TrialState::Trial);
         }
         card.set_default(old)?;
         card.set_attempts(None)?;
-        Ok(if attempts.trial == running { BootVerdict::GiveUp } else { BootVerdict::FellBack })
+        Ok(if attempts.trial == running { TrialState::Exhausted } else { TrialState::RolledBack })
     };
-    looked(card).unwrap_or_else(|error: CardError| BootVerdict::Unknown(chain(&error)))
+    update(card).unwrap_or_else(|error: CardError| TrialState::Unknown(chain(&error)))
 }

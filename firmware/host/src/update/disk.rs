@@ -58,37 +58,37 @@ impl Medium for Disk {
 
     fn read(&mut self, offset: u64, into: &mut [u8]) -> io::Result<()> {
         let mut at = offset;
-        for piece in into.chunks_mut(CHUNK_BYTES) {
-            let buffer = &mut self.buffer[self.start..self.start + piece.len()];
+        for chunk in into.chunks_mut(CHUNK_BYTES) {
+            let buffer = &mut self.buffer[self.start..self.start + chunk.len()];
             let is_read = match &self.direct {
                 Some(direct) => is_done(direct.read_exact_at(buffer, at))?,
                 None => false,
             };
             if is_read {
-                piece.copy_from_slice(buffer);
+                chunk.copy_from_slice(buffer);
             } else {
                 // Drop clean cached pages, so that the read reaches the disk.
                 let _ = fadvise(&self.cached, at, None, Advice::DontNeed);
-                self.cached.read_exact_at(piece, at)?;
+                self.cached.read_exact_at(chunk, at)?;
             }
-            at += piece.len() as u64;
+            at += chunk.len() as u64;
         }
         Ok(())
     }
 
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let mut at = offset;
-        for piece in bytes.chunks(CHUNK_BYTES) {
-            let buffer = &mut self.buffer[self.start..self.start + piece.len()];
-            buffer.copy_from_slice(piece);
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            let buffer = &mut self.buffer[self.start..self.start + chunk.len()];
+            buffer.copy_from_slice(chunk);
             let is_written = match &self.direct {
                 Some(direct) => is_done(direct.write_all_at(buffer, at))?,
                 None => false,
             };
             if !is_written {
-                self.cached.write_all_at(piece, at)?;
+                self.cached.write_all_at(chunk, at)?;
             }
-            at += piece.len() as u64;
+            at += chunk.len() as u64;
         }
         Ok(())
     }

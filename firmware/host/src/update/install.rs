@@ -139,7 +139,7 @@ pub fn install(
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Installed, InstallError> {
     let header = read_head(file, trust)?;
-    let slot = admit(&header, card, running)?;
+    let slot = validate(&header, card, running)?;
     let written = write(file, card, slot, &header, on_progress)?;
     card.medium().sync().map_err(CardError::Write)?;
     let read = digest(card, slot, header.slot.bytes, on_progress)?;
@@ -151,7 +151,11 @@ pub fn install(
 }
 
 /// Checks that an update may be installed, and returns the target slot.
-fn admit(header: &Header, card: &mut Card, running: &RunningSystem) -> Result<Slot, InstallError> {
+fn validate(
+    header: &Header,
+    card: &mut Card,
+    running: &RunningSystem,
+) -> Result<Slot, InstallError> {
     let slot = running.slot.ok_or(InstallError::UnknownSlot)?;
     if card.default_slot()? != slot {
         return Err(InstallError::Trial(slot));
@@ -168,10 +172,10 @@ fn admit(header: &Header, card: &mut Card, running: &RunningSystem) -> Result<Sl
             running_counter: running.counter,
         });
     }
-    let room = card.slot_bytes(slot.other());
+    let capacity = card.slot_bytes(slot.other());
     let bytes = header.slot.bytes;
-    if bytes > room || bytes == 0 || !bytes.is_multiple_of(SECTOR) {
-        return Err(InstallError::Size { update: bytes, slot: room });
+    if bytes > capacity || bytes == 0 || !bytes.is_multiple_of(SECTOR) {
+        return Err(InstallError::Size { update: bytes, slot: capacity });
     }
     Ok(slot.other())
 }
@@ -185,23 +189,24 @@ fn write(
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<u64, InstallError> {
     let Compression::Gzip = header.compression;
-    let body = Hashed { reader: file.take(header.body.bytes), content: Measure::default() };
+    let body =
+        HashingReader { reader: file.take(header.body.bytes), content: ContentHasher::default() };
     let mut unpacked = GzDecoder::new(BufReader::with_capacity(64 << 10, body));
     let start = card.extent(slot).start;
-    let (mut piece, mut there) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
-    let (mut slot_content, mut written) = (Measure::default(), 0);
+    let (mut chunk, mut existing) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
+    let (mut slot_content, mut written) = (ContentHasher::default(), 0);
     while slot_content.bytes < header.slot.bytes {
         let left = usize::try_from(header.slot.bytes - slot_content.bytes).unwrap_or(CHUNK_BYTES);
         let length = left.min(CHUNK_BYTES);
-        let (piece, there) = (&mut piece[..length], &mut there[..length]);
-        unpacked.read_exact(piece).map_err(InstallError::Body)?;
+        let (chunk, existing) = (&mut chunk[..length], &mut existing[..length]);
+        unpacked.read_exact(chunk).map_err(InstallError::Body)?;
         let at = start + slot_content.bytes;
-        card.medium().read(at, there).map_err(CardError::Read)?;
-        if piece != there {
-            card.medium().write(at, piece).map_err(CardError::Write)?;
-            written += piece.len() as u64;
+        card.medium().read(at, existing).map_err(CardError::Read)?;
+        if chunk != existing {
+            card.medium().write(at, chunk).map_err(CardError::Write)?;
+            written += chunk.len() as u64;
         }
-        slot_content.add(piece);
+        slot_content.add(chunk);
         on_progress(slot_content.bytes, header.slot.bytes);
     }
     // Read to the end, to verify gzip's checksum and detect trailing data.
@@ -209,7 +214,11 @@ fn write(
     let mut body = unpacked.into_inner();
     let rest = io::copy(&mut body, &mut io::sink()).map_err(InstallError::Body)?;
     let body = body.into_inner().content;
-    if more != 0 || rest != 0 || slot_content.end() != header.slot || body.end() != header.body {
+    if more != 0
+        || rest != 0
+        || slot_content.finish() != header.slot
+        || body.finish() != header.body
+    {
         return Err(InstallError::Digest);
     }
     Ok(written)
@@ -223,37 +232,37 @@ fn digest(
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> Result<Digest, InstallError> {
     let start = card.extent(slot).start;
-    let mut piece = vec![0; CHUNK_BYTES];
-    let mut content = Measure::default();
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut content = ContentHasher::default();
     while content.bytes < bytes {
         let left = usize::try_from(bytes - content.bytes).unwrap_or(CHUNK_BYTES);
-        let piece = &mut piece[..left.min(CHUNK_BYTES)];
-        card.medium().read(start + content.bytes, piece).map_err(CardError::Read)?;
-        content.add(piece);
+        let chunk = &mut chunk[..left.min(CHUNK_BYTES)];
+        card.medium().read(start + content.bytes, chunk).map_err(CardError::Read)?;
+        content.add(chunk);
         on_progress(content.bytes, bytes);
     }
-    Ok(content.end().sha256)
+    Ok(content.finish().sha256)
 }
 
 /// Counts and digests bytes.
-struct Measure {
+struct ContentHasher {
     bytes: u64,
     context: Context,
 }
 
-impl Default for Measure {
+impl Default for ContentHasher {
     fn default() -> Self {
         Self { bytes: 0, context: Context::new(&SHA256) }
     }
 }
 
-impl Measure {
+impl ContentHasher {
     fn add(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len() as u64;
         self.context.update(bytes);
     }
 
-    fn end(self) -> Content {
+    fn finish(self) -> Content {
         let mut sha256 = [0; 32];
         sha256.copy_from_slice(self.context.finish().as_ref());
         Content { bytes: self.bytes, sha256: Digest::from_bytes(sha256) }
@@ -261,12 +270,12 @@ impl Measure {
 }
 
 /// A reader that counts and hashes its data.
-struct Hashed<R> {
+struct HashingReader<R> {
     reader: R,
-    content: Measure,
+    content: ContentHasher,
 }
 
-impl<R: Read> Read for Hashed<R> {
+impl<R: Read> Read for HashingReader<R> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         let length = self.reader.read(into)?;
         self.content.add(&into[..length]);

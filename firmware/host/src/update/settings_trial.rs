@@ -46,23 +46,24 @@ struct Record {
     pending: Option<Slot>,
 }
 
-/// Compares the settings of the running slot, `applied`, with `wanted`, and records the outcome of
+/// Compares the settings of the running slot, `applied`, with `desired`, and records the outcome of
 /// the last trial. Call it once per boot.
 pub fn check_settings(
     card: &mut Card,
     running: Slot,
     applied: &BootSettings,
-    wanted: &BootSettings,
+    desired: &BootSettings,
 ) -> Result<SettingsState, CardError> {
     let record = Record::read(card)?;
     let is_default = card.default_slot()? == running;
     if !is_default && record.is_some_and(|record| record.pending == Some(running)) {
         return Ok(SettingsState::OnTrial);
     }
-    let record = record.filter(|record| applied != wanted && record.checksum == wanted.checksum());
+    let record =
+        record.filter(|record| applied != desired && record.checksum == desired.checksum());
     Record::store(card, record.map(|record| Record { pending: None, ..record }))?;
     Ok(match record {
-        _ if applied == wanted => SettingsState::Applied,
+        _ if applied == desired => SettingsState::Applied,
         _ if !is_default => SettingsState::Postponed,
         Some(record) if record.pending.is_some() || record.attempts >= ATTEMPTS_MAX => {
             SettingsState::Failed { will_retry: record.attempts < ATTEMPTS_MAX }
@@ -71,23 +72,23 @@ pub fn check_settings(
     })
 }
 
-/// Overwrites the other slot with a copy of `running` that has the `wanted` settings. The caller
+/// Overwrites the other slot with a copy of `running` that has the `desired` settings. The caller
 /// then arms the trial boot. `progress` is called for each copied chunk.
 pub fn begin_settings_trial(
     card: &mut Card,
     running: Slot,
-    wanted: &BootSettings,
+    desired: &BootSettings,
     progress: &mut dyn FnMut(),
 ) -> Result<(), SettingsError> {
     let trial = running.other();
     let mut prepare = || {
         let attempts = Record::read(card)?.map_or(0, |record| record.attempts).saturating_add(1);
-        let record = Record { checksum: wanted.checksum(), attempts, pending: Some(trial) };
+        let record = Record { checksum: desired.checksum(), attempts, pending: Some(trial) };
         Record::store(card, Some(record))?;
         copy(card, running, progress).map_err(CardError::Write)
     };
     prepare().map_err(|error| SettingsError::Write(trial, io::Error::other(error)))?;
-    wanted.write(card, trial)
+    desired.write(card, trial)
 }
 
 /// Makes the slot of a settings trial the default.
@@ -103,17 +104,17 @@ fn copy(card: &mut Card, from: Slot, progress: &mut dyn FnMut()) -> io::Result<(
         return Err(io::Error::other("the two slots differ in size"));
     }
     let medium = card.medium();
-    let (mut wanted, mut found) = (vec![0; CHUNK], vec![0; CHUNK]);
+    let (mut desired, mut found) = (vec![0; CHUNK], vec![0; CHUNK]);
     for offset in (0..source.bytes).step_by(CHUNK) {
         let length = usize::try_from(source.bytes - offset).map_or(CHUNK, |left| left.min(CHUNK));
-        let (wanted, found) = (&mut wanted[..length], &mut found[..length]);
-        medium.read(source.start + offset, wanted)?;
+        let (desired, found) = (&mut desired[..length], &mut found[..length]);
+        medium.read(source.start + offset, desired)?;
         medium.read(target.start + offset, found)?;
-        if wanted != found {
-            medium.write(target.start + offset, wanted)?;
+        if desired != found {
+            medium.write(target.start + offset, desired)?;
             medium.sync()?;
             medium.read(target.start + offset, found)?;
-            if wanted != found {
+            if desired != found {
                 return Err(io::Error::other("read-back verification failed"));
             }
         }

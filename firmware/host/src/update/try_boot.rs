@@ -84,7 +84,7 @@ impl TryBoot for KernelTryBoot {
     }
 
     fn arm(&mut self, card: &mut Card, trial: Slot) -> Result<Reboot, ArmError> {
-        settle(card, trial)?;
+        reset_trial(card, trial)?;
         Ok(Reboot::Argument(TRY_BOOT))
     }
 }
@@ -99,7 +99,7 @@ impl<F: RebootFlag> TryBoot for FlagTryBoot<F> {
     }
 
     fn arm(&mut self, card: &mut Card, trial: Slot) -> Result<Reboot, ArmError> {
-        settle(card, trial)?;
+        reset_trial(card, trial)?;
         self.0.set(card).map_err(|error| ArmError::Firmware(trial, error))?;
         Ok(Reboot::Plain)
     }
@@ -121,7 +121,7 @@ impl TryBoot for CountedTryBoot {
     }
 
     fn arm(&mut self, card: &mut Card, trial: Slot) -> Result<Reboot, ArmError> {
-        settle(card, trial)?;
+        reset_trial(card, trial)?;
         // Write the record first: without it, the new default would be permanent.
         card.set_attempts(Some(Attempts::once(trial)))
             .and_then(|()| card.set_default(trial))
@@ -153,7 +153,7 @@ impl TryBoot for NoTryBoot {
 }
 
 /// Makes the running slot the default, and clears any earlier trial record.
-fn settle(card: &mut Card, trial: Slot) -> Result<(), ArmError> {
+fn reset_trial(card: &mut Card, trial: Slot) -> Result<(), ArmError> {
     card.commit(trial.other()).map_err(|error| ArmError::Card(trial, error))
 }
 
@@ -162,12 +162,12 @@ pub mod emulator {
     /// The firmware supports a one-shot boot.
     pub const OFFER: &[u8; 16] = b"BRAMBLE CAN TRY\n";
     /// The guest requests a one-shot boot.
-    pub const ASK: &[u8; 16] = b"BRAMBLE TRY ONE\n";
+    pub const REQUEST: &[u8; 16] = b"BRAMBLE TRY ONE\n";
 
     /// Pads a message to a sector.
-    pub fn sector(words: &[u8; 16]) -> [u8; 512] {
+    pub fn sector(message: &[u8; 16]) -> [u8; 512] {
         let mut bytes = [0; 512];
-        bytes[..words.len()].copy_from_slice(words);
+        bytes[..message.len()].copy_from_slice(message);
         bytes
     }
 }
@@ -180,13 +180,13 @@ impl EmulatorFlag {
     /// Whether the firmware that started this machine has such a flag.
     pub fn is_offered(card: &mut Card) -> bool {
         card.read_sector(EMULATOR_SECTOR)
-            .is_ok_and(|bytes| bytes[..16] == *emulator::OFFER || bytes[..16] == *emulator::ASK)
+            .is_ok_and(|bytes| bytes[..16] == *emulator::OFFER || bytes[..16] == *emulator::REQUEST)
     }
 }
 
 impl RebootFlag for EmulatorFlag {
     fn set(&mut self, card: &mut Card) -> io::Result<()> {
-        card.write_sector(EMULATOR_SECTOR, &emulator::sector(emulator::ASK))
+        card.write_sector(EMULATOR_SECTOR, &emulator::sector(emulator::REQUEST))
             .map_err(io::Error::other)
     }
 }

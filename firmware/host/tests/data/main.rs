@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_host::{Places, boot::Findings, data, disk::Disk};
+use bramble_host::{SystemPaths, boot::PhaseOutput, data, disk::Disk};
 use flate2::{Compression, write::GzEncoder};
 use nix::{
     errno::Errno,
@@ -32,7 +32,7 @@ const DATA_AT: u64 = 42;
 /// A card in a loop device, its mounts, and the image's empty file system.
 struct Card {
     root: TempDir,
-    places: Places,
+    paths: SystemPaths,
     device: PathBuf,
 }
 
@@ -61,32 +61,32 @@ impl Card {
         std::io::copy(&mut File::open(&template).unwrap(), &mut encoder).unwrap();
         encoder.finish().unwrap();
         let device = attach(&image, &[]);
-        let places = Places {
+        let paths = SystemPaths {
             image: root.path().to_owned(),
             data: root.path().join("data"),
-            ..Places::default()
+            ..SystemPaths::default()
         };
-        Self { root, places, device }
+        Self { root, paths, device }
     }
 
     fn disk(&self) -> Disk {
-        Disk::named(&self.places, self.device.file_name().unwrap().to_str().unwrap())
+        Disk::named(&self.paths, self.device.file_name().unwrap().to_str().unwrap())
     }
 
     /// Opens the data partition as boot does. Returns whether it fell back to a tmpfs.
-    fn open(&self) -> (bool, Findings) {
-        let mut findings = Findings::default();
-        let is_temporary = data::open(&self.places, Some(&self.disk()), &mut findings, &mut || {});
-        if !may_grow() {
-            findings.problems.retain(|problem| !problem.contains("failed to grow"));
+    fn open(&self) -> (bool, PhaseOutput) {
+        let mut output = PhaseOutput::default();
+        let is_temporary = data::open(&self.paths, Some(&self.disk()), &mut output, &mut || {});
+        if !can_resize_online() {
+            output.problems.retain(|problem| !problem.contains("failed to grow"));
         }
-        (is_temporary, findings)
+        (is_temporary, output)
     }
 
     /// Unmounts and waits until the device is free. Mount namespaces that concurrent tests create
     /// hold a copy of every mount.
     fn unmount(&self) {
-        while let Err(errno) = umount2(&self.places.data, MntFlags::empty()) {
+        while let Err(errno) = umount2(&self.paths.data, MntFlags::empty()) {
             assert_eq!(errno, Errno::EBUSY);
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -117,13 +117,13 @@ impl Card {
     }
 
     fn mebibytes(&self) -> u64 {
-        let space = rustix::fs::statvfs(&self.places.data).unwrap();
+        let space = rustix::fs::statvfs(&self.paths.data).unwrap();
         space.f_blocks * space.f_frsize / MIB
     }
 
     /// Resizes offline if online resizing is not permitted, so that there is a second block group.
-    fn grow_by_hand(&mut self) {
-        if may_grow() {
+    fn grow_offline(&mut self) {
+        if can_resize_online() {
             return;
         }
         self.unmount();
@@ -141,7 +141,7 @@ impl Card {
 
 impl Drop for Card {
     fn drop(&mut self) {
-        let _ = umount2(&self.places.data, MntFlags::MNT_DETACH);
+        let _ = umount2(&self.paths.data, MntFlags::MNT_DETACH);
         run("losetup", &["-d", self.device.to_str().unwrap()]);
     }
 }
@@ -161,16 +161,16 @@ fn run(program: &str, arguments: &[&str]) -> Option<String> {
 }
 
 /// Whether online resizing is permitted, which it is not in some containers.
-fn may_grow() -> bool {
+fn can_resize_online() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let capabilities = status.lines().find_map(|line| line.strip_prefix("CapEff:")).unwrap();
     u64::from_str_radix(capabilities.trim(), 16).unwrap() >> CAP_SYS_RESOURCE & 1 == 1
 }
 
 /// The expected note after a partition has grown.
-fn noted(before: &str, mebibytes: u64) -> Option<String> {
+fn expected_note(before: &str, mebibytes: u64) -> Option<String> {
     let grown = format!("grown to {mebibytes} MiB");
-    let parts = [before, if may_grow() { &grown } else { "" }];
+    let parts = [before, if can_resize_online() { &grown } else { "" }];
     let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     Some(parts.join(", ")).filter(|note| !note.is_empty())
 }
@@ -192,20 +192,20 @@ fn table(data_mebibytes: Option<u64>) -> [u8; 512] {
 #[test]
 fn a_new_card_is_formatted_grown_and_then_left_alone() {
     let mut card = Card::new(700, Some(64));
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 658));
-    assert_eq!(findings.problems, Vec::<String>::new());
-    assert!(card.mebibytes() > if may_grow() { 600 } else { 50 });
-    assert!(card.places.bramble().is_dir());
-    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    let (is_temporary, output) = card.open();
+    assert!(!is_temporary, "{:?}", output.problems);
+    assert_eq!(output.note, expected_note("formatted", 658));
+    assert_eq!(output.problems, Vec::<String>::new());
+    assert!(card.mebibytes() > if can_resize_online() { 600 } else { 50 });
+    assert!(card.paths.data_dir().is_dir());
+    fs::write(card.paths.data_dir().join("kept"), "still here").unwrap();
     card.unmount();
     assert!(card.is_clean());
 
     card.replug(&[]);
-    let (_, findings) = card.open();
-    assert_eq!((findings.note, findings.problems), (None, Vec::new()));
-    assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
+    let (_, output) = card.open();
+    assert_eq!((output.note, output.problems), (None, Vec::new()));
+    assert_eq!(fs::read_to_string(card.paths.data_dir().join("kept")).unwrap(), "still here");
     card.unmount();
 }
 
@@ -213,14 +213,14 @@ fn a_new_card_is_formatted_grown_and_then_left_alone() {
 fn a_card_that_was_copied_to_a_bigger_one_grows_and_keeps_its_files() {
     let mut card = Card::new(200, Some(64));
     card.open();
-    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    fs::write(card.paths.data_dir().join("kept"), "still here").unwrap();
     card.unmount();
     let image = OpenOptions::new().write(true).open(card.root.path().join("card.img")).unwrap();
     image.set_len(3000 * MIB).unwrap();
     card.replug(&[]);
-    let (_, findings) = card.open();
-    assert_eq!(findings.note, noted("", 2958));
-    assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
+    let (_, output) = card.open();
+    assert_eq!(output.note, expected_note("", 2958));
+    assert_eq!(fs::read_to_string(card.paths.data_dir().join("kept")).unwrap(), "still here");
     card.unmount();
     assert!(card.is_clean());
 }
@@ -228,13 +228,13 @@ fn a_card_that_was_copied_to_a_bigger_one_grows_and_keeps_its_files() {
 #[test]
 fn a_missing_partition_is_created() {
     let mut card = Card::new(200, None);
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 158));
+    let (is_temporary, output) = card.open();
+    assert!(!is_temporary, "{:?}", output.problems);
+    assert_eq!(output.note, expected_note("formatted", 158));
     card.unmount();
     card.replug(&[]);
-    let (is_temporary, findings) = card.open();
-    assert_eq!((is_temporary, findings.note), (false, None));
+    let (is_temporary, output) = card.open();
+    assert_eq!((is_temporary, output.note), (false, None));
     card.unmount();
 }
 
@@ -242,15 +242,15 @@ fn a_missing_partition_is_created() {
 fn a_lost_superblock_is_restored_from_its_backup() {
     let mut card = Card::new(400, Some(64));
     card.open();
-    card.grow_by_hand();
-    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    card.grow_offline();
+    fs::write(card.paths.data_dir().join("kept"), "still here").unwrap();
     card.unmount();
     card.partition().write_all_at(&[0x5a; 4096], 0).unwrap();
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note.as_deref(), Some("repaired"));
-    assert!(findings.problems[0].contains("was repaired"), "{:?}", findings.problems);
-    assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
+    let (is_temporary, output) = card.open();
+    assert!(!is_temporary, "{:?}", output.problems);
+    assert_eq!(output.note.as_deref(), Some("repaired"));
+    assert!(output.problems[0].contains("was repaired"), "{:?}", output.problems);
+    assert_eq!(fs::read_to_string(card.paths.data_dir().join("kept")).unwrap(), "still here");
     card.unmount();
     assert!(card.is_clean());
 }
@@ -259,17 +259,17 @@ fn a_lost_superblock_is_restored_from_its_backup() {
 fn a_file_system_with_the_error_flag_is_repaired() {
     let card = Card::new(200, Some(64));
     card.open();
-    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    fs::write(card.paths.data_dir().join("kept"), "still here").unwrap();
     card.unmount();
     let partition = card.disk().partition(4);
     run("debugfs", &["-w", "-R", "ssv state 2", partition.to_str().unwrap()]).unwrap();
-    let (_, findings) = card.open();
-    assert_eq!(findings.note.as_deref(), Some("repaired"));
-    assert!(findings.problems[0].contains("no data loss is expected"), "{:?}", findings.problems);
-    assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
+    let (_, output) = card.open();
+    assert_eq!(output.note.as_deref(), Some("repaired"));
+    assert!(output.problems[0].contains("no data loss is expected"), "{:?}", output.problems);
+    assert_eq!(fs::read_to_string(card.paths.data_dir().join("kept")).unwrap(), "still here");
     card.unmount();
-    let (_, findings) = card.open();
-    assert_eq!((findings.note, findings.problems), (None, Vec::new()));
+    let (_, output) = card.open();
+    assert_eq!((output.note, output.problems), (None, Vec::new()));
     card.unmount();
 }
 
@@ -278,13 +278,13 @@ fn a_file_system_with_the_error_flag_is_repaired() {
 fn a_file_system_with_quotas_is_never_taken_for_a_damaged_one() {
     let card = Card::new(200, Some(64));
     card.open();
-    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    fs::write(card.paths.data_dir().join("kept"), "still here").unwrap();
     card.unmount();
     let partition = card.disk().partition(4);
     run("tune2fs", &["-O", "project", "-Q", "prjquota", partition.to_str().unwrap()]).unwrap();
-    let (is_temporary, findings) = card.open();
-    assert_eq!(findings.problems.len(), if is_temporary { 2 } else { 0 });
-    assert!(!is_temporary || findings.problems[0].contains("quota_v2"), "{:?}", findings.problems);
+    let (is_temporary, output) = card.open();
+    assert_eq!(output.problems.len(), if is_temporary { 2 } else { 0 });
+    assert!(!is_temporary || output.problems[0].contains("quota_v2"), "{:?}", output.problems);
     card.unmount();
     let kept = run("debugfs", &["-R", "cat /bramble/kept", partition.to_str().unwrap()]);
     assert_eq!(kept.as_deref(), Some("still here"));
@@ -294,14 +294,14 @@ fn a_file_system_with_quotas_is_never_taken_for_a_damaged_one() {
 fn a_full_partition_is_used() {
     let card = Card::new(132, Some(64));
     card.open();
-    let mut filler = File::create(card.places.bramble().join("filler")).unwrap();
+    let mut filler = File::create(card.paths.data_dir().join("filler")).unwrap();
     while filler.write_all(&[1; 64 * 1024]).is_ok() {}
     drop(filler);
     card.unmount();
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
+    let (is_temporary, output) = card.open();
+    assert!(!is_temporary, "{:?}", output.problems);
     // The daemon reports the full disk, not the boot.
-    assert_eq!(findings.problems, Vec::<String>::new());
+    assert_eq!(output.problems, Vec::<String>::new());
     card.unmount();
 }
 
@@ -309,10 +309,10 @@ fn a_full_partition_is_used() {
 fn a_write_protected_card_falls_back_to_tmpfs() {
     let mut card = Card::new(132, Some(64));
     card.replug(&["--read-only"]);
-    let (is_temporary, findings) = card.open();
+    let (is_temporary, output) = card.open();
     assert!(is_temporary);
-    assert!(findings.problems[0].contains("write-protected"), "{:?}", findings.problems);
-    fs::write(card.places.bramble().join("file"), "in memory").unwrap();
+    assert!(output.problems[0].contains("write-protected"), "{:?}", output.problems);
+    fs::write(card.paths.data_dir().join("file"), "in memory").unwrap();
 }
 
 #[test]
@@ -320,9 +320,9 @@ fn a_foreign_partition_is_not_touched() {
     let card = Card::new(132, Some(64));
     card.write(&[0x07], 446 + 3 * 16 + 4);
     card.write(b"NTFS", DATA_AT * MIB + 3);
-    let (is_temporary, findings) = card.open();
+    let (is_temporary, output) = card.open();
     assert!(is_temporary);
-    assert!(findings.problems[0].contains("does not belong to Bramble"), "{:?}", findings.problems);
+    assert!(output.problems[0].contains("does not belong to Bramble"), "{:?}", output.problems);
     let mut bytes = [0; 4];
     File::open(&card.device).unwrap().read_exact_at(&mut bytes, DATA_AT * MIB + 3).unwrap();
     assert_eq!(&bytes, b"NTFS");

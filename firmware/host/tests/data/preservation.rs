@@ -15,13 +15,13 @@ impl Card {
     fn used() -> Self {
         let mut card = Self::new(240, Some(64));
         card.open();
-        card.grow_by_hand();
+        card.grow_offline();
         card.store_photo();
         card
     }
 
     fn store_photo(&self) {
-        fs::write(self.places.data.join("photo"), "irreplaceable").unwrap();
+        fs::write(self.paths.data.join("photo"), "irreplaceable").unwrap();
         self.unmount();
     }
 
@@ -57,9 +57,9 @@ impl Card {
     #[track_caller]
     fn assert_untouched(&self, cause: &str) {
         let before = self.checksum();
-        let (is_temporary, findings) = self.open();
+        let (is_temporary, output) = self.open();
         self.unmount();
-        let text = findings.problems.join("\n");
+        let text = output.problems.join("\n");
         assert!(is_temporary && text.contains(cause) && text.contains("erase-data.txt"), "{text}");
         assert!(text.lines().all(|line| line.len() <= 256), "it would be truncated: {text}");
         assert_eq!(self.checksum(), before, "the card was changed");
@@ -67,18 +67,18 @@ impl Card {
 
     #[track_caller]
     fn assert_has_photo(&self) {
-        let (_, findings) = self.open();
-        let photo = fs::read_to_string(self.places.data.join("photo")).ok();
-        assert_eq!(photo.as_deref(), Some("irreplaceable"), "{findings:?}");
+        let (_, output) = self.open();
+        let photo = fs::read_to_string(self.paths.data.join("photo")).ok();
+        assert_eq!(photo.as_deref(), Some("irreplaceable"), "{output:?}");
         self.unmount();
     }
 
     /// Boots and leaves the partition mounted.
     #[track_caller]
     fn assert_starts_empty(&self) {
-        let (is_temporary, findings) = self.open();
-        assert!(!is_temporary && !self.places.data.join("photo").exists(), "{findings:?}");
-        assert!(!findings.note.unwrap_or_default().contains("repaired"));
+        let (is_temporary, output) = self.open();
+        assert!(!is_temporary && !self.paths.data.join("photo").exists(), "{output:?}");
+        assert!(!output.note.unwrap_or_default().contains("repaired"));
     }
 }
 
@@ -104,7 +104,7 @@ fn a_failing_checker_changes_nothing() {
     // The table must not grow either.
     card.resize(250);
     let [text, checker] = ["script", "checker"].map(|name| card.root.path().join(name));
-    let real = std::mem::replace(&mut card.places.checker, checker.clone());
+    let real = std::mem::replace(&mut card.paths.checker, checker.clone());
     card.assert_untouched("failed to run");
     // The last two would succeed if they were asked for a forced repair.
     for (script, cause) in [
@@ -117,7 +117,7 @@ fn a_failing_checker_changes_nothing() {
         run("install", &[text.to_str().unwrap(), checker.to_str().unwrap()]).unwrap();
         card.assert_untouched(cause);
     }
-    card.places.checker = real;
+    card.paths.checker = real;
     card.assert_has_photo();
 }
 

@@ -6,7 +6,7 @@ use std::{fs, path::PathBuf, time::Duration};
 use bramble_cluster::chain;
 use bramble_config::imager_password;
 use bramble_control::{Control, admin, password::crypt};
-use bramble_host::{Places, boot::imagers_script, fat32::Volume};
+use bramble_host::{SystemPaths, boot::read_imager_script, fat32::Volume};
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -27,8 +27,8 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn read(sources: &Sources) -> Option<Self> {
-        let paths = Places { card: sources.card.clone()?, ..Places::default() };
-        let script = imagers_script(&paths).into_bytes();
+        let paths = SystemPaths { card: sources.card.clone()?, ..SystemPaths::default() };
+        let script = read_imager_script(&paths).into_bytes();
         imager_password::erased(&script)?;
         let hash = imager_password::hash(&script);
         Some(Self { hash, path: paths.card.join(FILE), disk: sources.disk.clone() })

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, path::PathBuf, time::Duration};
 
 use bramble_cluster::FULL_LABEL;
-use bramble_host::room;
+use bramble_host::disk_space;
 use bramble_manager::Manager;
 use bramble_peering::Peering;
 use tokio::time::sleep;
@@ -27,8 +27,8 @@ pub async fn watch(
         warnings.set("slow_disk", Vec::from_iter(manager.is_disk_slow().then(|| SLOW.to_owned())));
         let all = directories.clone();
         let measure = move || {
-            let is_full = all.iter().any(|directory| room::is_full(directory, was_full));
-            (all.iter().find_map(|directory| room::shortage(directory)), is_full)
+            let is_full = all.iter().any(|directory| disk_space::is_full(directory, was_full));
+            (all.iter().find_map(|directory| disk_space::shortage(directory)), is_full)
         };
         let (shortage, is_full) = bramble_threads::blocking(measure).await;
         if std::mem::replace(&mut was_full, is_full) != is_full {

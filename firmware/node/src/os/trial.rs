@@ -15,8 +15,8 @@ use bramble_control::{
     operating_system::{OperatingSystem, Power},
 };
 use bramble_host::{
-    Places, Sources,
-    update::{Ledger, choose_try_boot},
+    Sources, SystemPaths,
+    update::{UpdateHistory, choose_try_boot},
 };
 use bramble_network::uplink::Status;
 use tokio::{sync::watch, time::sleep};
@@ -62,7 +62,7 @@ pub async fn record_start(os: &LocalOs) -> Result<TrialState, NodeError> {
     os.change(|os| {
         let (slot, mut card) = os.open()?;
         let is_default = card.default_slot().map_err(failed)? == slot;
-        let mut state = Ledger::read(&os.data_dir);
+        let mut state = UpdateHistory::read(&os.data_dir);
         let is_changed = state.started(slot, is_default, now());
         if is_changed {
             state.write(&os.data_dir).map_err(failed)?;
@@ -120,7 +120,7 @@ impl TrialMonitor {
             return Ok(false);
         }
         info!("this OS is in a trial boot");
-        let timeout = trial_timeout(&Places::default().command_line());
+        let timeout = trial_timeout(&SystemPaths::default().command_line());
         let (started, mut healthy_since) = (Instant::now(), None);
         loop {
             let fault = self.health(can_update).await.fault();
@@ -161,7 +161,7 @@ impl TrialMonitor {
     /// Reboots into the old slot, even if the reason cannot be recorded.
     async fn roll_back(&self, reason: String) -> Result<(), NodeError> {
         let roll_back = move |os: &LocalOs| {
-            let mut state = Ledger::read(&os.data_dir);
+            let mut state = UpdateHistory::read(&os.data_dir);
             state.fail(reason, now());
             if let Err(error) = state.write(&os.data_dir) {
                 warn!(error = chain(&error), "failed to record why the update failed");

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use bramble_host::{Places, clock};
+use bramble_host::{SystemPaths, clock};
 use bramble_network::{
     sntp::{Fallback, Policy, QueryError},
     uplink::Status,
@@ -97,7 +97,7 @@ fn set_clock(to: SystemTime) -> io::Result<()> {
     let since = to.duration_since(SystemTime::UNIX_EPOCH).map_err(io::Error::other)?;
     clock::step(since).map_err(io::Error::other)?;
     // The next boot starts from this time, even if it reaches no server.
-    clock::save(&Places::default().bramble()).map_err(io::Error::other)
+    clock::save(&SystemPaths::default().data_dir()).map_err(io::Error::other)
 }
 
 /// The part of the status that determines which servers are reachable.

@@ -6,7 +6,7 @@ use bramble_api_types::disk::{Device, NodeDisks};
 use bramble_cluster::DiskSpec;
 use bramble_containers::{FileSystem, accepted_uuids};
 use bramble_host::{
-    Places,
+    SystemPaths,
     block::{self, BlockDevice, EraseError, Repair},
 };
 use rustix::mount::{UnmountFlags, unmount};
@@ -96,7 +96,7 @@ impl Disks {
                 return refuse(format!("{name} has changed since it was listed"));
             }
             tracing::warn!(disk = name, model = device.model, "erasing a disk on request");
-            match block::erase(&Places::default(), &device, disks.boot_disk.is_some()) {
+            match block::erase(&SystemPaths::default(), &device, disks.boot_disk.is_some()) {
                 Ok(()) => {}
                 Err(error @ EraseError::Refused(_)) => {
                     return Err(DiskError::Refused(error.to_string()));
@@ -128,8 +128,8 @@ impl Disks {
             if device.is_busy() {
                 return refuse("is in use by a backup or by the host");
             }
-            let method = if may_lose_files { Repair::Whole } else { Repair::Preen };
-            let checked = block::check(&Places::default(), &device.path, method, &mut || {});
+            let method = if may_lose_files { Repair::Full } else { Repair::Preen };
+            let checked = block::check(&SystemPaths::default(), &device.path, method, &mut || {});
             checked.map_err(|error| mounts::unrepaired(&name, &error))
         });
         check.await
@@ -151,7 +151,8 @@ impl Disks {
             };
             (device, described)
         };
-        let mut all = Vec::from_iter(block::list(&Places::default()).into_iter().map(describe));
+        let mut all =
+            Vec::from_iter(block::list(&SystemPaths::default()).into_iter().map(describe));
         // A disk is followed by its partitions, whose use and contents are its own too.
         for group in all.chunk_by_mut(|(one, _), (other, _)| one.disk == other.disk) {
             let Some(((_, whole), parts)) = group.split_first_mut() else { continue };

@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{DiskSpec, chain};
 use bramble_containers::{FileSystem, Layout, MountError, mount_source};
 use bramble_host::{
-    Places,
+    SystemPaths,
     block::{self, BlockDevice, CheckError, Repair},
 };
 use rustix::mount::{UnmountFlags, unmount};
@@ -94,7 +94,7 @@ pub(super) fn is_writable(disk: &DiskSpec) -> bool {
 
 /// The one device with this file system.
 pub(super) fn find(uuid: &str) -> Result<BlockDevice, DiskError> {
-    let mut found = block::list(&Places::default());
+    let mut found = block::list(&SystemPaths::default());
     found.retain(|it| FileSystem::on(&it.path.to_string_lossy()).is_some_and(|on| on.uuid == uuid));
     match &found[..] {
         [] => Err(DiskError::Missing(format!("no disk has the UUID {uuid}: plug it in"))),
@@ -119,7 +119,7 @@ pub(super) fn mount(
         let device = find(&disk.source)?;
         // A file system that is mounted elsewhere must not be checked.
         if disk.file_system == "ext4" && is_writable(disk) && !device.is_busy() {
-            match block::check(&Places::default(), &device.path, Repair::IfNeeded, pulse) {
+            match block::check(&SystemPaths::default(), &device.path, Repair::IfNeeded, pulse) {
                 // Without e2fsck, the kernel decides.
                 Ok(()) | Err(CheckError::Run { .. }) => {}
                 Err(error) => return Err(unrepaired(name, &error)),

@@ -3,14 +3,15 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    fmt,
+    fmt, fs,
+    path::Path,
     time::{Duration, Instant},
 };
 
 use bramble_cluster::{ContainerId, DiskSpecs, chain};
 use bramble_containers::ContainerState;
 use bramble_host::{
-    Places,
+    SystemPaths,
     block::{self, BlockDevice},
 };
 use bramble_planner::disks::{Memory, Observed, Step};
@@ -25,6 +26,8 @@ use super::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Advances whenever the kernel adds, removes or changes a device.
+const UEVENT_COUNTER: &str = "/sys/kernel/uevent_seqnum";
 /// Lets the node report a new disk's paths as gone before tasks are placed on them.
 const REPORT_DELAY: Duration = Duration::from_millis(500);
 /// How long the leader has to stop the tasks of an unplugged disk, which it then starts again
@@ -71,17 +74,31 @@ impl Disks {
         let has_data_disk = data::location(self.layout()).is_some_and(|it| !it.uuid.is_empty());
         loop {
             let current = wanted.borrow_and_update().clone();
+            // Read before the scan, so that an event during the scan causes another.
+            let uevents = fs::read(UEVENT_COUNTER).ok();
             let error = watcher.store(&self, &current.disks).await;
             if error.is_none() {
                 watcher.round(&self, &reports).await;
             }
-            let failing = self.statuses(&Mounts::of("self")).into_iter();
+            let mounts = Mounts::of("self");
+            let uses_disks = has_data_disk
+                || current.has_disk_volumes
+                || !self.own().is_empty()
+                || mounts.managed(self.layout()).next().is_some();
+            let is_settled = error.is_none() && watcher.label.is_none() && watcher.lost.is_empty();
+            let failing = self.statuses(&mounts).into_iter();
             let failing = failing.filter(|it| !it.message.is_empty());
             let texts = failing.map(|it| format!("disk {}: {}", it.name, it.message));
             (reports.warn)(texts.chain(error).collect());
             // The sender is in `self`, so the wait cannot fail.
-            if has_data_disk || current != Default::default() || watcher.label.is_some() {
+            if uses_disks || !is_settled {
                 drop(timeout(POLL_INTERVAL, wanted.changed()).await);
+            } else if current != Default::default() {
+                // A bind mount can still lead to a disk that the host has mounted.
+                tokio::select! {
+                    _ = wanted.changed() => {}
+                    () = counter_changed(Path::new(UEVENT_COUNTER), uevents) => {}
+                }
             } else {
                 drop(wanted.changed().await);
             }
@@ -121,7 +138,7 @@ impl Watcher {
 
     async fn round(&mut self, disks: &Disks, reports: &Reports) {
         let (layout, mounts) = (disks.layout(), Mounts::of("self"));
-        let devices = block::list(&Places::default());
+        let devices = block::list(&SystemPaths::default());
         let known = self.devices.iter().map(|device| &device.number);
         let numbers = known.chain(mounts.managed(layout).map(|mount| &mount.device));
         for number in numbers.filter(|number| is_unplugged(number)) {
@@ -222,4 +239,39 @@ fn start_detach(point: std::path::PathBuf) {
         mounts::detach(&point);
         Ok(())
     }));
+}
+
+/// Polls a counter until it differs from `seen`. An unreadable counter counts as changed.
+async fn counter_changed(path: &Path, seen: Option<Vec<u8>>) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if seen.is_none() || fs::read(path).ok() != seen {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_readable_and_unchanged_counter_postpones_the_scan() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("counter"), "8").unwrap();
+        let scans = async |name: &str, seen: Option<&str>| {
+            let path = directory.path().join(name);
+            let mut changed = Box::pin(counter_changed(&path, seen.map(Vec::from)));
+            // Start its timer before the deadline's.
+            timeout(Duration::ZERO, &mut changed).await.is_ok()
+                || timeout(2 * POLL_INTERVAL, changed).await.is_ok()
+        };
+        let results = tokio::join!(
+            scans("counter", Some("8")),
+            scans("counter", Some("7")),
+            scans("missing", Some("8")),
+            scans("missing", None)
+        );
+        assert_eq!(results, (false, true, true, true));
+    }
 }

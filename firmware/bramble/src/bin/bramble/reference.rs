@@ -94,7 +94,7 @@ fn link(command: &Command) -> String {
 
 fn argument_row(argument: &Arg) -> Row {
     let short = argument.get_short().filter(|_| argument.get_long().is_some());
-    let short = short.map(|letter| format!("-{letter}, ")).unwrap_or_default();
+    let short = short.map(|character| format!("-{character}, ")).unwrap_or_default();
     let mut help = escape(argument.get_long_help().or_else(|| argument.get_help()));
     let mut note = |title: &str, values: Vec<String>| {
         if argument.get_action().takes_values() && !values.concat().is_empty() {

@@ -62,12 +62,12 @@ async fn serve(listener: TcpListener) -> Result<()> {
         let (connection, client) = listener.accept().await?;
         tokio::spawn(async move {
             // A failed or idle connection does not affect the others.
-            let _ = tokio::time::timeout(REQUEST_TIMEOUT, answer(connection, client)).await;
+            let _ = tokio::time::timeout(REQUEST_TIMEOUT, respond(connection, client)).await;
         });
     }
 }
 
-async fn answer(mut connection: TcpStream, client: SocketAddr) -> Result<()> {
+async fn respond(mut connection: TcpStream, client: SocketAddr) -> Result<()> {
     let mut request = Vec::new();
     while !request.windows(4).any(|window| window == b"\r\n\r\n") {
         if request.len() > REQUEST_BYTES_MAX || connection.read_buf(&mut request).await? == 0 {

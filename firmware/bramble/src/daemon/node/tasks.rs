@@ -14,7 +14,7 @@ use bramble_control::{
     volumes,
 };
 use bramble_dashboard::{AddressFilter, DashboardCertificate, Listeners};
-use bramble_host::Places;
+use bramble_host::SystemPaths;
 use bramble_node::{
     admin_password, authority, floating_ip, health, overlay_containers, time_zone, web_ports,
 };
@@ -231,7 +231,7 @@ pub(super) fn password_sources(
     disk: Option<PathBuf>,
     was_member: bool,
 ) -> admin_password::Sources {
-    let card = daemon.appliance.then(|| Places::default().card);
+    let card = daemon.appliance.then(|| SystemPaths::default().card);
     admin_password::Sources {
         password: config.owner.password.clone(),
         file: daemon.config.clone(),

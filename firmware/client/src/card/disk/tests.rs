@@ -6,33 +6,33 @@ use super::*;
 fn machine() -> (tempfile::TempDir, Disks) {
     let directory = tempfile::tempdir().expect("a directory");
     let sys = directory.path();
-    let put = |path: &str, text: &str| {
+    let write = |path: &str, text: &str| {
         let path = sys.join(path);
         fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(path, text).expect("it is written");
     };
-    put("devices/pci0/sda/dev", "8:0\n");
-    put("devices/pci0/sda/size", "1000000\n");
-    put("devices/pci0/sda/sda1/dev", "8:1\n");
-    put("devices/pci0/sda/sda1/partition", "1\n");
-    put("devices/pci0/sda/sda1/holders/dm-0", "");
-    put("devices/virtual/dm-0/dev", "254:0\n");
-    put("devices/virtual/dm-0/holders/dm-1", "");
-    put("devices/virtual/dm-1/dev", "254:1\n");
-    put("devices/pci0/usb1/sdb/dev", "8:16\n");
-    put("devices/pci0/usb1/sdb/size", "62333952\n");
-    put("devices/pci0/usb1/sdb/device/vendor", "ACME    \n");
-    put("devices/pci0/usb1/sdb/device/model", "Card Reader\n");
-    put("devices/pci0/usb1/sdb/sdb1/dev", "8:17\n");
-    put("devices/pci0/usb1/sdb/sdb1/partition", "1\n");
-    put("devices/pci0/usb1/sdc/dev", "8:32\n");
-    put("devices/pci0/usb1/sdc/size", "0\n");
-    put("devices/pci0/mmcblk0/dev", "179:0\n");
-    put("devices/pci0/mmcblk0/size", "1000\n");
-    put("devices/pci0/mmcblk0/ro", "1\n");
-    put("devices/pci0/mmcblk0/device/type", "SD\n");
+    write("devices/pci0/sda/dev", "8:0\n");
+    write("devices/pci0/sda/size", "1000000\n");
+    write("devices/pci0/sda/sda1/dev", "8:1\n");
+    write("devices/pci0/sda/sda1/partition", "1\n");
+    write("devices/pci0/sda/sda1/holders/dm-0", "");
+    write("devices/virtual/dm-0/dev", "254:0\n");
+    write("devices/virtual/dm-0/holders/dm-1", "");
+    write("devices/virtual/dm-1/dev", "254:1\n");
+    write("devices/pci0/usb1/sdb/dev", "8:16\n");
+    write("devices/pci0/usb1/sdb/size", "62333952\n");
+    write("devices/pci0/usb1/sdb/device/vendor", "ACME    \n");
+    write("devices/pci0/usb1/sdb/device/model", "Card Reader\n");
+    write("devices/pci0/usb1/sdb/sdb1/dev", "8:17\n");
+    write("devices/pci0/usb1/sdb/sdb1/partition", "1\n");
+    write("devices/pci0/usb1/sdc/dev", "8:32\n");
+    write("devices/pci0/usb1/sdc/size", "0\n");
+    write("devices/pci0/mmcblk0/dev", "179:0\n");
+    write("devices/pci0/mmcblk0/size", "1000\n");
+    write("devices/pci0/mmcblk0/ro", "1\n");
+    write("devices/pci0/mmcblk0/device/type", "SD\n");
     fs::create_dir_all(sys.join("block")).expect("a directory");
-    for (name, at) in [
+    for (name, mount_point) in [
         ("sda", "pci0/sda"),
         ("sdb", "pci0/usb1/sdb"),
         ("sdc", "pci0/usb1/sdc"),
@@ -40,7 +40,8 @@ fn machine() -> (tempfile::TempDir, Disks) {
         ("dm-0", "virtual/dm-0"),
         ("dm-1", "virtual/dm-1"),
     ] {
-        symlink(sys.join("devices").join(at), sys.join("block").join(name)).expect("a link");
+        symlink(sys.join("devices").join(mount_point), sys.join("block").join(name))
+            .expect("a link");
     }
     let mountinfo = "\
         22 1 254:1 / / rw,relatime shared:1 - ext4 /dev/mapper/vg-root rw\n\
@@ -81,7 +82,7 @@ fn candidates_are_removable_and_not_empty() {
 
 #[test]
 fn a_non_block_device_is_rejected() {
-    let disks = Disks::look().expect("the local disks");
+    let disks = Disks::scan().expect("the local disks");
     let file = tempfile::NamedTempFile::new().expect("a file");
     let error = disks.writable(file.path()).expect_err("it is a file").to_string();
     assert!(error.contains("is not a block device"), "{error}");

@@ -6,12 +6,12 @@ use super::*;
 use crate::card::disk::Disks;
 
 /// A loop device backed by a file.
-struct Loop {
+struct LoopDevice {
     path: PathBuf,
     _file: tempfile::NamedTempFile,
 }
 
-impl Loop {
+impl LoopDevice {
     fn new(size: u64, options: &[&str]) -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
         file.as_file().set_len(size).expect("there is space");
@@ -21,7 +21,7 @@ impl Loop {
     }
 }
 
-impl Drop for Loop {
+impl Drop for LoopDevice {
     fn drop(&mut self) {
         let _ = Command::new("losetup").arg("--detach").arg(&self.path).status();
     }
@@ -49,45 +49,45 @@ fn image(length: usize) -> tempfile::NamedTempFile {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_image_is_written_and_read_back() {
-    let disk = Loop::new(40 << 20, &[]);
+    let disk = LoopDevice::new(40 << 20, &[]);
     let image = image((33 << 20) + 512);
-    let facts = Disks::look().and_then(|disks| disks.writable(&disk.path)).expect("it is free");
-    assert_eq!(facts.size, 40 << 20);
+    let info = Disks::scan().and_then(|disks| disks.writable(&disk.path)).expect("it is free");
+    assert_eq!(info.size, 40 << 20);
     let mut steps = Vec::new();
     let opened = Image::open(image.path()).expect("an image");
-    let written = write(opened, &disk.path, &facts, |step| steps.push(step)).expect("written");
+    let written = write(opened, &disk.path, &info, |step| steps.push(step)).expect("written");
     assert_eq!(written, (33 << 20) + 512);
     assert_eq!(steps.last(), Some(&Step::ReadBack(written, written)));
-    let held = std::fs::read(&disk.path).expect("it is read");
+    let actual = std::fs::read(&disk.path).expect("it is read");
     let expected = std::fs::read(image.path()).expect("it is read");
-    assert!(held[..expected.len()] == expected);
+    assert!(actual[..expected.len()] == expected);
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn small_mounted_swap_and_read_only_disks_are_refused() {
-    let small = Loop::new(1 << 20, &[]);
+    let small = LoopDevice::new(1 << 20, &[]);
     let image = image(2 << 20);
-    let look = |path: &Path| Disks::look().and_then(|disks| disks.writable(path));
-    let facts = look(&small.path).expect("it is free");
+    let inspect = |path: &Path| Disks::scan().and_then(|disks| disks.writable(path));
+    let info = inspect(&small.path).expect("it is free");
     let opened = Image::open(image.path()).expect("an image");
-    let error = write(opened, &small.path, &facts, |_| {}).expect_err("it is too small");
+    let error = write(opened, &small.path, &info, |_| {}).expect_err("it is too small");
     assert!(error.to_string().contains("too small"), "{error}");
 
-    let protected = Loop::new(4 << 20, &["--read-only"]);
-    let error = look(&protected.path).expect_err("it is protected").to_string();
+    let protected = LoopDevice::new(4 << 20, &["--read-only"]);
+    let error = inspect(&protected.path).expect_err("it is protected").to_string();
     assert!(error.contains("write-protected"), "{error}");
 
-    let mounted = Loop::new(40 << 20, &[]);
+    let mounted = LoopDevice::new(40 << 20, &[]);
     run(Command::new("mkfs.fat").args(["-F", "32"]).arg(&mounted.path));
     let directory = tempfile::tempdir().expect("a directory");
-    let facts = look(&mounted.path).expect("it is free");
+    let info = inspect(&mounted.path).expect("it is free");
     // Use ext4, because not every test host can mount FAT.
     run(Command::new("mkfs.ext4").arg("-q").arg("-F").arg(&mounted.path));
     run(Command::new("mount").arg(&mounted.path).arg(directory.path()));
-    let refused = look(&mounted.path);
+    let refused = inspect(&mounted.path);
     let opened = Image::open(image.path()).expect("an image");
-    let raced = write(opened, &mounted.path, &facts, |_| {});
+    let raced = write(opened, &mounted.path, &info, |_| {});
     run(Command::new("umount").arg(directory.path()));
     let error = refused.expect_err("it is mounted").to_string();
     assert!(error.contains("is mounted at"), "{error}");

@@ -14,7 +14,7 @@ use crate::{
         app_choices::AppChoices,
         output::{pretty, print},
         printable::{printable, printable_lines},
-        question::is_confirmed,
+        prompt::is_confirmed,
         stack::{PlanFormat, print_changes, wait_until_running},
     },
 };

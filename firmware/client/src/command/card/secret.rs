@@ -13,11 +13,11 @@ use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 const SECRET_MAX: usize = 4_096;
 
 /// The secret that an argument names: `@FILE`, `-`, or the secret itself.
-pub(super) fn read(argument: &str, word: &str) -> Result<String> {
-    match word.strip_prefix('@') {
+pub(super) fn read(argument: &str, value: &str) -> Result<String> {
+    match value.strip_prefix('@') {
         Some(file) => read_file(argument, file),
-        None if word == "-" => read_file(argument, word),
-        None => Ok(word.to_owned()),
+        None if value == "-" => read_file(argument, value),
+        None => Ok(value.to_owned()),
     }
 }
 
@@ -45,14 +45,14 @@ pub(super) fn prompt(question: &str) -> Result<String> {
     eprint!("{question}");
     io::stderr().flush()?;
     let input = io::stdin();
-    let usual = tcgetattr(input.as_fd()).context("failed to disable terminal echo")?;
-    let mut hidden = usual.clone();
+    let original = tcgetattr(input.as_fd()).context("failed to disable terminal echo")?;
+    let mut hidden = original.clone();
     hidden.local_flags.remove(LocalFlags::ECHO);
     tcsetattr(input.as_fd(), SetArg::TCSAFLUSH, &hidden)
         .context("failed to disable terminal echo")?;
     let mut line = String::new();
     let read = input.lock().read_line(&mut line);
-    tcsetattr(input.as_fd(), SetArg::TCSAFLUSH, &usual)
+    tcsetattr(input.as_fd(), SetArg::TCSAFLUSH, &original)
         .context("failed to restore terminal echo: run `reset`")?;
     eprintln!();
     read.context("failed to read from the terminal")?;

@@ -10,9 +10,9 @@ struct Line {
     card: Card,
 }
 
-fn card(file: &Path, words: &[&str]) -> Result<()> {
+fn card(file: &Path, arguments: &[&str]) -> Result<()> {
     let name = file.to_str().context("a name")?;
-    let line = ["card", name].into_iter().chain(words.iter().copied());
+    let line = ["card", name].into_iter().chain(arguments.iter().copied());
     Line::try_parse_from(line)?.card.run()
 }
 
@@ -57,11 +57,11 @@ fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
         fs::write(&key, pair.pk.to_box()?.into_string())?;
         if is_signer {
             let signed = minisign::sign(None, &pair.sk, File::open(&image)?, None, None)?;
-            fs::write(crate::card::signature::beside(&image), signed.into_string())?;
+            fs::write(crate::card::signature::path_for(&image), signed.into_string())?;
         }
         let key = key.to_str().context("a name")?;
-        let made = card(&image, &["--trust", key, "--out", copy_name]);
-        assert_eq!(made.is_ok(), is_signer, "{made:?}");
+        let result = card(&image, &["--trust", key, "--out", copy_name]);
+        assert_eq!(result.is_ok(), is_signer, "{result:?}");
         assert_eq!(copy.exists(), is_signer);
         let _ = fs::remove_file(&copy);
     }
@@ -81,7 +81,7 @@ fn config(image: &Path) -> Result<(Config, String)> {
 fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let image = image(directory.path())?;
-    checksum::renew(&image)?;
+    checksum::write_file(&image)?;
     let before = fs::metadata(&image)?.len();
     let (key, wifi) = (directory.path().join("key"), directory.path().join("wifi"));
     fs::write(&key, format!("{}\n", "ab".repeat(32)))?;
@@ -133,7 +133,7 @@ fn an_invalid_value_changes_nothing() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let image = image(directory.path())?;
     let before = fs::read(&image)?;
-    for words in [
+    for arguments in [
         ["--hostname", "pi 1"],
         ["--key", "cafe"],
         ["--token", "BRMTKN-1-x"],
@@ -142,7 +142,7 @@ fn an_invalid_value_changes_nothing() -> Result<()> {
         ["--mqtt", "http://broker"],
         ["--unset", "hostname"],
     ] {
-        let error = card(&image, &words).expect_err("it is refused");
+        let error = card(&image, &arguments).expect_err("it is refused");
         assert!(!format!("{error:#}").contains("cafe"), "{error:#}");
     }
     assert!(card(&image, &[]).is_err());
@@ -156,8 +156,8 @@ fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let image = image(directory.path())?;
     let (before, out) = (fs::read(&image)?, directory.path().join("out.img"));
-    let words = ["--key", "new", "--out", out.to_str().context("a name")?];
-    card(&image, &words)?;
+    let arguments = ["--key", "new", "--out", out.to_str().context("a name")?];
+    card(&image, &arguments)?;
     assert!(fs::read(&image)? == before);
     assert!(config(&out)?.0.cluster.key.is_some());
     assert_eq!(fs::metadata(&out)?.len(), before.len() as u64);
@@ -199,7 +199,7 @@ fn a_standalone_settings_file_is_edited() -> Result<()> {
 fn secrets_are_not_shown() -> Result<()> {
     let text = "[cluster]\nkey = \"hunter2\"\n[wifi]\nssid = \"home\"\npassword = \"hunter2\"\n";
     let settings = Settings::parse(text.as_bytes())?;
-    let json = shown(&settings).to_string();
+    let json = redacted(&settings).to_string();
     assert!(!json.contains("hunter2") && json.contains("home"), "{json}");
     let table = table(&settings).render(&ListFormat::default())?;
     assert!(!table.contains("hunter2") && table.contains("(set)"), "{table}");

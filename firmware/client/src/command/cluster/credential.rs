@@ -75,8 +75,8 @@ impl Credential {
                 ))
             }
             Self::Add { name, out, read_only, days, metrics_only: false } => {
-                let wanted = NewCredential { name, is_read_only: read_only, days };
-                add(client, &wanted, &std::path::absolute(out)?).await
+                let request = NewCredential { name, is_read_only: read_only, days };
+                add(client, &request, &std::path::absolute(out)?).await
             }
             Self::Ls { format } => {
                 let credentials: Vec<ListedCredential> = client.get(PATH, &Query::new()).await?;
@@ -102,12 +102,12 @@ async fn issue(
     directory: &Path,
 ) -> Result<()> {
     let is_new = prepare(directory)?;
-    let asked = client.post(path, &Query::new(), request).await;
-    if asked.is_err() && is_new {
+    let response = client.post(path, &Query::new(), request).await;
+    if response.is_err() && is_new {
         // Do not leave an empty directory behind.
         let _ = fs::remove_dir(directory);
     }
-    write(directory, &asked?).with_context(|| {
+    write(directory, &response?).with_context(|| {
         format!(
             "the credential was issued but not saved: revoke it with `bramble cluster credential rm \
              {name}`"
@@ -115,11 +115,11 @@ async fn issue(
     })
 }
 
-async fn add(client: &Client, wanted: &NewCredential, directory: &Path) -> Result<()> {
-    issue(client, PATH, wanted, &wanted.name, directory).await?;
+async fn add(client: &Client, request: &NewCredential, directory: &Path) -> Result<()> {
+    issue(client, PATH, request, &request.name, directory).await?;
     let node: NodeReport = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
     let address = Some(node.address.as_str()).filter(|address| !address.is_empty());
-    print(&instructions(wanted, directory, address.unwrap_or("bramble.local")))
+    print(&instructions(request, directory, address.unwrap_or("bramble.local")))
 }
 
 /// Creates the directory if needed and returns whether it is new. Never overwrites files.
@@ -131,12 +131,12 @@ fn prepare(directory: &Path) -> Result<bool> {
     if directory.is_dir() {
         return Ok(false);
     }
-    make(directory)?;
+    create_private_directory(directory)?;
     Ok(true)
 }
 
 /// Creates a directory with mode 0700.
-fn make(directory: &Path) -> Result<()> {
+fn create_private_directory(directory: &Path) -> Result<()> {
     #[cfg_attr(not(unix), expect(unused_mut, reason = "only Unix has modes"))]
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
@@ -146,7 +146,7 @@ fn make(directory: &Path) -> Result<()> {
 
 fn write(directory: &Path, bundle: &Bundle) -> Result<()> {
     if !directory.join(REGISTRY).is_dir() {
-        make(&directory.join(REGISTRY))?;
+        create_private_directory(&directory.join(REGISTRY))?;
     }
     for (name, text) in bundle.files() {
         let path = directory.join(name);
@@ -161,9 +161,9 @@ fn write(directory: &Path, bundle: &Bundle) -> Result<()> {
 }
 
 /// The next steps for the user.
-fn instructions(wanted: &NewCredential, directory: &Path, address: &str) -> String {
-    let NewCredential { name, is_read_only, days } = wanted;
-    let may = if *is_read_only { "read-only access" } else { "full access" };
+fn instructions(request: &NewCredential, directory: &Path, address: &str) -> String {
+    let NewCredential { name, is_read_only, days } = request;
+    let permission = if *is_read_only { "read-only access" } else { "full access" };
     let dir = directory.display();
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
     let connection = set_variables(&[
@@ -173,7 +173,7 @@ fn instructions(wanted: &NewCredential, directory: &Path, address: &str) -> Stri
     ]);
     let builder = set_variables(&[("DOCKER_BUILDKIT", "0")]);
     format!(
-        "The credentials in {dir} grant {may} to the cluster for {days} days.\n\nOn this \
+        "The credentials in {dir} grant {permission} to the cluster for {days} days.\n\nOn this \
          computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
          \"host=tcp://{host}:2376,ca={dir}/ca.pem,cert={dir}/cert.pem,key={dir}/key.pem\"\n    \

@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::{fetch, own_id};
 use crate::{
     api::{Client, Query, is_not_found},
-    command::{output::print, question::is_confirmed},
+    command::{output::print, prompt::is_confirmed},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(30);

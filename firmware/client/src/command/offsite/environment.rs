@@ -30,7 +30,7 @@ fn variable(line: &str) -> Result<Option<(String, String)>> {
     let line = exported.unwrap_or(line);
     let (name, value) = line.split_once('=').unzip();
     let name = name.unwrap_or(line).trim();
-    let is_valid = |letter: char| letter.is_ascii_alphanumeric() || "_-.".contains(letter);
+    let is_valid = |character: char| character.is_ascii_alphanumeric() || "_-.".contains(character);
     ensure!(!name.is_empty() && name.chars().all(is_valid), "expected NAME=value");
     let value = match value.map(str::trim) {
         None => std::env::var(name).ok(),
@@ -45,22 +45,24 @@ fn variable(line: &str) -> Result<Option<(String, String)>> {
 
 /// One shell word, optionally followed by a comment.
 fn word(text: &str) -> Result<String> {
-    let (mut word, mut quote, mut letters) = (String::new(), None, text.chars());
-    while let Some(letter) = letters.next() {
-        match (quote, letter) {
-            (Some(open), _) if letter == open => quote = None,
-            (Some('\''), _) => word.push(letter),
-            (None, '"' | '\'') => quote = Some(letter),
-            (_, '\\') if quote.is_none() || letters.as_str().starts_with(['"', '\\', '$', '`']) => {
-                word.push(letters.next().context("a value cannot continue on the next line")?);
+    let (mut word, mut quote, mut characters) = (String::new(), None, text.chars());
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (Some(open), _) if character == open => quote = None,
+            (Some('\''), _) => word.push(character),
+            (None, '"' | '\'') => quote = Some(character),
+            (_, '\\')
+                if quote.is_none() || characters.as_str().starts_with(['"', '\\', '$', '`']) =>
+            {
+                word.push(characters.next().context("a value cannot continue on the next line")?);
             }
             (_, '$' | '`') => bail!("nothing is expanded: put the literal value in single quotes"),
-            (None, _) if letter.is_whitespace() || letter == ';' => break,
-            _ => word.push(letter),
+            (None, _) if character.is_whitespace() || character == ';' => break,
+            _ => word.push(character),
         }
     }
     ensure!(quote.is_none(), "unterminated quote");
-    let rest = letters.as_str().trim();
+    let rest = characters.as_str().trim();
     ensure!(rest.is_empty() || rest.starts_with('#'), "text follows the value: put it in quotes");
     Ok(word)
 }

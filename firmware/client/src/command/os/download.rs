@@ -16,15 +16,15 @@ const BYTES_MAX: u64 = 256 << 20;
 
 /// A file that is removed when it is dropped.
 #[derive(Debug)]
-pub(super) struct Downloaded(PathBuf);
+pub(super) struct DownloadedFile(PathBuf);
 
-impl Downloaded {
+impl DownloadedFile {
     pub(super) fn path(&self) -> &Path {
         &self.0
     }
 }
 
-impl Drop for Downloaded {
+impl Drop for DownloadedFile {
     fn drop(&mut self) {
         // Best-effort cleanup.
         let _ = std::fs::remove_file(&self.0);
@@ -36,13 +36,13 @@ pub(super) fn is_url(source: &str) -> bool {
 }
 
 /// Fetches an update.
-pub(super) async fn fetch(url: &str) -> Result<Downloaded> {
+pub(super) async fn fetch(url: &str) -> Result<DownloadedFile> {
     let client = Client::new(Connector::default());
     let (_, response) = client.download(url, Redirects::NoDowngrade).await?;
     save(response).await.with_context(|| format!("cannot fetch {url}"))
 }
 
-async fn save(response: Response<Incoming>) -> Result<Downloaded> {
+async fn save(response: Response<Incoming>) -> Result<DownloadedFile> {
     let (mut file, downloaded) = create()?;
     let (mut body, mut bytes) = (response.into_body(), 0);
     while let Some(frame) = body.frame().await {
@@ -57,12 +57,12 @@ async fn save(response: Response<Incoming>) -> Result<Downloaded> {
     Ok(downloaded)
 }
 
-fn create() -> Result<(File, Downloaded)> {
+fn create() -> Result<(File, DownloadedFile)> {
     let name = format!("bramble-update-{}.bup", std::process::id());
     let path = std::env::temp_dir().join(name);
     let file = OpenOptions::new().write(true).create_new(true).open(&path);
     let file = file.with_context(|| format!("cannot write {}", path.display()))?;
-    Ok((file, Downloaded(path)))
+    Ok((file, DownloadedFile(path)))
 }
 
 #[cfg(test)]

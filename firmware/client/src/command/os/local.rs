@@ -56,14 +56,14 @@ impl LocalRollout {
 }
 
 async fn change_availability(client: &Client, change: AvailabilityChange) -> Result<()> {
-    node::update(client, &change.node.to_string(), |shown| {
+    node::update(client, &change.node.to_string(), |output| {
         let availability =
-            parse_enum("Availability", &shown.availability).unwrap_or(Availability::Drain);
+            parse_enum("Availability", &output.availability).unwrap_or(Availability::Drain);
         let mut spec =
-            NodeSpec { labels: shown.labels.clone(), availability, ..NodeSpec::default() };
+            NodeSpec { labels: output.labels.clone(), availability, ..NodeSpec::default() };
         change.apply(&mut spec);
-        shown.labels = spec.labels;
-        shown.availability = docker_name(spec.availability).to_owned();
+        output.labels = spec.labels;
+        output.availability = docker_name(spec.availability).to_owned();
     })
     .await
 }

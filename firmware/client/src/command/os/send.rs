@@ -46,10 +46,10 @@ impl UpdateFile {
         system: Option<&OsStatus>,
     ) -> Result<()> {
         let version = self.header.version.to_string();
-        if system.is_some_and(|system| self.is_held(system, &version)) {
+        if system.is_some_and(|system| self.is_staged(system, &version)) {
             return print(&format!("{name}: {version} is already staged\n"));
         }
-        if system.is_some_and(|system| self.runs(system, &version)) {
+        if system.is_some_and(|system| self.is_running(system, &version)) {
             return print(&format!("{name}: already runs {version}\n"));
         }
         let file = File::open(&self.path).await;
@@ -64,12 +64,12 @@ impl UpdateFile {
     }
 
     /// Compares the counter too, because different updates can share a version.
-    fn is_held(&self, system: &OsStatus, version: &str) -> bool {
+    fn is_staged(&self, system: &OsStatus, version: &str) -> bool {
         system.staged.as_deref() == Some(version)
             && system.staged_counter == Some(self.header.counter)
     }
 
-    fn runs(&self, system: &OsStatus, version: &str) -> bool {
+    fn is_running(&self, system: &OsStatus, version: &str) -> bool {
         !system.is_trial
             && system.version == version
             && system.counter >= self.header.counter
@@ -80,7 +80,7 @@ impl UpdateFile {
     async fn follow(&self, name: &str, body: Incoming) -> Result<String> {
         let template = "{prefix} {msg:8} {bar:40} {bytes}/{total_bytes}  {eta} left";
         let bar = start_bar(Some(0), template, false).with_prefix(name.to_owned());
-        let ended = follow(body, |progress| {
+        let result = follow(body, |progress| {
             match progress {
                 OsProgress::Written { bytes, total } => show(&bar, "writing", bytes, total),
                 OsProgress::Checked { bytes, total } => show(&bar, "checking", bytes, total),
@@ -89,14 +89,15 @@ impl UpdateFile {
             }
             None
         });
-        let ended = ended.await;
+        let result = result.await;
         bar.finish_and_clear();
-        ended?.context("lost the connection while the node was writing the update: upload it again")
+        result?
+            .context("lost the connection while the node was writing the update: upload it again")
     }
 }
 
-fn show(bar: &ProgressBar, what: &'static str, bytes: u64, total: u64) {
-    bar.set_message(what);
+fn show(bar: &ProgressBar, message: &'static str, bytes: u64, total: u64) {
+    bar.set_message(message);
     bar.set_length(total);
     bar.set_position(bytes);
 }
@@ -120,15 +121,15 @@ mod tests {
             body: content,
         };
         let update = UpdateFile { path: PathBuf::new(), header };
-        let holding = |counter| OsStatus {
+        let with_staged = |counter| OsStatus {
             staged: Some("0.1.0".to_owned()),
             staged_counter: counter,
             ..OsStatus::default()
         };
-        assert!(update.is_held(&holding(Some(7)), "0.1.0"));
-        assert!(!update.is_held(&holding(Some(6)), "0.1.0"));
-        assert!(!update.is_held(&holding(None), "0.1.0"), "an older OS reports no counter");
-        assert!(!update.is_held(&OsStatus::default(), "0.1.0"));
+        assert!(update.is_staged(&with_staged(Some(7)), "0.1.0"));
+        assert!(!update.is_staged(&with_staged(Some(6)), "0.1.0"));
+        assert!(!update.is_staged(&with_staged(None), "0.1.0"), "an older OS reports no counter");
+        assert!(!update.is_staged(&OsStatus::default(), "0.1.0"));
         Ok(())
     }
 }

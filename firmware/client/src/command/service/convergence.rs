@@ -21,9 +21,9 @@ use crate::{
 /// Poll interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long all tasks must stay running to count as converged.
-const STEADY: Duration = Duration::from_secs(1);
+const STABLE_PERIOD: Duration = Duration::from_secs(1);
 /// Task failures before a service counts as failing. Tasks may fail until their dependencies start.
-const FAILURES: usize = 3;
+const FAILURE_THRESHOLD: usize = 3;
 /// Timeout for a continuously failing service.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of services in one request, which bounds the length of its URL.
@@ -33,17 +33,17 @@ const BATCH_SIZE: usize = 100;
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Progress {
     /// All tasks run, after a failed pull rolled back the last update.
-    RolledBack { wanted: u64, reason: String },
+    RolledBack { desired: u64, reason: String },
     /// Still converging, with any task error and whether it is likely to persist.
     Converging {
         running: u64,
-        wanted: u64,
-        trouble: Option<String>,
+        desired: u64,
+        last_error: Option<String>,
         is_failing: bool,
         is_pulling: bool,
     },
     /// Every task is running with the current specification.
-    There { wanted: u64 },
+    Converged { desired: u64 },
     /// Needs manual intervention.
     Stuck { reason: String },
 }
@@ -91,13 +91,14 @@ pub(in crate::command) async fn wait_for_all(
     ids: &[String],
     is_quiet: bool,
 ) -> Result<Vec<Stuck>> {
-    let is_shown = !is_quiet && std::io::stderr().is_terminal();
-    let target = if is_shown { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
+    let is_visible = !is_quiet && std::io::stderr().is_terminal();
+    let target =
+        if is_visible { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
     let bars = MultiProgress::with_draw_target(target);
-    let mut ways: Vec<Convergence> = ids.iter().map(|id| Convergence::new(id, &bars)).collect();
-    let say = |line: String| {
+    let mut trackers: Vec<Convergence> = ids.iter().map(|id| Convergence::new(id, &bars)).collect();
+    let report = |line: String| {
         // Keep waiting even if the terminal has been closed.
-        if is_shown {
+        if is_visible {
             let _ = bars.println(line);
         } else if !is_quiet {
             let _ = writeln!(std::io::stderr(), "{line}");
@@ -105,21 +106,21 @@ pub(in crate::command) async fn wait_for_all(
     };
     loop {
         let mut pending: Vec<&mut Convergence> =
-            ways.iter_mut().filter(|way| !way.is_there).collect();
+            trackers.iter_mut().filter(|tracker| !tracker.is_converged).collect();
         for batch in pending.chunks_mut(BATCH_SIZE) {
-            let ids: Vec<String> = batch.iter().map(|way| way.id.clone()).collect();
+            let ids: Vec<String> = batch.iter().map(|tracker| tracker.id.clone()).collect();
             let polled = poll(client, &ids).await?;
-            for (way, (name, progress)) in batch.iter_mut().zip(polled) {
-                if let Some(line) = way.advance(name, progress) {
-                    say(line);
+            for (tracker, (name, progress)) in batch.iter_mut().zip(polled) {
+                if let Some(line) = tracker.advance(name, progress) {
+                    report(line);
                 }
             }
         }
-        if ways.iter().any(|way| way.has_given_up()) {
+        if trackers.iter().any(|tracker| tracker.should_abort()) {
             let _ = bars.clear();
-            return Ok(ways.into_iter().filter_map(Convergence::into_stuck).collect());
+            return Ok(trackers.into_iter().filter_map(Convergence::into_stuck).collect());
         }
-        if ways.iter().all(|way| way.is_there) {
+        if trackers.iter().all(|tracker| tracker.is_converged) {
             return Ok(Vec::new());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -131,13 +132,13 @@ struct Convergence {
     id: String,
     name: String,
     bar: ProgressBar,
-    is_there: bool,
+    is_converged: bool,
     /// When all tasks were first seen running.
-    steady_since: Option<Instant>,
+    stable_since: Option<Instant>,
     /// When the service started failing continuously.
     failing_since: Option<Instant>,
     /// The last reported error.
-    trouble: String,
+    last_error: String,
     /// Whether it needs manual intervention.
     is_stuck: bool,
     /// Whether a pull was seen. Without one, a rollback belongs to an earlier command.
@@ -157,10 +158,10 @@ impl Convergence {
             id: id.to_owned(),
             name: String::new(),
             bar,
-            is_there: false,
-            steady_since: None,
+            is_converged: false,
+            stable_since: None,
             failing_since: None,
-            trouble: String::new(),
+            last_error: String::new(),
             is_stuck: false,
             has_pulled: false,
         }
@@ -170,37 +171,37 @@ impl Convergence {
     fn advance(&mut self, name: String, progress: Progress) -> Option<String> {
         self.bar.set_prefix(name.clone());
         self.name = name;
-        let mut printed = None;
+        let mut message = None;
         match progress {
             Progress::Stuck { reason } => {
                 self.is_stuck = true;
-                self.trouble = reason;
+                self.last_error = reason;
             }
-            Progress::Converging { running, wanted, trouble, is_failing, is_pulling } => {
-                self.steady_since = None;
-                self.bar.set_length(wanted);
+            Progress::Converging { running, desired, last_error, is_failing, is_pulling } => {
+                self.stable_since = None;
+                self.bar.set_length(desired);
                 self.bar.set_position(running);
-                let trouble = trouble.unwrap_or_default();
+                let last_error = last_error.unwrap_or_default();
                 self.has_pulled |= is_pulling;
-                if trouble != self.trouble && !trouble.is_empty() {
-                    printed = Some(format!("service {}: {trouble}", self.name));
+                if last_error != self.last_error && !last_error.is_empty() {
+                    message = Some(format!("service {}: {last_error}", self.name));
                 }
-                self.bar.set_message(trouble.clone());
-                self.trouble = trouble;
+                self.bar.set_message(last_error.clone());
+                self.last_error = last_error;
                 self.failing_since =
                     is_failing.then(|| self.failing_since.unwrap_or_else(Instant::now));
             }
             Progress::RolledBack { reason, .. } if self.has_pulled => {
                 self.is_stuck = true;
-                self.trouble = format!("service {}: {reason}", self.name);
+                self.last_error = format!("service {}: {reason}", self.name);
             }
-            Progress::RolledBack { wanted, .. } | Progress::There { wanted } => {
-                self.bar.set_length(wanted);
-                self.bar.set_position(wanted);
+            Progress::RolledBack { desired, .. } | Progress::Converged { desired } => {
+                self.bar.set_length(desired);
+                self.bar.set_position(desired);
                 self.bar.set_message("");
                 self.failing_since = None;
-                if self.steady_since.get_or_insert_with(Instant::now).elapsed() >= STEADY {
-                    self.is_there = true;
+                if self.stable_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_PERIOD {
+                    self.is_converged = true;
                     self.bar.finish_and_clear();
                     return Some(format!("service {} converged", self.name));
                 }
@@ -208,20 +209,20 @@ impl Convergence {
         }
         self.bar.tick();
         // On a terminal, the progress bar already shows the message.
-        printed.filter(|_| self.bar.is_hidden())
+        message.filter(|_| self.bar.is_hidden())
     }
 
-    fn has_given_up(&self) -> bool {
+    fn should_abort(&self) -> bool {
         self.is_stuck || self.failing_since.is_some_and(|since| since.elapsed() >= TIMEOUT)
     }
 
     /// Once another service has given up, a failing one is unlikely to converge either.
     fn into_stuck(self) -> Option<Stuck> {
         let reason = if self.is_stuck {
-            self.trouble
+            self.last_error
         } else {
             self.failing_since?;
-            format!("service {} failed to converge: {}", self.name, self.trouble)
+            format!("service {} failed to converge: {}", self.name, self.last_error)
         };
         Some(Stuck { service: self.name, reason })
     }
@@ -246,7 +247,7 @@ async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>
         let service = services.iter().find(|service| service.id == *id);
         let service = service.with_context(|| format!("service {id} was removed"))?;
         let tasks = tasks.get(id).map(Vec::as_slice).unwrap_or_default();
-        polled.push((service.spec.name.clone(), judge(service, tasks, &current)));
+        polled.push((service.spec.name.clone(), evaluate(service, tasks, &current)));
     }
     Ok(polled)
 }
@@ -266,7 +267,7 @@ fn is_stopping(task: &Task) -> bool {
     task.status.state == "running" && task.desired_state != "running"
 }
 
-fn judge(
+fn evaluate(
     service: &types::service::Service,
     tasks: &[types::task::Task],
     current: &BTreeSet<String>,
@@ -285,36 +286,38 @@ fn judge(
             reason: format!("service {} is {state}: {message}", service.spec.name),
         };
     }
-    let counted = service.service_status.unwrap_or_default();
+    let counts = service.service_status.unwrap_or_default();
     let running = || tasks.iter().filter(|task| task.status.state == "running");
     let leftover = tasks.iter().any(is_stopping);
     let old =
         running().filter(|task| task.desired_state == "running" && !current.contains(&task.id));
-    let running = counted.running_tasks.saturating_sub(old.count() as u64);
-    let wanted = counted.desired_tasks;
+    let running = counts.running_tasks.saturating_sub(old.count() as u64);
+    let desired = counts.desired_tasks;
     // Ignore errors from outdated tasks.
-    let of_now = || tasks.iter().filter(|task| current.contains(&task.id));
-    let trouble = || {
+    let current_tasks = || tasks.iter().filter(|task| current.contains(&task.id));
+    let last_error = || {
         let failed =
-            of_now().filter(|it| !it.status.err.is_empty() && it.status.state != "running");
+            current_tasks().filter(|it| !it.status.err.is_empty() && it.status.state != "running");
         let last = failed.max_by(|one, other| one.created_at.cmp(&other.created_at));
         last.map(|task| task.status.err.clone())
     };
-    let is_failing = of_now().filter(|task| has_failed(task)).count() >= FAILURES
-        || of_now().any(is_unplaceable)
-        || of_now().any(|task| task.status.state == "starting" && !task.status.err.is_empty());
+    let is_failing = current_tasks().filter(|task| has_failed(task)).count() >= FAILURE_THRESHOLD
+        || current_tasks().any(is_unplaceable)
+        || current_tasks()
+            .any(|task| task.status.state == "starting" && !task.status.err.is_empty());
     if awaits_schedule(service, tasks, current) {
-        return Progress::There { wanted: 0 };
+        return Progress::Converged { desired: 0 };
     }
     if service.job_status.is_some() {
-        return evaluate_job(service, counted, trouble(), is_failing);
+        return evaluate_job(service, counts, last_error(), is_failing);
     }
     let is_rolling = matches!(state, "updating" | "rollback_started");
     // A task that has exited keeps the desired state `running` until it is replaced.
-    let latest = || of_now().filter(|task| task.desired_state == "running");
+    let latest = || current_tasks().filter(|task| task.desired_state == "running");
     // During a rolling update, its failure action decides the outcome.
     if !is_rolling
-        && let Some(task) = latest().find(|task| has_failed_permanently(service, task, of_now()))
+        && let Some(task) =
+            latest().find(|task| has_failed_permanently(service, task, current_tasks()))
     {
         let (name, error) = (&service.spec.name, &task.status.err);
         let reason = format!("service {name} failed and will not be restarted: {error}");
@@ -322,16 +325,16 @@ fn judge(
     }
     let reason = status.and_then(types::service::UpdateStatus::reason);
     let finished = latest().filter(|task| has_finished(task)).count() as u64;
-    if running + finished == wanted && !is_rolling && !leftover {
+    if running + finished == desired && !is_rolling && !leftover {
         if reason == Some(StatusReason::PullFailed) {
-            return Progress::RolledBack { wanted, reason: message.to_owned() };
+            return Progress::RolledBack { desired, reason: message.to_owned() };
         }
-        return Progress::There { wanted };
+        return Progress::Converged { desired };
     }
     let is_pulling = reason == Some(StatusReason::Pulling)
-        || of_now().any(|task| task.status.reason() == Some(StatusReason::Pulling));
-    let trouble = update_wait(reason, message).or_else(trouble);
-    Progress::Converging { running, wanted, trouble, is_failing, is_pulling }
+        || current_tasks().any(|task| task.status.reason() == Some(StatusReason::Pulling));
+    let last_error = update_wait(reason, message).or_else(last_error);
+    Progress::Converging { running, desired, last_error, is_failing, is_pulling }
 }
 
 /// Whether the last change only replaced the tasks.
@@ -410,27 +413,27 @@ fn has_failed_permanently<'a>(
 /// A job has converged when its tasks have completed successfully.
 fn evaluate_job(
     service: &types::service::Service,
-    counted: types::service::ServiceStatus,
-    trouble: Option<String>,
+    counts: types::service::ServiceStatus,
+    last_error: Option<String>,
     is_failing: bool,
 ) -> Progress {
-    let done = counted.completed_tasks;
+    let done = counts.completed_tasks;
     let all = match &service.spec.mode.replicated_job {
         Some(job) => job.total_completions.unwrap_or(1),
-        None => done + counted.desired_tasks,
+        None => done + counts.desired_tasks,
     };
-    match trouble {
-        _ if done == all && done > 0 => Progress::There { wanted: all },
-        Some(reason) if counted.desired_tasks == 0 => Progress::Stuck {
+    match last_error {
+        _ if done == all && done > 0 => Progress::Converged { desired: all },
+        Some(reason) if counts.desired_tasks == 0 => Progress::Stuck {
             reason: format!(
                 "job {} stopped with {done} of {all} tasks completed: {reason}",
                 service.spec.name
             ),
         },
-        trouble => Progress::Converging {
+        last_error => Progress::Converging {
             running: done,
-            wanted: all,
-            trouble,
+            desired: all,
+            last_error,
             is_failing,
             is_pulling: false,
         },

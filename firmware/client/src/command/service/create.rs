@@ -196,25 +196,25 @@ impl Lists {
         }
         container.env.extend(environment(&self.environment));
         container.groups = self.groups;
-        container.mounts = each(&self.mounts, mount)?;
-        container.secrets = each(&self.secrets, secret)?;
-        container.configs = each(&self.configs, config)?;
-        container.hosts = each(&self.hosts, host)?;
+        container.mounts = parse_all(&self.mounts, mount)?;
+        container.secrets = parse_all(&self.secrets, secret)?;
+        container.configs = parse_all(&self.configs, config)?;
+        container.hosts = parse_all(&self.hosts, host)?;
         container.dns =
             DnsConfig { nameservers: self.dns, search: self.dns_search, options: self.dns_options };
         container.sysctls = labels(&self.sysctls);
-        container.ulimits = each(&self.ulimits, ulimit)?;
+        container.ulimits = parse_all(&self.ulimits, ulimit)?;
         container.capability_add = self.capabilities_added;
         container.capability_drop = self.capabilities_dropped;
-        task.networks = each(&self.networks, network)?;
+        task.networks = parse_all(&self.networks, network)?;
         task.placement.constraints = self.constraints;
-        task.placement.preferences = each(&self.preferences, preference)?;
+        task.placement.preferences = parse_all(&self.preferences, preference)?;
         Ok(())
     }
 }
 
 /// Parses every value, stopping at the first error.
-pub(super) fn each<T>(texts: &[String], read: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn parse_all<T>(texts: &[String], read: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
     texts.iter().map(|text| read(text)).collect()
 }
 
@@ -231,8 +231,8 @@ mod tests {
     }
 
     fn spec(line: &[&str]) -> Result<ServiceSpec> {
-        let words = std::iter::once("create").chain(line.iter().copied());
-        Line::try_parse_from(words)?.create.into_spec()
+        let arguments = std::iter::once("create").chain(line.iter().copied());
+        Line::try_parse_from(arguments)?.create.into_spec()
     }
 
     /// The flags in Docker's documentation produce the same request as in the Docker CLI.

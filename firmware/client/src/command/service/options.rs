@@ -10,7 +10,7 @@ use bramble_api_types::{
 };
 use clap::{Args, ValueEnum};
 
-use crate::command::values::{bytes, cpus, duration, labels, words};
+use crate::command::values::{bytes, cpus, duration, labels, split_arguments};
 
 /// The single-valued options of a service.
 #[derive(Debug, Clone, Default, Args)]
@@ -230,7 +230,7 @@ enum Endpoint {
 }
 
 /// The name of an enum value, which is the same on the command line and in the API.
-fn word(choice: impl ValueEnum) -> String {
+fn value_name(choice: impl ValueEnum) -> String {
     choice.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
@@ -266,7 +266,7 @@ impl Options {
 impl ContainerOptions {
     fn apply(&self, container: &mut ContainerSpec) -> Result<()> {
         if let Some(entrypoint) = &self.entrypoint {
-            container.command = words(entrypoint)?;
+            container.command = split_arguments(entrypoint)?;
         }
         set(&mut container.hostname, self.hostname.clone());
         set(&mut container.user, self.user.clone());
@@ -298,21 +298,21 @@ impl ContainerOptions {
 
 impl HealthOptions {
     fn apply(&self, container: &mut ContainerSpec) -> Result<()> {
-        let is_said = self.health_cmd.is_some()
+        let has_options = self.health_cmd.is_some()
             || self.health_interval.is_some()
             || self.health_timeout.is_some()
             || self.health_retries.is_some()
             || self.health_start_period.is_some()
             || self.health_start_interval.is_some();
         if self.no_healthcheck {
-            if is_said {
+            if has_options {
                 bail!("--no-healthcheck conflicts with the --health-* options");
             }
             let test = vec!["NONE".to_owned()];
             container.healthcheck = Some(Healthcheck { test, ..Healthcheck::default() });
             return Ok(());
         }
-        if !is_said {
+        if !has_options {
             return Ok(());
         }
         let check = container.healthcheck.get_or_insert_default();
@@ -342,7 +342,7 @@ impl ResourceOptions {
 impl RestartOptions {
     fn apply(&self, task: &mut TaskSpec) {
         let mut policy = task.restart_policy.take().unwrap_or_default();
-        set(&mut policy.condition, self.restart_condition.map(word));
+        set(&mut policy.condition, self.restart_condition.map(value_name));
         set_some(&mut policy.delay, self.restart_delay);
         set_some(&mut policy.max_attempts, self.restart_max_attempts);
         set_some(&mut policy.window, self.restart_window);
@@ -355,10 +355,10 @@ impl UpdateOptions {
         let mut changed = config.clone().unwrap_or_else(default_update);
         set(&mut changed.parallelism, self.update_parallelism);
         set(&mut changed.delay, self.update_delay);
-        set(&mut changed.failure_action, self.update_failure_action.map(word));
+        set(&mut changed.failure_action, self.update_failure_action.map(value_name));
         set_some(&mut changed.monitor, self.update_monitor);
         set(&mut changed.max_failure_ratio, self.update_max_failure_ratio);
-        set(&mut changed.order, self.update_order.map(word));
+        set(&mut changed.order, self.update_order.map(value_name));
         *config = Some(changed);
     }
 }
@@ -368,10 +368,10 @@ impl RollbackOptions {
         let mut changed = config.clone().unwrap_or_else(default_update);
         set(&mut changed.parallelism, self.rollback_parallelism);
         set(&mut changed.delay, self.rollback_delay);
-        set(&mut changed.failure_action, self.rollback_failure_action.map(word));
+        set(&mut changed.failure_action, self.rollback_failure_action.map(value_name));
         set_some(&mut changed.monitor, self.rollback_monitor);
         set(&mut changed.max_failure_ratio, self.rollback_max_failure_ratio);
-        set(&mut changed.order, self.rollback_order.map(word));
+        set(&mut changed.order, self.rollback_order.map(value_name));
         *config = Some(changed);
     }
 }
@@ -384,7 +384,7 @@ impl PlacementOptions {
     fn apply(&self, spec: &mut ServiceSpec) -> Result<()> {
         set(&mut spec.task_template.placement.max_replicas, self.replicas_max_per_node);
         if let Some(mode) = self.endpoint_mode {
-            spec.endpoint_spec.get_or_insert_with(EndpointSpec::default).mode = word(mode);
+            spec.endpoint_spec.get_or_insert_with(EndpointSpec::default).mode = value_name(mode);
         }
         if let Some(job) = &mut spec.mode.replicated_job {
             job.total_completions = self.replicas.or(job.total_completions).or(Some(1));

@@ -8,7 +8,7 @@ use bramble_api_types::{
 };
 use clap::Args;
 
-use super::{WaitOptions, create::each, fetch, options::Options, submit};
+use super::{WaitOptions, create::parse_all, fetch, options::Options, submit};
 use crate::{
     api::{Client, Query},
     command::{
@@ -22,7 +22,7 @@ use crate::{
             port::ports,
             preference,
             secret_or_config::{config, secret},
-            ulimit, words,
+            split_arguments, ulimit,
         },
     },
 };
@@ -195,7 +195,7 @@ impl Update {
             task.container_spec.image.clone_from(image);
         }
         if let Some(args) = &self.args {
-            task.container_spec.args = words(args)?;
+            task.container_spec.args = split_arguments(args)?;
         }
         if self.force {
             task.force_update += 1;
@@ -211,13 +211,15 @@ impl Removed {
         remove_keys(&mut spec.labels, &self.labels);
         let mut endpoint = spec.endpoint_spec.take().unwrap_or_default();
         for text in &self.ports {
-            let gone = ports(text)?;
-            endpoint.ports.retain(|port| !gone.iter().any(|gone| is_same_port(gone, port)));
+            let removed = ports(text)?;
+            endpoint
+                .ports
+                .retain(|port| !removed.iter().any(|removed| is_same_port(removed, port)));
         }
         spec.endpoint_spec = Some(endpoint);
         let task = &mut spec.task_template;
-        let gone: Vec<&str> = self.networks.iter().map(|name| networks.of(name)).collect();
-        task.networks.retain(|network| !gone.contains(&networks.of(&network.target)));
+        let removed: Vec<&str> = self.networks.iter().map(|name| networks.of(name)).collect();
+        task.networks.retain(|network| !removed.contains(&networks.of(&network.target)));
         remove_placement(&mut task.placement, &self.constraints, &self.preferences)?;
         self.apply_container(&mut task.container_spec)
     }
@@ -231,7 +233,7 @@ impl Removed {
         container.mounts.retain(|mount| !self.mounts.contains(&mount.target));
         container.secrets.retain(|secret| !self.secrets.contains(&secret.secret_name));
         container.configs.retain(|config| !self.configs.contains(&config.config_name));
-        let hosts = each(&self.hosts, host)?;
+        let hosts = parse_all(&self.hosts, host)?;
         container.hosts.retain(|line| !hosts.contains(line));
         container.dns.nameservers.retain(|server| !self.dns.contains(server));
         container.dns.options.retain(|option| !self.dns_options.contains(option));
@@ -250,19 +252,19 @@ fn remove_placement(
     constraints: &[String],
     preferences: &[String],
 ) -> Result<()> {
-    let packed = |text: &str| text.replace(' ', "");
-    let gone: Vec<String> = constraints.iter().map(|text| packed(text)).collect();
-    placement.constraints.retain(|constraint| !gone.contains(&packed(constraint)));
-    let gone = each(preferences, preference)?;
-    placement.preferences.retain(|preference| !gone.contains(preference));
+    let without_spaces = |text: &str| text.replace(' ', "");
+    let removed: Vec<String> = constraints.iter().map(|text| without_spaces(text)).collect();
+    placement.constraints.retain(|constraint| !removed.contains(&without_spaces(constraint)));
+    let removed = parse_all(preferences, preference)?;
+    placement.preferences.retain(|preference| !removed.contains(preference));
     Ok(())
 }
 
 /// `--publish-rm` matches on the target port, and on the published port if one is given.
-fn is_same_port(gone: &Port, port: &Port) -> bool {
-    gone.target_port == port.target_port
-        && gone.protocol == port.protocol
-        && (gone.published_port == 0 || gone.published_port == port.published_port)
+fn is_same_port(removed: &Port, port: &Port) -> bool {
+    removed.target_port == port.target_port
+        && removed.protocol == port.protocol
+        && (removed.published_port == 0 || removed.published_port == port.published_port)
 }
 
 impl Added {
@@ -276,13 +278,13 @@ impl Added {
             }
         }
         let task = &mut spec.task_template;
-        for mut attachment in each(&self.networks, network)? {
+        for mut attachment in parse_all(&self.networks, network)? {
             attachment.target = networks.of(&attachment.target).to_owned();
             task.networks.retain(|old| networks.of(&old.target) != attachment.target);
             task.networks.push(attachment);
         }
         add_new(&mut task.placement.constraints, self.constraints.clone());
-        add_new(&mut task.placement.preferences, each(&self.preferences, preference)?);
+        add_new(&mut task.placement.preferences, parse_all(&self.preferences, preference)?);
         self.apply_container(&mut task.container_spec)
     }
 
@@ -294,21 +296,22 @@ impl Added {
             container.env.retain(|old| !old.starts_with(&name));
             container.env.push(variable);
         }
-        replace(&mut container.mounts, each(&self.mounts, mount)?, |it| &it.target);
-        replace(&mut container.ulimits, each(&self.ulimits, ulimit)?, |it| &it.name);
-        replace(&mut container.secrets, each(&self.secrets, secret)?, |it| &it.file.name);
-        replace(&mut container.configs, each(&self.configs, config)?, |it| &it.file.name);
+        replace(&mut container.mounts, parse_all(&self.mounts, mount)?, |it| &it.target);
+        replace(&mut container.ulimits, parse_all(&self.ulimits, ulimit)?, |it| &it.name);
+        replace(&mut container.secrets, parse_all(&self.secrets, secret)?, |it| &it.file.name);
+        replace(&mut container.configs, parse_all(&self.configs, config)?, |it| &it.file.name);
         add_new(&mut container.groups, self.groups.clone());
-        add_new(&mut container.hosts, each(&self.hosts, host)?);
+        add_new(&mut container.hosts, parse_all(&self.hosts, host)?);
         add_new(&mut container.dns.nameservers, self.dns.clone());
         add_new(&mut container.dns.options, self.dns_options.clone());
         add_new(&mut container.dns.search, self.dns_search.clone());
-        let bare = |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
+        let normalize =
+            |name: &String| name.to_ascii_uppercase().trim_start_matches("CAP_").to_owned();
         for name in &self.capabilities_added {
-            container.capability_drop.retain(|old| bare(old) != bare(name));
+            container.capability_drop.retain(|old| normalize(old) != normalize(name));
         }
         for name in &self.capabilities_dropped {
-            container.capability_add.retain(|old| bare(old) != bare(name));
+            container.capability_add.retain(|old| normalize(old) != normalize(name));
         }
         add_new(&mut container.capability_add, self.capabilities_added.clone());
         add_new(&mut container.capability_drop, self.capabilities_dropped.clone());
@@ -346,9 +349,9 @@ mod tests {
     }
 
     fn updated(spec: &ServiceSpec, line: &[&str]) -> Result<ServiceSpec> {
-        let words = ["update", "web"].into_iter().chain(line.iter().copied());
+        let arguments = ["update", "web"].into_iter().chain(line.iter().copied());
         let mut spec = spec.clone();
-        Line::try_parse_from(words)?.update.apply(&mut spec, &NetworkIds::default())?;
+        Line::try_parse_from(arguments)?.update.apply(&mut spec, &NetworkIds::default())?;
         Ok(spec)
     }
 
@@ -381,10 +384,10 @@ mod tests {
         let mut spec = ServiceSpec { name: "web".to_owned(), ..ServiceSpec::default() };
         spec.task_template.container_spec.image = "whoami".to_owned();
         let before = updated(&spec, &[])?;
-        for (add, what, remove, key) in PAIRS {
-            let with = updated(&before, &[add, what])?;
+        for (add, value, remove, key) in PAIRS {
+            let with = updated(&before, &[add, value])?;
             assert_ne!(with, before, "{add} changes something");
-            assert_eq!(updated(&with, &[add, what])?, with, "{add} is idempotent");
+            assert_eq!(updated(&with, &[add, value])?, with, "{add} is idempotent");
             assert_eq!(updated(&with, &[remove, key])?, before, "{remove} reverts it");
         }
         Ok(())

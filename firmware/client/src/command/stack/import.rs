@@ -33,12 +33,12 @@ use self::{
     journal::{Journal, Phase},
     mounts::Skip,
     plan::Plan,
-    report::say,
+    report::print_status,
 };
 use super::{sources::Sources, waiting};
 use crate::{
     api::{Client, Query, is_not_found, is_unknown_route},
-    command::{question::is_confirmed, registry::RegistryAuth, values},
+    command::{prompt::is_confirmed, registry::RegistryAuth, values},
 };
 
 /// How long an unreachable cluster may delay the restart of the source.
@@ -100,7 +100,9 @@ impl Import {
         }
         let result = Box::pin(self.import(client, &docker, &mut journal)).await;
         if result.is_err() && !journal.record.containers.is_empty() {
-            say("To return to the project on this computer, repeat the command with --undo");
+            print_status(
+                "To return to the project on this computer, repeat the command with --undo",
+            );
         }
         result
     }
@@ -184,7 +186,10 @@ impl Import {
             self.project
         );
         if journal.record.phase == Phase::Done || self.dry_run {
-            say(format!("Project {} was already imported: nothing was changed", self.project));
+            print_status(format!(
+                "Project {} was already imported: nothing was changed",
+                self.project
+            ));
             return Ok(());
         }
         transfer::wait(client, self.stack()).await?;
@@ -193,7 +198,7 @@ impl Import {
 
     fn finish(&self, journal: &mut Journal) -> Result<()> {
         journal.enter(Phase::Done)?;
-        say(format!(
+        print_status(format!(
             "Imported {} as stack {name}. Its containers and data remain on this computer, stopped.\nCheck the application, and then run `bramble stack protect {name}`.",
             self.project,
             name = self.stack()
@@ -215,14 +220,14 @@ async fn is_imported(client: &Client, stack: &str) -> Result<bool> {
 async fn undo(client: &Client, docker: &Docker, journal: &mut Journal) -> Result<()> {
     let (name, mut stopped) = (&journal.record.stack.clone(), Ok(()));
     if journal.may_have_copy() {
-        let stop = transfer::despite_outages(|| async move {
+        let stop = transfer::retry_on_outage(|| async move {
             if is_imported(client, name).await? {
                 client.trigger(&waiting::path(name, "stop"), &Query::new()).await?;
-                say(format!(
+                print_status(format!(
                     "Stopped stack {name} and kept its data. To replace it, import with --overwrite"
                 ));
             } else {
-                say(format!("This cluster has no imported stack {name}"));
+                print_status(format!("This cluster has no imported stack {name}"));
             }
             Ok(())
         });

@@ -41,7 +41,7 @@ fn line(change: &Change) -> Result<String> {
     Ok(serde_json::to_string(change)? + "\n")
 }
 
-fn table(changes: &[Change], is_whole: bool) -> Table {
+fn table(changes: &[Change], no_trunc: bool) -> Table {
     let mut table = Table::new(&[
         ("ACTION", "Action"),
         ("KIND", "Kind"),
@@ -51,7 +51,7 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
         ("NEW", "New"),
     ]);
     let short =
-        |text: &str| truncated(&printable(&text.replace('\n', "\\n")), VALUE_WIDTH, is_whole);
+        |text: &str| truncated(&printable(&text.replace('\n', "\\n")), VALUE_WIDTH, no_trunc);
     for change in changes {
         let mut row = |field: &str, old: &str, new: &str| {
             table.row([
@@ -67,7 +67,7 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
             row("", "", "");
         }
         for it in &change.differences {
-            let skipped = if is_whole { 0 } else { hidden_prefix(&it.old, &it.new) };
+            let skipped = if no_trunc { 0 } else { hidden_prefix(&it.old, &it.new) };
             let rest = |text: &str| -> String {
                 (skipped > 0).then_some('…').into_iter().chain(text.chars().skip(skipped)).collect()
             };
@@ -99,8 +99,8 @@ mod tests {
             name: "a".into(),
             differences,
         };
-        let shown = table(&[change], false).render(&ListFormat::default()).expect("a list");
-        assert!(shown.contains("size=2m") && shown.contains("size=8m"), "{shown}");
+        let output = table(&[change], false).render(&ListFormat::default()).expect("a list");
+        assert!(output.contains("size=2m") && output.contains("size=8m"), "{output}");
     }
 
     #[test]
@@ -113,12 +113,12 @@ mod tests {
             name: "shop_web".into(),
             differences: vec![difference],
         };
-        let shown = |is_whole| {
-            let table = table(std::slice::from_ref(&change), is_whole);
+        let output = |no_trunc| {
+            let table = table(std::slice::from_ref(&change), no_trunc);
             table.render(&ListFormat::default()).expect("a list")
         };
-        assert!(shown(false).contains("xxx…\n"), "{}", shown(false));
-        assert!(shown(true).contains(&long));
+        assert!(output(false).contains("xxx…\n"), "{}", output(false));
+        assert!(output(true).contains(&long));
         assert!(line(&change).is_ok_and(|line| line.contains(&long)));
     }
 }

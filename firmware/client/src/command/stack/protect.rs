@@ -18,8 +18,8 @@ use crate::{
     command::{
         human::{binary_size, short_duration},
         output::print,
+        prompt::is_confirmed,
         protection::{BackupOptions, status},
-        question::is_confirmed,
     },
 };
 
@@ -165,7 +165,7 @@ async fn wait(
     stack: &str,
     is_wanted: impl Fn(&ApplicationStatus) -> bool,
 ) -> Result<ApplicationStatus> {
-    let (mut shown, mut progressed) = (None::<Vec<String>>, Instant::now());
+    let (mut reported, mut progressed) = (None::<Vec<String>>, Instant::now());
     loop {
         let cause = match status(client).await {
             Ok(all) => {
@@ -182,8 +182,9 @@ async fn wait(
                     format!("{} on {}: {} {}", it.name, it.node, it.state, it.reason)
                 };
                 let lines = Vec::from_iter(found.volumes.iter().map(line));
-                for new in
-                    lines.iter().filter(|line| shown.as_ref().is_none_or(|old| !old.contains(line)))
+                for new in lines
+                    .iter()
+                    .filter(|line| reported.as_ref().is_none_or(|old| !old.contains(line)))
                 {
                     eprintln!("{}", new.trim_end());
                 }
@@ -194,7 +195,7 @@ async fn wait(
                 {
                     progressed = Instant::now();
                 }
-                shown = Some(lines);
+                reported = Some(lines);
                 format!("see `bramble why {stack}`")
             }
             Err(error) if crate::api::is_not_found(&error) => return Err(error),
@@ -219,8 +220,9 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
             "exclude" => "excluded: no copy and no backup".to_owned(),
             _ => "cache: not kept".to_owned(),
         };
-        let place = if item.node.is_empty() { String::new() } else { format!(" on {}", item.node) };
-        writeln!(text, "{}{place}: {action}", item.name)?;
+        let suffix =
+            if item.node.is_empty() { String::new() } else { format!(" on {}", item.node) };
+        writeln!(text, "{}{suffix}: {action}", item.name)?;
     }
     let time = |seconds| short_duration(Duration::from_secs(seconds));
     if plan.downtime_seconds > 0 {

@@ -19,7 +19,7 @@ use serde::{
     de::{DeserializeOwned, IgnoredAny},
 };
 
-use crate::api::{Client, Query, Refused, escape, is_not_found, json_body, no_body};
+use crate::api::{ApiError, Client, Query, escape, is_not_found, json_body, no_body};
 
 async fn list<T: DeserializeOwned>(
     client: &Client,
@@ -106,7 +106,7 @@ impl Cluster for Client {
         match post(self, &path, secret).await {
             Ok(Comparison { is_same: true }) => Ok(SecretState::Same),
             Ok(Comparison { is_same: false }) => Ok(SecretState::Changed),
-            Err(error) if error.is::<Refused>() => Ok(SecretState::Unknown(error.to_string())),
+            Err(error) if error.is::<ApiError>() => Ok(SecretState::Unknown(error.to_string())),
             Err(error) => Err(error),
         }
     }

@@ -19,7 +19,7 @@ use clap::Args;
 use crate::command::output::warn;
 
 /// Maximum source file size; no secret or config may be larger.
-const BYTES: u64 = 1 << 20;
+const BYTES_MAX: u64 = 1 << 20;
 
 /// The files of a stack.
 #[derive(Debug, Clone, Args)]
@@ -86,18 +86,20 @@ impl Sources {
     }
 
     pub(super) fn request(&self, name: &str, disk: &Disk) -> Result<Request> {
-        let here = std::env::current_dir().context("cannot determine the current directory")?;
+        let current_dir =
+            std::env::current_dir().context("cannot determine the current directory")?;
         let variables =
             std::env::vars_os().map(|(name, it)| (name.into_string(), it.into_string()));
         let environment: Environment =
             variables.filter_map(|(name, it)| name.ok().zip(it.ok())).collect();
-        let mut env_files: Vec<_> = self.env_files.iter().map(|file| here.join(file)).collect();
+        let mut env_files: Vec<_> =
+            self.env_files.iter().map(|file| current_dir.join(file)).collect();
         if let Some(list) = environment.get("COMPOSE_ENV_FILES").filter(|_| env_files.is_empty()) {
-            env_files.extend(list.split_terminator(',').map(|file| here.join(file)));
+            env_files.extend(list.split_terminator(',').map(|file| current_dir.join(file)));
         }
         let mut files = Vec::new();
         for file in &self.files {
-            let path = std::path::absolute(here.join(file))?;
+            let path = std::path::absolute(current_dir.join(file))?;
             match file.as_os_str() == "-" {
                 true => files.push(file.clone()),
                 false if path.is_dir() => files.extend(default_files(&path, disk)?),
@@ -105,15 +107,18 @@ impl Sources {
             }
         }
         if files.is_empty() {
-            files = find_files(&here, &env_files, &environment, disk)?;
+            files = find_files(&current_dir, &env_files, &environment, disk)?;
         }
         // Relative paths start at the first file.
         let is_input = files.iter().any(|file| file.as_os_str() == "-");
-        let directory = files[0].parent().filter(|_| !is_input).unwrap_or(&here).to_owned();
+        let directory = files[0].parent().filter(|_| !is_input).unwrap_or(&current_dir).to_owned();
         // The `.env` that named files in another directory applies too.
-        if self.files.is_empty() && env_files.is_empty() && directory != here {
+        if self.files.is_empty() && env_files.is_empty() && directory != current_dir {
             env_files.extend(
-                [&directory, &here].map(|it| it.join(".env")).into_iter().filter(|it| it.is_file()),
+                [&directory, &current_dir]
+                    .map(|it| it.join(".env"))
+                    .into_iter()
+                    .filter(|it| it.is_file()),
             );
         }
         let (name, profiles) = (name.to_owned(), self.profiles.clone());
@@ -125,13 +130,13 @@ impl Sources {
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     standard_input: RefCell<Option<Vec<u8>>>,
-    seen: RefCell<BTreeMap<PathBuf, Mark>>,
+    seen: RefCell<BTreeMap<PathBuf, FileStamp>>,
 }
 
 /// A file's modification time and size; `None` if it is missing.
-type Mark = Option<(SystemTime, u64)>;
+type FileStamp = Option<(SystemTime, u64)>;
 
-fn mark(path: &Path) -> Mark {
+fn file_stamp(path: &Path) -> FileStamp {
     let data = std::fs::metadata(path).ok()?;
     Some((data.modified().ok()?, data.len()))
 }
@@ -139,17 +144,17 @@ fn mark(path: &Path) -> Mark {
 impl Disk {
     /// Records the current state of a file or directory.
     pub(super) fn watch(&self, path: &Path) {
-        self.seen.borrow_mut().insert(path.to_owned(), mark(path));
+        self.seen.borrow_mut().insert(path.to_owned(), file_stamp(path));
     }
 
     /// Whether any watched file has changed.
     pub(super) fn has_changed(&self) -> bool {
-        self.seen.borrow().iter().any(|(path, before)| mark(path) != *before)
+        self.seen.borrow().iter().any(|(path, before)| file_stamp(path) != *before)
     }
 
     /// Records the current state of the watched files as the new baseline.
     pub(super) fn reset_baseline(&self) {
-        self.seen.borrow_mut().iter_mut().for_each(|(path, before)| *before = mark(path));
+        self.seen.borrow_mut().iter_mut().for_each(|(path, before)| *before = file_stamp(path));
     }
 }
 
@@ -168,8 +173,8 @@ impl Files for Disk {
         // Record the state first, so that a concurrent write is detected later.
         self.watch(path);
         let mut bytes = Vec::new();
-        std::fs::File::open(path)?.take(BYTES + 1).read_to_end(&mut bytes)?;
-        match bytes.len() as u64 > BYTES {
+        std::fs::File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+        match bytes.len() as u64 > BYTES_MAX {
             true => Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is too large")),
             false => Ok(bytes),
         }

@@ -32,7 +32,7 @@ use crate::{
         operation::Follower,
         output::{print, warn},
         printable::{printable, printable_lines},
-        question::is_confirmed,
+        prompt::is_confirmed,
     },
 };
 
@@ -217,24 +217,24 @@ impl Update {
         warned: &mut Vec<String>,
     ) -> Result<(Vec<ContentImage>, Vec<Step>)> {
         let disk = Disk::default();
-        let mut wanted = self.sources.stack(Some(&self.name), self.resolve_image, &disk)?;
-        let mut builds = needed_builds(client, &mut wanted, self.build).await;
+        let mut desired = self.sources.stack(Some(&self.name), self.resolve_image, &disk)?;
+        let mut builds = needed_builds(client, &mut desired, self.build).await;
         if self.dry_run {
             builds.iter().try_for_each(build::check)?;
         } else {
-            build_images(client, (&wanted, &disk), &builds, self.prune, self.detach).await?;
+            build_images(client, (&desired, &disk), &builds, self.prune, self.detach).await?;
             builds.clear();
         }
-        let (wanted, contents) = prepare(client, wanted, &disk).await?;
-        let existing = existing(client, &wanted.name).await?;
-        let preview = preview(client, &wanted, &existing, self.prune).await?;
-        warn_once(warned, &wanted.warnings);
+        let (desired, contents) = prepare(client, desired, &disk).await?;
+        let existing = existing(client, &desired.name).await?;
+        let preview = preview(client, &desired, &existing, self.prune).await?;
+        warn_once(warned, &desired.warnings);
         warn_once(warned, &preview.remarks);
         if !self.detach {
             print_changes(&preview.changes, &PlanFormat::default())?;
         }
-        request.deployment = Some(deploy_request(&wanted, self.prune, &builds));
-        Ok((contents, plan(&wanted, &existing, self.prune)))
+        request.deployment = Some(deploy_request(&desired, self.prune, &builds));
+        Ok((contents, plan(&desired, &existing, self.prune)))
     }
 
     async fn send(

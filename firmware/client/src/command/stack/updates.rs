@@ -19,7 +19,7 @@ use crate::{
         operation::follow_unless_quiet,
         output::{ListFormat, Table, print, warn},
         printable::printable,
-        question::is_confirmed,
+        prompt::is_confirmed,
         service::WaitOptions,
     },
 };

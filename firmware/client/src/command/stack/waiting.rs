@@ -88,20 +88,20 @@ impl Deployment {
 
     /// A rollback removes new services with their logs, so failures are shown as they happen.
     async fn follow(&self, client: &Client, id: &str) -> Result<()> {
-        let mut shown = BTreeSet::new();
-        let showing = async {
+        let mut reported = BTreeSet::new();
+        let reporter = async {
             loop {
                 // The operation's follower reports an unavailable cluster.
-                let _ = self.show_failures(client, id, &mut shown).await;
+                let _ = self.show_failures(client, id, &mut reported).await;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let result = tokio::select! {
             result = operation::follow_unless_quiet(client, id, self.is_quiet) => result,
-            () = showing, if !self.is_quiet => unreachable!("the loop never exits"),
+            () = reporter, if !self.is_quiet => unreachable!("the loop never exits"),
         };
         if result.is_err() {
-            let _ = self.show_failures(client, id, &mut shown).await;
+            let _ = self.show_failures(client, id, &mut reported).await;
         }
         result
     }
@@ -111,14 +111,14 @@ impl Deployment {
         &self,
         client: &Client,
         id: &str,
-        shown: &mut BTreeSet<String>,
+        reported: &mut BTreeSet<String>,
     ) -> Result<()> {
         let operation: OperationStatus =
             client.get(&format!("/bramble/operations/{id}"), &Query::new()).await?;
         for task in ps::tasks(client, &[format!("label={STACK_LABEL}={}", self.name)]).await? {
             if task.status.state == "failed"
                 && task.created_at >= operation.created_at
-                && shown.insert(task.service_id.clone())
+                && reported.insert(task.service_id.clone())
             {
                 show_log(client, task).await;
             }

@@ -20,25 +20,25 @@ const INTERRUPT_GRACE: Duration = Duration::from_secs(5);
 
 /// Redeploys on file changes until Ctrl-C. Invalid files leave the last deployment in place.
 pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
-    let (disk, end) = (Disk::default(), CancellationToken::new());
-    let ending = end.clone();
+    let (disk, shutdown) = (Disk::default(), CancellationToken::new());
+    let trigger = shutdown.clone();
     bramble_threads::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
-            ending.cancel();
+            trigger.cancel();
         }
     });
-    while !end.is_cancelled() {
-        let is_sent = tokio::select! {
-            is_sent = deploy_once(deploy, client, &disk, &end) => is_sent,
-            () = long_after(&end) => break,
+    while !shutdown.is_cancelled() {
+        let is_done = tokio::select! {
+            is_done = deploy_once(deploy, client, &disk, &shutdown) => is_done,
+            () = grace_period_expired(&shutdown) => break,
         };
-        if !disk.has_changed() && !end.is_cancelled() {
+        if !disk.has_changed() && !shutdown.is_cancelled() {
             eprintln!("Watching for file changes. Press Ctrl-C to stop; the stack keeps running.");
         }
         tokio::select! {
-            () = changed(&disk) => settle(&disk).await,
-            () = tokio::time::sleep(RETRY_DELAY), if !is_sent => {}
-            () = end.cancelled() => {}
+            () = changed(&disk) => debounce(&disk).await,
+            () = tokio::time::sleep(RETRY_DELAY), if !is_done => {}
+            () = shutdown.cancelled() => {}
         }
     }
     Ok(())
@@ -49,16 +49,16 @@ async fn deploy_once(
     deploy: &Deploy,
     client: &Client,
     disk: &Disk,
-    end: &CancellationToken,
+    shutdown: &CancellationToken,
 ) -> bool {
-    let wanted = match deploy.sources.stack(deploy.name.as_deref(), deploy.resolve_image, disk) {
-        Ok(wanted) => wanted,
+    let desired = match deploy.sources.stack(deploy.name.as_deref(), deploy.resolve_image, disk) {
+        Ok(desired) => desired,
         Err(error) => {
             eprintln!("bramble: {error:#}\nThe stack was not changed.");
             return true;
         }
     };
-    let deployment = match deploy.apply(client, wanted, disk, true).await {
+    let deployment = match deploy.apply(client, desired, disk, true).await {
         Ok(deployment) => deployment,
         Err(error) => {
             eprintln!("bramble: {error:#}");
@@ -70,13 +70,13 @@ async fn deploy_once(
             eprintln!("bramble: {error:#}");
         },
         () = changed(disk) => {}
-        () = end.cancelled() => {}
+        () = shutdown.cancelled() => {}
     }
     true
 }
 
-async fn long_after(end: &CancellationToken) {
-    end.cancelled().await;
+async fn grace_period_expired(shutdown: &CancellationToken) {
+    shutdown.cancelled().await;
     tokio::time::sleep(INTERRUPT_GRACE).await;
 }
 
@@ -87,7 +87,7 @@ async fn changed(disk: &Disk) {
 }
 
 /// Waits until the files stop changing.
-async fn settle(disk: &Disk) {
+async fn debounce(disk: &Disk) {
     let mut quiet = 0;
     while quiet < DEBOUNCE_POLLS {
         quiet = if disk.has_changed() { 0 } else { quiet + 1 };

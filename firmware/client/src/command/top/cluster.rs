@@ -31,7 +31,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Applies a change. Newer firmware may send unknown object kinds.
-    pub(super) fn take(&mut self, change: Change) -> Result<()> {
+    pub(super) fn apply(&mut self, change: Change) -> Result<()> {
         self.at = change.at;
         for key in &change.gone {
             match split(key) {
@@ -80,7 +80,7 @@ impl Cluster {
             return problems.iter().map(|it| (&*it.name, &*it.label)).collect();
         }
         let down = self.nodes.values().filter(|it| !it.has_left && it.state != "ready");
-        let degraded = self.services.values().filter(|it| lacks(it) > 0);
+        let degraded = self.services.values().filter(|it| missing_tasks(it) > 0);
         down.map(|it| (&*it.name, "unreachable"))
             .chain(degraded.map(|it| (&*it.name, "degraded")))
             .collect()
@@ -89,29 +89,29 @@ impl Cluster {
     /// Returns a short summary and whether the cluster is healthy.
     pub(super) fn summary(&self) -> (String, bool) {
         let nodes = self.nodes.values().filter(|node| !node.has_left);
-        let mut wrong = Vec::new();
+        let mut issues = Vec::new();
         if !self.has_quorum {
-            wrong.push("no leader, changes are blocked".to_owned());
+            issues.push("no leader, changes are blocked".to_owned());
         }
-        wrong.extend(self.conditions.iter().map(|it| match it.consequences.len() {
+        issues.extend(self.conditions.iter().map(|it| match it.consequences.len() {
             0 => it.title.clone(),
             count => format!("{} ({})", it.title, counted(count, "consequence")),
         }));
         let labels = if self.conditions.is_empty() { self.labels() } else { Vec::new() };
         for group in labels.chunk_by(|one, other| one.1 == other.1) {
             let names: Vec<_> = group.iter().map(|(name, _)| *name).collect();
-            wrong.push(format!("{} {}", names.join(", "), group[0].1));
+            issues.push(format!("{} {}", names.join(", "), group[0].1));
         }
-        let is_well = wrong.is_empty();
-        let how = if is_well { "healthy".to_owned() } else { wrong.join("; ") };
+        let is_healthy = issues.is_empty();
+        let status = if is_healthy { "healthy".to_owned() } else { issues.join("; ") };
         let (nodes, services) =
             (counted(nodes.count(), "node"), counted(self.services.len(), "service"));
-        (format!("{nodes}, {services}: {how}"), is_well)
+        (format!("{nodes}, {services}: {status}"), is_healthy)
     }
 }
 
 /// The number of a service's desired tasks that are not running.
-pub(super) fn lacks(service: &Service) -> usize {
+pub(super) fn missing_tasks(service: &Service) -> usize {
     if service.mode.ends_with("job") { 0 } else { service.desired.saturating_sub(service.running) }
 }
 

@@ -11,14 +11,14 @@ pub(super) struct Column {
     /// The heading.
     pub(super) title: &'static str,
     /// On narrow terminals the highest value is dropped first; 0 is never dropped.
-    pub(super) expendable: u8,
+    pub(super) drop_priority: u8,
     /// Whether the column is sortable.
-    pub(super) has_order: bool,
+    pub(super) is_sortable: bool,
 }
 
 /// The severity of a cell.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Tone {
+pub(super) enum Severity {
     #[default]
     Plain,
     /// De-emphasized.
@@ -33,9 +33,9 @@ pub(super) enum Tone {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Cell {
     pub(super) text: String,
-    pub(super) tone: Tone,
+    pub(super) severity: Severity,
     /// The sort key, in descending order.
-    pub(super) weight: f64,
+    pub(super) sort_key: f64,
 }
 
 impl Cell {
@@ -43,12 +43,12 @@ impl Cell {
         Self { text: text.into(), ..Self::default() }
     }
 
-    pub(super) fn weighing(self, weight: f64) -> Self {
-        Self { weight, ..self }
+    pub(super) fn with_sort_key(self, sort_key: f64) -> Self {
+        Self { sort_key, ..self }
     }
 
-    pub(super) fn toned(self, tone: Tone) -> Self {
-        Self { tone, ..self }
+    pub(super) fn with_severity(self, severity: Severity) -> Self {
+        Self { severity, ..self }
     }
 }
 
@@ -75,56 +75,57 @@ impl List {
         title: impl Into<String>,
         columns: &'static [Column],
         mut rows: Vec<Row>,
-        order: usize,
+        sort_column: usize,
     ) -> Self {
         rows.sort_by_cached_key(|row| natural(&row.cells[0].text));
-        if order > 0 {
+        if sort_column > 0 {
             rows.sort_by(|one, other| {
-                other.cells[order].weight.total_cmp(&one.cells[order].weight)
+                other.cells[sort_column].sort_key.total_cmp(&one.cells[sort_column].sort_key)
             });
         }
         Self { title: title.into(), columns, rows }
     }
 
-    /// The next sortable column after `order`.
-    pub(super) fn next_order(&self, order: usize) -> usize {
-        let later = (order + 1..self.columns.len()).find(|column| self.columns[*column].has_order);
+    /// The next sortable column after `sort_column`.
+    pub(super) fn next_sort_column(&self, sort_column: usize) -> usize {
+        let later =
+            (sort_column + 1..self.columns.len()).find(|column| self.columns[*column].is_sortable);
         later.unwrap_or(0)
     }
 
     /// The indexes and widths of the columns that fit.
     pub(super) fn fit(&self, width: usize) -> Vec<(usize, usize)> {
-        let wanted = |column: usize| {
+        let desired = |column: usize| {
             let cells = self.rows.iter().map(|row| row.cells[column].text.chars().count());
             let title = if column == 0 { &self.title } else { self.columns[column].title };
             // Reserve space for the sort arrow.
             cells.max().unwrap_or(0).max(title.chars().count() + 1)
         };
         let last = self.columns.len() - 1;
-        let mut kept: Vec<_> = (0..=last).map(|column| (column, wanted(column))).collect();
-        let needed = |kept: &[(usize, usize)]| -> usize {
-            let least = |(column, wanted): &(usize, usize)| match *column == last {
-                true => LAST_WIDTH_MIN.min(*wanted),
-                false => *wanted,
+        let mut visible: Vec<_> = (0..=last).map(|column| (column, desired(column))).collect();
+        let needed = |visible: &[(usize, usize)]| -> usize {
+            let min_width = |(column, desired): &(usize, usize)| match *column == last {
+                true => LAST_WIDTH_MIN.min(*desired),
+                false => *desired,
             };
-            kept.iter().map(least).sum::<usize>() + GAP * (kept.len() - 1)
+            visible.iter().map(min_width).sum::<usize>() + GAP * (visible.len() - 1)
         };
-        while needed(&kept) > width && kept.len() > 1 {
-            let place = |it: &usize| self.columns[kept[*it].0].expendable;
-            let first = (0..kept.len()).max_by_key(place).unwrap_or(last);
-            kept.remove(first);
+        while needed(&visible) > width && visible.len() > 1 {
+            let priority = |it: &usize| self.columns[visible[*it].0].drop_priority;
+            let first = (0..visible.len()).max_by_key(priority).unwrap_or(last);
+            visible.remove(first);
         }
         // The last column takes the remaining width.
-        let before: usize = kept.iter().rev().skip(1).map(|(_, wanted)| wanted + GAP).sum();
-        if let Some((_, wanted)) = kept.last_mut() {
-            *wanted = width.saturating_sub(before);
+        let before: usize = visible.iter().rev().skip(1).map(|(_, desired)| desired + GAP).sum();
+        if let Some((_, desired)) = visible.last_mut() {
+            *desired = width.saturating_sub(before);
         }
-        kept
+        visible
     }
 }
 
 /// A natural sort key, so that `pi-10` comes after `pi-2`.
 fn natural(name: &str) -> (String, u64, String) {
-    let start = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
+    let start = name.trim_end_matches(|character: char| character.is_ascii_digit());
     (start.to_owned(), name[start.len()..].parse().unwrap_or(0), name.to_owned())
 }

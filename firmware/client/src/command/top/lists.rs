@@ -5,13 +5,13 @@ use std::time::Duration;
 use bramble_api_types::live::{Node, Readings, Service, Task};
 
 use super::{
-    cluster::{Cluster, lacks},
-    list::{Cell, Column, List, Row, Tone},
+    cluster::{Cluster, missing_tasks},
+    list::{Cell, Column, List, Row, Severity},
 };
 use crate::command::human::{binary_size, image_without_digest, short_duration};
 
-const fn column(title: &'static str, expendable: u8, has_order: bool) -> Column {
-    Column { title, expendable, has_order }
+const fn column(title: &'static str, drop_priority: u8, is_sortable: bool) -> Column {
+    Column { title, drop_priority, is_sortable }
 }
 
 const NODES: &[Column] = &[
@@ -53,12 +53,12 @@ pub(super) enum Subject {
 }
 
 /// All nodes, sorted by a column.
-pub(super) fn nodes(cluster: &Cluster, now: u64, order: usize) -> List {
+pub(super) fn nodes(cluster: &Cluster, now: u64, sort_column: usize) -> List {
     let nodes = cluster.nodes.values().filter(|node| !node.has_left);
     let rows = nodes.map(|node| {
         let readings = cluster.readings.get(&node.id).filter(|_| node.state == "ready");
-        let on_it = |task: &&Task| task.board.as_deref() == Some(node.id.as_str());
-        let tasks = cluster.current_tasks().filter(on_it).count();
+        let is_on_node = |task: &&Task| task.board.as_deref() == Some(node.id.as_str());
+        let tasks = cluster.current_tasks().filter(is_on_node).count();
         let [cpu, memory, temperature, disk, uptime] = readings.map(meters).unwrap_or_default();
         let tasks = number(tasks);
         let (name, role) = (Cell::new(&node.name), Cell::new(&node.role));
@@ -66,13 +66,13 @@ pub(super) fn nodes(cluster: &Cluster, now: u64, order: usize) -> List {
         let cells = vec![name, role, cpu, memory, temperature, disk, tasks, uptime, state];
         Row { id: node.id.clone(), cells }
     });
-    List::new("NODE", NODES, rows.collect(), order)
+    List::new("NODE", NODES, rows.collect(), sort_column)
 }
 
 fn meters(readings: &Readings) -> [Cell; 5] {
     let temperature = readings.temperature_celsius.map(|degrees| {
-        let tone = if degrees >= 80.0 { Tone::Bad } else { Tone::Plain };
-        Cell::new(format!("{degrees:.0}°C")).weighing(degrees).toned(tone)
+        let severity = if degrees >= 80.0 { Severity::Bad } else { Severity::Plain };
+        Cell::new(format!("{degrees:.0}°C")).with_sort_key(degrees).with_severity(severity)
     });
     let uptime = Duration::from_secs(readings.uptime_seconds);
     [
@@ -80,7 +80,7 @@ fn meters(readings: &Readings) -> [Cell; 5] {
         share(readings.memory_used_bytes, readings.memory_total_bytes),
         temperature.unwrap_or_default(),
         share(readings.disk_used_bytes, readings.disk_total_bytes),
-        Cell::new(short_duration(uptime)).weighing(uptime.as_secs_f64()),
+        Cell::new(short_duration(uptime)).with_sort_key(uptime.as_secs_f64()),
     ]
 }
 
@@ -90,38 +90,38 @@ fn share(used: u64, total: u64) -> Cell {
     percent(share, &format!(" of {}", binary_size(total)))
 }
 
-fn percent(percent: f64, of: &str) -> Cell {
-    let tone = if percent >= 90.0 { Tone::Warning } else { Tone::Plain };
-    Cell::new(format!("{percent:>3.0}%{of}")).weighing(percent).toned(tone)
+fn percent(percent: f64, suffix: &str) -> Cell {
+    let severity = if percent >= 90.0 { Severity::Warning } else { Severity::Plain };
+    Cell::new(format!("{percent:>3.0}%{suffix}")).with_sort_key(percent).with_severity(severity)
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts are small")]
 fn number(number: usize) -> Cell {
-    Cell::new(number.to_string()).weighing(number as f64)
+    Cell::new(number.to_string()).with_sort_key(number as f64)
 }
 
 /// Describes a node's state.
 fn state(node: &Node, now: u64) -> Cell {
     if node.state != "ready" {
-        let silence = short_duration(since(node.since, now));
-        return Cell::new(format!("down {silence}")).toned(Tone::Bad);
+        let downtime = short_duration(since(node.since, now));
+        return Cell::new(format!("down {downtime}")).with_severity(Severity::Bad);
     }
-    let mut printed = Vec::new();
+    let mut notes = Vec::new();
     match node.availability.as_str() {
-        "drain" => printed.push("drained"),
-        "pause" => printed.push("paused"),
+        "drain" => notes.push("drained"),
+        "pause" => notes.push("paused"),
         _ => {}
     }
-    printed.extend(node.problems.as_deref());
-    let tone = if node.problems.is_some() { Tone::Warning } else { Tone::Plain };
-    match printed.is_empty() {
-        true => Cell::new("ready").toned(Tone::Quiet),
-        false => Cell::new(printed.join("; ")).toned(tone),
+    notes.extend(node.problems.as_deref());
+    let severity = if node.problems.is_some() { Severity::Warning } else { Severity::Plain };
+    match notes.is_empty() {
+        true => Cell::new("ready").with_severity(Severity::Quiet),
+        false => Cell::new(notes.join("; ")).with_severity(severity),
     }
 }
 
 /// All services, sorted by a column.
-pub(super) fn services(cluster: &Cluster, order: usize) -> List {
+pub(super) fn services(cluster: &Cluster, sort_column: usize) -> List {
     let has_problems = cluster.services.values().any(|it| cluster.problem(it).is_some());
     let rows = cluster.services.values().map(|service| {
         let ports = service.ports.iter().map(|port| match port.protocol.as_str() {
@@ -130,34 +130,40 @@ pub(super) fn services(cluster: &Cluster, order: usize) -> List {
         });
         let update = service.update.as_ref().filter(|update| update.state != "completed");
         let update = update.map_or_else(Cell::default, |update| {
-            let tone = if update.state.ends_with("paused") { Tone::Bad } else { Tone::Plain };
-            Cell::new(update.state.replace('_', " ")).toned(tone)
+            let severity =
+                if update.state.ends_with("paused") { Severity::Bad } else { Severity::Plain };
+            Cell::new(update.state.replace('_', " ")).with_severity(severity)
         });
         let last = match cluster.problem(service) {
-            Some(problem) => Cell::new(&problem.text).toned(Tone::Bad),
+            Some(problem) => Cell::new(&problem.text).with_severity(Severity::Bad),
             None if has_problems => Cell::default(),
-            None => Cell::new(image_without_digest(&service.image)).toned(Tone::Quiet),
+            None => Cell::new(image_without_digest(&service.image)).with_severity(Severity::Quiet),
         };
         let ports = Cell::new(ports.collect::<Vec<_>>().join(" "));
         let cells = vec![Cell::new(&service.name), replicas(service), ports, update, last];
         Row { id: service.id.clone(), cells }
     });
     let columns = if has_problems { SERVICES_WITH_PROBLEMS } else { SERVICES };
-    List::new("SERVICE", columns, rows.collect(), order)
+    List::new("SERVICE", columns, rows.collect(), sort_column)
 }
 
 fn replicas(service: &Service) -> Cell {
     if service.mode.ends_with("job") {
         return Cell::new(format!("{} done", service.completed));
     }
-    let lacking = lacks(service);
-    let tone = if lacking > 0 { Tone::Bad } else { Tone::Plain };
+    let missing = missing_tasks(service);
+    let severity = if missing > 0 { Severity::Bad } else { Severity::Plain };
     let text = format!("{} of {}", service.running, service.desired);
-    Cell::new(text).weighing(number(lacking).weight).toned(tone)
+    Cell::new(text).with_sort_key(number(missing).sort_key).with_severity(severity)
 }
 
 /// The tasks of a node or service, sorted by a column.
-pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, order: usize) -> List {
+pub(super) fn tasks(
+    cluster: &Cluster,
+    subject: Option<&Subject>,
+    now: u64,
+    sort_column: usize,
+) -> List {
     let title = match subject {
         Some(Subject::Node(id)) => format!("TASK ON {}", cluster.node_name(id)),
         Some(Subject::Service(id)) => {
@@ -165,31 +171,35 @@ pub(super) fn tasks(cluster: &Cluster, subject: Option<&Subject>, now: u64, orde
         }
         None => "TASK".to_owned(),
     };
-    let is_meant = |task: &&Task| match subject {
+    let is_selected = |task: &&Task| match subject {
         Some(Subject::Node(id)) => task.board.as_ref() == Some(id),
         Some(Subject::Service(id)) => task.service == *id,
         None => false,
     };
-    let rows = cluster.current_tasks().filter(is_meant).map(|task| {
+    let rows = cluster.current_tasks().filter(is_selected).map(|task| {
         let elapsed = since(task.since, now);
-        let tone = match task.state.as_str() {
-            "running" | "complete" => Tone::Plain,
-            "failed" | "rejected" | "orphaned" => Tone::Bad,
-            _ => Tone::Warning,
+        let severity = match task.state.as_str() {
+            "running" | "complete" => Severity::Plain,
+            "failed" | "rejected" | "orphaned" => Severity::Bad,
+            _ => Severity::Warning,
         };
         let node = task.board.as_deref().map_or("", |id| cluster.node_name(id));
-        let why = if task.error.is_empty() { &task.message } else { &task.error };
+        let reason = if task.error.is_empty() { &task.message } else { &task.error };
         let cells = vec![
             Cell::new(format!("{}.{}", task.name, cluster.node_name(&task.slot))),
-            Cell::new(&task.state).toned(tone),
+            Cell::new(&task.state).with_severity(severity),
             // Newest first.
-            Cell::new(short_duration(elapsed)).weighing(-elapsed.as_secs_f64()),
+            Cell::new(short_duration(elapsed)).with_sort_key(-elapsed.as_secs_f64()),
             Cell::new(node),
-            Cell::new(why).toned(if task.error.is_empty() { Tone::Quiet } else { Tone::Bad }),
+            Cell::new(reason).with_severity(if task.error.is_empty() {
+                Severity::Quiet
+            } else {
+                Severity::Bad
+            }),
         ];
         Row { id: task.id.clone(), cells }
     });
-    List::new(title, TASKS, rows.collect(), order)
+    List::new(title, TASKS, rows.collect(), sort_column)
 }
 
 fn since(then: u64, now: u64) -> Duration {

@@ -61,8 +61,8 @@ pub(super) fn events() -> mpsc::Receiver<io::Result<Event>> {
     thread::spawn(move || {
         loop {
             let event = event::read();
-            let is_over = event.is_err();
-            if sender.blocking_send(event).is_err() || is_over {
+            let is_closed = event.is_err();
+            if sender.blocking_send(event).is_err() || is_closed {
                 return;
             }
         }

@@ -7,7 +7,7 @@ use super::*;
 const NOW: u64 = 10_000_000;
 
 /// Three nodes, one unreachable, and two services.
-fn home() -> Cluster {
+fn sample_cluster() -> Cluster {
     let node = |id: &str, name: &str, role: &str| json!({"id": id, "name": name, "role": role, "state": "ready", "availability": "active"});
     let readings = |cpu: f64, temperature: Option<f64>| {
         json!({
@@ -23,15 +23,15 @@ fn home() -> Cluster {
             "error": error, "message": "started",
         })
     };
-    let mut lost = node("c", "pi-3", "manager");
-    (lost["state"], lost["since"]) = (json!("down"), json!(NOW - 125_000));
+    let mut disconnected = node("c", "pi-3", "manager");
+    (disconnected["state"], disconnected["since"]) = (json!("down"), json!(NOW - 125_000));
     let mut hot = node("b", "pi-10", "manager");
     hot["problems"] = json!("the power supply is too weak");
     let put = json!({
         "cluster ": {"has_quorum": true},
         "board a": node("a", "pi-2", "leader"),
         "board b": hot,
-        "board c": lost,
+        "board c": disconnected,
         "readings a": readings(7.3, Some(48.3)),
         "readings b": readings(93.0, Some(81.0)),
         "service web": {
@@ -46,7 +46,7 @@ fn home() -> Cluster {
     });
     let mut cluster = Cluster::default();
     let change = serde_json::from_value(json!({"at": NOW, "put": put, "gone": []}));
-    cluster.take(change.expect("a change")).expect("it is valid");
+    cluster.apply(change.expect("a change")).expect("it is valid");
     cluster
 }
 
@@ -59,9 +59,9 @@ fn press(view: &mut View, cluster: &Cluster, keys: &[KeyCode]) {
 fn draw(cluster: &Cluster, view: &View, width: u16, height: u16) -> Buffer {
     let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     let lists = view.lists(cluster, NOW);
-    let (text, is_well) = cluster.summary();
-    let picture = Screen { summary: (&text, is_well), lists: &lists, view, is_coloured: false };
-    terminal.draw(|frame| picture.draw(frame.buffer_mut())).expect("it is drawn");
+    let (text, is_healthy) = cluster.summary();
+    let screen = Screen { summary: (&text, is_healthy), lists: &lists, view, is_coloured: false };
+    terminal.draw(|frame| screen.draw(frame.buffer_mut())).expect("it is drawn");
     terminal.backend().buffer().clone()
 }
 
@@ -92,7 +92,7 @@ fn everything_is_on_the_screen_at_once() {
         "",
         " Tab next list  ↑↓ move  s sort  q quit",
     ];
-    assert_eq!(lines(&draw(&home(), &View::default(), 100, 17)), expected);
+    assert_eq!(lines(&draw(&sample_cluster(), &View::default(), 100, 17)), expected);
 }
 
 #[test]
@@ -111,12 +111,12 @@ fn a_narrow_terminal_keeps_the_important_columns() {
         " web.1          running  pi-2",
         " Tab next list  ↑↓ move  s sort  q",
     ];
-    assert_eq!(lines(&draw(&home(), &View::default(), 34, 12)), expected);
+    assert_eq!(lines(&draw(&sample_cluster(), &View::default(), 34, 12)), expected);
 }
 
 #[test]
 fn every_size_is_drawn() {
-    let (cluster, mut view) = (home(), View::default());
+    let (cluster, mut view) = (sample_cluster(), View::default());
     for _ in 0..3 {
         for width in (0..120).step_by(7) {
             for height in 0..20 {
@@ -130,17 +130,17 @@ fn every_size_is_drawn() {
 
 #[test]
 fn keys_navigate_sort_and_quit() {
-    let (cluster, mut view) = (home(), View::default());
-    let marked = |view: &View, which: usize| {
-        let list = &view.lists(&cluster, NOW)[which];
-        view.marked(which, list).map(|row| list.rows[row].id.clone()).unwrap_or_default()
+    let (cluster, mut view) = (sample_cluster(), View::default());
+    let selected = |view: &View, index: usize| {
+        let list = &view.lists(&cluster, NOW)[index];
+        view.selected(index, list).map(|row| list.rows[row].id.clone()).unwrap_or_default()
     };
-    assert_eq!(marked(&view, 0), "a", "pi-2 comes before pi-10");
+    assert_eq!(selected(&view, 0), "a", "pi-2 comes before pi-10");
     press(&mut view, &cluster, &[KeyCode::Down]);
-    assert_eq!(marked(&view, 0), "c");
+    assert_eq!(selected(&view, 0), "c");
     press(&mut view, &cluster, &[KeyCode::Char('s')]);
     let busiest = view.lists(&cluster, NOW)[0].rows[0].id.clone();
-    assert_eq!((busiest.as_str(), marked(&view, 0).as_str()), ("b", "c"), "the selection stays");
+    assert_eq!((busiest.as_str(), selected(&view, 0).as_str()), ("b", "c"), "the selection stays");
     press(&mut view, &cluster, &[KeyCode::Tab, KeyCode::End]);
     let lists = view.lists(&cluster, NOW);
     assert_eq!((lists[2].title.as_str(), lists[2].rows.len()), ("TASK OF web", 2));
@@ -151,7 +151,7 @@ fn keys_navigate_sort_and_quit() {
 
 #[test]
 fn problems_are_bold_without_colours() {
-    let buffer = draw(&home(), &View::default(), 100, 17);
+    let buffer = draw(&sample_cluster(), &View::default(), 100, 17);
     let row = lines(&buffer).iter().position(|line| line.contains("down")).expect("a row");
     let line = &buffer.content()[row * 100..][..100];
     assert!(line.iter().any(|cell| cell.modifier.contains(Modifier::BOLD)));
@@ -159,7 +159,7 @@ fn problems_are_bold_without_colours() {
 
 #[test]
 fn without_a_terminal_there_is_one_table() -> Result<()> {
-    let text = table(&home()).render(&ListFormat::default())?;
+    let text = table(&sample_cluster()).render(&ListFormat::default())?;
     let expected = [
         "NODE      ROLE      CPU       MEMORY        TEMP      DISK           TASKS     UPTIME    STATE",
         "pi-2      leader    7%        25% of 4GiB   48°C      97% of 30GiB   2         2 d       ready",
@@ -178,8 +178,8 @@ fn problems_appear_in_the_header_and_beside_their_service() -> Result<()> {
         {"object": "node", "id": "b", "name": "pi-10", "label": "with warnings"},
     ]);
     let change = json!({"put": {"cluster ": {"has_quorum": true, "problems": problems}}});
-    let mut cluster = home();
-    cluster.take(serde_json::from_value(change)?)?;
+    let mut cluster = sample_cluster();
+    cluster.apply(serde_json::from_value(change)?)?;
     let lines = lines(&draw(&cluster, &View::default(), 100, 17));
     assert!(lines[0].ends_with(": dns in a crash loop; pi-10 with warnings"), "{lines:#?}");
     assert!(lines.iter().any(|it| it.contains("2 of 2") && it.ends_with(text)), "{lines:#?}");

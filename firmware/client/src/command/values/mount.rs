@@ -16,8 +16,8 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
             "type" => mount.kind = value.to_owned(),
             "source" | "src" => mount.source = value.to_owned(),
             "target" | "dst" | "destination" => mount.target = value.to_owned(),
-            "readonly" | "ro" => mount.read_only = claim(part, value)?,
-            "volume-nocopy" => volume.no_copy = claim(part, value)?,
+            "readonly" | "ro" => mount.read_only = parse_bool(part, value)?,
+            "volume-nocopy" => volume.no_copy = parse_bool(part, value)?,
             "volume-label" => {
                 let (name, value) = value.split_once('=').unwrap_or((value, ""));
                 volume.labels.insert(name.to_owned(), value.to_owned());
@@ -66,7 +66,7 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
     Ok(mount)
 }
 
-fn claim(part: &str, value: &str) -> Result<bool> {
+fn parse_bool(part: &str, value: &str) -> Result<bool> {
     match value {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
@@ -80,17 +80,17 @@ mod tests {
 
     #[test]
     fn mounts_are_read() -> Result<()> {
-        let read = mount("type=volume,source=v,target=/x,readonly,volume-label=a=b")?;
-        assert_eq!((&*read.kind, &*read.source, &*read.target), ("volume", "v", "/x"));
-        assert!(read.read_only);
-        assert_eq!(read.volume_options.unwrap_or_default().labels["a"], "b");
-        let read =
+        let parsed = mount("type=volume,source=v,target=/x,readonly,volume-label=a=b")?;
+        assert_eq!((&*parsed.kind, &*parsed.source, &*parsed.target), ("volume", "v", "/x"));
+        assert!(parsed.read_only);
+        assert_eq!(parsed.volume_options.unwrap_or_default().labels["a"], "b");
+        let parsed =
             mount("src=v,dst=/x,volume-driver=local,volume-opt=replicas=2,volume-opt=size=4g")?;
         let options =
-            read.volume_options.and_then(|it| it.driver_config).unwrap_or_default().options;
+            parsed.volume_options.and_then(|it| it.driver_config).unwrap_or_default().options;
         assert_eq!((&*options["replicas"], &*options["size"]), ("2", "4g"));
-        let read = mount("type=tmpfs,dst=/t,tmpfs-size=64k,tmpfs-mode=1770")?;
-        let options = read.tmpfs_options.unwrap_or_default();
+        let parsed = mount("type=tmpfs,dst=/t,tmpfs-size=64k,tmpfs-mode=1770")?;
+        let options = parsed.tmpfs_options.unwrap_or_default();
         assert_eq!((options.size_bytes, options.mode), (65_536, 0o1770));
         assert_eq!(mount("type=bind,src=/a,dst=/b,ro=false")?.source, "/a");
         Ok(())

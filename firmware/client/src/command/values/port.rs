@@ -5,7 +5,7 @@ use bramble_api_types::endpoint::Port;
 
 /// Parses a `--publish` value. A range expands to several ports.
 pub(in crate::command) fn ports(text: &str) -> Result<Vec<Port>> {
-    if text.contains('=') { Ok(vec![long(text)?]) } else { short(text) }
+    if text.contains('=') { Ok(vec![parse_long(text)?]) } else { parse_short(text) }
 }
 
 /// Formats the ports of one mode, `ingress` (every node) or `host`, as `*:8080->80/tcp`.
@@ -16,7 +16,7 @@ pub(in crate::command) fn published(ports: &[Port], mode: &str) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-fn long(text: &str) -> Result<Port> {
+fn parse_long(text: &str) -> Result<Port> {
     let mut port =
         Port { protocol: "tcp".to_owned(), publish_mode: "ingress".to_owned(), ..Port::default() };
     for part in text.split(',') {
@@ -37,7 +37,7 @@ fn long(text: &str) -> Result<Port> {
     Ok(port)
 }
 
-fn short(text: &str) -> Result<Vec<Port>> {
+fn parse_short(text: &str) -> Result<Vec<Port>> {
     let (ports, name) = text.split_once('/').unwrap_or((text, "tcp"));
     let protocol = protocol(text, name)?;
     let (published, target) = ports.split_once(':').unwrap_or(("", ports));
@@ -48,18 +48,18 @@ fn short(text: &str) -> Result<Vec<Port>> {
         );
     }
     let targets = range(text, target)?;
-    let publisheds = if published.is_empty() { 0..=0 } else { range(text, published)? };
-    let is_chosen = published.is_empty();
-    if !is_chosen && publisheds.clone().count() != targets.clone().count() {
+    let published_range = if published.is_empty() { 0..=0 } else { range(text, published)? };
+    let is_dynamic = published.is_empty();
+    if !is_dynamic && published_range.clone().count() != targets.clone().count() {
         bail!("invalid port `{text}`: the two ranges differ in length");
     }
-    let first = *publisheds.start();
+    let first = *published_range.start();
     Ok(targets
         .enumerate()
         .map(|(index, target_port)| Port {
             protocol: protocol.clone(),
             target_port,
-            published_port: if is_chosen { 0 } else { first + index as u64 },
+            published_port: if is_dynamic { 0 } else { first + index as u64 },
             publish_mode: "ingress".to_owned(),
             ..Port::default()
         })

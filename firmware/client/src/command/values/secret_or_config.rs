@@ -59,13 +59,16 @@ mod tests {
 
     #[test]
     fn the_target_defaults_to_the_source_name() -> Result<()> {
-        let read = secret("key")?;
-        assert_eq!((&*read.secret_name, &*read.file.name, read.file.mode), ("key", "key", None));
-        let read = config("source=site,target=/etc/site,uid=33,mode=0440")?;
-        assert_eq!((&*read.config_name, &*read.file.name), ("site", "/etc/site"));
-        assert_eq!((&*read.file.uid, read.file.mode), ("33", Some(0o440)));
-        for wrong in ["target=/x", "source=a,mode=rw", "source=a,colour=red"] {
-            assert!(secret(wrong).is_err(), "{wrong}");
+        let parsed = secret("key")?;
+        assert_eq!(
+            (&*parsed.secret_name, &*parsed.file.name, parsed.file.mode),
+            ("key", "key", None)
+        );
+        let parsed = config("source=site,target=/etc/site,uid=33,mode=0440")?;
+        assert_eq!((&*parsed.config_name, &*parsed.file.name), ("site", "/etc/site"));
+        assert_eq!((&*parsed.file.uid, parsed.file.mode), ("33", Some(0o440)));
+        for invalid in ["target=/x", "source=a,mode=rw", "source=a,colour=red"] {
+            assert!(secret(invalid).is_err(), "{invalid}");
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use bramble_cluster::BackupName;
 use clap::Args;
 use hyper::header;
 
-use super::{OnNode, place::Place};
+use super::{OnNode, lookup::VolumeRef};
 use crate::{
     api::Client,
     command::{
@@ -39,11 +39,11 @@ pub struct Backup {
 impl Backup {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         self.to.as_deref().map_or(Ok(()), check_output)?;
-        let place = Place::find(client, &self.volume, self.on.node.as_deref()).await?;
-        let Place { volume, hostname, .. } = &place;
+        let volume_ref = VolumeRef::find(client, &self.volume, self.on.node.as_deref()).await?;
+        let VolumeRef { volume, hostname, .. } = &volume_ref;
         if self.now {
             let FinishedBackup { file, bytes } =
-                client.post(&place.path("/backups"), &place.query(), &()).await?;
+                client.post(&volume_ref.path("/backups"), &volume_ref.query(), &()).await?;
             eprintln!(
                 "backed up volume {volume} on {hostname} to {file} ({})",
                 decimal_size(bytes)
@@ -52,8 +52,9 @@ impl Backup {
         }
         let compression = self.to.as_deref().map_or("gzip", compression);
         let wants_files = self.files || self.to.as_deref().is_some_and(is_archive);
-        let query = place.query().with("compression", compression).with_flag("files", wants_files);
-        let response = client.open(&place.path("/archive"), &query).await?;
+        let query =
+            volume_ref.query().with("compression", compression).with_flag("files", wants_files);
+        let response = client.open(&volume_ref.path("/archive"), &query).await?;
         let content = response.headers().get(header::CONTENT_TYPE);
         let kind = if content.is_some_and(|it| it == "application/x-tar") { "tar" } else { "dump" };
         let file =

@@ -10,7 +10,7 @@ use clap::Args;
 use http_body_util::BodyExt;
 use hyper::Method;
 
-use super::place::{self, Place};
+use super::lookup::{self, VolumeRef};
 use crate::api::{Body, Client, Query, is_not_found};
 
 /// Copy all files of a volume to another volume.
@@ -37,14 +37,14 @@ pub struct CloneVolume {
 impl CloneVolume {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let (name, node) = (&self.destination, self.node.as_deref());
-        let source = Place::find(client, &self.source, node).await?;
-        let existing = place::matching(place::all(client, node).await?, name);
+        let source = VolumeRef::find(client, &self.source, node).await?;
+        let existing = lookup::matching(lookup::all(client, node).await?, name);
         let destination = if existing.is_empty() {
             ensure!(!name.starts_with('/'), "no service mounts {name}: deploy it first");
-            Place { volume: name.clone(), ..source.clone() }
+            VolumeRef { volume: name.clone(), ..source.clone() }
         } else {
             ensure!(self.overwrite, "volume {name} exists: use --overwrite to replace its files");
-            Place::of(place::choose(&existing)?)
+            VolumeRef::of(lookup::choose(&existing)?)
         };
         if let Some(path) = &self.to_path {
             self.copy_to_path(client, &source, &destination, path).await?;
@@ -59,7 +59,7 @@ impl CloneVolume {
     }
 
     /// The request for the contents of the source directory.
-    fn contents(&self, source: &Place) -> Query {
+    fn contents(&self, source: &VolumeRef) -> Query {
         match &self.from_path {
             Some(path) => source.query().with("path", format!("/{path}/.")),
             None => source.query().with_flag("files", true),
@@ -69,8 +69,8 @@ impl CloneVolume {
     async fn copy_to_path(
         &self,
         client: &Client,
-        source: &Place,
-        destination: &Place,
+        source: &VolumeRef,
+        destination: &VolumeRef,
         path: &str,
     ) -> Result<()> {
         let from = self.from_path.as_deref().unwrap_or_default();
@@ -92,14 +92,14 @@ impl CloneVolume {
     }
 }
 
-async fn download(client: &Client, source: &Place, query: Query) -> Result<Body> {
+async fn download(client: &Client, source: &VolumeRef, query: Query) -> Result<Body> {
     let response = client.open(&source.path("/archive"), &query).await?;
     Ok(response.into_body().map_err(std::io::Error::other).boxed())
 }
 
-async fn is_directory(client: &Client, place: &Place, path: &str) -> Result<bool> {
-    let query = place.query().with("path", format!("/{path}"));
-    match client.get::<FileInVolume>(&place.path("/file"), &query).await {
+async fn is_directory(client: &Client, volume_ref: &VolumeRef, path: &str) -> Result<bool> {
+    let query = volume_ref.query().with("path", format!("/{path}"));
+    match client.get::<FileInVolume>(&volume_ref.path("/file"), &query).await {
         Err(error) if is_not_found(&error) => Ok(false),
         found => Ok(found?.is_directory),
     }

@@ -12,7 +12,7 @@ use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
 
-use super::place::{self, Place, split_node, upload};
+use super::lookup::{self, VolumeRef, split_node, upload};
 use crate::{
     api::{Body, Client, collect, is_not_found},
     command::{
@@ -38,34 +38,34 @@ pub struct Copy {
 
 /// The source or destination of a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum End {
+enum Endpoint {
     Volume { node: Option<String>, volume: String, path: String },
     Local(PathBuf),
 }
 
-impl End {
+impl Endpoint {
     fn parse(text: &str) -> Self {
         // As with `docker cp`, a local path that contains a colon needs a prefix such as `./`.
         let is_path = text.starts_with(['.', '/', '~']) || Path::new(text).is_absolute();
-        let Some((place, path)) = text.split_once(':').filter(|_| !is_path) else {
+        let Some((volume_ref, path)) = text.split_once(':').filter(|_| !is_path) else {
             return Self::Local(text.into());
         };
-        Self::in_volume(place, path)
+        Self::in_volume(volume_ref, path)
     }
 
     /// [`Self::parse`], except that an absolute path before a colon may be a bind mount.
     async fn find(client: &Client, text: &str) -> Result<Self> {
         if let Some((bind, path)) = text.split_once(':').filter(|_| text.starts_with('/'))
             && !Path::new(text).exists()
-            && place::all(client, None).await?.iter().any(|it| it.name == split_node(bind).1)
+            && lookup::all(client, None).await?.iter().any(|it| it.name == split_node(bind).1)
         {
             return Ok(Self::in_volume(bind, path));
         }
         Ok(Self::parse(text))
     }
 
-    fn in_volume(place: &str, path: &str) -> Self {
-        let (node, volume) = split_node(place);
+    fn in_volume(volume_ref: &str, path: &str) -> Self {
+        let (node, volume) = split_node(volume_ref);
         let path = match path {
             "" | "/" => CONTENT.to_owned(),
             path if path.starts_with('/') => path.to_owned(),
@@ -85,34 +85,36 @@ impl End {
 
 impl Copy {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let (source, target) =
-            (End::find(client, &self.source).await?, End::find(client, &self.target).await?);
+        let (source, target) = (
+            Endpoint::find(client, &self.source).await?,
+            Endpoint::find(client, &self.target).await?,
+        );
         match (&source, target) {
-            (End::Local(_), End::Local(_)) => {
+            (Endpoint::Local(_), Endpoint::Local(_)) => {
                 bail!(
                     "the source or the destination must be a volume: use VOLUME:PATH, with a name or path from `bramble volume ls`"
                 )
             }
-            (End::Volume { .. }, End::Local(file)) if file == Path::new("-") => {
+            (Endpoint::Volume { .. }, Endpoint::Local(file)) if file == Path::new("-") => {
                 check_output(&file)?;
                 save(download(client, &source, None).await?, &file).await
             }
-            (End::Volume { .. }, End::Local(path)) => {
+            (Endpoint::Volume { .. }, Endpoint::Local(path)) => {
                 let (directory, name) = local::target(&path, source.is_content())?;
                 local::unpack(download(client, &source, name.as_deref()).await?, &directory).await
             }
-            (_, End::Volume { node, volume, path }) => {
-                let place = Place::find_or_new(client, &volume, node.as_deref()).await?;
+            (_, Endpoint::Volume { node, volume, path }) => {
+                let volume_ref = VolumeRef::find_or_new(client, &volume, node.as_deref()).await?;
                 let (directory, name) =
-                    into_volume(client, &place, &path, source.is_content()).await?;
+                    into_volume(client, &volume_ref, &path, source.is_content()).await?;
                 let owners = match &source {
                     _ if self.archive => "archive",
-                    End::Local(file) if file != Path::new("-") => "inherit",
+                    Endpoint::Local(file) if file != Path::new("-") => "inherit",
                     _ => "keep",
                 };
-                let query = place.query().with("path", directory).with("owners", owners);
-                let to = place.path("/archive");
-                let response = if let End::Local(file) = &source
+                let query = volume_ref.query().with("path", directory).with("owners", owners);
+                let to = volume_ref.path("/archive");
+                let response = if let Endpoint::Local(file) = &source
                     && file == Path::new("-")
                 {
                     upload(client, Method::PUT, &to, &query, file).await?
@@ -125,7 +127,7 @@ impl Copy {
                 {
                     warn(&warnings);
                 }
-                eprintln!("copied to volume {volume} on {}", place.hostname);
+                eprintln!("copied to volume {volume} on {}", volume_ref.hostname);
                 Ok(())
             }
         }
@@ -133,10 +135,10 @@ impl Copy {
 }
 
 /// Streams the source as an archive.
-async fn read(client: &Client, source: &End, name: Option<&str>) -> Result<Body> {
+async fn read(client: &Client, source: &Endpoint, name: Option<&str>) -> Result<Body> {
     match source {
-        End::Local(path) => local::pack(path, name),
-        End::Volume { .. } => {
+        Endpoint::Local(path) => local::pack(path, name),
+        Endpoint::Volume { .. } => {
             let response = download(client, source, name).await?;
             Ok(response.into_body().map_err(std::io::Error::other).boxed())
         }
@@ -144,28 +146,34 @@ async fn read(client: &Client, source: &End, name: Option<&str>) -> Result<Body>
 }
 
 /// Requests an archive from a volume's node. As in a backup, copying a whole volume pauses its users.
-async fn download(client: &Client, source: &End, name: Option<&str>) -> Result<Response<Incoming>> {
-    let End::Volume { node, volume, path } = source else { bail!("the source must be a volume") };
-    let place = Place::find(client, volume, node.as_deref()).await?;
-    let query = match path == CONTENT {
-        true => place.query().with_flag("files", true),
-        false => place.query().with("path", path),
+async fn download(
+    client: &Client,
+    source: &Endpoint,
+    name: Option<&str>,
+) -> Result<Response<Incoming>> {
+    let Endpoint::Volume { node, volume, path } = source else {
+        bail!("the source must be a volume")
     };
-    client.open(&place.path("/archive"), &query.with_optional("name", name)).await
+    let volume_ref = VolumeRef::find(client, volume, node.as_deref()).await?;
+    let query = match path == CONTENT {
+        true => volume_ref.query().with_flag("files", true),
+        false => volume_ref.query().with("path", path),
+    };
+    client.open(&volume_ref.path("/archive"), &query.with_optional("name", name)).await
 }
 
 /// Returns the destination directory in the volume and any new name.
 async fn into_volume(
     client: &Client,
-    place: &Place,
+    volume_ref: &VolumeRef,
     path: &str,
     is_content: bool,
 ) -> Result<(String, Option<String>)> {
     if path == CONTENT {
         return Ok(("/".to_owned(), None));
     }
-    let query = place.query().with("path", format!("{}/.", path.trim_end_matches('/')));
-    let found = client.get::<FileInVolume>(&place.path("/file"), &query).await;
+    let query = volume_ref.query().with("path", format!("{}/.", path.trim_end_matches('/')));
+    let found = client.get::<FileInVolume>(&volume_ref.path("/file"), &query).await;
     let is_directory = match found {
         Ok(found) => found.is_directory,
         Err(error) if is_not_found(&error) => false,
@@ -184,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_copy_argument_is_a_volume_or_a_path() {
-        let volume = |node: Option<&str>, volume: &str, path: &str| End::Volume {
+        let volume = |node: Option<&str>, volume: &str, path: &str| Endpoint::Volume {
             node: node.map(str::to_owned),
             volume: volume.to_owned(),
             path: path.to_owned(),
@@ -193,13 +201,13 @@ mod tests {
             ("db:", volume(None, "db", "/.")),
             ("db:/a/b", volume(None, "db", "/a/b")),
             ("pi-2/db:a", volume(Some("pi-2"), "db", "/a")),
-            ("file", End::Local("file".into())),
-            ("./a:b", End::Local("./a:b".into())),
-            ("-", End::Local("-".into())),
+            ("file", Endpoint::Local("file".into())),
+            ("./a:b", Endpoint::Local("./a:b".into())),
+            ("-", Endpoint::Local("-".into())),
         ] {
-            assert_eq!(End::parse(text), expected, "{text}");
+            assert_eq!(Endpoint::parse(text), expected, "{text}");
         }
-        assert!(End::parse("db:").is_content() && End::parse("folder/.").is_content());
-        assert!(!End::parse("db:/a").is_content());
+        assert!(Endpoint::parse("db:").is_content() && Endpoint::parse("folder/.").is_content());
+        assert!(!Endpoint::parse("db:/a").is_content());
     }
 }

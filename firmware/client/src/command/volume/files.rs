@@ -12,7 +12,7 @@ use hyper::{Method, StatusCode};
 
 use self::remote::{BackupChoice, FileArgument, Remote};
 use crate::{
-    api::{Client, Refused, no_body},
+    api::{ApiError, Client, no_body},
     command::{
         human::{ago, decimal_size},
         output::{ListFormat, Table, warn},
@@ -176,7 +176,7 @@ async fn remove(client: &Client, file: &Remote, is_recursive: bool) -> Result<()
     let (route, query) = (file.route(""), file.query().with_flag("recursive", is_recursive));
     let Err(error) = client.delete(&route, &query).await else { return Ok(()) };
     if !is_recursive
-        && error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::CONFLICT)
+        && error.downcast_ref::<ApiError>().is_some_and(|it| it.status == StatusCode::CONFLICT)
         && client.get::<FilePage>(&route, &file.query()).await.is_ok_and(|it| it.total > 0)
     {
         return Err(anyhow!("{error:#}; use -r to delete a directory with its contents"));
@@ -193,7 +193,7 @@ async fn restore(
     let query = file.query().with_optional("to", to).with_optional("existing", existing);
     let result = client.call(Method::POST, &file.route("/restore"), &query, no_body()).await;
     let RestoredFiles { restored, kept, warnings } =
-        result.map_err(|error| match error.downcast_ref::<Refused>() {
+        result.map_err(|error| match error.downcast_ref::<ApiError>() {
             Some(refused) if refused.status == StatusCode::PRECONDITION_FAILED => {
                 anyhow!("{refused}; use --overwrite, --skip-existing or --to PATH")
             }

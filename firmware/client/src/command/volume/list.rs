@@ -3,7 +3,7 @@
 use anyhow::Result;
 use bramble_api_types::volume::{ListedVolume, SurvivingBackup};
 
-use super::place;
+use super::lookup;
 use crate::{
     api::Client,
     command::{
@@ -28,7 +28,7 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
-    let volumes = place::list(client, node, !format.quiet).await?;
+    let volumes = lookup::list(client, node, !format.quiet).await?;
     let are_plain = volumes.iter().all(|it| it.replication.is_none());
     let mut table = Table::new(&COLUMNS[..COLUMNS.len() - usize::from(are_plain)]);
     let now = jiff::Timestamp::now();
@@ -82,7 +82,7 @@ fn users(volume: &ListedVolume, with_ids: bool) -> String {
 }
 
 fn replication(volume: &ListedVolume) -> String {
-    let Some(status) = place::replication(volume) else {
+    let Some(status) = lookup::replication(volume) else {
         return volume
             .replication
             .as_ref()
@@ -102,8 +102,8 @@ fn replication(volume: &ListedVolume) -> String {
 fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
     let backup = volume.backup.clone().unwrap_or_default();
     let surviving = volume.surviving_backup.as_ref().map(|found| {
-        let place = if found.kind == SurvivingBackup::OFFSITE { " (off-site)" } else { "" };
-        format!("{}{place}", ago(&found.created_at, now))
+        let suffix = if found.kind == SurvivingBackup::OFFSITE { " (off-site)" } else { "" };
+        format!("{}{suffix}", ago(&found.created_at, now))
     });
     let age = match (surviving, &volume.backup_risk) {
         (Some(age), None) => age,

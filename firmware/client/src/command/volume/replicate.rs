@@ -10,7 +10,7 @@ use bramble_api_types::{
 use clap::Args;
 use hyper::Method;
 
-use super::{OnNode, place};
+use super::{OnNode, lookup};
 use crate::{
     api::{Client, Query, is_not_found, no_body},
     command::transfer::start_bar,
@@ -92,8 +92,8 @@ enum Goal {
 
 impl Replicate {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let found = place::named(client, &self.volume, self.on.node.as_deref()).await?;
-        let volume = place::choose(&found)?;
+        let found = lookup::named(client, &self.volume, self.on.node.as_deref()).await?;
+        let volume = lookup::choose(&found)?;
         let (goal, size) = match (self.replicas, self.size) {
             (1, size) => (Goal::Plain, size),
             (_, None) => (Goal::Redundant, Some(default_size(volume)?.to_string())),
@@ -108,7 +108,7 @@ impl Replicate {
 impl Promote {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let volume = &find_replicated(client, &self.volume).await?;
-        let node = place::resolve_node(client, self.node.as_deref()).await?;
+        let node = lookup::resolve_node(client, self.node.as_deref()).await?;
         let query =
             Query::new().with_flag("accept-loss", self.accept_loss).with_optional("to", node);
         request(client, volume, "promote", &query, (!self.detach).then_some(Goal::Mounted)).await
@@ -127,7 +127,7 @@ impl Repair {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let volume = find_replicated(client, &self.volume).await?;
         let query = Query::new()
-            .with_optional("keep", place::resolve_node(client, Some(&self.keep)).await?);
+            .with_optional("keep", lookup::resolve_node(client, Some(&self.keep)).await?);
         request(client, &volume, "repair", &query, (!self.detach).then_some(Goal::Repaired)).await
     }
 }
@@ -160,14 +160,14 @@ impl Goal {
 }
 
 async fn find_replicated(client: &Client, name: &str) -> Result<ListedVolume> {
-    let found = place::named(client, name, None).await?;
-    let replicated = place::prefer(found.iter().collect(), |it| place::replication(it).is_some());
-    place::only(&place::prefer(replicated, |it| it.status != "superseded")).cloned()
+    let found = lookup::named(client, name, None).await?;
+    let replicated = lookup::prefer(found.iter().collect(), |it| lookup::replication(it).is_some());
+    lookup::only(&lookup::prefer(replicated, |it| it.status != "superseded")).cloned()
 }
 
 /// The size of a replicated volume, or twice the data of a plain one in whole GiB.
 fn default_size(volume: &ListedVolume) -> Result<u64> {
-    if let Some(replication) = place::replication(volume) {
+    if let Some(replication) = lookup::replication(volume) {
         return Ok(replication.requested_size);
     }
     let used = volume.size.with_context(|| {
@@ -193,9 +193,9 @@ async fn request(
     let mut status: Replication = client.call(Method::POST, &path, query, no_body()).await?;
     if let Some(goal) = goal {
         let bar = start_bar(None, "{spinner} {wide_msg}", false);
-        let ended = follow(client, status, goal, |text| bar.set_message(text)).await;
+        let result = follow(client, status, goal, |text| bar.set_message(text)).await;
         bar.finish_and_clear();
-        status = ended?;
+        status = result?;
     }
     eprintln!("volume {} {}", status.name, status.message);
     Ok(())

@@ -18,12 +18,12 @@ use hyper::{Method, Response, body::Incoming};
 
 use super::{
     backup::{compression, is_dump},
-    place::{self, Place, upload},
+    lookup::{self, VolumeRef, upload},
     stored::Stored,
     subject::Subject,
 };
 use crate::{
-    api::{Client, Query, Refused, is_not_found},
+    api::{ApiError, Client, Query, is_not_found},
     command::{human::ago, operation::Follower},
 };
 
@@ -74,8 +74,8 @@ enum Input<'a> {
 
 impl Restore {
     pub(super) async fn run(mut self, client: &Client) -> Result<()> {
-        self.node = place::resolve_node(client, self.node.as_deref()).await?;
-        let all = place::all(client, None).await?;
+        self.node = lookup::resolve_node(client, self.node.as_deref()).await?;
+        let all = lookup::all(client, None).await?;
         let stored = match self.file {
             Some(_) => Stored::default(),
             None => Stored::fetch(client, self.from.as_deref()).await?,
@@ -84,7 +84,7 @@ impl Restore {
             return self.restore_stack(client, stack, &all, &stored).await;
         }
         let name = self.volume.as_deref().context("specify a volume or --stack")?;
-        let copies = place::matching(all.clone(), name);
+        let copies = lookup::matching(all.clone(), name);
         let subject = Subject::of(&copies, self.node.as_deref())?;
         let name = subject.volume().map_or(name, |volume| &volume.name);
         let input = match (&self.file, &self.backup) {
@@ -92,17 +92,17 @@ impl Restore {
             (_, Some(backup)) => Input::Stored(stored.find(backup)?),
             _ => Input::Stored(stored.latest(name, subject.volume(), count(&all, name))?),
         };
-        let place = match subject {
-            Subject::Existing(volume) => Place::of(volume),
-            Subject::New(_) => Place::new(client, name, self.node.as_deref()).await?,
+        let volume_ref = match subject {
+            Subject::Existing(volume) => VolumeRef::of(volume),
+            Subject::New(_) => VolumeRef::new(client, name, self.node.as_deref()).await?,
             Subject::Unavailable(volume) => return self.replace(client, volume, input).await,
         };
-        let query = place.query().with_flag("stop", self.stop).with_flag("empty", self.empty);
+        let query = volume_ref.query().with_flag("stop", self.stop).with_flag("empty", self.empty);
         let result = if matches!(subject, Subject::New(_)) { "created new" } else { "restored" };
-        input.restore(client, &place, query, result).await?;
+        input.restore(client, &volume_ref, query, result).await?;
         let is_used = |volume: &ListedVolume| !volume.services.is_empty();
         if copies.iter().any(is_used) && !matches!(subject, Subject::Existing(it) if is_used(it)) {
-            let command = format!("bramble volume use {name} --node {}", place.hostname);
+            let command = format!("bramble volume use {name} --node {}", volume_ref.hostname);
             eprintln!("services still use another volume of that name: switch with `{command}`");
         }
         Ok(())
@@ -165,9 +165,9 @@ impl Restore {
         match follower.start("/bramble/restores", &request).await {
             // A cluster with an earlier release restores one volume at a time.
             Err(error)
-                if error
-                    .downcast_ref()
-                    .is_some_and(|Refused { status, .. }| matches!(status.as_u16(), 404 | 501)) =>
+                if error.downcast_ref().is_some_and(|ApiError { status, .. }| {
+                    matches!(status.as_u16(), 404 | 501)
+                }) =>
             {
                 for (volume, backup) in found {
                     self.replace(client, volume, Input::Stored(backup)).await?;
@@ -184,10 +184,10 @@ impl Restore {
         if input.is_dump() && old.services.is_empty() {
             bail!("the backup of volume {name} is a dump: deploy the service that loads it first");
         }
-        let place = self.destination(client, old).await?;
-        let hostname = &place.hostname;
-        let query = place.query().with("replaces", &old.id).with_flag("switch", true);
-        let response = input.restore(client, &place, query, "created new").await;
+        let volume_ref = self.destination(client, old).await?;
+        let hostname = &volume_ref.hostname;
+        let query = volume_ref.query().with("replaces", &old.id).with_flag("switch", true);
+        let response = input.restore(client, &volume_ref, query, "created new").await;
         let response = response.with_context(|| format!("cannot restore on {hostname}"))?;
         // A node of an earlier release ignores `switch`, and sends this header instead.
         let header =
@@ -205,12 +205,12 @@ impl Restore {
         Ok(())
     }
 
-    async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<Place> {
+    async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<VolumeRef> {
         let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
         let ready = |name: &str| {
             let mut ready = nodes.iter().filter(|node| node.status.state == "ready");
             ready.find(|node| node.id == name || node.description.hostname == name).map(|node| {
-                Place {
+                VolumeRef {
                     volume: old.name.clone(),
                     node: Some(node.id.clone()),
                     hostname: node.description.hostname.clone(),
@@ -218,9 +218,9 @@ impl Restore {
             })
         };
         // The name of the lost node only selects the volume, unless a new node has taken it.
-        let wanted = self.node.clone().filter(|it| ready(it).is_some() || !place::is_on(old, it));
+        let desired = self.node.clone().filter(|it| ready(it).is_some() || !lookup::is_on(old, it));
         let path = format!("/bramble/volumes/{}/destination", old.id);
-        let node: String = match wanted {
+        let node: String = match desired {
             Some(node) => node,
             None => client.get(&path, &Query::new()).await?,
         };
@@ -268,10 +268,10 @@ impl<'a> Input<'a> {
     async fn send(
         self,
         client: &Client,
-        place: &Place,
+        volume_ref: &VolumeRef,
         query: Query,
     ) -> Result<Response<Incoming>> {
-        let path = place.path("/restore");
+        let path = volume_ref.path("/restore");
         match self {
             Self::Local { file, is_dump } => {
                 upload(client, Method::POST, &path, &query.with_flag("dump", is_dump), file).await
@@ -288,7 +288,7 @@ impl<'a> Input<'a> {
     async fn restore(
         self,
         client: &Client,
-        place: &Place,
+        volume_ref: &VolumeRef,
         query: Query,
         result: &str,
     ) -> Result<Option<Response<Incoming>>> {
@@ -305,12 +305,12 @@ impl<'a> Input<'a> {
         }
         let mut follower = Follower::new(client)?;
         let query = query.with("operation", &follower.id);
-        let response = follower.during(self.send(client, place, query)).await?;
+        let response = follower.during(self.send(client, volume_ref, query)).await?;
         if !follower.exists {
             eprintln!(
                 "{result} volume {} on {} from {}",
-                place.volume,
-                place.hostname,
+                volume_ref.volume,
+                volume_ref.hostname,
                 self.describe()
             );
         }

@@ -8,7 +8,7 @@ use bramble_cluster::{BackupName, BackupTarget};
 use bramble_planner::backup::{Candidate, Lineage, latest_of};
 use clap::Args;
 
-use super::place::is_id;
+use super::lookup::is_id;
 use crate::{
     api::{Client, Query},
     command::{

@@ -4,7 +4,7 @@ use anyhow::Result;
 use bramble_api_types::volume::ListedVolume;
 use bramble_planner::backup::Lineage;
 
-use super::place::{choose, is_on, only, prefer};
+use super::lookup::{choose, is_on, only, prefer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject<'a> {

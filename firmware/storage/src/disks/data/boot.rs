@@ -11,7 +11,7 @@ use std::{
 use bramble_cluster::DiskSpec;
 use bramble_containers::Layout;
 use bramble_host::{
-    Places,
+    SystemPaths,
     consoles::Consoles,
     modules::{Coldplug, Modules},
 };
@@ -103,7 +103,7 @@ fn open(layout: &Layout, mut record: Record, warnings: &mut Vec<String>) -> Resu
 
 /// Below the data partition, whose mounts are flushed at shutdown.
 fn mount_points() -> PathBuf {
-    Places::default().data.join("disks")
+    SystemPaths::default().data.join("disks")
 }
 
 /// Waits for a place's disk and mounts it.
@@ -111,7 +111,7 @@ fn root_of(layout: &Layout, location: &Location) -> Result<PathBuf, DiskError> {
     if location.is_boot_disk() {
         return Ok(layout.data_dir().to_owned());
     }
-    let (paths, point) = (Places::default(), mount_points().join(&location.uuid));
+    let (paths, point) = (SystemPaths::default(), mount_points().join(&location.uuid));
     if Mounts::of("self").at(&point).is_some() {
         return Ok(point.join(&location.directory));
     }

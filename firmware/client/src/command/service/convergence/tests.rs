@@ -31,40 +31,47 @@ fn only_new_tasks_that_run_count() {
     let tasks = [task("a", "running", "running", ""), task("b", "running", "running", "")];
     let both = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
     let one = BTreeSet::from(["a".to_owned()]);
-    let there = Progress::There { wanted: 2 };
-    assert_eq!(judge(&service(2, 2, "completed"), &tasks, &both), there);
-    let going = Progress::Converging {
+    let converged = Progress::Converged { desired: 2 };
+    assert_eq!(evaluate(&service(2, 2, "completed"), &tasks, &both), converged);
+    let converging = Progress::Converging {
         running: 1,
-        wanted: 2,
-        trouble: None,
+        desired: 2,
+        last_error: None,
         is_failing: false,
         is_pulling: false,
     };
-    assert_eq!(judge(&service(2, 2, "completed"), &tasks, &one), going);
-    let rolling = judge(&service(2, 2, "updating"), &tasks, &both);
+    assert_eq!(evaluate(&service(2, 2, "completed"), &tasks, &one), converging);
+    let rolling = evaluate(&service(2, 2, "updating"), &tasks, &both);
     assert!(matches!(rolling, Progress::Converging { running: 2, .. }));
-    let scaled_down = judge(&service(1, 2, ""), &tasks, &both);
+    let scaled_down = evaluate(&service(1, 2, ""), &tasks, &both);
     assert!(matches!(scaled_down, Progress::Converging { .. }));
     // The API does not count tasks on unreachable nodes, whatever their last state.
-    let lost = judge(&service(2, 1, ""), &tasks, &both);
+    let lost = evaluate(&service(2, 1, ""), &tasks, &both);
     assert!(matches!(lost, Progress::Converging { running: 1, .. }));
 }
 
 #[test]
 fn task_errors_are_reported() {
     let current = BTreeSet::from(["a".to_owned()]);
-    let judged = |state: &str, error: &str| {
-        judge(&service(1, 0, ""), &[task("a", "running", state, error)], &current)
+    let progress_of = |state: &str, error: &str| {
+        evaluate(&service(1, 0, ""), &[task("a", "running", state, error)], &current)
     };
-    let going = |error: &str, is_failing| {
-        let trouble = Some(error.to_owned());
-        Progress::Converging { running: 0, wanted: 1, trouble, is_failing, is_pulling: false }
+    let converging = |error: &str, is_failing| {
+        let last_error = Some(error.to_owned());
+        Progress::Converging { running: 0, desired: 1, last_error, is_failing, is_pulling: false }
     };
-    assert_eq!(judged("pending", "no board has room"), going("no board has room", true));
-    assert_eq!(judged("pending", "waits for db to start"), going("waits for db to start", false));
-    assert_eq!(judged("failed", "exit 1"), going("exit 1", false), "one failure is tolerated");
+    assert_eq!(progress_of("pending", "no board has room"), converging("no board has room", true));
+    assert_eq!(
+        progress_of("pending", "waits for db to start"),
+        converging("waits for db to start", false)
+    );
+    assert_eq!(
+        progress_of("failed", "exit 1"),
+        converging("exit 1", false),
+        "one failure is tolerated"
+    );
     let reason = "service web is paused: too many failed".to_owned();
-    let stuck = judge(&service(1, 0, "paused"), &[], &current);
+    let stuck = evaluate(&service(1, 0, "paused"), &[], &current);
     assert_eq!(stuck, Progress::Stuck { reason });
 }
 
@@ -72,17 +79,17 @@ fn task_errors_are_reported() {
 fn only_repeated_failures_of_current_tasks_count() {
     let tasks = ["a", "b", "c"].map(|id| task(id, "shutdown", "failed", "exit 1"));
     let all = BTreeSet::from(["a", "b", "c"].map(str::to_owned));
-    let failing = judge(&service(1, 0, ""), &tasks, &all);
+    let failing = evaluate(&service(1, 0, ""), &tasks, &all);
     assert!(matches!(failing, Progress::Converging { is_failing: true, .. }), "{failing:?}");
-    let fresh = judge(&service(1, 0, ""), &tasks, &BTreeSet::new());
-    let going = Progress::Converging {
+    let fresh = evaluate(&service(1, 0, ""), &tasks, &BTreeSet::new());
+    let converging = Progress::Converging {
         running: 0,
-        wanted: 1,
-        trouble: None,
+        desired: 1,
+        last_error: None,
         is_failing: false,
         is_pulling: false,
     };
-    assert_eq!(fresh, going);
+    assert_eq!(fresh, converging);
 }
 
 /// Evaluates one replica whose tasks ended in these states, the latest first.
@@ -92,13 +99,13 @@ fn after_exits(condition: &str, max_attempts: u64, states: &[&str]) -> Progress 
     tasks[0].desired_state = "running".to_owned();
     let policy = tasks[0].spec.restart_policy.get_or_insert_default();
     (policy.condition, policy.max_attempts) = (condition.to_owned(), Some(max_attempts));
-    judge(&service(1, 0, ""), &tasks, &BTreeSet::from(["a".to_owned()]))
+    evaluate(&service(1, 0, ""), &tasks, &BTreeSet::from(["a".to_owned()]))
 }
 
 #[test]
 fn a_one_shot_service_converges_when_it_completes() {
     for condition in ["none", "on-failure"] {
-        assert_eq!(after_exits(condition, 0, &["complete"]), Progress::There { wanted: 1 });
+        assert_eq!(after_exits(condition, 0, &["complete"]), Progress::Converged { desired: 1 });
     }
     assert!(matches!(after_exits("any", 0, &["complete"]), Progress::Converging { .. }));
 }
@@ -120,12 +127,15 @@ fn a_scheduled_job_has_converged_before_its_first_run() {
     let mut job = service(0, 0, "");
     job.job_status = Some(types::service::JobStatus::default());
     job.spec.labels.insert(SCHEDULE_LABEL.to_owned(), "@daily".to_owned());
-    assert_eq!(judge(&job, &[], &BTreeSet::new()), Progress::There { wanted: 0 });
+    assert_eq!(evaluate(&job, &[], &BTreeSet::new()), Progress::Converged { desired: 0 });
     job.spec.task_template.force_update = 1;
-    assert!(matches!(judge(&job, &[], &BTreeSet::new()), Progress::Converging { .. }));
+    assert!(matches!(evaluate(&job, &[], &BTreeSet::new()), Progress::Converging { .. }));
     let mut before_edit = task("a", "running", "complete", "");
     before_edit.spec.force_update = 1;
-    assert_eq!(judge(&job, &[before_edit], &BTreeSet::new()), Progress::There { wanted: 0 });
+    assert_eq!(
+        evaluate(&job, &[before_edit], &BTreeSet::new()),
+        Progress::Converged { desired: 0 }
+    );
 }
 
 #[test]
@@ -134,15 +144,15 @@ fn a_failed_restart_is_not_called_an_update() {
     web.previous_spec = Some(web.spec.clone());
     web.spec.task_template.force_update += 1;
     let reason = "service web failed to restart: see `bramble problems`".to_owned();
-    assert_eq!(judge(&web, &[], &BTreeSet::new()), Progress::Stuck { reason });
+    assert_eq!(evaluate(&web, &[], &BTreeSet::new()), Progress::Stuck { reason });
 }
 
 #[test]
 fn a_held_update_is_explained() {
     let mut held = service(1, 1, "updating");
     held.update_status.get_or_insert_default().reason = Some("held".to_owned());
-    let progress = judge(&held, &[], &BTreeSet::new());
+    let progress = evaluate(&held, &[], &BTreeSet::new());
     assert!(
-        matches!(progress, Progress::Converging { trouble: Some(it), .. } if it.contains("--hold-updates"))
+        matches!(progress, Progress::Converging { last_error: Some(it), .. } if it.contains("--hold-updates"))
     );
 }

@@ -11,7 +11,7 @@ use hyper::StatusCode;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::api::{Client, Query, Refused};
+use crate::api::{ApiError, Client, Query};
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 
@@ -162,7 +162,7 @@ impl Docker {
 
     /// Starts or stops a container, unless it is in that state.
     pub(super) async fn act(&self, id: &str, action: &str) -> Result<()> {
-        let is_done = |it: &Refused| it.status == StatusCode::NOT_MODIFIED;
+        let is_done = |it: &ApiError| it.status == StatusCode::NOT_MODIFIED;
         match self.client.trigger(&format!("/containers/{id}/{action}"), &Query::new()).await {
             Err(error) if !error.downcast_ref().is_some_and(is_done) => Err(error),
             _ => Ok(()),

@@ -17,7 +17,7 @@ use super::{
     docker::{Docker, Image},
     overrides::Overrides,
     project::{Member, Project},
-    report::say,
+    report::print_status,
 };
 use crate::{
     api::{Client, Query, escape, is_not_found, lines::Lines},
@@ -183,7 +183,7 @@ async fn stored(client: &Client, name: &str) -> Result<Option<Image>> {
 }
 
 impl PlannedImage {
-    pub(super) async fn bring(
+    pub(super) async fn transfer_to(
         &self,
         client: &Client,
         docker: &Docker,
@@ -194,7 +194,7 @@ impl PlannedImage {
         match &self.route {
             Route::Present => Ok(()),
             Route::Pull(digest) => {
-                say(format!("Pulling {name}"));
+                print_status(format!("Pulling {name}"));
                 let pinned =
                     format!("{}@{digest}", name.parse::<ImageName>()?.familiar_repository());
                 follow(client.trigger("/images/create", &query.with("fromImage", pinned)).await?)
@@ -202,11 +202,11 @@ impl PlannedImage {
                     .map(drop)
             }
             Route::Copy => {
-                say(format!("Copying image {name}"));
+                print_status(format!("Copying image {name}"));
                 self.copy(client, docker, query).await
             }
             Route::Build => {
-                say(format!("Building {name}"));
+                print_status(format!("Building {name}"));
                 let found = stack.builds.iter().find(|it| self.services.contains(&it.service));
                 build(client, found.context("its service has no `build`")?, false).await
             }

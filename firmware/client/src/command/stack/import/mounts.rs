@@ -112,14 +112,14 @@ impl Skip {
     fn names(&self, usage: &Usage, directory: &Path) -> bool {
         let source = Path::new(&self.source);
         source == Path::new(&usage.name)
-            || source == Path::new(&usage.place())
+            || source == Path::new(&usage.mount_label())
             || usage.declared["source"] == self.source
             || self.path(directory).is_some_and(|path| path == usage.path)
     }
 }
 
 impl Usage {
-    pub(super) fn place(&self) -> String {
+    pub(super) fn mount_label(&self) -> String {
         format!("{}:{}", self.service, self.target)
     }
 
@@ -187,7 +187,7 @@ impl Mounts {
                 Backing::Unreadable(reason) => bail!(
                     "cannot copy {}: {reason}; to go without it, use `--skip {}`",
                     usage.name,
-                    usage.place()
+                    usage.mount_label()
                 ),
                 Backing::Share => {
                     mounts.left.push((usage, "not copied: a share or tmpfs".to_owned()))
@@ -332,12 +332,12 @@ fn usages(project: &Project, Member { container, slot, .. }: &Member) -> Result<
         })
     };
     let is_inherited = |mount: &MountPoint| {
-        let lenders = items(&container.host_config["VolumesFrom"])
+        let sources = items(&container.host_config["VolumesFrom"])
             .filter_map(|it| it.as_str()?.split(':').next());
-        let lenders = lenders.filter_map(|id| {
+        let sources = sources.filter_map(|id| {
             project.members.iter().map(|it| &it.container).find(|it| it.id == id || it.name() == id)
         });
-        lenders.flat_map(|it| &it.mounts).any(|it| it.destination == mount.destination)
+        sources.flat_map(|it| &it.mounts).any(|it| it.destination == mount.destination)
     };
     let mut usages = Vec::new();
     for mount in container.mounts.iter().filter(|it| it.kind == "bind" || it.kind == "volume") {

@@ -146,7 +146,7 @@ impl Plan {
         for source in self.copied() {
             let mut volumes =
                 source.usages.iter().map(|it| Some(data.find(&it.service, it.slot, &it.target)?.0));
-            let (first, place) = (volumes.next().flatten(), source.usages[0].place());
+            let (first, label) = (volumes.next().flatten(), source.usages[0].mount_label());
             // A job's anonymous volume ends with its task.
             if first.is_none() && source.summary.files == 0 {
                 continue;
@@ -156,7 +156,7 @@ impl Plan {
                     && pairs.iter().all(|(_, other)| other != first)
             });
             let own = own.with_context(|| {
-                format!("{place} would not get one lasting volume for {}: name the volume in the Compose file, or use `--skip {place}`", source.name)
+                format!("{label} would not get one lasting volume for {}: name the volume in the Compose file, or use `--skip {label}`", source.name)
             })?;
             pairs.push((source, own));
         }
@@ -184,11 +184,11 @@ impl Plan {
         let images = self.images.iter().filter(|it| it.route != Route::Present);
         let mut needed: u64 = images.map(|it| it.size + it.size / 2).sum();
         for (source, volume) in self.volumes(&self.data)? {
-            let (name, place) = (&volume.volume, source.usages[0].place());
+            let (name, label) = (&volume.volume, source.usages[0].mount_label());
             ensure!(volume.state != DataState::Unsupported, "{}", volume.reason);
             ensure!(
                 volume.state == DataState::New || self.owns(volume),
-                "volume {name} already exists on {}: remove it, choose another stack name with --as, or use it as it is with `--skip {place}`",
+                "volume {name} already exists on {}: remove it, choose another stack name with --as, or use it as it is with `--skip {label}`",
                 volume.hostname
             );
             ensure!(
@@ -247,7 +247,7 @@ impl Plan {
             };
             row(
                 &source.name,
-                source.usages.iter().map(|it| it.place()).collect(),
+                source.usages.iter().map(|it| it.mount_label()).collect(),
                 Some(source.summary.bytes),
                 result,
             );
@@ -261,7 +261,7 @@ impl Plan {
             }
         }
         for (usage, result) in &self.mounts.left {
-            row(&usage.name, vec![usage.place()], None, result.clone());
+            row(&usage.name, vec![usage.mount_label()], None, result.clone());
         }
         for image in &self.images {
             let result = match image.route {

@@ -6,6 +6,6 @@ use std::{
 };
 
 /// Prints a line on standard error, if that still exists.
-pub(super) fn say(line: impl Display) {
+pub(super) fn print_status(line: impl Display) {
     let _ = writeln!(io::stderr(), "{line}");
 }

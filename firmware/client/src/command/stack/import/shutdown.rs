@@ -11,7 +11,7 @@ use super::{
     docker::Docker,
     journal::{Journal, Original},
     plan::Plan,
-    report::say,
+    report::print_status,
 };
 use crate::api::is_not_found;
 
@@ -77,7 +77,7 @@ pub(super) async fn restart(docker: &Docker, journal: &mut Journal) -> Result<()
             // Docker completes a stop whose client has gone, and would ignore a start before that.
             finish_stop(docker, &original).await?;
             if original.was_running {
-                say(format!("Starting {} again", original.name));
+                print_status(format!("Starting {} again", original.name));
             }
             docker.set_restart_policy(&original.id, &original.restart_policy).await?;
             if original.was_running { docker.act(&original.id, "start").await } else { Ok(()) }
@@ -85,7 +85,7 @@ pub(super) async fn restart(docker: &Docker, journal: &mut Journal) -> Result<()
         match restarted.await {
             Ok(()) => {}
             Err(error) if is_not_found(&error) => {
-                say(format!(
+                print_status(format!(
                     "warning: {error:#}: start {} with `docker compose up -d`",
                     original.service
                 ));
@@ -106,13 +106,13 @@ async fn finish_stop(
     Original { id, name, stopping, .. }: &Original,
 ) -> Result<()> {
     let Some(seconds) = stopping else { return Ok(()) };
-    say(format!("Stopping {name}"));
+    print_status(format!("Stopping {name}"));
     let action = format!("stop?t={seconds}");
     let mut request = pin!(docker.act(id, &action));
     let stopped = match timeout(NOTICE_DELAY, &mut request).await {
         Ok(stopped) => stopped,
         Err(_) => {
-            say(format!(
+            print_status(format!(
                 "Waiting for {name} to shut down. If it ignores its stop signal, run `docker kill {name}`"
             ));
             request.await
@@ -121,7 +121,9 @@ async fn finish_stop(
     stopped.with_context(|| format!("failed to stop {name}"))?;
     let container = docker.container(id).await?;
     if container.state.exit_code == KILLED && !container.config.stop_signal.ends_with("KILL") {
-        say(format!("warning: {name} was killed, so its data is in the state after a crash"));
+        print_status(format!(
+            "warning: {name} was killed, so its data is in the state after a crash"
+        ));
     }
     Ok(())
 }

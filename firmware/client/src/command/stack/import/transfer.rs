@@ -22,10 +22,10 @@ use super::{
     journal::{Journal, Phase},
     mounts::Source,
     plan::Plan,
-    report::say,
+    report::print_status,
 };
 use crate::{
-    api::{Client, Refused},
+    api::{ApiError, Client},
     command::{
         human::decimal_size,
         service::wait_for_all,
@@ -47,14 +47,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Result<()> {
     if has_stack {
         for step in removal(&existing(client, &plan.stack.name).await?) {
-            say(&step);
+            print_status(&step);
             client.apply(&step).await.with_context(|| step.to_string())?;
         }
     }
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     for (_, volume) in plan.volumes(&plan.data)? {
         if volume.state == DataState::Exists && plan.owns(volume) {
-            say(format!("Removing volume {}", volume.volume));
+            print_status(format!("Removing volume {}", volume.volume));
             while let Err(error) = tree::remove(client, volume).await {
                 if status(&error) != Some(StatusCode::CONFLICT) || Instant::now() > deadline {
                     return Err(error);
@@ -69,11 +69,11 @@ pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Re
 /// Runs the steps that do not require stopping the source.
 pub(super) async fn prepare(client: &Client, docker: &Docker, plan: &Plan) -> Result<()> {
     for image in &plan.images {
-        let brought = image.bring(client, docker, &plan.stack, &plan.data).await;
-        brought.with_context(|| format!("failed to transfer image {}", image.name))?;
+        let result = image.transfer_to(client, docker, &plan.stack, &plan.data).await;
+        result.with_context(|| format!("failed to transfer image {}", image.name))?;
     }
     for step in plan.networks.iter().cloned().map(Step::CreateNetwork) {
-        say(&step);
+        print_status(&step);
         client.apply(&step).await.with_context(|| step.to_string())?;
     }
     Ok(())
@@ -98,7 +98,7 @@ pub(super) async fn copy(client: &Client, docker: &Docker, plan: &Plan) -> Resul
         origins.push(origin);
     }
     let (stack, contents) = deploy::prepare(client, plan.stack.clone(), &plan.view).await?;
-    stack.warnings.iter().for_each(|warning| say(format!("warning: {warning}")));
+    stack.warnings.iter().for_each(|warning| print_status(format!("warning: {warning}")));
     for image in contents {
         files::upload(client, image, true).await?;
     }
@@ -121,7 +121,7 @@ pub(super) async fn copy(client: &Client, docker: &Docker, plan: &Plan) -> Resul
         let container = docker.container(&member.container.id).await?;
         ensure!(!container.state.running, "{} was started during the copy", container.name());
     }
-    say("Verified the copy");
+    print_status("Verified the copy");
     Ok(stack)
 }
 
@@ -133,16 +133,20 @@ async fn copy_volume(
 ) -> Result<()> {
     if volume.state == DataState::Supplied {
         if volume.origin.as_deref() == Some(origin) {
-            say(format!("Keeping volume {}: its source has not changed", volume.volume));
+            print_status(format!("Keeping volume {}: its source has not changed", volume.volume));
             return Ok(());
         }
         // The disk may not have space for both versions.
         tree::remove(client, volume).await?;
     }
-    say(format!("Copying {} ({})", source.usages[0].place(), decimal_size(summary.bytes)));
+    print_status(format!(
+        "Copying {} ({})",
+        source.usages[0].mount_label(),
+        decimal_size(summary.bytes)
+    ));
     let sent = source.tree.send(client, volume, (summary, origin), false).await?;
-    sent.warnings.iter().for_each(|warning| say(format!("warning: {warning}")));
-    say(data::describe(volume, &sent));
+    sent.warnings.iter().for_each(|warning| print_status(format!("warning: {warning}")));
+    print_status(data::describe(volume, &sent));
     Ok(())
 }
 
@@ -159,8 +163,8 @@ pub(super) async fn deploy(client: &Client, stack: &Stack, journal: &mut Journal
 
 /// Waits until all services of the copy run.
 pub(super) async fn wait(client: &Client, stack: &str) -> Result<()> {
-    say(format!("Starting stack {stack}"));
-    let converged = despite_outages(|| async move {
+    print_status(format!("Starting stack {stack}"));
+    let converged = retry_on_outage(|| async move {
         let services = existing(client, stack).await?.services;
         wait_for_all(client, &Vec::from_iter(services.into_iter().map(|it| it.id)), false).await
     });
@@ -176,7 +180,7 @@ pub(super) async fn wait(client: &Client, stack: &str) -> Result<()> {
 }
 
 /// Repeats a request while the cluster is briefly unavailable.
-pub(super) async fn despite_outages<T, F: Future<Output = Result<T>>>(
+pub(super) async fn retry_on_outage<T, F: Future<Output = Result<T>>>(
     request: impl Fn() -> F,
 ) -> Result<T> {
     let mut since = None;
@@ -194,5 +198,5 @@ pub(super) async fn despite_outages<T, F: Future<Output = Result<T>>>(
 }
 
 fn status(error: &anyhow::Error) -> Option<StatusCode> {
-    error.downcast_ref::<Refused>().map(|refused| refused.status)
+    error.downcast_ref::<ApiError>().map(|refused| refused.status)
 }

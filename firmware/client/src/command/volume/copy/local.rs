@@ -37,8 +37,8 @@ pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<S
 
 /// Extracts a response. The current user owns the files.
 pub(super) async fn unpack(response: Response<Incoming>, directory: &Path) -> Result<()> {
-    let pieces = response.into_body().map_err(std::io::Error::other).into_data_stream();
-    let (archive, directory) = (SyncIoBridge::new(StreamReader::new(pieces)), directory.to_owned());
+    let chunks = response.into_body().map_err(std::io::Error::other).into_data_stream();
+    let (archive, directory) = (SyncIoBridge::new(StreamReader::new(chunks)), directory.to_owned());
     let unpacked = bramble_threads::spawn_blocking(move || extract(archive, &directory)).await?;
     for warning in unpacked.context("cannot write the files")? {
         eprintln!("warning: {warning}");

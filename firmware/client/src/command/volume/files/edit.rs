@@ -13,7 +13,7 @@ use hyper::Method;
 use super::remote::Remote;
 use crate::{
     api::{Client, collect, is_not_found},
-    command::{output::warn, volume::place::upload},
+    command::{output::warn, volume::lookup::upload},
 };
 
 /// Edits a private copy. If the changes cannot be saved, the copy stays.
@@ -49,7 +49,10 @@ pub(super) async fn edit(client: &Client, file: &Remote) -> Result<()> {
     let saved =
         saved.await.map_err(|error| anyhow!("{error:#}; your version is in {}", copy.display()))?;
     warn(&saved.warnings);
-    eprintln!("saved {} in volume {} on {}", file.path, file.place.volume, file.place.hostname);
+    eprintln!(
+        "saved {} in volume {} on {}",
+        file.path, file.volume_ref.volume, file.volume_ref.hostname
+    );
     Ok(fs::remove_dir_all(directory)?)
 }
 

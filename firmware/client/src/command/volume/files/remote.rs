@@ -7,7 +7,7 @@ use clap::Args;
 use crate::{
     api::{Client, Query},
     command::volume::{
-        place::{self, Place, split_node},
+        lookup::{self, VolumeRef, split_node},
         stored::Stored,
         subject::Subject,
     },
@@ -44,7 +44,7 @@ pub struct BackupChoice {
 
 /// A path whose volume has been found.
 pub(super) struct Remote {
-    pub(super) place: Place,
+    pub(super) volume_ref: VolumeRef,
     pub(super) path: String,
     /// The parameters that select a backup.
     pub(super) backup: Vec<(&'static str, String)>,
@@ -54,7 +54,11 @@ impl FileArgument {
     pub(super) async fn find(&self, client: &Client) -> Result<Remote> {
         self.check_form(client).await?;
         let (node, volume, path) = self.parts();
-        Ok(Remote { place: Place::find(client, volume, node).await?, path, backup: Vec::new() })
+        Ok(Remote {
+            volume_ref: VolumeRef::find(client, volume, node).await?,
+            path,
+            backup: Vec::new(),
+        })
     }
 
     /// Finds the path in a backup, if one is chosen. The volume may then be lost or removed.
@@ -66,33 +70,33 @@ impl FileArgument {
         }
         self.check_form(client).await?;
         let (node, name, path) = self.parts();
-        let copies = place::matching(place::all(client, node).await?, name);
-        let volume = match place::choose(&copies) {
+        let copies = lookup::matching(lookup::all(client, node).await?, name);
+        let volume = match lookup::choose(&copies) {
             Ok(volume) => Some(volume),
             Err(_) => Subject::of(&copies, None)?.volume(),
         };
-        let place = match volume {
-            Some(volume) if volume.is_available() => Place::of(volume),
-            _ => Place::new(client, volume.map_or(name, |it| &it.name), None).await?,
+        let volume_ref = match volume {
+            Some(volume) if volume.is_available() => VolumeRef::of(volume),
+            _ => VolumeRef::new(client, volume.map_or(name, |it| &it.name), None).await?,
         };
         if let Some(id) = &choice.offsite {
-            return Ok(Remote { place, path, backup: vec![("offsite", id.clone())] });
+            return Ok(Remote { volume_ref, path, backup: vec![("offsite", id.clone())] });
         }
         let stored = Stored::fetch(client, choice.from.as_deref()).await?;
         let file = match &choice.backup {
             Some(file) => stored.find(file)?.clone(),
-            None => stored.latest(&place.volume, volume, copies.len())?.clone(),
+            None => stored.latest(&volume_ref.volume, volume, copies.len())?.clone(),
         };
         let backup =
             vec![("backup", file.file), ("location", file.location), ("holder", file.node)];
-        Ok(Remote { place, path, backup })
+        Ok(Remote { volume_ref, path, backup })
     }
 
     /// Another path in the same volume, which `text` may name again. A final slash keeps the name.
     pub(super) fn destination(&self, text: &str) -> Result<String> {
         let (_, volume, source) = self.parts();
         let path = match text.split_once(':') {
-            Some((place, path)) if split_node(place).1 == volume => path,
+            Some((volume_ref, path)) if split_node(volume_ref).1 == volume => path,
             Some((_, path)) if !text.starts_with('/') || path.starts_with('/') => {
                 bail!("{text} is not in volume {volume}: use `bramble volume cp` between volumes")
             }
@@ -110,9 +114,9 @@ impl FileArgument {
         if text.contains(':') || !text.contains('/') {
             return Ok(());
         }
-        let volumes = place::all(client, None).await?;
+        let volumes = lookup::all(client, None).await?;
         let (node, name) = split_node(text);
-        if volumes.iter().any(|it| node.map_or(it.name == name, |node| place::is_on(it, node))) {
+        if volumes.iter().any(|it| node.map_or(it.name == name, |node| lookup::is_on(it, node))) {
             return Ok(());
         }
         let mut splits = text.rmatch_indices('/').map(|(at, _)| (&text[..at], &text[at + 1..]));
@@ -123,8 +127,8 @@ impl FileArgument {
     }
 
     fn parts(&self) -> (Option<&str>, &str, String) {
-        let (place, path) = self.path.split_once(':').unwrap_or((&self.path, ""));
-        let (node, volume) = split_node(place);
+        let (volume_ref, path) = self.path.split_once(':').unwrap_or((&self.path, ""));
+        let (node, volume) = split_node(volume_ref);
         (node.or(self.node.as_deref()), volume, format!("/{}", path.trim_matches('/')))
     }
 }
@@ -148,11 +152,11 @@ impl Remote {
     }
 
     pub(super) fn route(&self, suffix: &str) -> String {
-        self.place.path(&format!("/files{suffix}"))
+        self.volume_ref.path(&format!("/files{suffix}"))
     }
 
     pub(super) fn query(&self) -> Query {
-        let query = self.place.query().with("path", &self.path);
+        let query = self.volume_ref.query().with("path", &self.path);
         self.backup.iter().fold(query, |query, (key, value)| query.with(key, value))
     }
 }

@@ -4,21 +4,21 @@ use crate::consoles::Consoles;
 
 /// A phase's summary and health warnings.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub struct PhaseOutput {
     /// An optional summary of its work.
     pub note: Option<String>,
     /// Health warnings for the administrator.
     pub problems: Vec<String>,
 }
 
-impl Findings {
+impl PhaseOutput {
     /// Sets the summary, replacing any earlier one.
-    pub(crate) fn note(&mut self, text: impl Into<String>) {
+    pub(crate) fn set_summary(&mut self, text: impl Into<String>) {
         self.note = Some(text.into()).filter(|text| !text.is_empty());
     }
 
     /// Adds a health warning.
-    pub(crate) fn problem(&mut self, text: impl Into<String>) {
+    pub(crate) fn warn(&mut self, text: impl Into<String>) {
         self.problems.push(text.into());
     }
 }

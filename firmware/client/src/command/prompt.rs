@@ -6,16 +6,16 @@ use anyhow::{Context, Result, bail};
 
 /// Prompts for confirmation. Without a terminal, fails and suggests `flag`.
 pub(super) fn is_confirmed(question: &str, flag: &str) -> Result<bool> {
-    let answer = ask(question, " [y/N]", flag)?;
+    let answer = prompt(question, " [y/N]", flag)?;
     Ok(["y", "yes"].contains(&answer.to_ascii_lowercase().as_str()))
 }
 
 /// [`is_confirmed`] for a confirmation that must be typed out.
 pub(super) fn typed(question: &str, flag: &str) -> Result<String> {
-    ask(question, "", flag)
+    prompt(question, "", flag)
 }
 
-fn ask(question: &str, choices: &str, flag: &str) -> Result<String> {
+fn prompt(question: &str, choices: &str, flag: &str) -> Result<String> {
     if !io::stdin().is_terminal() {
         bail!("cannot prompt without a terminal: {question} Use {flag} to confirm");
     }

@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// The ledger could not be saved.
 #[derive(Debug, thiserror::Error)]
-pub enum LedgerError {
+pub enum HistoryError {
     /// The file cannot be written.
     #[error("cannot write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
@@ -32,7 +32,7 @@ pub enum LedgerError {
 /// A node's update history.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Ledger {
+pub struct UpdateHistory {
     /// The highest counter of a committed update.
     pub counter: u64,
     /// The verified update in the inactive slot.
@@ -76,7 +76,7 @@ pub struct Failure {
     pub at: u64,
 }
 
-impl Ledger {
+impl UpdateHistory {
     /// Reads the ledger. A missing or unreadable one is empty.
     pub fn read(data_dir: &Path) -> Self {
         let path = data_dir.join(NAME);
@@ -95,11 +95,11 @@ impl Ledger {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn write(&self, data_dir: &Path) -> Result<(), LedgerError> {
+    pub fn write(&self, data_dir: &Path) -> Result<(), HistoryError> {
         let path = data_dir.join(NAME);
-        let bytes = serde_json::to_vec(self).map_err(LedgerError::Encode)?;
+        let bytes = serde_json::to_vec(self).map_err(HistoryError::Encode)?;
         bramble_durable::write(&path, &bytes)
-            .map_err(|error| LedgerError::Write(path.clone(), error))
+            .map_err(|error| HistoryError::Write(path.clone(), error))
     }
 
     /// Clears the staged update, because its slot is about to be overwritten.
@@ -137,7 +137,7 @@ impl Ledger {
             self.fail(reason, now);
         } else if is_default {
             // The slot was committed, but power failed before the ledger was saved.
-            self.kept();
+            self.mark_committed();
         } else {
             trial.starts = trial.starts.saturating_add(1);
         }
@@ -145,7 +145,7 @@ impl Ledger {
     }
 
     /// Records that the trial was committed.
-    pub fn kept(&mut self) {
+    pub fn mark_committed(&mut self) {
         if let Some(trial) = self.trial.take() {
             self.counter = self.counter.max(trial.staged.counter);
             self.staged = None;

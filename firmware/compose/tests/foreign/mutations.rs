@@ -5,7 +5,7 @@ use std::{env, fs, path::Path, time::Duration};
 use crate::{cpu_time, deploy};
 
 /// Tokens to insert: YAML, interpolation and Compose syntax.
-const PIECES: &[&str] = &[
+const TOKENS: &[&str] = &[
     "\n",
     "\n  ",
     "\n      ",
@@ -84,12 +84,12 @@ impl Rng {
 }
 
 /// Randomly deletes, duplicates, moves and inserts bytes.
-fn damage(mut text: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
+fn mutate(mut text: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
     for _ in 0..=rng.below(6) {
         let from = rng.below(text.len());
         let to = (from + rng.below(40)).min(text.len());
         let at = rng.below(text.len());
-        let piece = PIECES[rng.below(PIECES.len())].as_bytes().to_vec();
+        let token = TOKENS[rng.below(TOKENS.len())].as_bytes().to_vec();
         match rng.below(5) {
             0 => drop(text.drain(from..to)),
             1 => {
@@ -97,7 +97,7 @@ fn damage(mut text: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
                 drop(text.splice(at..at, part));
             }
             2 if at < text.len() => text[at] = u8::try_from(rng.below(256)).expect("a byte"),
-            _ => drop(text.splice(at..at, piece)),
+            _ => drop(text.splice(at..at, token)),
         }
     }
     text
@@ -119,16 +119,16 @@ fn a_mutated_file_is_parsed_or_rejected() {
         .collect();
     files.sort();
     let files: Vec<Vec<u8>> = files.iter().map(|path| fs::read(path).expect("a file")).collect();
-    let mut understood = 0;
+    let mut accepted = 0;
     for seed in first..first + count {
         let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
-        let whole = files[rng.below(files.len())].clone();
-        let text = damage(whole, &mut rng);
-        let variables = damage(b"A=1\nB='two $A'\nexport C=\"${B:-x}\"\n".to_vec(), &mut rng);
-        let began = cpu_time();
-        understood += u64::from(deploy(&text, &[(".env", &variables)]).is_ok());
-        let took = cpu_time() - began;
+        let original = files[rng.below(files.len())].clone();
+        let text = mutate(original, &mut rng);
+        let variables = mutate(b"A=1\nB='two $A'\nexport C=\"${B:-x}\"\n".to_vec(), &mut rng);
+        let started = cpu_time();
+        accepted += u64::from(deploy(&text, &[(".env", &variables)]).is_ok());
+        let took = cpu_time() - started;
         assert!(took < TIME, "seed {seed} took {took:?}:\n{}", String::from_utf8_lossy(&text));
     }
-    assert!(understood > 0, "none of {count} files parsed: the mutations are too destructive");
+    assert!(accepted > 0, "none of {count} files parsed: the mutations are too destructive");
 }

@@ -10,7 +10,7 @@ use std::{
 use crate::{board::Sources, listeners::holders};
 
 /// `TCP_ESTABLISHED` in `/proc/net/tcp`.
-const CONNECTED: &str = "01";
+const TCP_ESTABLISHED: &str = "01";
 /// Root's UID.
 const ROOT: &str = "0";
 
@@ -23,32 +23,34 @@ pub fn is_host_root(peer: SocketAddr, own: SocketAddr, sources: &Sources) -> boo
     let tables = ["tcp", "tcp6"].map(|name| sources.proc.join("net").join(name));
     let tables = tables.map(|table| fs::read_to_string(table).unwrap_or_default());
     let lines = tables.iter().flat_map(|table| table.lines().skip(1));
-    let ends: Vec<End> = lines.filter_map(End::parse).collect();
-    let mut meant = ends.iter().filter(|end| (end.port, end.other) == (peer.port(), own.port()));
+    let endpoints: Vec<Endpoint> = lines.filter_map(Endpoint::parse).collect();
+    let mut matching = endpoints
+        .iter()
+        .filter(|endpoint| (endpoint.port, endpoint.remote_port) == (peer.port(), own.port()));
     let mut count = 0;
-    let is_ours = meant.all(|end| {
+    let is_trusted = matching.all(|endpoint| {
         count += 1;
-        end.owner == ROOT && is_outside_of_containers(end.inode, sources)
+        endpoint.owner == ROOT && is_outside_of_containers(endpoint.inode, sources)
     });
-    is_ours && count > 0
+    is_trusted && count > 0
 }
 
 /// One end of a connection.
-struct End {
+struct Endpoint {
     port: u16,
-    other: u16,
+    remote_port: u16,
     owner: String,
     inode: u64,
 }
 
-impl End {
+impl Endpoint {
     fn parse(line: &str) -> Option<Self> {
         let fields: Vec<&str> = line.split_whitespace().collect();
         let port = |field: &str| u16::from_str_radix(field.rsplit(':').next()?, 16).ok();
-        (*fields.get(3)? == CONNECTED).then_some(())?;
+        (*fields.get(3)? == TCP_ESTABLISHED).then_some(())?;
         Some(Self {
             port: port(fields.get(1)?)?,
-            other: port(fields.get(2)?)?,
+            remote_port: port(fields.get(2)?)?,
             owner: (*fields.get(7)?).to_owned(),
             inode: fields.get(9)?.parse().ok()?,
         })
@@ -57,10 +59,10 @@ impl End {
 
 /// Whether a socket has at least one holder, and all holders share this process's mount namespace.
 fn is_outside_of_containers(inode: u64, sources: &Sources) -> bool {
-    let files = |process: &Path| fs::metadata(process.join("ns/mnt")).map(|it| it.ino()).ok();
-    let own = files(&sources.proc.join("self"));
+    let namespace = |process: &Path| fs::metadata(process.join("ns/mnt")).map(|it| it.ino()).ok();
+    let own = namespace(&sources.proc.join("self"));
     let holders: Vec<PathBuf> = holders(inode, sources).collect();
-    own.is_some() && !holders.is_empty() && holders.iter().all(|it| files(it) == own)
+    own.is_some() && !holders.is_empty() && holders.iter().all(|it| namespace(it) == own)
 }
 
 #[cfg(test)]

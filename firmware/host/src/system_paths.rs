@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use crate::Sources;
 
-/// The paths that boot uses. [`Places::default`] has those of an appliance.
+/// The paths that boot uses. [`SystemPaths::default`] has those of an appliance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Places {
+pub struct SystemPaths {
     /// `/proc` and `/sys`.
     pub sources: Sources,
     /// `/dev`.
@@ -25,7 +25,7 @@ pub struct Places {
     pub checker: PathBuf,
 }
 
-impl Default for Places {
+impl Default for SystemPaths {
     fn default() -> Self {
         Self {
             sources: Sources::default(),
@@ -40,14 +40,14 @@ impl Default for Places {
     }
 }
 
-impl Places {
+impl SystemPaths {
     /// Bramble's data directory.
-    pub fn bramble(&self) -> PathBuf {
+    pub fn data_dir(&self) -> PathBuf {
         self.data.join("bramble")
     }
 
     /// Bramble's run directory.
-    pub fn bramble_run(&self) -> PathBuf {
+    pub fn run_dir(&self) -> PathBuf {
         self.run.join("bramble")
     }
 

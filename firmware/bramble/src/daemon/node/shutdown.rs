@@ -21,7 +21,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_DELAY: Duration = Duration::from_millis(200);
 
 /// Stops all components in order. Does not return if the daemon re-executes.
-pub(super) async fn end(
+pub(super) async fn shut_down(
     end: ExitReason,
     parts: &Components,
     socket: &Socket,
@@ -51,8 +51,8 @@ pub(super) async fn first_failure(
     tasks: &mut JoinSet<Result<Infallible>>,
     data_dir: &Path,
 ) -> anyhow::Error {
-    while let Some(ended) = tasks.join_next().await {
-        let error = match ended {
+    while let Some(result) = tasks.join_next().await {
+        let error = match result {
             Ok(Ok(never)) => match never {},
             Ok(Err(error)) => error,
             Err(error) => anyhow!(error).context("a daemon component panicked"),

@@ -10,14 +10,14 @@ use bramble_compose::{ComposeError, Environment, Files, Request, load, stack::st
 use serde_json::{Map, Value, json};
 
 use crate::{
+    docker_compose::{differences, real_world_files},
     generated,
-    judge::{differences, real_world_files},
 };
 
 const HOME: &str = "/home/who";
 
 /// The output of `docker stack config`; `None` if it rejects the file.
-fn theirs(file: &Path) -> Option<String> {
+fn docker_output(file: &Path) -> Option<String> {
     let output = Command::new("docker")
         .args(["stack", "config", "--compose-file"])
         .arg(file)
@@ -30,16 +30,16 @@ fn theirs(file: &Path) -> Option<String> {
 }
 
 /// Substitutes a placeholder for missing secret and config files.
-struct Anything;
+struct PlaceholderFiles;
 
-impl Files for Anything {
+impl Files for PlaceholderFiles {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         fs::read(path).or_else(|_| Ok(b"# not there\n".to_vec()))
     }
 }
 
 /// The cluster objects that a file translates to.
-fn ours(file: &Path) -> Result<Value, String> {
+fn bramble_output(file: &Path) -> Result<Value, String> {
     let request = Request {
         files: vec![file.to_owned()],
         directory: file.parent().expect("a directory").to_owned(),
@@ -47,8 +47,8 @@ fn ours(file: &Path) -> Result<Value, String> {
         environment: Environment::from([("HOME".to_owned(), HOME.to_owned())]),
         ..Request::default()
     };
-    let words = |error: ComposeError| format!("{}: {}", error.place, error.reason);
-    let mut model = load(&request, &Anything).map_err(words)?;
+    let message = |error: ComposeError| format!("{}: {}", error.key_path, error.reason);
+    let mut model = load(&request, &PlaceholderFiles).map_err(message)?;
     for service in model.json["services"].as_object_mut().into_iter().flat_map(Map::values_mut) {
         // The Docker CLI accepts this key but omits it from its output.
         service.as_object_mut().map(|service| service.remove("oom_score_adj"));
@@ -57,8 +57,8 @@ fn ours(file: &Path) -> Result<Value, String> {
             service["image"] = "built".into();
         }
     }
-    let stack = stack(&model, &request.directory, &request.environment, &Anything);
-    let stack = stack.map_err(words)?;
+    let stack = stack(&model, &request.directory, &request.environment, &PlaceholderFiles);
+    let stack = stack.map_err(message)?;
     Ok(json!({
         "networks": stack.networks, "services": stack.services, "configs": stack.configs,
         "secrets": stack.secrets,
@@ -69,10 +69,10 @@ fn ours(file: &Path) -> Result<Value, String> {
 fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let written = directory.join(format!("docker-{name}"));
-    fs::write(&written, theirs(file)?).expect("it is written");
+    fs::write(&written, docker_output(file)?).expect("it is written");
     let mut found = Vec::new();
-    match (ours(file), ours(&written)) {
-        (Ok(ours), Ok(theirs)) => differences(&name, &ours, &theirs, &mut found),
+    match (bramble_output(file), bramble_output(&written)) {
+        (Ok(bramble_output), Ok(docker_output)) => differences(&name, &ours, &theirs, &mut found),
         (Err(ours), Err(theirs)) if ours == theirs => {}
         (ours, theirs) => found.push(format!("{name}: {:?} is not {:?}", ours.err(), theirs.err())),
     }
@@ -89,8 +89,9 @@ fn accepted_files_match_docker_stack() {
         fs::write(&path, generated::file(&[seed])).expect("it is written");
         files.push(path);
     }
-    let judged: Vec<_> = files.iter().filter_map(|file| compare(file, directory.path())).collect();
-    assert!(judged.len() > 30, "only {} files were accepted", judged.len());
-    let found = judged.concat();
+    let compared: Vec<_> =
+        files.iter().filter_map(|file| compare(file, directory.path())).collect();
+    assert!(compared.len() > 30, "only {} files were accepted", compared.len());
+    let found = compared.concat();
     assert!(found.is_empty(), "{}", found.join("\n"));
 }

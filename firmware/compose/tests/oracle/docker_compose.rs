@@ -20,7 +20,7 @@ impl Files for Disk {
 }
 
 /// Docker Compose's model of the files; `None` if it rejects them.
-fn theirs(files: &[PathBuf]) -> Option<Value> {
+fn docker_output(files: &[PathBuf]) -> Option<Value> {
     let program = env::var_os("BRAMBLE_DOCKER_COMPOSE")
         .expect("BRAMBLE_DOCKER_COMPOSE names the program: use `tests/run unit`");
     let output = Command::new(program)
@@ -36,7 +36,7 @@ fn theirs(files: &[PathBuf]) -> Option<Value> {
     })
 }
 
-fn ours(files: &[PathBuf]) -> Result<Value, String> {
+fn bramble_output(files: &[PathBuf]) -> Result<Value, String> {
     let names = files.iter().map(|file| PathBuf::from(file.file_name().expect("a name")));
     let request = Request {
         files: names.collect(),
@@ -49,7 +49,7 @@ fn ours(files: &[PathBuf]) -> Result<Value, String> {
 }
 
 /// Collects the key paths at which two values differ.
-pub(crate) fn differences(place: &str, ours: &Value, theirs: &Value, found: &mut Vec<String>) {
+pub(crate) fn differences(key_path: &str, ours: &Value, theirs: &Value, found: &mut Vec<String>) {
     match (ours, theirs) {
         (Value::Object(one), Value::Object(other)) => {
             let keys: std::collections::BTreeSet<_> = one.keys().chain(other.keys()).collect();
@@ -57,28 +57,30 @@ pub(crate) fn differences(place: &str, ours: &Value, theirs: &Value, found: &mut
                 let part = |side: &serde_json::Map<String, Value>| side.get(key).cloned();
                 match (part(one), part(other)) {
                     (Some(one), Some(other)) => {
-                        differences(&format!("{place}.{key}"), &one, &other, found);
+                        differences(&format!("{key_path}.{key}"), &one, &other, found);
                     }
-                    (one, other) => found.push(format!("{place}.{key}: {one:?} is not {other:?}")),
+                    (one, other) => {
+                        found.push(format!("{key_path}.{key}: {one:?} is not {other:?}"))
+                    }
                 }
             }
         }
         (Value::Array(one), Value::Array(other)) if one.len() == other.len() => {
             for (number, (one, other)) in one.iter().zip(other).enumerate() {
-                differences(&format!("{place}[{number}]"), one, other, found);
+                differences(&format!("{key_path}[{number}]"), one, other, found);
             }
         }
         (Value::Number(one), Value::Number(other)) if one.as_f64() == other.as_f64() => {}
         (one, other) if one == other => {}
-        (one, other) => found.push(format!("{place}: {one} is not {other}")),
+        (one, other) => found.push(format!("{key_path}: {one} is not {other}")),
     }
 }
 
 /// Returns the differences; `None` if Docker Compose rejects the files.
 fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
     let name = files[0].file_name().unwrap_or_default().to_string_lossy().into_owned();
-    match (ours(files), theirs(files)) {
-        (Ok(ours), Some(theirs)) => {
+    match (bramble_output(files), docker_output(files)) {
+        (Ok(bramble_output), Some(docker_output)) => {
             let mut found = Vec::new();
             differences(&name, &ours, &theirs, &mut found);
             Some(found)
@@ -94,7 +96,7 @@ const BATCH_SIZE: usize = 8;
 
 /// Compares the services generated from `seeds`. They share a file because the oracle's startup
 /// time dominates. A rejected batch is bisected.
-fn judge(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
+fn compare_batch(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
     let write = |name: String, seeds: &[u64]| {
         let path = directory.join(name);
         fs::write(&path, generated::file(seeds)).expect("it is written");
@@ -110,8 +112,8 @@ fn judge(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
     match compare(&files) {
         None if seeds.len() > 1 => {
             let (one, other) = seeds.split_at(seeds.len() / 2);
-            judge(directory, one, found);
-            judge(directory, other, found);
+            compare_batch(directory, one, found);
+            compare_batch(directory, other, found);
         }
         None => {}
         Some(differences) if differences.is_empty() => {}
@@ -134,7 +136,7 @@ fn generated_files_match_docker_compose() {
     let seeds: Vec<u64> = (first..first + count).collect();
     let mut found = Vec::new();
     for seeds in seeds.chunks(BATCH_SIZE) {
-        judge(directory.path(), seeds, &mut found);
+        compare_batch(directory.path(), seeds, &mut found);
     }
     assert!(found.is_empty(), "{} of {count}:\n{}", found.len(), found.join("\n"));
 }

@@ -11,7 +11,7 @@ const FULL: u64 = 64 << 20;
 /// A warning if the disk that holds `directory` is low on space. It contains no figure, which would
 /// change constantly.
 pub fn shortage(directory: &Path) -> Option<&'static str> {
-    measure(directory).and_then(|(free, total)| judge(free, total))
+    measure(directory).and_then(|(free, total)| warning_for(free, total))
 }
 
 /// Whether the disk that holds `directory` is full. A disk that was full needs twice the minimum
@@ -31,7 +31,7 @@ fn minimum(total: u64) -> u64 {
     FULL.min(total / 50)
 }
 
-fn judge(free: u64, total: u64) -> Option<&'static str> {
+fn warning_for(free: u64, total: u64) -> Option<&'static str> {
     if free < minimum(total) {
         Some(
             "the disk is full: new data is rejected until you remove images, volumes or \
@@ -53,13 +53,14 @@ mod tests {
 
     #[test]
     fn the_nearly_full_warning_precedes_the_full_one() {
-        let begins = |free, total| judge(free, total).and_then(|text| text.split(':').next());
-        assert_eq!(begins(3 << 30, 32 << 30), None);
-        assert_eq!(begins(1 << 30, 32 << 30), Some("the disk is nearly full"));
-        assert_eq!(begins(1 << 20, 32 << 30), Some("the disk is full"));
-        assert_eq!(begins(1 << 30, 8 << 30), None);
-        assert_eq!(begins(20 << 20, 160 << 20), None);
-        assert_eq!(begins(10 << 20, 160 << 20), Some("the disk is nearly full"));
-        assert_eq!(begins(0, 0), None);
+        let summary =
+            |free, total| warning_for(free, total).and_then(|text| text.split(':').next());
+        assert_eq!(summary(3 << 30, 32 << 30), None);
+        assert_eq!(summary(1 << 30, 32 << 30), Some("the disk is nearly full"));
+        assert_eq!(summary(1 << 20, 32 << 30), Some("the disk is full"));
+        assert_eq!(summary(1 << 30, 8 << 30), None);
+        assert_eq!(summary(20 << 20, 160 << 20), None);
+        assert_eq!(summary(10 << 20, 160 << 20), Some("the disk is nearly full"));
+        assert_eq!(summary(0, 0), None);
     }
 }

@@ -17,13 +17,13 @@ use crate::{
 };
 
 /// Maximum total input size. A file counts each time it is read.
-const BYTES: usize = 4 << 20;
+const BYTES_MAX: usize = 4 << 20;
 
 /// Reads one file and merges it into the model.
-pub(crate) type Read = fn(&mut Loading<'_>, &Path, &Path, Value) -> Result<Value, ComposeError>;
+pub(crate) type Read = fn(&mut Loader<'_>, &Path, &Path, Value) -> Result<Value, ComposeError>;
 
 /// The loader's state.
-pub(crate) struct Loading<'a> {
+pub(crate) struct Loader<'a> {
     pub(crate) files: &'a dyn Files,
     pub(crate) environment: Environment,
     pub(crate) budget: Budget,
@@ -35,20 +35,20 @@ pub(crate) struct Loading<'a> {
     /// Source locations in the files read so far.
     pub(crate) origins: Origins,
     /// The remaining size budget in bytes.
-    left: usize,
+    remaining: usize,
 }
 
-impl<'a> Loading<'a> {
+impl<'a> Loader<'a> {
     pub(crate) fn new(files: &'a dyn Files, environment: Environment, budget: Budget) -> Self {
         let (warnings, missing, open) = (Vec::new(), BTreeSet::new(), Vec::new());
         let origins = Origins::default();
-        Self { files, environment, budget, warnings, missing, open, origins, left: BYTES }
+        Self { files, environment, budget, warnings, missing, open, origins, remaining: BYTES_MAX }
     }
 
     /// Charges input or expansion to the size budget, because a small file can expand enormously.
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), ComposeError> {
-        let left = self.left.checked_sub(bytes);
-        self.left = left.ok_or_else(|| {
+        let remaining = self.remaining.checked_sub(bytes);
+        self.remaining = remaining.ok_or_else(|| {
             ComposeError::new(
                 "`include` and `extends` expand to too much data: reduce the repetition",
             )
@@ -74,14 +74,14 @@ impl<'a> Loading<'a> {
                 return Err(ComposeError::new("the top level of a Compose file must be a mapping")
                     .in_file(&name));
             }
-            template::fill(
+            template::interpolate(
                 &mut document.root,
                 &self.environment,
                 &mut self.missing,
                 &mut self.budget,
             )
             .map_err(|error| {
-                let line = document.line(&error.place);
+                let line = document.line(&error.key_path);
                 ComposeError { line, ..error }.in_file(&name)
             })?;
         }

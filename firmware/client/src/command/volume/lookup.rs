@@ -20,7 +20,7 @@ use crate::{
 
 /// A volume name on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct VolumeRef {
     pub(super) volume: String,
     /// The node's id or host name; `None` is the connected node.
     pub(super) node: Option<String>,
@@ -28,7 +28,7 @@ pub(super) struct Place {
     pub(super) hostname: String,
 }
 
-impl Place {
+impl VolumeRef {
     /// A volume that need not exist.
     pub(super) async fn new(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
         let hostname = node.unwrap_or("the connected node").to_owned();
@@ -42,7 +42,7 @@ impl Place {
 
     /// An existing, available volume.
     pub(super) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
-        Self::among(named(client, name, node).await?, node)
+        Self::select(named(client, name, node).await?, node)
     }
 
     /// Like [`Self::find`], but also a discarded replicated volume whose primary is unavailable.
@@ -59,11 +59,11 @@ impl Place {
             {
                 Self::new(client, &it.id, None).await
             }
-            _ => Self::among(found, node),
+            _ => Self::select(found, node),
         }
     }
 
-    fn among(mut found: Vec<ListedVolume>, node: Option<&str>) -> Result<Self> {
+    fn select(mut found: Vec<ListedVolume>, node: Option<&str>) -> Result<Self> {
         // A new node can have the host name of a lost one.
         if node.is_some() && found.iter().any(ListedVolume::is_available) {
             found.retain(ListedVolume::is_available);
@@ -256,9 +256,9 @@ mod tests {
 
     #[test]
     fn the_first_advice_for_an_unreachable_volume_loses_no_data() {
-        let away = [ListedVolume { status: "unreachable".into(), ..volume("pi-1", &[]) }];
+        let offline = [ListedVolume { status: "unreachable".into(), ..volume("pi-1", &[]) }];
         assert!(
-            choose(&away).unwrap_err().to_string().contains("unreachable: bring the node back")
+            choose(&offline).unwrap_err().to_string().contains("unreachable: bring the node back")
         );
     }
 
@@ -267,12 +267,12 @@ mod tests {
         let both = [volume("pi-1", &[]), volume("pi-2", &["db.1"])];
         assert_eq!(choose(&both).unwrap().hostname, "pi-2");
         assert_eq!(choose(&both[..1]).unwrap().hostname, "pi-1");
-        let unclear = choose(&[volume("pi-1", &[]), volume("pi-2", &[])]).unwrap_err().to_string();
+        let error = choose(&[volume("pi-1", &[]), volume("pi-2", &[])]).unwrap_err().to_string();
         let copy = ListedVolume { is_unused_copy: true, ..volume("pi-1", &[]) };
         assert_eq!(choose(&[copy, volume("pi-2", &[])]).unwrap().hostname, "pi-2");
         assert!(
-            unclear.contains("pi-1") && unclear.contains("pi-2") && unclear.contains("--node"),
-            "{unclear}"
+            error.contains("pi-1") && error.contains("pi-2") && error.contains("--node"),
+            "{error}"
         );
     }
 }

@@ -33,7 +33,7 @@ impl Stack {
     ///
     /// # Errors
     /// If a relative path is still a bind mount and cannot become a config.
-    pub fn with_files_beside(
+    pub fn with_mounted_files(
         mut self,
         files: &dyn Files,
         access: impl Fn(&Path) -> Option<Access>,
@@ -106,18 +106,18 @@ impl Stack {
 
 /// Generates an unused config name for a file.
 fn free_name(stack: &str, path: &str, configs: &[SecretOrConfigSpec]) -> String {
-    let letter = |letter: char| match letter {
-        '-' | '_' | '.' => letter,
-        _ if letter.is_ascii_alphanumeric() => letter,
+    let character = |character: char| match character {
+        '-' | '_' | '.' => character,
+        _ if character.is_ascii_alphanumeric() => character,
         _ => '-',
     };
-    let plain: String = path.chars().map(letter).collect();
+    let sanitized: String = path.chars().map(character).collect();
     let mut names = (1_usize..).map(|number| {
-        let end = if number == 1 { String::new() } else { format!("-{number}") };
+        let suffix = if number == 1 { String::new() } else { format!("-{number}") };
         // Keep the end of the path, which is more distinctive.
-        let room = NAME_BYTES.saturating_sub(stack.len() + 1 + end.len());
-        let cut = plain.len().saturating_sub(room);
-        format!("{stack}_{}{end}", &plain[cut..])
+        let capacity = NAME_BYTES.saturating_sub(stack.len() + 1 + suffix.len());
+        let cut = sanitized.len().saturating_sub(capacity);
+        format!("{stack}_{}{suffix}", &sanitized[cut..])
     });
     let is_free = |name: &String| !configs.iter().any(|config| config.name == *name);
     names.find(is_free).unwrap_or_default()
