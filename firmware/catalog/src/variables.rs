@@ -107,7 +107,7 @@ pub(crate) fn assignment(id: &str, value: &str) -> String {
 }
 
 /// The stack's variable for a use of an entry's variable. A new version may change fixed values,
-/// and thereby join or split passwords, so the place counts most.
+/// and thereby join or split passwords, so the site counts most.
 fn existing<'a>(
     variable: &Variable,
     all: &[Variable],

@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn socket_and_tcp_hosts_are_parsed() {
         for host in ["unix:///run/x.sock", "/run/x.sock"] {
-            let address = Address::parse(Some(host), None).expect("a socket");
+            let address = Address::parse(Some(host), None).expect("parse the address");
             assert_eq!(address.to_string(), "unix:///run/x.sock");
         }
         for host in [None, Some("")] {
@@ -167,7 +167,7 @@ mod tests {
         assert!(Address::parse(Some("ssh://pi"), None).is_err());
         let result =
             Address::parse(Some("tcp://10.0.0.1:2376"), Some(Path::new("/proc/self/missing")));
-        let error = result.expect_err("there are no certificates").to_string();
+        let error = result.expect_err("missing certificates").to_string();
         assert!(error.contains("/proc/self/missing/ca.pem"), "{error}");
     }
 
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn a_bare_host_uses_tls() {
         let parsed = Address::parse(Some("10.67.0.1"), Some(Path::new("/proc/self/missing")));
-        let error = parsed.expect_err("there are no certificates").to_string();
+        let error = parsed.expect_err("missing certificates").to_string();
         assert!(error.contains("ca.pem"), "{error}");
     }
 }

@@ -64,11 +64,12 @@ mod tests {
 
     #[test]
     fn the_named_or_current_context_is_found() {
-        let docker = tempfile::tempdir().expect("a directory");
+        let docker = tempfile::tempdir().expect("create the directory");
         let write = |path: &str, value: Value| {
             let path = docker.path().join(path);
-            fs::create_dir_all(path.parent().expect("it has one")).expect("made");
-            fs::write(path, value.to_string()).expect("written");
+            fs::create_dir_all(path.parent().expect("the path has a parent"))
+                .expect("create the directory");
+            fs::write(path, value.to_string()).expect("write the file");
         };
         let context =
             |name: &str, host: &str| json!({"Name": name, "Endpoints": {"docker": {"Host": host}}});
@@ -77,13 +78,13 @@ mod tests {
         let find = |name| find(docker.path(), name);
         let certificates = docker.path().join("contexts/tls/aa/docker");
         let home = Some(DockerContext { host: "tcp://pi:2376".to_owned(), certificates });
-        assert_eq!(find(Some("home")).expect("it exists"), home);
-        assert_eq!(find(None).expect("none is in use"), None);
+        assert_eq!(find(Some("home")).expect("the lookup succeeds"), home);
+        assert_eq!(find(None).expect("the lookup succeeds"), None);
         write("config.json", json!({"currentContext": "home"}));
-        assert_eq!(find(None).expect("it exists"), home);
+        assert_eq!(find(None).expect("the lookup succeeds"), home);
         assert_eq!(find(Some("default")).expect("the context does not exist"), None);
         write("config.json", json!({"currentContext": "desktop"}));
-        assert_eq!(find(None).expect("it exists"), None, "the context does not use TLS");
-        assert!(find(Some("work")).expect_err("there is none").to_string().contains("work"));
+        assert_eq!(find(None).expect("the lookup succeeds"), None, "the context does not use TLS");
+        assert!(find(Some("work")).expect_err("the lookup fails").to_string().contains("work"));
     }
 }

@@ -7,7 +7,7 @@
 //! # Terms
 //! - **model**: the merged files as JSON, with short syntax expanded and names resolved, as printed
 //!   by `docker compose config --format json`.
-//! - **place**: a key path in the model, such as `services.web.ports`.
+//! - **key path**: a value's position in the model, such as `services.web.ports`.
 //! - **stack**: a model as cluster objects ([`stack`]): networks, secrets, configs, services.
 //!
 //! # From text to model

@@ -281,7 +281,7 @@ mod tests {
         for text in ["${", "${}", "${A!}", "${1}"] {
             assert!(interpolate(text).is_err(), "{text}");
         }
-        let error = interpolate("${NONE:?set it}").expect_err("it is required");
+        let error = interpolate("${NONE:?set it}").expect_err("unset variable");
         assert!(error.ends_with("missing a value: set it"), "{error}");
     }
 }

@@ -274,7 +274,7 @@ mod tests {
     use super::*;
 
     fn document(text: &str) -> Document {
-        read(text).expect("it is YAML").pop().expect("a document")
+        read(text).expect("valid YAML").pop().expect("one document")
     }
 
     #[test]
@@ -292,14 +292,14 @@ mod tests {
             let (name, below) = (format!("a{level}"), format!("*a{}", level - 1));
             text.push_str(&format!("{name}: &{name} [{}]\n", [below.as_str(); 9].join(", ")));
         }
-        let error = read(&text).expect_err("it is a bomb");
+        let error = read(&text).expect_err("alias bomb");
         assert!(error.reason.contains("more than 100000 values"), "{error}");
     }
 
     #[test]
     fn aliased_text_is_bounded() {
         let text = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(1_000));
-        let error = read(&text).expect_err("it is a bomb");
+        let error = read(&text).expect_err("alias bomb");
         assert!(error.reason.contains("bytes of text"), "{error}");
     }
 

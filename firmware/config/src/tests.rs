@@ -3,8 +3,8 @@ use proptest::prelude::{any, prop_assert, proptest};
 use super::*;
 
 fn read(text: &str) -> Result<Config, String> {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), text).expect("it is written");
+    let file = tempfile::NamedTempFile::new().expect("create the file");
+    std::fs::write(file.path(), text).expect("write the file");
     Config::read(file.path()).map_err(|error| error.to_string())
 }
 
@@ -42,7 +42,7 @@ fn the_uncommented_template_is_valid() {
     let lines = TEMPLATE.lines();
     let text: Vec<_> =
         lines.map(|line| if is_setting(line) { filled(line) } else { line.to_owned() }).collect();
-    let config = read(&text.join("\n")).expect("it is valid");
+    let config = read(&text.join("\n")).expect("valid input");
     assert!(config.wifi.is_some() && config.mqtt.is_some() && config.cluster.has_key_or_token());
     assert_eq!(config.network.method(), Method::Static);
     assert_eq!(config.time.servers, ["192.168.1.1"]);
@@ -51,13 +51,13 @@ fn the_uncommented_template_is_valid() {
 
 #[test]
 fn an_unknown_key_is_named_with_its_line() {
-    let error = read("[cluster]\nkeey = \"00\"\n").expect_err("it is unknown");
+    let error = read("[cluster]\nkeey = \"00\"\n").expect_err("unknown key");
     assert!(error.contains("line 2") && error.contains("keey"), "{error}");
 }
 
 #[test]
 fn a_bad_key_is_refused_and_not_repeated() {
-    let error = read("[cluster]\nkey = \"cafe\"\n").expect_err("it is too short");
+    let error = read("[cluster]\nkey = \"cafe\"\n").expect_err("short key");
     assert!(error.contains("64 hexadecimal digits") && !error.contains("cafe"), "{error}");
 }
 
@@ -141,7 +141,7 @@ fn secrets_are_not_shown_by_debug() {
          \"hunter222\"\n",
         key()
     );
-    let output = format!("{:?}", read(&text).expect("it is valid"));
+    let output = format!("{:?}", read(&text).expect("valid input"));
     assert!(!output.contains(&key()) && !output.contains("hunter"), "{output}");
 }
 
@@ -297,9 +297,9 @@ fn the_api_address_has_a_default_and_can_be_changed_or_disabled() {
 fn the_builtin_broker_requires_credentials() {
     let open = "[mqtt]\nbroker = \"builtin\"\nusername = \"home\"\n";
     assert!(
-        read(open).expect_err("it has no password").contains("requires `username` and `password`")
+        read(open).expect_err("missing password").contains("requires `username` and `password`")
     );
     assert_eq!(Config::read_lenient(open).0.mqtt, None);
-    let config = read(&format!("{open}password = \"sesame\"\n")).expect("it is valid");
-    assert_eq!(config.mqtt.expect("it reports").url, "mqtt://127.0.0.1:1883");
+    let config = read(&format!("{open}password = \"sesame\"\n")).expect("valid input");
+    assert_eq!(config.mqtt.expect("MQTT is enabled").url, "mqtt://127.0.0.1:1883");
 }

@@ -1,6 +1,6 @@
 //! The boot sequence of PID 1, up to the start of the daemon.
 //!
-//! [`run`] lists the phases. Each does one thing and reports its findings. No failure aborts the
+//! [`run`] lists the phases. Each does one thing and reports its result. No failure aborts the
 //! boot: a node without its disk still joins its cluster.
 
 mod bootloader;
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_phase_is_reported_with_its_findings() {
+    fn a_phase_is_reported_with_its_output() {
         let mut boot = Booting::begin();
         let result = boot.phase("disk", |output| {
             output.set_summary("/dev/vda");

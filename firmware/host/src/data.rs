@@ -252,7 +252,7 @@ impl DataMounter<'_> {
                 self.notes.push("formatted".to_owned());
                 format(&template, &partition, self.keep_alive).map_err(OpenError::Format)?;
                 write_table()?;
-                // The request must be spent before the partition can receive data.
+                // The request must be cleared before the partition can receive data.
                 if let Some(request) = request {
                     request.complete().map_err(OpenError::RequestRemains)?;
                     self.output.warn("the data partition was erased on request");

@@ -6,8 +6,8 @@
 //!
 //! # Terms
 //! - **sources**: `/proc` and `/sys`, which tests replace.
-//! - **places**: the sources and all other paths that boot uses.
-//! - **vitals**: current sensor readings, [`bramble_cluster::SensorReadings`].
+//! - **system paths**: the sources and all other paths that boot uses.
+//! - **sensor readings**: current measurements, [`bramble_cluster::SensorReadings`].
 //! - **phase**: a named, timed part of the boot. There are twelve, in a fixed order.
 //! - **problem**: a health warning for the administrator. It does not stop the node.
 //! - **card**: the boot disk, of any type. Its first partition is a FAT volume labelled `BRAMBLE`.

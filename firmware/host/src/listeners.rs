@@ -92,7 +92,7 @@ mod tests {
         let port = socket.local_addr()?.port();
         let sources = Sources::default();
         let has_port = |it: &Listener| it.port == port && it.protocol == PortProtocol::Tcp;
-        let found = listeners(&sources).into_iter().find(has_port).expect("it listens");
+        let found = listeners(&sources).into_iter().find(has_port).expect("find the listener");
         let own_name = fs::read_to_string("/proc/self/comm")?;
         assert_eq!(found.program(&sources).as_deref(), Some(own_name.trim()));
         drop(socket);
@@ -122,7 +122,7 @@ mod tests {
         let Some(socket) =
             (20_000..30_000).find_map(|port| UdpSocket::bind(("127.0.0.1", port)).ok())
         else {
-            panic!("a port is free");
+            panic!("no free port");
         };
         let port = socket.local_addr()?.port();
         let found = listeners(&Sources::default());

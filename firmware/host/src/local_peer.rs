@@ -83,7 +83,7 @@ mod tests {
         let is_root = fs::metadata("/proc/self")?.uid() == 0;
         assert_eq!(is_host_root(peer, own, &sources), is_root);
         drop(client);
-        assert!(!is_host_root(peer, own, &sources), "no process holds it");
+        assert!(!is_host_root(peer, own, &sources), "the socket is closed");
         Ok(())
     }
 

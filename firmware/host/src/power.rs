@@ -12,7 +12,7 @@ use nix::{
     errno::Errno,
     mount::{MntFlags, MsFlags, mount, umount2},
     sys::{
-        reboot::{RebootMode, reboot as end},
+        reboot::{RebootMode, reboot as sys_reboot},
         signal::{Signal, kill},
         wait::{WaitPidFlag, waitpid},
     },
@@ -79,7 +79,7 @@ pub fn power_off() -> ! {
 
 fn finish(mode: RebootMode) -> ! {
     loop {
-        let Err(error) = end(mode);
+        let Err(error) = sys_reboot(mode);
         print_console(&format!("problem: failed to reboot or power off: {error}"));
         // A board that cannot power off stays here, unless the watchdog resets it.
         thread::sleep(Duration::from_secs(10));

@@ -188,18 +188,18 @@ mod tests {
         sector[510..].copy_from_slice(&[0x55, 0xaa]);
         // The frame has one final, uncompressed block of 512 bytes.
         let head = [&ZSTD_MAGIC[..], &[0, (window_log - 10) << 3, 0x01, 0x10, 0]];
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        fs::write(file.path(), [&head.concat()[..], &sector].concat()).expect("it is written");
+        let file = tempfile::NamedTempFile::new().expect("create the file");
+        fs::write(file.path(), [&head.concat()[..], &sector].concat()).expect("write the file");
         file
     }
 
     #[test]
     fn the_zstd_window_is_limited_to_the_image_builders() {
-        let log = u8::try_from(IMAGE_WINDOW_LOG).expect("a small number");
+        let log = u8::try_from(IMAGE_WINDOW_LOG).expect("the value fits");
         let file = frame(log);
         let mut sector = vec![0; 1024];
         let count = Image::open(file.path()).and_then(|mut image| image.read(&mut sector));
-        assert_eq!(count.expect("it is read"), 512);
+        assert_eq!(count.expect("read the file"), 512);
         let refused = Image::open(frame(log + 1).path());
         assert!(matches!(refused, Err(ImageError::Read { .. })), "{refused:?}");
     }

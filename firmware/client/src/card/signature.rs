@@ -135,17 +135,17 @@ mod tests {
 
     /// A directory with an image, public keys `a` and `b`, and a signature by `a`.
     fn signed() -> tempfile::TempDir {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let image = vec![7; (CHUNK_BYTES * 2) + 5];
         for name in ["b", "a"] {
-            let pair = KeyPair::generate_unencrypted_keypair().expect("keys");
-            let public = pair.pk.to_box().expect("a key").into_string();
-            fs::write(directory.path().join(name), public).expect("it is written");
+            let pair = KeyPair::generate_unencrypted_keypair().expect("generate a key pair");
+            let public = pair.pk.to_box().expect("encode the key").into_string();
+            fs::write(directory.path().join(name), public).expect("write the file");
             let signature = minisign::sign(None, &pair.sk, Cursor::new(&image), None, None);
-            let signature = signature.expect("a signature").into_string();
-            fs::write(directory.path().join("image.minisig"), signature).expect("it is written");
+            let signature = signature.expect("sign the image").into_string();
+            fs::write(directory.path().join("image.minisig"), signature).expect("write the file");
         }
-        fs::write(directory.path().join("image"), image).expect("it is written");
+        fs::write(directory.path().join("image"), image).expect("write the file");
         directory
     }
 
@@ -155,7 +155,7 @@ mod tests {
         let path = |name: &str| directory.path().join(name);
         let mut seen = 0;
         let key = verify(&path("image"), &[path("b"), path("a")], |count| seen += count);
-        assert_eq!(key.expect("it is signed"), path("a"));
+        assert_eq!(key.expect("verify the signature"), path("a"));
         assert_eq!(seen, CHUNK_BYTES as u64 * 2 + 5);
     }
 
@@ -165,16 +165,16 @@ mod tests {
         let path = |name: &str| directory.path().join(name);
         let refused = |keys: &[&str]| {
             let keys: Vec<_> = keys.iter().map(|name| path(name)).collect();
-            verify(&path("image"), &keys, |_| {}).expect_err("it is refused")
+            verify(&path("image"), &keys, |_| {}).expect_err("invalid input")
         };
         assert!(matches!(refused(&["b"]), SignatureError::Untrusted { .. }));
         assert!(matches!(refused(&["a", "none"]), SignatureError::Read { .. }));
         assert!(matches!(refused(&["image.minisig"]), SignatureError::Key { .. }));
-        fs::write(path("image"), "another").expect("it is written");
+        fs::write(path("image"), "another").expect("write the file");
         assert!(matches!(refused(&["a"]), SignatureError::Mismatch { .. }));
-        fs::write(path("image.minisig"), "rubbish").expect("it is written");
+        fs::write(path("image.minisig"), "rubbish").expect("write the file");
         assert!(matches!(refused(&["a"]), SignatureError::Signature { .. }));
-        fs::remove_file(path("image.minisig")).expect("it is removed");
+        fs::remove_file(path("image.minisig")).expect("remove the file");
         assert!(matches!(refused(&["a"]), SignatureError::Missing { .. }));
     }
 }

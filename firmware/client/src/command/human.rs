@@ -125,7 +125,7 @@ mod tests {
         for (seconds, text) in [(59, "59 s"), (60, "1 min"), (86_399, "23 h"), (86_400, "1 d")] {
             assert_eq!(short_duration(Duration::from_secs(seconds)), text, "{seconds}");
         }
-        let now: Timestamp = "2026-01-01T00:03:00Z".parse().expect("an instant");
+        let now: Timestamp = "2026-01-01T00:03:00Z".parse().expect("valid timestamp");
         assert_eq!(ago("2026-01-01T00:00:00.5Z", now), "2 minutes ago");
         assert_eq!(ago("later", now), "");
     }

@@ -291,7 +291,7 @@ mod tests {
     fn an_error_message_fails_the_stream() {
         assert!(report(b"{\"stream\":\"Loaded image: a:1\\n\"}\n").is_ok());
         let error = report(b"{\"stream\":\"\"}\n{\"error\":\"it is damaged\"}\n");
-        assert_eq!(error.expect_err("an error").to_string(), "it is damaged");
+        assert_eq!(error.expect_err("error message").to_string(), "it is damaged");
         assert!(report(b"{").is_err());
     }
 }

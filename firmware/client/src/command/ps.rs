@@ -197,14 +197,14 @@ mod tests {
             task("new", 1, "2026-01-01T00:00:01Z", "running"),
             task("ten", 10, "2026-01-01T00:00:01Z", "running"),
         ];
-        let now = "2026-01-01T00:03:00Z".parse().expect("an instant");
+        let now = "2026-01-01T00:03:00Z".parse().expect("valid timestamp");
         let format = ListFormat {
             format: Some("{{.ID}} {{.Mark}} {{.Node}} {{.CurrentState}}".to_owned()),
             ..ListFormat::default()
         };
         let table = table(tasks, &names, &format, now);
         assert_eq!(
-            table.render(&format).expect("a list"),
+            table.render(&format).expect("render the table"),
             "new web.1 pi-1 Running 3 minutes ago\n\
              old  \\_ web.1 pi-1 Failed 3 minutes ago\n\
              two web.2 pi-1 Running 3 minutes ago\n\

@@ -130,7 +130,7 @@ mod tests {
             images: vec![text("whoami")],
             ..Rehearsal::default()
         };
-        let now = "2026-01-01T03:00:00Z".parse().expect("an instant");
+        let now = "2026-01-01T03:00:00Z".parse().expect("valid timestamp");
         assert_eq!(
             describe(&rehearsal, now),
             "Without pi-3 much would change.\n  moves  web.2          pi-3 -> pi-1\n  waits  \

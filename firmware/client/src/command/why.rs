@@ -71,7 +71,7 @@ mod tests {
             decisions: vec![Decision { at, text: "web.2 moves to pi-1".to_owned() }],
             ..Explanation::default()
         };
-        let now = "2026-01-01T00:00:12Z".parse().expect("an instant");
+        let now = "2026-01-01T00:00:12Z".parse().expect("valid timestamp");
         let answer = "web.2 runs on pi-1 for 12 s.\n";
         assert_eq!(
             describe(&why, now),

@@ -56,7 +56,7 @@ services:
 networks:
   webnet:
 "#;
-    let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is valid");
+    let stack = deploy(&[("/lab/compose.yml", text)]).expect("valid input");
     assert_eq!((stack.name.as_str(), stack.networks.len()), ("lab", 1));
     assert_eq!(stack.networks[0].name, "lab_webnet");
     let [redis, web] = &services(&stack)[..] else { panic!("two services") };
@@ -93,7 +93,7 @@ secrets: {password: {file: ./password.txt}}
 configs: {conf: {content: 'a=${HOME_DIR:-b}'}}
 ";
     let files = [("/lab/compose.yml", text), ("/lab/password.txt", "geheim")];
-    let stack = deploy(&files).expect("it is valid");
+    let stack = deploy(&files).expect("valid input");
     assert_eq!(stack.secrets[0].data, "Z2VoZWlt");
     assert_eq!(stack.configs[0].data, "YT1i");
     let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
@@ -139,7 +139,7 @@ fn extends_is_resolved() {
     let text =
         "services: {web: {extends: {file: sub/base.yml, service: base}, environment: [B=2]}}";
     let files = [("/lab/compose.yml", text), ("/lab/sub/base.yml", base)];
-    let stack = deploy(&files).expect("it is valid");
+    let stack = deploy(&files).expect("valid input");
     let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Env"], json!(["A=1", "B=2"]));
     assert_eq!(container["Mounts"][0]["Source"], "/lab/sub/data");
@@ -160,7 +160,7 @@ services:
     security_opt: [no-new-privileges:true, 'seccomp:unconfined', 'apparmor:unconfined', 'magic:on']
   plain: {image: x, pid: 'service:zigbee'}
 ";
-    let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is valid");
+    let stack = deploy(&[("/lab/compose.yml", text)]).expect("valid input");
     let [plain, zigbee] = &services(&stack)[..] else { panic!("two services") };
     let labels = &zigbee["Labels"];
     let devices =
@@ -188,7 +188,7 @@ services:
   setup: {image: x}
   again: {image: x, restart: 'no'}
 ";
-    let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is valid");
+    let stack = deploy(&[("/lab/compose.yml", text)]).expect("valid input");
     let [again, setup, web] = &services(&stack)[..] else { panic!("three services") };
     assert_eq!(
         setup["Mode"],
@@ -217,13 +217,13 @@ networks: {back: }
         directory: PathBuf::from("/lab"),
         ..Request::default()
     };
-    let model = load(&request, &files).expect("it is valid");
+    let model = load(&request, &files).expect("valid input");
     assert_eq!(model.warnings, ["services.db.imagee is unknown and is ignored"]);
-    let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is valid");
+    let stack = deploy(&[("/lab/compose.yml", text)]).expect("valid input");
     assert_eq!(stack.warnings, [""; 0]);
     assert_eq!(stack.services[0].labels["bramble.host-ips"], "127.0.0.1:5432/tcp");
     assert!(stack.services[0].labels["bramble.addresses"].ends_with("10.0.0.5"));
-    let ports = &stack.services[0].endpoint_spec.as_ref().expect("an endpoint").ports;
+    let ports = &stack.services[0].endpoint_spec.as_ref().expect("the endpoint is set").ports;
     assert_eq!(ports.len(), 4, "the whole range");
     let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["ShmSize"], 64 << 20);
@@ -256,7 +256,7 @@ configs: {site.conf: {content: own}}
         ("/lab/empty.json", ""),
         ("/etc/localtime", "UTC"),
     ];
-    let stack = deploy(&files).expect("it is valid");
+    let stack = deploy(&files).expect("valid input");
     let access = |_: &Path| Some(Access { mode: 0o750, user: 7, group: 8 });
     let stack = stack.with_mounted_files(&Directory(files.into()), access).expect("readable files");
     let names: Vec<_> = stack.configs.iter().map(|it| it.name.as_str()).collect();

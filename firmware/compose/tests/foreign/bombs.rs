@@ -12,8 +12,8 @@ const MEMORY: u64 = 32 << 20;
 /// This process's peak memory usage in bytes.
 fn peak() -> u64 {
     let status = fs::read_to_string("/proc/self/status").expect("procfs is readable");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
-    let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("find the line");
+    let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().expect("parse the number");
     kilobytes << 10
 }
 

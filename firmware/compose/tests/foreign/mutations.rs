@@ -79,7 +79,7 @@ impl Rng {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % limit.max(1) as u64).expect("it is small")
+        usize::try_from(self.0 % limit.max(1) as u64).expect("the value fits")
     }
 }
 
@@ -96,7 +96,9 @@ fn mutate(mut text: Vec<u8>, rng: &mut Rng) -> Vec<u8> {
                 let part = text[from..to].to_vec();
                 drop(text.splice(at..at, part));
             }
-            2 if at < text.len() => text[at] = u8::try_from(rng.below(256)).expect("a byte"),
+            2 if at < text.len() => {
+                text[at] = u8::try_from(rng.below(256)).expect("the value fits")
+            }
             _ => drop(text.splice(at..at, token)),
         }
     }
@@ -114,11 +116,12 @@ fn a_mutated_file_is_parsed_or_rejected() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
     let mut files: Vec<_> = fs::read_dir(directory)
         .expect("the directory exists")
-        .map(|entry| entry.expect("an entry").path())
+        .map(|entry| entry.expect("read the entry").path())
         .filter(|path| path.extension().is_some_and(|it| it == "yaml"))
         .collect();
     files.sort();
-    let files: Vec<Vec<u8>> = files.iter().map(|path| fs::read(path).expect("a file")).collect();
+    let files: Vec<Vec<u8>> =
+        files.iter().map(|path| fs::read(path).expect("read the file")).collect();
     let mut accepted = 0;
     for seed in first..first + count {
         let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);

@@ -28,19 +28,20 @@ fn docker_output(files: &[PathBuf]) -> Option<Value> {
         .args(["config", "--format", "json", "--no-path-resolution"])
         .env_clear()
         .output()
-        .expect("it can be started");
+        .expect("run Compose");
     output.status.success().then(|| {
         // Compose escapes `$` so that its output is valid input.
         let text = String::from_utf8_lossy(&output.stdout).replace("$$", "$");
-        serde_json::from_str(&text).expect("it prints JSON")
+        serde_json::from_str(&text).expect("valid JSON")
     })
 }
 
 fn bramble_output(files: &[PathBuf]) -> Result<Value, String> {
-    let names = files.iter().map(|file| PathBuf::from(file.file_name().expect("a name")));
+    let names =
+        files.iter().map(|file| PathBuf::from(file.file_name().expect("the path has a file name")));
     let request = Request {
         files: names.collect(),
-        directory: files[0].parent().expect("a directory").to_owned(),
+        directory: files[0].parent().expect("the path has a parent").to_owned(),
         environment: Environment::new(),
         keeps_paths: true,
         ..Request::default()
@@ -99,7 +100,7 @@ const BATCH_SIZE: usize = 8;
 fn compare_batch(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
     let write = |name: String, seeds: &[u64]| {
         let path = directory.join(name);
-        fs::write(&path, generated::file(seeds)).expect("it is written");
+        fs::write(&path, generated::file(seeds)).expect("write the file");
         path
     };
     let first = seeds[0];
@@ -118,7 +119,8 @@ fn compare_batch(directory: &Path, seeds: &[u64], found: &mut Vec<String>) {
         None => {}
         Some(differences) if differences.is_empty() => {}
         Some(differences) => {
-            let texts = files.iter().map(|file| fs::read_to_string(file).expect("it exists"));
+            let texts =
+                files.iter().map(|file| fs::read_to_string(file).expect("the lookup succeeds"));
             let texts = texts.collect::<Vec<_>>().join("---\n");
             found.push(format!("{}\n{texts}", differences.join("\n")));
         }
@@ -132,7 +134,7 @@ fn generated_files_match_docker_compose() {
         env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
     };
     let (count, first) = (number("BRAMBLE_COMPOSE_FILES", 40), number("BRAMBLE_COMPOSE_SEED", 0));
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let seeds: Vec<u64> = (first..first + count).collect();
     let mut found = Vec::new();
     for seeds in seeds.chunks(BATCH_SIZE) {
@@ -145,7 +147,7 @@ fn generated_files_match_docker_compose() {
 pub(crate) fn real_world_files() -> Vec<PathBuf> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/files");
     let files = fs::read_dir(directory).expect("the directory exists");
-    let files = files.map(|entry| entry.expect("an entry").path());
+    let files = files.map(|entry| entry.expect("read the entry").path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "yaml")).collect()
 }
 

@@ -42,7 +42,7 @@ impl Files for PlaceholderFiles {
 fn bramble_output(file: &Path) -> Result<Value, String> {
     let request = Request {
         files: vec![file.to_owned()],
-        directory: file.parent().expect("a directory").to_owned(),
+        directory: file.parent().expect("the path has a parent").to_owned(),
         name: "shop".to_owned(),
         environment: Environment::from([("HOME".to_owned(), HOME.to_owned())]),
         ..Request::default()
@@ -69,7 +69,7 @@ fn bramble_output(file: &Path) -> Result<Value, String> {
 fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let written = directory.join(format!("docker-{name}"));
-    fs::write(&written, docker_output(file)?).expect("it is written");
+    fs::write(&written, docker_output(file)?).expect("write the file");
     let mut found = Vec::new();
     match (bramble_output(file), bramble_output(&written)) {
         (Ok(bramble_output), Ok(docker_output)) => differences(&name, &ours, &theirs, &mut found),
@@ -81,12 +81,12 @@ fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
 
 #[test]
 fn accepted_files_match_docker_stack() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let count = env::var("BRAMBLE_COMPOSE_FILES").ok().and_then(|text| text.parse().ok());
     let mut files: Vec<PathBuf> = real_world_files();
     for seed in 0..count.unwrap_or(40) {
         let path = directory.path().join(format!("seed-{seed}.yaml"));
-        fs::write(&path, generated::file(&[seed])).expect("it is written");
+        fs::write(&path, generated::file(&[seed])).expect("write the file");
         files.push(path);
     }
     let compared: Vec<_> =

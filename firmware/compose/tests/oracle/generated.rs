@@ -169,7 +169,7 @@ impl Rng {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        usize::try_from(self.0 % limit as u64).expect("it is small")
+        usize::try_from(self.0 % limit as u64).expect("the value fits")
     }
 
     fn choose<'a>(&mut self, all: &[&'a str]) -> &'a str {

@@ -10,8 +10,8 @@ const SAMPLE: &str = "# Zoë’s node\n[board]\nhostname = \"pi-1\"\nlabels = { 
     password = \"open sesame\"\n[time]\nservers = [\n\"a.example\",\n]\n";
 
 fn strict(bytes: &[u8]) -> Result<Config, String> {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), bytes).expect("it is written");
+    let file = tempfile::NamedTempFile::new().expect("create the file");
+    std::fs::write(file.path(), bytes).expect("write the file");
     Config::read(file.path()).map_err(|error| error.to_string())
 }
 
@@ -86,7 +86,7 @@ fn a_rejected_line_is_named_with_its_cause_and_without_its_value() {
         (b"\"hunter2\0pass\"", "invalid byte"),
     ] {
         let file = [b"[owner]\npassword = ", value, b"\n[board]\nhostname = \"pi-1\"\n"].concat();
-        let error = strict(&file).expect_err("it is rejected");
+        let error = strict(&file).expect_err("invalid input");
         assert!(error.contains("line 2: ") && error.contains(cause), "{error}");
         assert!(!error.contains("hunter2"), "{error}");
         let (config, problems) = Config::read_lenient(&file);
@@ -113,11 +113,13 @@ fn other_formats_are_named() {
 #[test]
 fn a_secret_in_windows_1252_is_never_guessed_silently() {
     let file = windows_1252("[owner]\npassword = \"Passwört\"\n[mqtt]\npassword = \"Größe\"\n");
-    assert!(strict(&file).expect_err("a guess").contains("line 2: the secret has non-ASCII"));
+    assert!(
+        strict(&file).expect_err("ambiguous input").contains("line 2: the secret has non-ASCII")
+    );
     let (config, problems) = Config::read_lenient(&file);
-    assert_eq!(config.owner.password.expect("it is used").text(), "Passwört");
+    assert_eq!(config.owner.password.expect("the setting is accepted").text(), "Passwört");
     assert!(problems[0].contains("Windows-1252"), "{problems:?}");
-    let hashed = with_admin_password(&file, "the-hash").expect("it is replaced");
+    let hashed = with_admin_password(&file, "the-hash").expect("replace the value");
     assert!(Config::read_lenient(&hashed).1[0].starts_with("line 4: the secret"));
 }
 

@@ -224,7 +224,7 @@ pub(super) mod tests {
     #[test]
     fn a_huge_disk_is_used_up_to_the_mbr_limit() {
         let Placement::Grow(extent) = plan(card(LINUX, P3_END, SECTORS_MIN), 1 << 40) else {
-            panic!("it grows");
+            panic!("expected the partition to grow");
         };
         assert_eq!(extent.end(), SECTORS_MAX / 2048 * 2048);
     }

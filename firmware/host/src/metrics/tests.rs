@@ -61,7 +61,7 @@ fn disks_are_reported_without_their_partitions() {
 
 #[test]
 fn an_appliance_reports_its_data_partition_as_the_root() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let mount_point = directory.path().to_string_lossy().into_owned();
     let mounts = format!(
         "none / rootfs rw 0 0\n/dev/mmcblk0p4 {mount_point} ext4 rw 0 0\nnas:/films /films nfs rw 0 0\n"

@@ -5,8 +5,10 @@ use crate::board::tests::machine;
 
 #[test]
 fn cpu_load_is_the_difference_between_two_readings() {
-    let before = parse_cpu_time("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 ...").expect("times");
-    let now = parse_cpu_time("cpu  150 0 150 750 150 0 0 0 9 9\ncpu0 ...").expect("times");
+    let before =
+        parse_cpu_time("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 ...").expect("parse the CPU times");
+    let now =
+        parse_cpu_time("cpu  150 0 150 750 150 0 0 0 9 9\ncpu0 ...").expect("parse the CPU times");
     assert_eq!(load_permille(before, now), 500);
     assert_eq!(load_permille(now, now), 0, "no time passed");
     assert_eq!(load_permille(now, before), 0, "counters ran backwards");

@@ -123,6 +123,6 @@ mod tests {
         disk.read(512, &mut read).unwrap();
         assert_eq!(read, bytes);
         assert_eq!(disk.bytes(), 3 << 20);
-        assert!(disk.read(3 << 20, &mut [0; 512]).is_err(), "past its end");
+        assert!(disk.read(3 << 20, &mut [0; 512]).is_err(), "a read past the end must fail");
     }
 }

@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use super::install::Installed;
 use crate::slot::Slot;
 
-/// The ledger's file in the data directory.
+/// The history's file in the data directory.
 const NAME: &str = "os.json";
 /// The maximum file size.
 const BYTES_MAX: u64 = 64 << 10;
 
-/// The ledger could not be saved.
+/// The history could not be saved.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
     /// The file cannot be written.
     #[error("cannot write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
-    /// The ledger cannot be serialized.
+    /// The history cannot be serialized.
     #[error("failed to encode the update history")]
     Encode(#[source] serde_json::Error),
 }
@@ -77,7 +77,7 @@ pub struct Failure {
 }
 
 impl UpdateHistory {
-    /// Reads the ledger. A missing or unreadable one is empty.
+    /// Reads the history. A missing or unreadable one is empty.
     pub fn read(data_dir: &Path) -> Self {
         let path = data_dir.join(NAME);
         let is_bounded = fs::metadata(&path).is_ok_and(|data| data.len() <= BYTES_MAX);
@@ -91,7 +91,7 @@ impl UpdateHistory {
         })
     }
 
-    /// Saves the ledger atomically.
+    /// Saves the history atomically.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -125,7 +125,7 @@ impl UpdateHistory {
     }
 
     /// Records a daemon start: counts it during a trial, and detects a rollback. Returns whether
-    /// the ledger changed.
+    /// the history changed.
     pub fn started(&mut self, running: Slot, is_default: bool, now: u64) -> bool {
         let Some(trial) = &mut self.trial else { return false };
         if trial.staged.slot != running {
@@ -136,7 +136,7 @@ impl UpdateHistory {
             );
             self.fail(reason, now);
         } else if is_default {
-            // The slot was committed, but power failed before the ledger was saved.
+            // The slot was committed, but power failed before the history was saved.
             self.mark_committed();
         } else {
             trial.starts = trial.starts.saturating_add(1);

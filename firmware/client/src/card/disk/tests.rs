@@ -4,12 +4,13 @@ use super::*;
 
 /// A host with a system disk `sda` (root on LVM on LUKS), a USB drive `sdb` and a card reader.
 fn machine() -> (tempfile::TempDir, Disks) {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let sys = directory.path();
     let write = |path: &str, text: &str| {
         let path = sys.join(path);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
-        fs::write(path, text).expect("it is written");
+        fs::create_dir_all(path.parent().expect("the path has a parent"))
+            .expect("create the directory");
+        fs::write(path, text).expect("write the file");
     };
     write("devices/pci0/sda/dev", "8:0\n");
     write("devices/pci0/sda/size", "1000000\n");
@@ -31,7 +32,7 @@ fn machine() -> (tempfile::TempDir, Disks) {
     write("devices/pci0/mmcblk0/size", "1000\n");
     write("devices/pci0/mmcblk0/ro", "1\n");
     write("devices/pci0/mmcblk0/device/type", "SD\n");
-    fs::create_dir_all(sys.join("block")).expect("a directory");
+    fs::create_dir_all(sys.join("block")).expect("create the directory");
     for (name, mount_point) in [
         ("sda", "pci0/sda"),
         ("sdb", "pci0/usb1/sdb"),
@@ -41,7 +42,7 @@ fn machine() -> (tempfile::TempDir, Disks) {
         ("dm-1", "virtual/dm-1"),
     ] {
         symlink(sys.join("devices").join(mount_point), sys.join("block").join(name))
-            .expect("a link");
+            .expect("create the symlink");
     }
     let mountinfo = "\
         22 1 254:1 / / rw,relatime shared:1 - ext4 /dev/mapper/vg-root rw\n\
@@ -83,11 +84,11 @@ fn candidates_are_removable_and_not_empty() {
 #[test]
 fn a_non_block_device_is_rejected() {
     let disks = Disks::scan().expect("the local disks");
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    let error = disks.writable(file.path()).expect_err("it is a file").to_string();
+    let file = tempfile::NamedTempFile::new().expect("create the file");
+    let error = disks.writable(file.path()).expect_err("regular file").to_string();
     assert!(error.contains("is not a block device"), "{error}");
-    let error = disks.writable(Path::new("/dev/null")).expect_err("it is not a disk").to_string();
+    let error = disks.writable(Path::new("/dev/null")).expect_err("character device").to_string();
     assert!(error.contains("is not a block device"), "{error}");
-    let error = disks.writable(Path::new("/dev/nothing")).expect_err("it does not exist");
+    let error = disks.writable(Path::new("/dev/nothing")).expect_err("missing file");
     assert_eq!(error.to_string(), "cannot access /dev/nothing");
 }

@@ -1,10 +1,10 @@
 use super::*;
 
 fn refused(bytes: &[u8]) -> String {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), bytes).expect("it is written");
-    let mut medium = Medium::open(file.path(), false).expect("it opens");
-    medium.read_settings().expect_err("it is not an SD card").to_string()
+    let file = tempfile::NamedTempFile::new().expect("create the file");
+    std::fs::write(file.path(), bytes).expect("write the file");
+    let mut medium = Medium::open(file.path(), false).expect("open the image");
+    medium.read_settings().expect_err("invalid medium").to_string()
 }
 
 fn table(kind: u8, start: u32, length: u32) -> Vec<u8> {
@@ -29,8 +29,8 @@ fn an_invalid_medium_is_rejected() {
 #[test]
 fn open_errors_include_the_path() {
     let error =
-        Medium::open(Path::new("/proc/self/missing/at/all"), false).expect_err("it does not exist");
+        Medium::open(Path::new("/proc/self/missing/at/all"), false).expect_err("missing file");
     assert_eq!(error.to_string(), "cannot open /proc/self/missing/at/all");
-    let error = Medium::open(Path::new("/dev/null"), true).expect_err("it is not an SD card");
+    let error = Medium::open(Path::new("/dev/null"), true).expect_err("invalid medium");
     assert!(error.to_string().contains("neither a file nor a block device"), "{error}");
 }

@@ -11,7 +11,7 @@ struct Line {
 }
 
 fn card(file: &Path, arguments: &[&str]) -> Result<()> {
-    let name = file.to_str().context("a name")?;
+    let name = file.to_str().context("non-UTF-8 path")?;
     let line = ["card", name].into_iter().chain(arguments.iter().copied());
     Line::try_parse_from(line)?.card.run()
 }
@@ -50,7 +50,7 @@ fn image(directory: &Path) -> Result<PathBuf> {
 fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let (image, copy) = (image(directory.path())?, directory.path().join("copy.img"));
-    let copy_name = copy.to_str().context("a name")?;
+    let copy_name = copy.to_str().context("non-UTF-8 path")?;
     for (name, is_signer) in [("theirs.pub", true), ("others.pub", false)] {
         let pair = minisign::KeyPair::generate_unencrypted_keypair()?;
         let key = directory.path().join(name);
@@ -59,7 +59,7 @@ fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
             let signed = minisign::sign(None, &pair.sk, File::open(&image)?, None, None)?;
             fs::write(crate::card::signature::path_for(&image), signed.into_string())?;
         }
-        let key = key.to_str().context("a name")?;
+        let key = key.to_str().context("non-UTF-8 path")?;
         let result = card(&image, &["--trust", key, "--out", copy_name]);
         assert_eq!(result.is_ok(), is_signer, "{result:?}");
         assert_eq!(copy.exists(), is_signer);
@@ -103,7 +103,7 @@ fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
             "--wifi",
             "home",
             "--wifi-password-file",
-            wifi.to_str().context("a name")?,
+            wifi.to_str().context("non-UTF-8 path")?,
             "--mqtt",
             "mqtt://broker",
             "--time-server",
@@ -142,7 +142,7 @@ fn an_invalid_value_changes_nothing() -> Result<()> {
         ["--mqtt", "http://broker"],
         ["--unset", "hostname"],
     ] {
-        let error = card(&image, &arguments).expect_err("it is refused");
+        let error = card(&image, &arguments).expect_err("invalid input");
         assert!(!format!("{error:#}").contains("cafe"), "{error:#}");
     }
     assert!(card(&image, &[]).is_err());
@@ -156,12 +156,12 @@ fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let image = image(directory.path())?;
     let (before, out) = (fs::read(&image)?, directory.path().join("out.img"));
-    let arguments = ["--key", "new", "--out", out.to_str().context("a name")?];
+    let arguments = ["--key", "new", "--out", out.to_str().context("non-UTF-8 path")?];
     card(&image, &arguments)?;
     assert!(fs::read(&image)? == before);
     assert!(config(&out)?.0.cluster.key.is_some());
     assert_eq!(fs::metadata(&out)?.len(), before.len() as u64);
-    assert!(card(&image, &["--out", image.to_str().context("a name")?]).is_err());
+    assert!(card(&image, &["--out", image.to_str().context("non-UTF-8 path")?]).is_err());
     Ok(())
 }
 
@@ -174,10 +174,10 @@ fn a_compressed_image_requires_an_output_path() -> Result<()> {
     let level = ruzstd::encoding::CompressionLevel::Fastest;
     let bytes = ruzstd::encoding::compress_to_vec(&*fs::read(&image)?, level);
     fs::write(&compressed, bytes)?;
-    let error = card(&compressed, &["--hostname", "pi-1"]).expect_err("it is compressed");
+    let error = card(&compressed, &["--hostname", "pi-1"]).expect_err("compressed image");
     assert!(error.to_string().contains("--out"), "{error}");
     let out = directory.path().join("out.img");
-    card(&compressed, &["--hostname", "pi-1", "--out", out.to_str().context("a name")?])?;
+    card(&compressed, &["--hostname", "pi-1", "--out", out.to_str().context("non-UTF-8 path")?])?;
     assert_eq!(config(&out)?.0.board.hostname.as_deref(), Some("pi-1"));
     assert_eq!(fs::metadata(&out)?.len(), fs::metadata(&image)?.len());
     Ok(())
@@ -188,7 +188,7 @@ fn a_standalone_settings_file_is_edited() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("BRAMBLE.TOML");
     fs::write(&file, "garbage\n")?;
-    let error = card(&file, &["--hostname", "pi-1"]).expect_err("it is garbage");
+    let error = card(&file, &["--hostname", "pi-1"]).expect_err("invalid TOML");
     assert!(format!("{error:#}").contains("--reset"), "{error:#}");
     card(&file, &["--hostname", "pi-1", "--reset"])?;
     assert!(fs::read_to_string(&file)?.contains("\nhostname = \"pi-1\"\n"));

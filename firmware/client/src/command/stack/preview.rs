@@ -99,7 +99,8 @@ mod tests {
             name: "a".into(),
             differences,
         };
-        let output = table(&[change], false).render(&ListFormat::default()).expect("a list");
+        let output =
+            table(&[change], false).render(&ListFormat::default()).expect("render the table");
         assert!(output.contains("size=2m") && output.contains("size=8m"), "{output}");
     }
 
@@ -115,7 +116,7 @@ mod tests {
         };
         let output = |no_trunc| {
             let table = table(std::slice::from_ref(&change), no_trunc);
-            table.render(&ListFormat::default()).expect("a list")
+            table.render(&ListFormat::default()).expect("render the table")
         };
         assert!(output(false).contains("xxx…\n"), "{}", output(false));
         assert!(output(true).contains(&long));

@@ -229,7 +229,7 @@ mod tests {
     fn a_directory_without_a_compose_file_is_reported() {
         let sources =
             Sources { files: vec!["/proc".into()], profiles: Vec::new(), env_files: Vec::new() };
-        let error = sources.load(&Disk::default()).expect_err("there is none").to_string();
+        let error = sources.load(&Disk::default()).expect_err("the lookup fails").to_string();
         assert_eq!(error, "no compose.yaml found in /proc: specify a file with -c");
     }
 }

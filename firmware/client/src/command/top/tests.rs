@@ -46,7 +46,7 @@ fn sample_cluster() -> Cluster {
     });
     let mut cluster = Cluster::default();
     let change = serde_json::from_value(json!({"at": NOW, "put": put, "gone": []}));
-    cluster.apply(change.expect("a change")).expect("it is valid");
+    cluster.apply(change.expect("parse the change")).expect("valid input");
     cluster
 }
 
@@ -57,11 +57,11 @@ fn press(view: &mut View, cluster: &Cluster, keys: &[KeyCode]) {
 }
 
 fn draw(cluster: &Cluster, view: &View, width: u16, height: u16) -> Buffer {
-    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
+    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("create the terminal");
     let lists = view.lists(cluster, NOW);
     let (text, is_healthy) = cluster.summary();
     let screen = Screen { summary: (&text, is_healthy), lists: &lists, view, is_coloured: false };
-    terminal.draw(|frame| screen.draw(frame.buffer_mut())).expect("it is drawn");
+    terminal.draw(|frame| screen.draw(frame.buffer_mut())).expect("draw the screen");
     terminal.backend().buffer().clone()
 }
 
@@ -152,7 +152,7 @@ fn keys_navigate_sort_and_quit() {
 #[test]
 fn problems_are_bold_without_colours() {
     let buffer = draw(&sample_cluster(), &View::default(), 100, 17);
-    let row = lines(&buffer).iter().position(|line| line.contains("down")).expect("a row");
+    let row = lines(&buffer).iter().position(|line| line.contains("down")).expect("find the row");
     let line = &buffer.content()[row * 100..][..100];
     assert!(line.iter().any(|cell| cell.modifier.contains(Modifier::BOLD)));
 }

@@ -71,7 +71,7 @@ impl VolumeRef {
         choose(&found).map(Self::of)
     }
 
-    /// An existing volume, or the place for a new one.
+    /// An existing volume, or a reference to a new one.
     pub(super) async fn find_or_new(
         client: &Client,
         name: &str,

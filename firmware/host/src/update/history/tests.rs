@@ -12,7 +12,7 @@ fn on_trial() -> UpdateHistory {
 }
 
 #[test]
-fn the_ledger_round_trips_and_a_corrupt_one_is_empty() {
+fn the_history_round_trips_and_a_corrupt_one_is_empty() {
     let directory = tempfile::tempdir().unwrap();
     assert_eq!(UpdateHistory::read(directory.path()), UpdateHistory::default());
     let history = on_trial();
