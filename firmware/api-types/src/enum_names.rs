@@ -34,7 +34,7 @@ pub fn parse_enum<T: DockerEnum + Default>(field: &str, text: &str) -> Result<T,
         })
 }
 
-macro_rules! names {
+macro_rules! enum_names {
     ($type:ty: $($variant:ident = $name:literal),+ $(,)?) => {
         impl DockerEnum for $type {
             const NAMES: &'static [(Self, &'static str)] = &[$((Self::$variant, $name)),+];
