@@ -94,7 +94,7 @@ impl TestNode {
                 self.assigned_tasks.insert(task.id, task);
             }
             Event::Shutdown(slot) => {
-                if let Some(assigned_task) =
+                if let Some(assigned) =
                     self.task(slot).and_then(|id| self.assigned_tasks.get_mut(&id))
                 {
                     assigned.desired = DesiredState::Shutdown;
@@ -148,7 +148,7 @@ impl TestNode {
 
     fn acknowledge(&mut self) {
         for (id, task) in &mut self.observed.tasks {
-            let (Some(reported), Some(assigned_task)) =
+            let (Some(reported), Some(assigned)) =
                 (&mut task.reported, self.assigned_tasks.get_mut(id))
             else {
                 continue;
