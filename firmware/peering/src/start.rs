@@ -158,17 +158,11 @@ impl Peering {
         let join_server =
             JoinServer::new(trust, directory, connections, key.clone(), is_manager_receiver);
         let (join_server, queues) = (Arc::new(join_server), Arc::new(IncomingQueues::new()));
-        let (status, announced_status) = watch::channel(MemberStatus::default());
+        let (status, statuses) = watch::channel(MemberStatus::default());
 
         let mut tasks = JoinSet::new();
-        let discovery = discover(
-            &mut tasks,
-            &dialer,
-            discovery,
-            key.clone(),
-            requests_approval,
-            announced_status,
-        );
+        let discovery =
+            discover(&mut tasks, &dialer, discovery, key.clone(), requests_approval, statuses);
         let port = Listener {
             dialer: dialer.clone(),
             limit: HandshakeLimit::default(),

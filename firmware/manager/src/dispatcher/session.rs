@@ -197,7 +197,7 @@ impl Session {
     async fn run(mut self, description: NodeDescription) -> SessionEnd {
         match self.serve_messages(description).await {
             Ok(never) => match never {},
-            Err(session_end) => end,
+            Err(end) => end,
         }
     }
 
