@@ -103,9 +103,9 @@ mod tests {
 
     #[test]
     fn a_restarted_daemon_reads_the_same_clock() {
-        let run_dir = tempfile::tempdir().expect("a directory");
-        let first = NodeClock::load(run_dir.path()).expect("a clock");
-        let second = NodeClock::load(run_dir.path()).expect("a clock");
+        let run_dir = tempfile::tempdir().expect("create the directory");
+        let first = NodeClock::load(run_dir.path()).expect("load the clock");
+        let second = NodeClock::load(run_dir.path()).expect("load the clock");
         assert_eq!(first, second);
         assert!(second.now() >= first.now());
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -123,11 +123,11 @@ mod tests {
 
     #[test]
     fn a_clock_from_another_boot_is_ignored() {
-        let run_dir = tempfile::tempdir().expect("a directory");
+        let run_dir = tempfile::tempdir().expect("create the directory");
         let stored = ClockFile::V1 { boot_id: "other".to_owned(), booted_at: Timestamp::default() };
-        let bytes = postcard::to_stdvec(&stored).expect("encodes");
-        fs::write(run_dir.path().join(FILE), bytes).expect("writes");
-        let clock = NodeClock::load(run_dir.path()).expect("a clock");
+        let bytes = postcard::to_stdvec(&stored).expect("encode the record");
+        fs::write(run_dir.path().join(FILE), bytes).expect("write the file");
+        let clock = NodeClock::load(run_dir.path()).expect("load the clock");
         assert_ne!(clock.booted_at, Timestamp::default());
     }
 }

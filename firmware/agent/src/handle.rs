@@ -149,7 +149,7 @@ impl Agent {
         supervisor: Supervisor,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let (assignments, starter) = load(&config, &transport)?;
+        let (state, starter) = load(&config, &transport)?;
         let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
         // Scan before sending the node description: a task whose device is missing is evicted.
@@ -158,24 +158,19 @@ impl Agent {
         let transport = extend_description(transport, keys.clone(), devices.clone());
         let description = (transport.describe)();
         let node = TemplateNode::of(config.node, &description);
-        let (links, map) = (config.links, assignments.maps().routing());
+        let (links, map) = (config.links, state.maps().routing());
         let reloads =
-            Reloads::new(assignments.subscribe(), supervisor.clone(), node.clone(), map.clone());
+            Reloads::new(state.subscribe(), supervisor.clone(), node.clone(), map.clone());
         let (dial, platform) = (Arc::clone(&transport.blobs), description.platform.clone());
         let store = images.clone();
-        let image_source = Images {
-            store,
-            dial,
-            platform,
-            assignments: assignments.clone(),
-            outbox: outbox.clone(),
-        };
+        let image_source =
+            Images { store, dial, platform, assignments: state.clone(), outbox: outbox.clone() };
 
         let (runtime, source) = (supervisor.clone(), image_source.clone());
         let context = JobContext::new(runtime, source, node, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(context);
         let containers = (supervisor.containers(), supervisor.health_statuses());
-        let runner = Tasks::resume(assignments.clone(), containers, outbox.clone(), jobs, starter);
+        let runner = Tasks::resume(state.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
         let (readings_sender, sensor_readings) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
@@ -187,7 +182,7 @@ impl Agent {
             instance: config.instance,
             managers: managers.clone(),
             outbox: outbox.clone(),
-            assignments: assignments.clone(),
+            assignments: state.clone(),
             describe: Arc::clone(&transport.describe),
             images: listing,
             listed: listed_sender,
@@ -199,23 +194,23 @@ impl Agent {
         let mut tasks = JoinSet::new();
         tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
-        tasks.spawn(crate::links::follow_gates(assignments.subscribe(), links.clone()));
-        tasks.spawn(crate::saved_logs::run(assignments.subscribe(), supervisor.clone()));
+        tasks.spawn(crate::links::follow_gates(state.subscribe(), links.clone()));
+        tasks.spawn(crate::saved_logs::run(state.subscribe(), supervisor.clone()));
         tasks.spawn(session.prefetches.clone().run(image_source));
         tasks.spawn(run_session(session, keys.clone()));
         watched.watch_uevents(config.creates_device_links);
-        tasks.spawn(lease::renew(assignments.clone(), supervisor.clone()));
+        tasks.spawn(lease::renew(state.clone(), supervisor.clone()));
         tasks.spawn(watch_sensors(sensors, readings_sender));
         tasks.spawn(watch_images(images.clone(), listing_sender));
-        tasks.spawn(collect_image_garbage(images.clone(), assignments.map()));
+        tasks.spawn(collect_image_garbage(images.clone(), state.map()));
         let (problem, address_problem) = watch::channel(None);
-        let routing = (config.node, assignments.maps().routing());
+        let routing = (config.node, state.maps().routing());
         tasks.spawn(serve_network(routing, links, supervisor.layout().dashboard(), keys, problem));
         Ok(Self(Arc::new(Inner {
             node: config.node,
             supervisor,
             images,
-            assignments,
+            assignments: state,
             saved,
             outbox,
             managers,

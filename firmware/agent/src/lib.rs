@@ -6,10 +6,10 @@
 //!
 //! # Terms
 //! - **session**: the single connection to the leader, reopened when lost.
-//! - **orders**: the last accepted assignment. It is saved in the run directory, so that it stays
+//! - **assignment**: the tasks to run. The last one is saved in the run directory, so that it stays
 //!   in effect after a daemon restart and without a leader.
 //! - **outbox**: the latest status report of each task, held until it is committed.
-//! - **work**: local task state, which combines the supervisor's view with the jobs in progress.
+//! - **task tracker**: local task state, which combines the supervisor's view with the jobs in progress.
 //! - **job**: one background operation on one task. The loop never waits for it.
 //! - **node clock** (`NodeClock`): monotonic. Reports convert its timestamps to cluster time.
 //!

@@ -75,7 +75,7 @@ mod tests {
         let mut changes = directory.changes();
         let updated = async {
             while directory.leader() != Some(leader) || directory.managers().is_empty() {
-                changes.changed().await.expect("open");
+                changes.changed().await.expect("the channel is open");
             }
         };
         timeout(Duration::from_secs(5), updated).await.expect("the directory knows the leader");

@@ -93,7 +93,10 @@ mod tests {
         let (desired, receiver) = watch::channel(10);
         let (sender, mut progress) = watch::channel(Progress::default());
         let running = tokio::spawn(run(Counter { desired: receiver, count: 0, progress: sender }));
-        let settled = progress.wait_for(|progress| progress.is_settled).await.expect("it runs");
+        let settled = progress
+            .wait_for(|progress| progress.is_settled)
+            .await
+            .expect("the reconciler is running");
         assert_eq!(settled.rounds, 11, "one round per action, and a final idle round");
         drop(settled);
         desired.send_replace(12);

@@ -318,7 +318,7 @@ impl BuildState {
         let found = platform_of(&draft)?;
         if found != *platform {
             let (image, host) = (format_platform(&found), format_platform(platform));
-            return Err(BuildError::Platform { what: format!("image {name}"), image, host });
+            return Err(BuildError::Platform { subject: format!("image {name}"), image, host });
         }
         Ok(draft)
     }

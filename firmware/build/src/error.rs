@@ -44,11 +44,11 @@ pub enum BuildError {
     NoImage(String),
     /// An image is for another architecture.
     #[error(
-        "{what} is built for {image}, but this node is {host}: Bramble does not support emulation"
+        "{subject} is built for {image}, but this node is {host}: Bramble does not support emulation"
     )]
     Platform {
         /// A description of the image.
-        what: String,
+        subject: String,
         /// The image's platform.
         image: String,
         /// The node's platform.

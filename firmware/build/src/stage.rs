@@ -351,7 +351,7 @@ impl StageBuild<'_> {
         }
         let (owner, mode) = (copy.owner.clone(), copy.mode.clone());
         let layer =
-            self.write(move |rootfs| host_path(&rootfs, &batches, &destination, &owner, &mode));
+            self.write(move |rootfs| copy_batches(&rootfs, &batches, &destination, &owner, &mode));
         let layer = layer.await?;
         self.add(key, created_by, layer)
     }
@@ -446,7 +446,7 @@ fn batches(
 }
 
 /// Copies files into a root file system. Blocks.
-fn host_path(
+fn copy_batches(
     rootfs: &Path,
     batches: &[Batch],
     destination: &str,

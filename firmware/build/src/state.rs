@@ -108,7 +108,7 @@ impl BuildState {
             return Ok(());
         }
         let (image, host) = (format_platform(&image), format_platform(&host));
-        Err(BuildError::Platform { what: "the image used by RUN".to_owned(), image, host })
+        Err(BuildError::Platform { subject: "the image used by RUN".to_owned(), image, host })
     }
 }
 

@@ -93,15 +93,17 @@ mod tests {
 
     #[test]
     fn missing_paths_are_redirected_if_the_paths_directory_exists() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let layout = Layout::new("/run/b", directory.path(), "/bramble");
         let source = &directory.path().join("missing/data");
         assert_eq!(find(&layout, source), HostPath::Missing);
-        fs::create_dir(layout.paths()).expect("made");
-        let redirected =
-            directory.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
+        fs::create_dir(layout.paths()).expect("create the directory");
+        let redirected = directory
+            .path()
+            .join("paths")
+            .join(source.strip_prefix("/").expect("the path is absolute"));
         assert_eq!(find(&layout, source), HostPath::ToCreate(redirected.clone()));
-        fs::create_dir_all(&redirected).expect("made");
+        fs::create_dir_all(&redirected).expect("create the directory");
         assert_eq!(find(&layout, source), HostPath::Existing(redirected));
         assert_eq!(find(&layout, directory.path()), HostPath::Existing(directory.path().into()));
     }

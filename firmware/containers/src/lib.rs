@@ -5,7 +5,7 @@
 //! given a root file system that is already mounted.
 //!
 //! # Terms
-//! - **supervisor** (`supervisor` in identifiers): the process that owns the containers
+//! - **supervisor**: the process that owns the containers
 //!   ([`supervisor::run`]). It is single-threaded and event-driven, and outlives the daemon, which
 //!   it starts and restarts.
 //! - **daemon**: the rest of Bramble on this node. It calls the supervisor through [`Supervisor`].
@@ -20,7 +20,6 @@
 //! - **bundle**: a container's directory in the run directory: specification, files, log, status.
 //! - **exec**: an additional process in a running container.
 //! - **attachment**: a live connection to a container's standard streams.
-//! - **checkup**: a container's health check status ([`HealthStatus`]).
 //! - **ring**: a container's log, which holds its most recent output.
 //!
 //! # The run directory

@@ -70,7 +70,7 @@ pub(crate) mod attached {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// The response to the request with this number.
-    Answer { number: u64, result: Result<Response, Refusal> },
+    Response { number: u64, result: Result<Response, Refusal> },
     /// Broadcast to all connected daemons.
     Event(SupervisorEvent),
 }
@@ -129,7 +129,7 @@ pub enum Refusal {
     },
     /// The supervisor is shutting down and starts no new processes.
     #[error("this node is shutting down")]
-    Ending,
+    ShuttingDown,
     /// The request is invalid, or unknown to this supervisor.
     #[error("invalid request to the supervisor: {reason}")]
     Malformed {

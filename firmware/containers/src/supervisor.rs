@@ -1,6 +1,6 @@
 //! The supervisor: the process that owns the containers of a node.
 //!
-//! It is a single-threaded event loop (`turn`) that never blocks on another process. No container,
+//! It is a single-threaded event loop (`event_loop`) that never blocks on another process. No container,
 //! daemon or helper may be able to crash it. State that must not be lost is written to the run
 //! directory before it is reported.
 //!

@@ -36,7 +36,7 @@ fn assignment(term: u64, version: u64, tasks: Vec<AssignedTask>) -> Arc<Assignme
 }
 
 fn load(run_dir: &Path) -> AssignmentState {
-    let clock = NodeClock::load(run_dir).expect("a clock");
+    let clock = NodeClock::load(run_dir).expect("load the clock");
     AssignmentState::load(run_dir, ClusterId::from_random(3), clock)
 }
 
@@ -46,7 +46,7 @@ fn generation(state: &AssignmentState) -> Generation {
 
 #[test]
 fn an_older_assignment_is_refused() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     let state = load(run_dir.path());
     state.accept(assignment(2, 10, Vec::new()));
     for (term, version) in [(1, 99), (2, 9)] {
@@ -59,7 +59,7 @@ fn an_older_assignment_is_refused() {
 
 #[test]
 fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     let expected = assignment(2, 10, vec![task(OnPartition::Keep)]);
     load(run_dir.path()).accept(Arc::clone(&expected));
     let state = load(run_dir.path());
@@ -70,26 +70,26 @@ fn a_restarted_daemon_restores_its_assignment_and_rejects_stale_ones() {
 
 #[test]
 fn another_clusters_assignment_is_ignored() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     load(run_dir.path()).accept(assignment(2, 10, Vec::new()));
-    let clock = NodeClock::load(run_dir.path()).expect("a clock");
+    let clock = NodeClock::load(run_dir.path()).expect("load the clock");
     let state = AssignmentState::load(run_dir.path(), ClusterId::from_random(4), clock);
     assert_eq!(generation(&state), Generation::default());
 }
 
 #[test]
 fn a_corrupt_record_is_ignored() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     load(run_dir.path()).accept(assignment(2, 10, vec![task(OnPartition::Keep)]));
     let path = run_dir.path().join("assignment");
-    let bytes = std::fs::read(&path).expect("reads");
-    std::fs::write(&path, &bytes[..bytes.len() / 2]).expect("writes");
+    let bytes = std::fs::read(&path).expect("the read succeeds");
+    std::fs::write(&path, &bytes[..bytes.len() / 2]).expect("write the file");
     assert_eq!(generation(&load(run_dir.path())), Generation::default());
 }
 
 #[test]
 fn the_confirmation_is_saved_only_if_a_task_depends_on_it() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     let at = Timestamp::from_millis(5_000);
     let age = Duration::from_millis(200);
     let state = load(run_dir.path());
@@ -101,15 +101,15 @@ fn the_confirmation_is_saved_only_if_a_task_depends_on_it() {
     state.confirm(at, age, at);
     assert_eq!(load(run_dir.path()).confirmed_at(), Some(Timestamp::from_millis(4_800)));
     state.confirm(at, age * 2, at);
-    assert_eq!(state.confirmed_at(), Some(Timestamp::from_millis(4_800)), "never earlier");
+    assert_eq!(state.confirmed_at(), Some(Timestamp::from_millis(4_800)), "time never goes back");
 }
 
 #[test]
 fn reports_are_stamped_by_the_clusters_clock() {
-    let run_dir = tempfile::tempdir().expect("a directory");
+    let run_dir = tempfile::tempdir().expect("create the directory");
     let state = load(run_dir.path());
     let now = state.now();
-    assert_eq!(state.cluster_time(now), now, "no leader has sent it");
+    assert_eq!(state.cluster_time(now), now, "cluster time is not known yet");
     state.confirm(now, Duration::ZERO, Timestamp::from_millis(1_000_000));
     let cluster_time = state.cluster_time(now - Duration::from_secs(1)).as_millis();
     assert!((998_000..=999_000).contains(&cluster_time), "{cluster_time}");

@@ -22,7 +22,7 @@ fn a_report_is_kept_until_acknowledged() {
     let now = Instant::now();
     outbox.put(report(1, TaskState::Running), now);
     assert_eq!(sent(&outbox, now), Some((1, vec![TaskState::Running])));
-    assert_eq!(sent(&outbox, now), None, "it is in flight");
+    assert_eq!(sent(&outbox, now), None, "the report is in flight");
     assert_eq!(sent(&outbox, now + RESEND_AFTER), Some((2, vec![TaskState::Running])));
     outbox.acknowledge(1);
     assert!(!outbox.is_empty(), "a stale acknowledgement is ignored");
@@ -96,5 +96,7 @@ fn batches_respect_the_report_limit() {
 async fn queueing_a_report_wakes_the_session() {
     let outbox = Outbox::default();
     outbox.put(report(1, TaskState::Running), Instant::now());
-    tokio::time::timeout(Duration::from_secs(1), outbox.changed()).await.expect("woken");
+    tokio::time::timeout(Duration::from_secs(1), outbox.changed())
+        .await
+        .expect("the waiter is woken");
 }

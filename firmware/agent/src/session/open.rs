@@ -151,7 +151,7 @@ impl<'a> ActiveSession<'a> {
                 let updated =
                     updated.ok_or_else(|| closed("missed an assignment from the leader"))?;
                 self.assignment = Arc::new(updated);
-                self.session.assignments.take(Arc::clone(&self.assignment));
+                self.session.assignments.accept(Arc::clone(&self.assignment));
             }
             LeaderMessage::NetworkMap(change) => {
                 let updated = self.map.changed(&change);

@@ -82,8 +82,8 @@ fn fixture(count: u128, dead: u128) -> Fixture {
             Ok(Box::new(client) as BoxedStream)
         })
     });
-    let run_dir = tempfile::tempdir().expect("a directory");
-    let clock = NodeClock::load(run_dir.path()).expect("a clock");
+    let run_dir = tempfile::tempdir().expect("create the directory");
+    let clock = NodeClock::load(run_dir.path()).expect("load the clock");
     let assignments = AssignmentState::load(run_dir.path(), ClusterId::from_random(9), clock);
     let outbox = Outbox::default();
     let managers =
@@ -126,8 +126,10 @@ impl Fixture {
     /// Accepts the next connection to manager `number` and reads its hello.
     async fn accept(&mut self, number: usize) -> LeaderSession {
         let incoming = &mut self.nodes[number - 1].incoming;
-        let stream =
-            timeout(TIMEOUT, incoming.recv()).await.expect("in time").expect("a connection");
+        let stream = timeout(TIMEOUT, incoming.recv())
+            .await
+            .expect("no timeout")
+            .expect("accept a connection");
         let (sender, mut receiver) = leader_side(stream);
         let hello = match receiver.receive().await {
             Ok(Some(NodeMessage::Hello(hello))) => hello,
@@ -150,18 +152,18 @@ impl Fixture {
         let id = self.nodes[number - 1].id;
         let mut current = self.assignments.subscribe();
         let connected = current.wait_for(|current| current.leader == Some(id));
-        timeout(TIMEOUT, connected).await.expect("in time").expect("open");
+        timeout(TIMEOUT, connected).await.expect("no timeout").expect("the channel is open");
     }
 }
 
 impl LeaderSession {
     async fn send(&mut self, message: LeaderMessage) {
-        self.sender.send(message).await.expect("the node listens");
+        self.sender.send(message).await.expect("send to the node");
     }
 
     async fn receive(&mut self) -> NodeMessage {
-        let message = timeout(TIMEOUT, self.receiver.receive()).await.expect("in time");
-        message.expect("valid").expect("the session is open")
+        let message = timeout(TIMEOUT, self.receiver.receive()).await.expect("no timeout");
+        message.expect("decode the message").expect("the session is open")
     }
 
     /// Waits for the next reports, and responds to heartbeats meanwhile.
@@ -317,7 +319,7 @@ async fn a_leader_that_responds_again_is_kept() {
         first.ack_heartbeat(number).await;
     }
     let LeaderSession { mut receiver, .. } = other;
-    let received = timeout(TIMEOUT, receiver.receive()).await.expect("in time");
+    let received = timeout(TIMEOUT, receiver.receive()).await.expect("no timeout");
     assert!(matches!(received, Ok(None)), "{received:?}");
     assert_eq!(fixture.assignments.subscribe().borrow().leader, Some(peer(1).id));
 }
@@ -353,7 +355,10 @@ async fn a_heartbeat_response_overrides_other_leader_hints() {
     let number = session.heartbeat().await;
     session.ack_heartbeat(number).await;
     let is_first = |known: &Managers| known.leader == Some(peer(1).id);
-    timeout(TIMEOUT, managers.wait_for(is_first)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, managers.wait_for(is_first))
+        .await
+        .expect("no timeout")
+        .expect("the channel is open");
 }
 
 #[tokio::test]
@@ -364,7 +369,10 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
     let mut current = fixture.assignments.subscribe();
     let is_second =
         |current: &crate::assignment::AssignmentSnapshot| current.assignment.generation.term == 2;
-    timeout(TIMEOUT, current.wait_for(is_second)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, current.wait_for(is_second))
+        .await
+        .expect("no timeout")
+        .expect("the channel is open");
     drop(session);
     let mut deposed = fixture.accept_as_leader(1, 1).await;
     deposed.send(assignment(1, 99)).await;
@@ -374,7 +382,10 @@ async fn a_stale_assignment_is_rejected_from_any_leader() {
         assert_eq!(generation.term, 2, "a stale assignment was accepted");
         generation.version == Version(11)
     };
-    timeout(TIMEOUT, current.wait_for(is_eleventh)).await.expect("in time").expect("open");
+    timeout(TIMEOUT, current.wait_for(is_eleventh))
+        .await
+        .expect("no timeout")
+        .expect("the channel is open");
 }
 
 #[tokio::test]
@@ -390,7 +401,7 @@ async fn a_heartbeat_response_confirms_the_send_time() {
     let quorum_age = Duration::from_millis(30);
     session.send(LeaderMessage::HeartbeatAnswer { number: 2, now, quorum_age }).await;
     session.heartbeat().await;
-    let confirmed_at = fixture.assignments.confirmed_at().expect("confirmed");
+    let confirmed_at = fixture.assignments.confirmed_at().expect("the node is confirmed");
     let after = confirmed_at.since(before - quorum_age);
     assert!((150..400).contains(&after.as_millis()), "{after:?}");
     assert!(fixture.assignments.cluster_time(fixture.assignments.now()) >= now);
@@ -426,6 +437,6 @@ async fn images_are_reported_initially_and_on_change() {
     session.send(LeaderMessage::ImagesTaken { sequence: 3 }).await;
     timeout(TIMEOUT, fixture.listed.wait_for(|listed| *listed == 3))
         .await
-        .expect("in time")
-        .expect("open");
+        .expect("no timeout")
+        .expect("the channel is open");
 }

@@ -126,7 +126,7 @@ fn only_assigned_or_present_tasks_are_retained() {
     assert!(tracker.observed(&containers(&None), None, |it| it).tasks[&ID].spec.is_some());
     tracker.record_assignment(&assignment(&[other]), &containers(&running()));
     let seen = tracker.observed(&containers(&running()), None, |it| it);
-    assert!(seen.tasks[&ID].spec.is_some(), "its grace period still holds");
+    assert!(seen.tasks[&ID].spec.is_some(), "the grace period still applies");
     tracker.record_assignment(&assignment(&[]), &containers(&None));
     assert!(tracker.observed(&containers(&None), None, |it| it).tasks.is_empty());
 }

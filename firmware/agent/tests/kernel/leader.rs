@@ -65,14 +65,17 @@ impl Leader {
 
     /// Accepts the agent's next session in `term`.
     pub(crate) async fn accept_in_term(listener: &mut SessionListener, term: u64) -> Self {
-        let stream =
-            timeout(TIMEOUT, listener.incoming.recv()).await.expect("in time").expect("open");
+        let stream = timeout(TIMEOUT, listener.incoming.recv())
+            .await
+            .expect("no timeout")
+            .expect("the channel is open");
         let (mut sender, mut receiver) = leader_side(stream);
-        let hello = receiver.receive().await.expect("valid").expect("a hello");
+        let hello =
+            receiver.receive().await.expect("decode the message").expect("receive the hello");
         assert!(matches!(hello, NodeMessage::Hello(_)), "{hello:?}");
         let now = Timestamp::from_millis(1_000_000);
         let welcome = Welcome { leader: NodeId::from_random(1), term, now, managers: Vec::new() };
-        sender.send(LeaderMessage::Welcome(welcome)).await.expect("sends");
+        sender.send(LeaderMessage::Welcome(welcome)).await.expect("send the welcome");
         let (outgoing, queue) = mpsc::channel(64);
         let (reported_sender, reported) = watch::channel(BTreeMap::new());
         let (images_sender, images) = watch::channel(Vec::new());
@@ -130,11 +133,13 @@ impl Leader {
         let mut reported = self.reported.clone();
         let has_error = |status: &TaskStatus| !status.error.is_empty();
         let failed = reported.wait_for(|reported| reported.get(&task.id).is_some_and(has_error));
-        timeout(TIMEOUT, failed).await.expect("in time").expect("open")[&task.id].error.to_string()
+        timeout(TIMEOUT, failed).await.expect("no timeout").expect("the channel is open")[&task.id]
+            .error
+            .to_string()
     }
 
     pub(crate) fn status(&self, task: &AssignedTask) -> TaskStatus {
-        self.reported.borrow().get(&task.id).cloned().expect("it was reported")
+        self.reported.borrow().get(&task.id).cloned().expect("the task was reported")
     }
 }
 

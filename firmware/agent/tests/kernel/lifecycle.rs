@@ -22,7 +22,8 @@ use crate::{
 };
 
 fn kill_container(pid: u32) {
-    kill(Pid::from_raw(pid.try_into().expect("a pid")), Signal::SIGKILL).expect("kills");
+    kill(Pid::from_raw(pid.try_into().expect("the PID fits an i32")), Signal::SIGKILL)
+        .expect("kill the container");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -55,7 +56,7 @@ async fn a_killed_container_is_reported_at_once() {
     leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     assert_eq!(leader.status(&task).pid, pid(agent.supervisor(), 1));
     let started_at = Instant::now();
-    kill_container(pid(agent.supervisor(), 1).expect("it runs"));
+    kill_container(pid(agent.supervisor(), 1).expect("the container is running"));
     leader.wait_for_state(std::slice::from_ref(&task), TaskState::Failed).await;
     let elapsed = started_at.elapsed();
     println!("container killed -> reported: {elapsed:?}");
@@ -79,14 +80,14 @@ async fn a_stopped_task_keeps_its_log() {
     leader.assign(std::slice::from_ref(&task)).await;
     leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
     let follow = LogQuery { follow: true, ..LogQuery::default() };
-    let mut log = agent.logs(task.id, follow).expect("a log");
-    log.next().await.expect("reads").expect("it handles the stop signal");
+    let mut log = agent.logs(task.id, follow).expect("open the log");
+    log.next().await.expect("the read succeeds").expect("the signal handler is installed");
     let stopped = AssignedTask { desired: DesiredState::Shutdown, ..task.clone() };
     leader.assign(std::slice::from_ref(&stopped)).await;
     leader.wait_for_state(&[stopped], TaskState::Shutdown).await;
     assert_eq!(leader.status(&task).exit_code, Some(3));
-    let mut log = agent.logs(task.id, LogQuery::default()).expect("a log");
-    let entry = log.next().await.expect("reads").expect("a line");
+    let mut log = agent.logs(task.id, LogQuery::default()).expect("open the log");
+    let entry = log.next().await.expect("the read succeeds").expect("the log has a line");
     assert_eq!(entry.line, b"hello");
     // The root file system is released, but the log stays until the task is deleted.
     let started_at = Instant::now();
@@ -124,13 +125,16 @@ async fn a_restarted_daemon_reattaches_to_its_containers() {
     drop((first, leader));
 
     // One container exits while no daemon is running.
-    kill_container(pids[4].expect("it runs"));
+    kill_container(pids[4].expect("the container is running"));
     let second = node.agent().await;
     // Without a leader, the last assignment stays in effect.
     tokio::time::sleep(Duration::from_millis(300)).await;
     let containers = second.containers();
     assert_eq!(containers.len(), 5);
-    assert!(containers.iter().all(|container| container.task.is_some()), "its assignment is known");
+    assert!(
+        containers.iter().all(|container| container.task.is_some()),
+        "the assignment was restored"
+    );
     assert_eq!(pid(second.supervisor(), 1), pids[0]);
 
     let mut leader = Leader::accept_in_term(&mut listener, 2).await;
@@ -174,7 +178,7 @@ async fn standalone_containers_survive_an_empty_assignment() {
     let supervisor = node.connect().await;
     let running = node.create_standalone(&supervisor, 1).await;
     let created = node.create_standalone(&supervisor, 2).await;
-    supervisor.start(running).await.expect("starts");
+    supervisor.start(running).await.expect("start the container");
     let before = supervisor.list();
 
     let agent = node.agent().await;
@@ -184,18 +188,21 @@ async fn standalone_containers_survive_an_empty_assignment() {
     let task = node.sleeper(3);
     leader.assign(std::slice::from_ref(&task)).await;
     leader.wait_for_state(std::slice::from_ref(&task), TaskState::Running).await;
-    assert_eq!(agent.containers().len(), 1, "the others are not the agent's");
+    assert_eq!(agent.containers().len(), 1, "standalone containers are not listed");
     leader.assign(&[]).await;
     let mut containers = supervisor.containers();
     let is_gone = containers.wait_for(|all| !all.contains_key(&task.id.into()));
-    tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a supervisor");
+    tokio::time::timeout(TIMEOUT, is_gone)
+        .await
+        .expect("no timeout")
+        .expect("the supervisor is running");
 
     assert_eq!(supervisor.list(), before);
     assert_eq!(supervisor.unstarted(), [(created, Owner::Standalone)]);
-    supervisor.start(created).await.expect("its files were not removed");
+    supervisor.start(created).await.expect("the bundle was not removed");
     for id in [running, created] {
-        supervisor.remove(id).await.expect("removes");
-        node.images.unmount(&id.to_string()).await.expect("unmounts");
+        supervisor.remove(id).await.expect("the removal succeeds");
+        node.images.unmount(&id.to_string()).await.expect("unmount the rootfs");
     }
     node.assert_clean().await;
 }
@@ -259,7 +266,7 @@ async fn a_task_waits_for_an_unavailable_image_and_reports_why() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_image_is_fetched_from_a_peer() {
     let (mut node, mut listener) = TestNode::start().await;
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create the directory");
     let holder = store(directory.path().join("images"));
     let builder = ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
@@ -299,8 +306,12 @@ async fn images_listed_waits_for_the_leaders_acknowledgement() {
     let leader = session(&mut listener).await;
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().iter().any(|image| image.names.contains(IMAGE)));
-    let image = agent.images().resolve(IMAGE).expect("an image");
-    agent.images().untag_or_remove(image.digest, &image.names, true).await.expect("removes");
+    let image = agent.images().resolve(IMAGE).expect("resolve the image");
+    agent
+        .images()
+        .untag_or_remove(image.digest, &image.names, true)
+        .await
+        .expect("the removal succeeds");
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().is_empty());
     add_image(agent.images()).await;
@@ -318,11 +329,11 @@ async fn a_leaving_node_waits_for_permission() {
         async move { agent.leave(Duration::from_secs(10)).await }
     });
     let mut is_leaving = leader.is_leaving.clone();
-    is_leaving.wait_for(|is_leaving| *is_leaving).await.expect("open");
+    is_leaving.wait_for(|is_leaving| *is_leaving).await.expect("the channel is open");
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!leaving.is_finished());
     leader.send(LeaderMessage::MayLeave).await;
-    assert!(leaving.await.expect("ends"));
+    assert!(leaving.await.expect("join the task"));
     assert!(!node.agent().await.leave(Duration::from_millis(50)).await, "no permission");
 }
 
@@ -336,16 +347,17 @@ async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_s
     leader.wait_for_state(&tasks, TaskState::Running).await;
     let (layout, id) = (agent.supervisor().layout().clone(), tasks[0].id.into());
     let load = || bramble_workload::EffectiveSpec::load(&layout, id);
-    let stored = load().expect("it is stored at creation");
+    let stored = load().expect("the spec is stored at creation");
     assert_eq!(stored.config.entrypoint, Some(vec!["/bin/sh".to_owned()]), "from the image");
     agent.shut_down();
-    std::fs::remove_file(layout.bundle(id).join("effective-spec.json")).expect("it exists");
+    std::fs::remove_file(layout.bundle(id).join("effective-spec.json"))
+        .expect("remove the saved spec");
     let _agent = node.agent().await;
     let derived = async {
         while load().is_none() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, derived).await.expect("it is derived");
+    tokio::time::timeout(TIMEOUT, derived).await.expect("the spec is derived");
     assert_eq!(load(), Some(stored));
 }

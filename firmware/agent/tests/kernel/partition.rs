@@ -32,11 +32,14 @@ async fn a_partitioned_node_stops_only_at_most_once_tasks() {
     let mut containers = agent.supervisor().containers();
     let gone =
         containers.wait_for(|_| [2, 3].iter().all(|it| pid(agent.supervisor(), *it).is_none()));
-    tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
+    tokio::time::timeout(DOWN_AFTER, gone)
+        .await
+        .expect("stopped before replacements start")
+        .expect("the channel is open");
     let elapsed = partitioned_at.elapsed();
-    println!("cut off -> tasks that must not run twice ended: {elapsed:?}");
+    println!("partition -> at-most-once tasks stopped: {elapsed:?}");
     assert!(elapsed >= CUT_OFF_AFTER - Duration::from_millis(250), "{elapsed:?}");
-    assert!(pid(agent.supervisor(), 1).is_some(), "the others keep running");
+    assert!(pid(agent.supervisor(), 1).is_some(), "other tasks keep running");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,6 +76,9 @@ async fn at_most_once_tasks_stop_when_the_daemon_hangs() {
     agent.shut_down();
     let mut containers = supervisor.containers();
     let gone = containers.wait_for(|_| pid(&supervisor, 2).is_none());
-    tokio::time::timeout(DOWN_AFTER, gone).await.expect("before others may start").expect("open");
-    assert!(pid(&supervisor, 1).is_some(), "the others keep running");
+    tokio::time::timeout(DOWN_AFTER, gone)
+        .await
+        .expect("stopped before replacements start")
+        .expect("the channel is open");
+    assert!(pid(&supervisor, 1).is_some(), "other tasks keep running");
 }

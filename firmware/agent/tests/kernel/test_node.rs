@@ -59,14 +59,14 @@ impl TestNode {
     /// Returns a node and the listener for its agent's sessions.
     pub(crate) async fn start() -> (Self, SessionListener) {
         assert!(geteuid().is_root(), "these tests make real containers and must run as root");
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create the directory");
         let number = NODES.fetch_add(1, Ordering::Relaxed);
         let cgroup = format!("/bramble-test/agent-{}-{number}", std::process::id());
         let layout =
             Layout::new(directory.path().join("run"), directory.path().join("data"), cgroup);
         let mut command = Command::new(STUB_BINARY);
         command.arg("keep").args([layout.run_dir(), layout.data_dir(), layout.cgroup()]);
-        let supervisor = command.spawn().expect("a supervisor");
+        let supervisor = command.spawn().expect("the supervisor is running");
         let images = store(directory.path().join("data/images"));
         let image = add_image(&images).await;
         let (listener, incoming) = mpsc::channel(8);
@@ -124,7 +124,7 @@ impl TestNode {
         };
         tokio::spawn(bramble_containers::run_health_checks(supervisor.clone()));
         Agent::start_with_transport(config, transport, supervisor, self.images.clone())
-            .expect("an agent")
+            .expect("start the agent")
     }
 
     /// A task that runs a shell command.
@@ -139,7 +139,7 @@ impl TestNode {
             id: TaskId::from_random(number),
             service: ServiceId::from_random(1),
             service_name: "test".to_owned(),
-            slot: Slot::Replica(u32::try_from(number).expect("few tasks")),
+            slot: Slot::Replica(u32::try_from(number).expect("the slot fits a u32")),
             spec: Arc::new(TaskSpec { container, ..TaskSpec::default() }),
             desired: DesiredState::Running,
             status: TaskStatus::default(),
@@ -178,7 +178,7 @@ impl TestNode {
         number: u128,
     ) -> ContainerId {
         let id = ContainerId::from_random(number);
-        let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mounts");
+        let rootfs = self.images.mount(&id.to_string(), self.image).await.expect("mount the image");
         let request = ContainerRequest {
             id,
             owner: Owner::Standalone,
@@ -197,20 +197,20 @@ impl TestNode {
             sharing: Sharing::default(),
             files: Vec::new(),
         };
-        supervisor.create(request).await.expect("creates");
+        supervisor.create(request).await.expect("create the container");
         id
     }
 
     /// Stops the supervisor and all containers, as a node shutdown does.
     pub(crate) fn stop_supervisor(&mut self) {
-        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
-        kill(pid, Signal::SIGTERM).expect("a supervisor");
-        assert!(self.supervisor.wait().expect("waits").success());
+        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("the PID fits an i32"));
+        kill(pid, Signal::SIGTERM).expect("the supervisor is running");
+        assert!(self.supervisor.wait().expect("wait for the supervisor").success());
     }
 
     /// The task mounts and bundles that remain on this node.
     pub(crate) fn leftovers(&self) -> Vec<String> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
+        let mounts = fs::read_to_string("/proc/self/mountinfo").expect("read the mount table");
         let directory = self.directory.path().to_string_lossy().into_owned();
         let mounts = mounts.lines().filter(|line| line.contains(&directory)).map(str::to_owned);
         let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
@@ -231,15 +231,15 @@ impl TestNode {
 
 impl Drop for TestNode {
     fn drop(&mut self) {
-        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("a pid"));
+        let pid = Pid::from_raw(self.supervisor.id().try_into().expect("the PID fits an i32"));
         for _ in 0..2 {
             // The PID of a reaped process is no longer valid.
-            if self.supervisor.try_wait().expect("waits").is_none() {
+            if self.supervisor.try_wait().expect("wait for the supervisor").is_none() {
                 let _ = kill(pid, Signal::SIGTERM);
             }
         }
         let started_at = Instant::now();
-        while self.supervisor.try_wait().expect("waits").is_none() {
+        while self.supervisor.try_wait().expect("wait for the supervisor").is_none() {
             if started_at.elapsed() > TIMEOUT {
                 drop(self.supervisor.kill());
                 drop(self.supervisor.wait());
@@ -247,13 +247,13 @@ impl Drop for TestNode {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
+        let mounts = fs::read_to_string("/proc/self/mountinfo").expect("read the mount table");
         for mount in mounts.lines().filter_map(|line| line.split(' ').nth(4)) {
             if mount.starts_with(&*self.directory.path().to_string_lossy()) {
                 let _ = nix::mount::umount2(mount, nix::mount::MntFlags::MNT_DETACH);
             }
         }
-        for hierarchy in fs::read_dir("/sys/fs/cgroup").expect("cgroups").flatten() {
+        for hierarchy in fs::read_dir("/sys/fs/cgroup").expect("list the cgroups").flatten() {
             drop(fs::remove_dir(hierarchy.path().join("bramble-test")));
         }
     }
@@ -271,7 +271,7 @@ pub(crate) fn pid(supervisor: &Supervisor, number: u128) -> Option<u32> {
 }
 
 pub(crate) fn store(directory: PathBuf) -> ImageStore {
-    ImageStore::open(ImageStoreOptions::new(directory)).expect("a store")
+    ImageStore::open(ImageStoreOptions::new(directory)).expect("open the image store")
 }
 
 /// Adds [`IMAGE`] to a store.
@@ -292,12 +292,12 @@ pub(crate) async fn add_image(images: &ImageStore) -> Digest {
 
 /// Builds an image and loads it into a store.
 pub(crate) async fn load_image(images: &ImageStore, builder: &ImageBuilder, name: &str) -> Digest {
-    let name: ImageName = name.parse().expect("a name");
+    let name: ImageName = name.parse().expect("parse the image name");
     let mut archive = Vec::new();
     let digest = builder
         .write_archive(&name, &mut archive)
         .expect("these tests need the package busybox-static");
-    images.load(std::io::Cursor::new(archive), None, |_| {}).await.expect("loads");
+    images.load(std::io::Cursor::new(archive), None, |_| {}).await.expect("load the image");
     digest
 }
 

@@ -17,7 +17,7 @@ fn main() -> ExitCode {
             std::thread::park();
         },
         role => {
-            eprintln!("`{role}` is no role");
+            eprintln!("unknown role `{role}`");
             ExitCode::FAILURE
         }
     }
@@ -32,7 +32,10 @@ fn supervise(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     match supervisor::run(options) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("the keeper cannot begin: {error}: {:?}", std::error::Error::source(&error));
+            eprintln!(
+                "the supervisor failed to start: {error}: {:?}",
+                std::error::Error::source(&error)
+            );
             ExitCode::FAILURE
         }
     }

@@ -19,23 +19,25 @@ use crate::selection::{SelectError, SourceRoot};
 /// A build context, a root file system, and a file outside both that must stay unreachable.
 fn fixture() -> TempDir {
     assert!(rustix::process::geteuid().is_root(), "owners need root: run these tests as root");
-    let fixture = tempfile::tempdir().expect("a directory");
+    let fixture = tempfile::tempdir().expect("create the directory");
     let at = |name: &str| fixture.path().join(name);
     for directory in ["context/folder/sub", "root/usr/lib", "root/folder/sub"] {
-        fs::create_dir_all(at(directory)).expect("a directory");
+        fs::create_dir_all(at(directory)).expect("create the directory");
     }
     for file in
         ["secret", "context/file", "context/folder/a.txt", "context/folder/sub/b", "root/old"]
     {
-        fs::write(at(file), file).expect("a file");
+        fs::write(at(file), file).expect("write the file");
     }
-    fs::write(at("root/folder/sub/kept"), "kept").expect("a file");
-    fs::set_permissions(at("context/file"), fs::Permissions::from_mode(0o750)).expect("a mode");
-    fs::hard_link(at("context/folder/a.txt"), at("context/folder/second")).expect("a link");
-    symlink("../../secret", at("context/out")).expect("a link");
-    symlink("file", at("context/link")).expect("a link");
-    symlink("usr/lib", at("root/lib")).expect("a link");
-    symlink("../../../../old", at("root/folder/to-old")).expect("a link");
+    fs::write(at("root/folder/sub/kept"), "kept").expect("write the file");
+    fs::set_permissions(at("context/file"), fs::Permissions::from_mode(0o750))
+        .expect("set the mode");
+    fs::hard_link(at("context/folder/a.txt"), at("context/folder/second"))
+        .expect("create the link");
+    symlink("../../secret", at("context/out")).expect("create the link");
+    symlink("file", at("context/link")).expect("create the link");
+    symlink("usr/lib", at("root/lib")).expect("create the link");
+    symlink("../../../../old", at("root/folder/to-old")).expect("create the link");
     fixture
 }
 
@@ -45,10 +47,10 @@ fn copy(
     destination: &str,
     owner: (u32, u32),
 ) -> Result<(), String> {
-    let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
+    let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("open the context");
     let selected = origin.select(source).map_err(|error| error.to_string())?;
     let rootfs = fixture.path().join("root");
-    let mut copier = Copier::open(&rootfs).expect("a root");
+    let mut copier = Copier::open(&rootfs).expect("open the rootfs");
     copier.owner = Some(owner);
     for selected in &selected {
         copier.copy(&origin, selected, destination).map_err(|error| error.to_string())?;
@@ -74,25 +76,25 @@ fn files_and_directories_go_where_docker_puts_them() {
         copy(&fixture, source, destination, (7, 8)).expect(source);
         assert_eq!(text(result), "context/file", "{source} to {destination}");
     }
-    let file = fs::metadata(at("new/deep/name")).expect("a file");
+    let file = fs::metadata(at("new/deep/name")).expect("the path exists");
     assert_eq!((file.uid(), file.gid(), file.mode() & 0o7777), (7, 8, 0o750));
     assert_eq!(
-        fs::metadata(at("new")).expect("a directory").uid(),
+        fs::metadata(at("new")).expect("the path exists").uid(),
         7,
         "created parents have the same owner"
     );
 
-    copy(&fixture, "folder", "/folder", (0, 0)).expect("a directory");
+    copy(&fixture, "folder", "/folder", (0, 0)).expect("copy the directory");
     assert_eq!(
         (text("folder/sub/kept"), text("folder/sub/b")),
         ("kept".into(), "context/folder/sub/b".into())
     );
-    assert_eq!(fs::metadata(at("folder/second")).expect("a file").nlink(), 2);
+    assert_eq!(fs::metadata(at("folder/second")).expect("the path exists").nlink(), 2);
     // A directory replaces a file, and vice versa.
-    fs::write(at("old"), "").expect("a file");
-    fs::create_dir_all(fixture.path().join("context/swap/old/x")).expect("a directory");
-    fs::write(fixture.path().join("context/swap/folder"), "now a file").expect("a file");
-    copy(&fixture, "swap", "/", (0, 0)).expect("a directory");
+    fs::write(at("old"), "").expect("write the file");
+    fs::create_dir_all(fixture.path().join("context/swap/old/x")).expect("create the directory");
+    fs::write(fixture.path().join("context/swap/folder"), "now a file").expect("write the file");
+    copy(&fixture, "swap", "/", (0, 0)).expect("copy the directory");
     assert!(at("old/x").is_dir());
     assert_eq!(text("folder"), "now a file");
 }
@@ -102,17 +104,24 @@ fn files_and_directories_go_where_docker_puts_them() {
 fn no_path_leaves_the_context_or_the_image() {
     let fixture = fixture();
     let select = |source: &str| {
-        let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
+        let origin =
+            SourceRoot::open(&fixture.path().join("context"), true).expect("open the context");
         origin.select(source).map(|selected| selected.len())
     };
     assert!(matches!(select("../secret"), Err(SelectError::Outside { .. })));
     assert!(matches!(select("folder/../../secret"), Err(SelectError::Outside { .. })));
-    assert!(matches!(select("out"), Err(SelectError::NotInContext { .. })), "its link is confined");
+    assert!(
+        matches!(select("out"), Err(SelectError::NotInContext { .. })),
+        "symlinks are confined"
+    );
     assert_eq!(select("folder/../file").ok(), Some(1));
     assert_eq!(select("none*").ok(), Some(0));
-    symlink("/../../..", fixture.path().join("root/up")).expect("a link");
-    copy(&fixture, "file", "/up/secret", (0, 0)).expect("it stays inside");
-    assert_eq!(fs::read_to_string(fixture.path().join("secret")).expect("a file"), "secret");
+    symlink("/../../..", fixture.path().join("root/up")).expect("create the link");
+    copy(&fixture, "file", "/up/secret", (0, 0)).expect("copy into the rootfs");
+    assert_eq!(
+        fs::read_to_string(fixture.path().join("secret")).expect("the path exists"),
+        "secret"
+    );
     assert!(Path::new(&fixture.path().join("root/secret")).exists());
 }
 
@@ -121,17 +130,19 @@ fn no_path_leaves_the_context_or_the_image() {
 fn digests_are_equal_only_for_equal_files() {
     let (one, other) = (fixture(), fixture());
     let digest = |fixture: &TempDir, source: &str| {
-        let origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
+        let origin =
+            SourceRoot::open(&fixture.path().join("context"), true).expect("open the context");
         origin.select(source).expect(source).remove(0).digest
     };
     for source in ["folder", "file", "."] {
         assert_eq!(digest(&one, source), digest(&other, source), "{source}");
     }
     let before = digest(&one, "folder");
-    fs::write(one.path().join("context/folder/sub/b"), "context/folder/sub/B").expect("a file");
+    fs::write(one.path().join("context/folder/sub/b"), "context/folder/sub/B")
+        .expect("write the file");
     assert_ne!(digest(&one, "folder"), before);
     let mode = fs::Permissions::from_mode(0o777);
-    fs::set_permissions(other.path().join("context/folder/sub/b"), mode).expect("a mode");
+    fs::set_permissions(other.path().join("context/folder/sub/b"), mode).expect("set the mode");
     assert_ne!(digest(&other, "folder"), before);
 }
 
@@ -156,10 +167,10 @@ fn copying_to_a_parent_directory_removes_nothing() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_symlink_in_the_context_cannot_reach_host_files() {
     let fixture = fixture();
-    let context = fixture.path().canonicalize().expect("a directory").join("context");
-    symlink("/", context.join("all")).expect("a link");
-    symlink("/folder", context.join("inside")).expect("a link");
-    let origin = SourceRoot::open(&context, true).expect("a context");
+    let context = fixture.path().canonicalize().expect("resolve the path").join("context");
+    symlink("/", context.join("all")).expect("create the link");
+    symlink("/folder", context.join("inside")).expect("create the link");
+    let origin = SourceRoot::open(&context, true).expect("open the context");
     let host_path = |source: &str| {
         let selected = origin.select(source).expect(source).remove(0);
         origin.host_path(&selected).expect(source)
@@ -178,9 +189,9 @@ fn no_source_or_destination_escapes_its_root() {
     ];
     let fixture = fixture();
     // Symbolic links that try to escape each root.
-    fs::write(fixture.path().join("context/secret"), "inside").expect("a file");
-    symlink("..", fixture.path().join("context/up")).expect("a link");
-    symlink("/../../..", fixture.path().join("root/up")).expect("a link");
+    fs::write(fixture.path().join("context/secret"), "inside").expect("write the file");
+    symlink("..", fixture.path().join("context/up")).expect("create the link");
+    symlink("/../../..", fixture.path().join("root/up")).expect("create the link");
     let path = || vec(select(&NAMES[..]), 1..8);
     let mut runner = TestRunner::new(Config { cases: 300, ..Config::default() });
     let result = runner.run(&(path(), path()), |(source, destination)| {
@@ -213,12 +224,12 @@ fn parents_and_excludes_decide_which_paths_are_created() {
         ("alias/*.txt", false, "", "a.txt", "second"),
     ] {
         let fixture = fixture();
-        symlink("folder", fixture.path().join("context/alias")).expect("a link");
+        symlink("folder", fixture.path().join("context/alias")).expect("create the link");
         let mut origin =
-            SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
+            SourceRoot::open(&fixture.path().join("context"), true).expect("open the context");
         (origin.has_parents, origin.excludes) = (has_parents, Ignore::parse(excludes));
         let rootfs = fixture.path().join("root");
-        let mut copier = Copier::open(&rootfs).expect("a root");
+        let mut copier = Copier::open(&rootfs).expect("open the rootfs");
         for selected in origin.select(source).expect(source) {
             copier.copy(&origin, &selected, "/to/").expect(source);
         }
@@ -231,11 +242,12 @@ fn parents_and_excludes_decide_which_paths_are_created() {
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn digests_cover_the_pivot_and_omit_excluded_files() {
     let fixture = fixture();
-    let mut origin = SourceRoot::open(&fixture.path().join("context"), true).expect("a context");
+    let mut origin =
+        SourceRoot::open(&fixture.path().join("context"), true).expect("open the context");
     (origin.has_parents, origin.excludes) = (true, Ignore::parse("**/*.md"));
     let digest = |source: &str| origin.select(source).expect(source).remove(0).digest;
     let before = digest("folder/sub");
-    fs::write(fixture.path().join("context/folder/sub/new.md"), "").expect("a file");
+    fs::write(fixture.path().join("context/folder/sub/new.md"), "").expect("write the file");
     assert_eq!(digest("folder/sub"), before);
     assert_ne!(digest("folder/./sub"), before);
 }

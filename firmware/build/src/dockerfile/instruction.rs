@@ -327,9 +327,9 @@ fn healthcheck(rest: &str, options: Vec<(String, String)>) -> Result<Healthcheck
         _ => return Err(format!("Unknown type {kind:?} in HEALTHCHECK (try CMD)")),
     }
     for (name, value) in options {
-        let place = ["interval", "timeout", "start-period", "start-interval"];
-        match place.iter().position(|it| *it == name) {
-            Some(place) => healthcheck.times[place] = Some(duration(&name, &value)?),
+        let flags = ["interval", "timeout", "start-period", "start-interval"];
+        match flags.iter().position(|it| *it == name) {
+            Some(index) => healthcheck.times[index] = Some(duration(&name, &value)?),
             None if name == "retries" => {
                 let failed = |_| format!("--retries: invalid number `{value}`");
                 healthcheck.retries = value.parse().map_err(failed)?;

@@ -89,7 +89,7 @@ impl Reader {
                 .await;
             let Ok(length @ 1..) = received else { break };
             match postcard::from_bytes(&buffer[..length]) {
-                Ok(Message::Answer { number, result }) => {
+                Ok(Message::Response { number, result }) => {
                     if let Some(waiter) = self.waiters().responses.remove(&number) {
                         drop(waiter.send(result));
                     }

@@ -92,7 +92,8 @@ mod tests {
             command(&Healthcheck { test, ..Healthcheck::default() })
         };
         assert_eq!(command(&["CMD", "true"]), Some(vec!["true".to_owned()]));
-        let line = command(&["CMD-SHELL", "curl -f localhost || exit 1"]).expect("a command");
+        let line =
+            command(&["CMD-SHELL", "curl -f localhost || exit 1"]).expect("parse the command");
         assert_eq!(line[..2], ["/bin/sh", "-c"]);
         assert_eq!(command(&["NONE"]), None);
         assert_eq!(command(&["CMD"]), None);

@@ -115,7 +115,7 @@ impl State {
         requester: PendingRequest,
     ) -> Result<Option<Response>, Refusal> {
         if self.shutdown.is_some() {
-            return Err(Refusal::Ending);
+            return Err(Refusal::ShuttingDown);
         }
         if self.containers.contains_key(&id) {
             return Err(Refusal::Exists { id });

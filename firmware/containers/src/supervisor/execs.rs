@@ -37,7 +37,7 @@ impl State {
         requester: PendingRequest,
     ) -> Result<Option<Response>, Refusal> {
         if self.shutdown.is_some() {
-            return Err(Refusal::Ending);
+            return Err(Refusal::ShuttingDown);
         }
         let container = self.containers.get(&id).ok_or(Refusal::NotFound { id })?;
         if !matches!(container.state, ContainerState::Running { .. }) {

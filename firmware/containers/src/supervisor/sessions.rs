@@ -183,7 +183,7 @@ impl State {
     }
 
     pub(super) fn respond(&mut self, requester: PendingRequest, result: Result<Response, Refusal>) {
-        self.send(requester.session, &Message::Answer { number: requester.number, result });
+        self.send(requester.session, &Message::Response { number: requester.number, result });
     }
 
     pub(super) fn broadcast(&mut self, event: SupervisorEvent) {

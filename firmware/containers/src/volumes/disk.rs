@@ -26,7 +26,7 @@ pub(crate) enum Location {
 /// Resolves the `device` option of the volume in `volume_dir`. Sources other than disks are returned
 /// unchanged.
 pub(crate) fn resolve(volume_dir: &Path, device: &str) -> io::Result<Location> {
-    let wanted = match device.strip_prefix("UUID=") {
+    let expected = match device.strip_prefix("UUID=") {
         Some(uuid) => uuid.replace(['-', '"'], "").to_lowercase(),
         None => match accepted(volume_dir)? {
             Some(uuids) => uuids,
@@ -34,13 +34,13 @@ pub(crate) fn resolve(volume_dir: &Path, device: &str) -> io::Result<Location> {
         },
     };
     let is_wanted =
-        |path: &str| uuid(path).is_some_and(|found| wanted.lines().any(|uuid| uuid == found));
+        |path: &str| uuid(path).is_some_and(|found| expected.lines().any(|uuid| uuid == found));
     if is_wanted(device) {
         return Ok(Location::Device(device.to_owned()));
     }
     let mut found = Vec::from_iter(devices().filter(|path| is_wanted(path)));
     Ok(match found.len() {
-        0 => Location::Missing(wanted.trim().replace('\n', " or ")),
+        0 => Location::Missing(expected.trim().replace('\n', " or ")),
         1 => Location::Device(found.remove(0)),
         _ => Location::Several(found.join(", ")),
     })

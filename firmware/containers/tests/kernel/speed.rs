@@ -29,7 +29,7 @@ async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     // Let the last helper exit.
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     let (memory, children) = cost(&node);
-    println!("{CONTAINERS} containers in {elapsed:?}; the keeper: {memory_before} -> {memory} kB");
+    println!("{CONTAINERS} containers in {elapsed:?}; supervisor: {memory_before} -> {memory} kB");
     assert!(elapsed.as_secs() < 10, "{elapsed:?}");
     assert_eq!(children, children_before + 50, "only container processes remain");
     assert!(memory < memory_before + 2_048, "{memory_before} -> {memory} kB");

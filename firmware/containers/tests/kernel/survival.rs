@@ -109,7 +109,7 @@ async fn a_task_is_killed_when_its_lease_expires() {
     // From here on the daemon hangs.
     let last_renewal = Instant::now();
     assert_eq!(wait_for_exit(&supervisor, ContainerId::from(leased)).await.code, 137);
-    println!("last word -> ended: {:?}", last_renewal.elapsed());
+    println!("last renewal -> exit: {:?}", last_renewal.elapsed());
     assert!(is_running(other), "a task without a lease keeps running");
 }
 

@@ -55,7 +55,7 @@ impl TestNode {
     /// The same, with the given heartbeat timeout.
     pub(crate) fn start_as_watched_daemon(timeout_seconds: u32) -> Self {
         let mut program = Command::new(STUB_BINARY);
-        program.env("PATIENCE_SECONDS", timeout_seconds.to_string());
+        program.env("DAEMON_TIMEOUT_SECONDS", timeout_seconds.to_string());
         Self::start_daemon_of(program, 1, 100_000)
     }
 

@@ -28,7 +28,7 @@ fn main() -> ExitCode {
         "daemon" => daemon::run(arguments),
         "once" => daemon::run_once(arguments),
         role => {
-            eprintln!("`{role}` is no role");
+            eprintln!("unknown role `{role}`");
             ExitCode::FAILURE
         }
     }
@@ -43,14 +43,19 @@ fn supervise(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut options = SupervisorOptions::new(layout, daemon);
     options.daemon_grace = Duration::from_secs(2);
     options.max_restart_delay = Duration::from_millis(100);
-    if let Some(timeout) = std::env::var("PATIENCE_SECONDS").ok().and_then(|it| it.parse().ok()) {
+    if let Some(timeout) =
+        std::env::var("DAEMON_TIMEOUT_SECONDS").ok().and_then(|it| it.parse().ok())
+    {
         options.daemon_timeout = Duration::from_secs(timeout);
     }
     match supervisor::run(options) {
         Ok(ShutdownReason::Refused) => ExitCode::from(78),
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("the keeper cannot begin: {error}: {:?}", std::error::Error::source(&error));
+            eprintln!(
+                "the supervisor failed to start: {error}: {:?}",
+                std::error::Error::source(&error)
+            );
             ExitCode::FAILURE
         }
     }

@@ -71,7 +71,11 @@ async fn wait_observes_exits_from_the_time_of_the_call() {
     let engine = engine(&directory);
     let id = register(&engine, "1", "web");
     let [next, removed] = [Condition::NextExit, Condition::Removed].map(|it| engine.wait(id, it));
-    assert_eq!(engine.wait(id, Condition::NotRunning).unwrap().await.code, 0, "it does not run");
+    assert_eq!(
+        engine.wait(id, Condition::NotRunning).unwrap().await.code,
+        0,
+        "the container is not running"
+    );
     engine.notify_exit(id, 7);
     assert_eq!(next.unwrap().await.code, 7);
     let mut removed = Box::pin(removed.unwrap());

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     fn subnet(text: &str) -> Subnet {
-        text.parse().expect("a subnet")
+        text.parse().expect("parse the subnet")
     }
 
     #[test]
@@ -142,7 +142,7 @@ mod tests {
         };
         let spec =
             NetworkSpec { subnets: vec![subnet_spec], has_ipv6: true, ..NetworkSpec::default() };
-        let chosen = choose_subnets(&spec, &[], 7).expect("they are free");
+        let chosen = choose_subnets(&spec, &[], 7).expect("allocation succeeds");
         assert_eq!(chosen, [subnet("10.9.0.0/24"), subnet("fd00:0:0:7::/64")]);
         assert!(choose_subnets(&spec, &[subnet("10.0.0.0/8")], 7).is_err());
     }
@@ -166,8 +166,8 @@ mod tests {
             subnets: vec![all],
         };
         let choose = |range, requested: Option<&str>, taken: &[&str]| {
-            let taken = taken.iter().map(|ip| ip.parse().expect("an address")).collect();
-            let requested = requested.map(|ip| ip.parse().expect("an address"));
+            let taken = taken.iter().map(|ip| ip.parse().expect("parse the address")).collect();
+            let requested = requested.map(|ip| ip.parse().expect("parse the address"));
             choose_address(&network(range), all, requested, &taken).map(|ip| ip.to_string())
         };
         assert_eq!(choose(None, None, &[]).as_deref(), Ok("172.18.0.2"));

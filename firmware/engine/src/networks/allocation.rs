@@ -81,7 +81,7 @@ impl NodeNetworks<'_> {
         before: Option<&LinkedContainer>,
     ) -> Result<LinkedContainer, JoinError> {
         let mut found: Vec<(ResolvedNetwork<'_>, &EndpointRequest)> = Vec::new();
-        for endpoint in &container.request.places {
+        for endpoint in &container.request.endpoints {
             let network = self.network(&endpoint.network)?;
             // The same network may be listed by both name and ID.
             if !found.iter().any(|(known, _)| known.id() == network.id()) {

@@ -50,7 +50,7 @@ impl Networks {
         container: &JoinRequest,
     ) -> Result<Option<AttachedContainer>, JoinError> {
         let mut attachments = Vec::new();
-        let endpoints = container.request.places.iter();
+        let endpoints = container.request.endpoints.iter();
         for endpoint in endpoints.filter(|endpoint| self.find(&endpoint.network).is_none()) {
             let Some((network, mapped)) =
                 self.0.attached_containers.network(&endpoint.network).await

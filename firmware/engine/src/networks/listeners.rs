@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn the_daemons_own_listeners_are_recognized() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-        let address = listener.local_addr().expect("it has an address");
+        let address = listener.local_addr().expect("get the local address");
         assert!(is_own_listener(address.port()));
         assert!(!is_own_listener(0), "the port is not bound");
         // This port is not one that the daemon yields.

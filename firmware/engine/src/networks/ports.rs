@@ -144,7 +144,7 @@ mod tests {
     const CONTAINER: IpAddr = IpAddr::V4(Ipv4Addr::new(172, 17, 0, 2));
 
     fn request(ip: Option<&str>, ports: (u16, u16)) -> PortRequest {
-        let ip = ip.map(|ip| ip.parse().expect("an address"));
+        let ip = ip.map(|ip| ip.parse().expect("parse the address"));
         PortRequest { target: 80, protocol: PortProtocol::Tcp, ip, ports }
     }
 
@@ -189,10 +189,10 @@ mod tests {
 
     #[test]
     fn a_dual_stack_container_is_published_on_both_families() {
-        let ips = [CONTAINER, "fd00::2".parse().expect("an address")];
+        let ips = [CONTAINER, "fd00::2".parse().expect("parse the address")];
         let ports =
             AllocatedPorts::default().allocate(&[request(None, (80, 80))], &ips, |_, _, _| false);
-        let ports = ports.expect("they are free");
+        let ports = ports.expect("allocation succeeds");
         let bindings: Vec<_> =
             ports.iter().map(|port| (port.ip.to_string(), port.target.0)).collect();
         assert_eq!(bindings, [("0.0.0.0".to_owned(), ips[0]), ("::".to_owned(), ips[1])]);

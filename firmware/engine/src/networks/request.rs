@@ -21,7 +21,7 @@ pub struct InvalidNetworkRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NetworkRequest {
     /// The networks to join.
-    pub(super) places: Vec<EndpointRequest>,
+    pub(super) endpoints: Vec<EndpointRequest>,
     /// The ports to publish.
     pub(super) ports: Vec<PortRequest>,
     /// The requested MAC address. A container has one interface for all its networks.
@@ -110,7 +110,7 @@ impl NetworkRequest {
             endpoints.values().map(|it| &it.mac_address).chain([&config.mac_address]);
         let mac_address = requested.find(|text| !text.is_empty());
         let mac_address = mac_address.map(|text| parse_mac_address(text)).transpose()?;
-        Ok(Self { places: requests.collect::<Result<_, _>>()?, ports, mac_address })
+        Ok(Self { endpoints: requests.collect::<Result<_, _>>()?, ports, mac_address })
     }
 }
 

@@ -9,7 +9,7 @@ fn swap_can_be_updated_alone_where_memory_is_limited_already() {
     let host = limited.updated(&requested(200 << 20));
     assert_eq!((host.memory, host.memory_swap), (100 << 20, 200 << 20));
     assert!(host.share().is_ok());
-    assert!(limited.updated(&requested(50 << 20)).share().is_err(), "it would not start again");
+    assert!(limited.updated(&requested(50 << 20)).share().is_err(), "the next start would fail");
 }
 
 fn host(value: serde_json::Value) -> HostConfig {

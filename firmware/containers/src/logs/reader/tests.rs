@@ -27,7 +27,7 @@ fn a_ring_keeps_the_newest_lines_within_its_size() {
     let entries = all(&mut LogReader::open(&directory, LogQuery::default()).unwrap());
     let times = times(&entries);
     assert_eq!(times.last(), Some(&9_999));
-    assert!(times.windows(2).all(|pair| pair[1] == pair[0] + 1), "a gap");
+    assert!(times.windows(2).all(|pair| pair[1] == pair[0] + 1), "the log has a gap");
     assert!((100..=200).contains(&times.len()), "{}", times.len());
     assert_eq!(numbers(&directory).unwrap().len(), 4);
 }

@@ -117,7 +117,7 @@ fn the_dump_marker_moves_into_the_image_and_does_not_return_once_cleared() {
     directory.import(volume, copy).unwrap();
     directory.link(volume).unwrap();
     assert_eq!(dump_marker(&home), None);
-    fs::remove_file(directory.mount_point().join(AWAITING_DUMP)).expect("the image has it");
+    fs::remove_file(directory.mount_point().join(AWAITING_DUMP)).expect("the image has the file");
     directory.export("db", 7, copy).unwrap();
     directory.unlink("db", true).unwrap();
     assert!(!dump_marker(&home).unwrap().exists());

@@ -14,7 +14,7 @@ fn run(number: u128) -> ContainerId {
 }
 
 fn subnet() -> Subnet {
-    "10.0.1.0/24".parse().expect("a subnet")
+    "10.0.1.0/24".parse().expect("parse the subnet")
 }
 
 fn attached_container(number: u128) -> AttachedContainer {
@@ -60,7 +60,8 @@ fn only_added_and_removed_containers_are_proposed() {
     let desired: DesiredContainers =
         [(run(1), attached_container(1)), (run(2), attached_container(2))].into();
     let mut map = map(&[(2, 5), (3, 6), (4, 7)]);
-    map.attached_containers.get_mut(&run(4)).expect("a container").node = NodeId::from_random(9);
+    map.attached_containers.get_mut(&run(4)).expect("the container is in the map").node =
+        NodeId::from_random(9);
     let no_rejections = BTreeMap::new();
     let expected = [
         Command::RemoveAttachedContainer { id: run(3) },
@@ -113,13 +114,11 @@ async fn with_cluster(
                 true => Err(Rejection::NotAttachable { network: "shop".to_owned() }),
                 false => {
                     let known = |command: &Command| match command {
-                        Command::PutAttachedContainer(attached_container) => {
-                            Some((attached.id.bits(), 7))
-                        }
+                        Command::PutAttachedContainer(attached) => Some((attached.id.bits(), 7)),
                         _ => None,
                     };
                     let known: Vec<_> = commands.iter().filter_map(known).collect();
-                    sender.lock().expect("a map").send_replace(Arc::new(map(&known)));
+                    sender.lock().expect("lock the sender").send_replace(Arc::new(map(&known)));
                     Ok(Applied::Done)
                 }
             };
@@ -136,7 +135,7 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     attached_containers.recover(DesiredContainers::new());
     let cluster = with_cluster(&attached_containers, false).await;
     let attachments =
-        attached_containers.register(attached_container(1)).await.expect("it is accepted");
+        attached_containers.register(attached_container(1)).await.expect("register the container");
     assert_eq!(attachments[0].ip.to_string(), "10.0.1.7");
     assert!(
         attached_containers.network("shop").await.is_some()
@@ -149,6 +148,6 @@ async fn a_container_gets_its_addresses_or_the_rejection() {
     let rejected = attached_containers
         .register(attached_container(1))
         .await
-        .expect_err("it is not attachable");
+        .expect_err("the network is not attachable");
     assert!(rejected.to_string().contains("not manually attachable"), "{rejected}");
 }
