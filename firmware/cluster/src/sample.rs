@@ -420,8 +420,8 @@ fn cluster_spec(task_history_limit: u32) -> ClusterSpec {
 /// One of each command, in variant order and with every field set.
 #[expect(clippy::too_many_lines, reason = "one of each")]
 pub(crate) fn every_command() -> Vec<Command> {
-    let config = secret_or_config_id(6);
-    let (node, service, task) = (node_id(3), service_id(8), task_id(1));
+    let (config, attached) = (secret_or_config_id(6), attached_container());
+    let (node, to, service, task) = (node_id(3), node_id(2), service_id(8), task_id(1));
     let version = Version(300);
     let text = || "why".to_owned();
     let status = TaskStatus {
@@ -478,20 +478,15 @@ pub(crate) fn every_command() -> Vec<Command> {
         Command::UpdateSecretOrConfig { id: config, version, spec: Box::new(full_config()) },
         Command::RemoveSecretOrConfig { id: config },
         Command::MarkNodeLeft { id: node },
-        Command::MoveVolumes {
-            names: vec![text()],
-            from: node,
-            to: node_id(2),
-            planned_at: version,
-        },
+        Command::MoveVolumes { names: vec![text()], from: node, to, planned_at: version },
         Command::PutAttachedContainer(Box::new(attached_container())),
         Command::SettleAttachedContainer {
-            id: attached_container().id,
+            id: attached.id,
             version,
-            addresses: attached_container().addresses,
+            addresses: attached.addresses,
             error: text(),
         },
-        Command::RemoveAttachedContainer { id: attached_container().id },
+        Command::RemoveAttachedContainer { id: attached.id },
         Command::ReplaceAuthority {
             version,
             authority: Box::new(cluster().authority),
