@@ -69,6 +69,7 @@ const RETIRED_WORDS: &[(&str, &str)] = &[
 /// Paths in which a retired word has its standard meaning, or is the name of a log field.
 const EXEMPT_PATHS: &[(&str, &[&str])] = &[
     ("board", &["firmware/host/", "image-build/", "tests/appliance/", "tests/updates/"]),
+    ("board", &["firmware/control/src/os_offer.rs", "firmware/update/"]),
     ("folder", &["firmware/containers/src/logs/ring.rs"]),
     ("guest", &["tests/appliance/"]),
 ];
