@@ -50,7 +50,7 @@ pub(crate) fn expand_short_syntax(
         Value::Object(mapping) => mapping
             .iter_mut()
             .try_for_each(|(key, value)| expand_short_syntax(value, &next(key_path, key))),
-        Value::Array(list_objects) => {
+        Value::Array(elements) => {
             let element = next(key_path, ELEMENT);
             elements.iter_mut().try_for_each(|value| expand_short_syntax(value, &element))
         }
