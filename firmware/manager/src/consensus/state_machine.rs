@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use bramble_cluster::{ClusterState, Entry, Outcome, Timestamp};
+use bramble_cluster::{ClusterState, Command, Entry, Outcome, Timestamp, format};
 use futures_util::{Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot,
@@ -21,6 +21,12 @@ use crate::consensus::{
     space::{FOLLOWER_MIN_FREE_BYTES, Space},
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
+
+/// The largest encoded command that is applied on Raft's worker thread.
+const INLINE_BYTES: usize = 4 * 1024;
+/// A service is checked against every other service, once for each port that it publishes.
+const INLINE_SERVICES: usize = 256;
+const INLINE_PORTS: usize = 16;
 
 /// The timestamp of the last applied entry, for a new leader's clock.
 #[derive(Debug, Clone, Default)]
@@ -88,17 +94,19 @@ impl StateMachine {
     /// Applies one entry. A timestamp earlier than the previous entry's, from a leader whose clock
     /// was behind, is clamped so that time never runs backwards.
     ///
-    /// A large entry can take longer than a lease, so this runs on a blocking thread.
-    async fn apply_entry(&mut self, mut entry: Arc<Entry>) -> Vec<Outcome> {
+    /// A large entry or a long batch can take longer than a lease, so they run on a blocking thread.
+    async fn apply_entry(&mut self, mut entry: Arc<Entry>, is_first: bool) -> Vec<Outcome> {
+        let is_inline = is_first && is_cheap(&self.state, &entry.commands);
         let (mut state, at) = (mem::take(&mut self.state), self.at.max(entry.at));
-        let (state, outcomes) = bramble_threads::blocking(move || {
+        let apply = move || {
             if entry.at < at {
                 Arc::make_mut(&mut entry).at = at;
             }
             let outcomes = state.apply(&entry);
             (state, outcomes)
-        })
-        .await;
+        };
+        let (state, outcomes) =
+            if is_inline { apply() } else { bramble_threads::blocking(apply).await };
         (self.state, self.at) = (state, at);
         outcomes
     }
@@ -144,8 +152,8 @@ impl RaftStateMachine<Types> for StateMachine {
                     Vec::new()
                 }
                 EntryPayload::Normal(Payload::Entry(proposal)) => {
-                    is_changed = true;
-                    self.apply_entry(proposal.0).await
+                    let is_first = !mem::replace(&mut is_changed, true);
+                    self.apply_entry(proposal.0, is_first).await
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = AppliedMembership::new(Some(entry.log_id), membership);
@@ -227,8 +235,42 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     }
 }
 
+/// Whether applying the commands is too short to delay a heartbeat, or to be worth two thread
+/// switches. Size alone does not tell: a small command can change every task.
+fn is_cheap(state: &ClusterState, commands: &[Command]) -> bool {
+    let is_bounded = match commands {
+        [Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }] => {
+            state.services().len() <= INLINE_SERVICES && spec.endpoint.ports.len() <= INLINE_PORTS
+        }
+        [Command::ReportTasks { reports, .. }] => reports.len() == 1,
+        _ => false,
+    };
+    is_bounded && format::encode(commands).len() <= INLINE_BYTES
+}
+
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SnapshotError> + Send + 'static,
 ) -> io::Result<T> {
     Ok(bramble_threads::spawn_blocking(work).await.map_err(io::Error::other)??)
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::NodeId;
+
+    use super::*;
+    use crate::consensus_handle::in_memory::service;
+
+    #[test]
+    fn only_one_small_command_with_bounded_work_is_cheap() {
+        let (state, mut large) = (ClusterState::default(), service(1, 1));
+        if let Command::CreateService { spec, .. } = &mut large {
+            spec.labels.insert("note".to_owned(), "x".repeat(INLINE_BYTES));
+        }
+        let removal = Command::RemoveNode { id: NodeId::from_random(1), is_forced: true };
+        assert!(is_cheap(&state, &[service(1, 1)]));
+        assert!(!is_cheap(&state, &[service(1, 1), service(2, 1)]));
+        assert!(!is_cheap(&state, &[large]));
+        assert!(!is_cheap(&state, &[removal]));
+    }
 }
