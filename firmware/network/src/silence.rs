@@ -14,7 +14,7 @@ use std::{
 };
 
 use bramble_cluster::{NetworkMap, NodeId};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use tokio::{
     net::UdpSocket,
     sync::watch,
@@ -29,9 +29,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// alarms when this node is slow to read replies, or was stalled and sent nothing.
 const MAX_MISSED_PROBES: u8 = 2;
 /// Delay before reopening the socket.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Enough for a reply's IP and ICMP headers.
-const ANSWER: usize = 128;
+const REPLY_BYTES: usize = 128;
 
 /// The number of probes since each monitored node's last reply.
 #[derive(Debug, Default)]
@@ -39,33 +39,33 @@ struct MissedProbes(BTreeMap<NodeId, (IpAddr, u8)>);
 
 impl MissedProbes {
     /// Counts another probe for each node. Returns the unreachable ones.
-    fn ask(&mut self, nodes: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
+    fn probe(&mut self, nodes: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
         self.0.retain(|id, (ip, _)| nodes.get(id) == Some(ip));
         for (id, ip) in nodes {
-            let (_, asked) = self.0.entry(*id).or_insert((*ip, 0));
-            *asked = asked.saturating_add(1);
+            let (_, missed) = self.0.entry(*id).or_insert((*ip, 0));
+            *missed = missed.saturating_add(1);
         }
         self.0
             .iter()
-            .filter(|(_, (_, asked))| *asked > MAX_MISSED_PROBES)
+            .filter(|(_, (_, missed))| *missed > MAX_MISSED_PROBES)
             .map(|(id, _)| *id)
             .collect()
     }
 
     fn handle_packet(&mut self, from: IpAddr) {
-        for (_, asked) in self.0.values_mut().filter(|(ip, _)| *ip == from) {
-            *asked = 0;
+        for (_, missed) in self.0.values_mut().filter(|(ip, _)| *ip == from) {
+            *missed = 0;
         }
     }
 }
 
 /// The other nodes that new connections may be sent to.
 fn serving(map: &NetworkMap, me: NodeId) -> BTreeMap<NodeId, IpAddr> {
-    let is_reached = |service| {
+    let has_frontend = |service| {
         let endpoint = map.endpoints.get(service);
         endpoint.is_some_and(|it| !it.ports.is_empty() || !it.addresses.is_empty())
     };
-    let tasks = map.tasks.values().filter(|task| task.is_serving && is_reached(&task.service));
+    let tasks = map.tasks.values().filter(|task| task.is_serving && has_frontend(&task.service));
     let nodes: BTreeSet<NodeId> = tasks.map(|task| task.node).filter(|node| *node != me).collect();
     nodes.into_iter().filter_map(|id| Some((id, map.nodes.get(&id)?.ip?))).collect()
 }
@@ -74,74 +74,105 @@ fn serving(map: &NetworkMap, me: NodeId) -> BTreeMap<NodeId, IpAddr> {
 pub(crate) async fn listen(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
-    silent: watch::Sender<BTreeSet<NodeId>>,
+    unreachable: watch::Sender<BTreeSet<NodeId>>,
 ) -> Infallible {
-    let mut hearing = MissedProbes::default();
+    let mut probes = MissedProbes::default();
     loop {
         // Stay idle while no other node has a backend.
         if map.wait_for(|map| !serving(map, me).is_empty()).await.is_err() {
             std::future::pending::<()>().await;
         }
-        if let Err(error) = ask(me, &mut map, &mut hearing, &silent).await {
+        if let Err(error) = probe(me, &mut map, &mut probes, &unreachable).await {
             tracing::warn!(%error, "failed to probe the other nodes");
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
 /// Probes until no other node has a backend.
-async fn ask(
+async fn probe(
     me: NodeId,
     map: &mut watch::Receiver<Arc<NetworkMap>>,
-    hearing: &mut MissedProbes,
-    silent: &watch::Sender<BTreeSet<NodeId>>,
+    probes: &mut MissedProbes,
+    unreachable: &watch::Sender<BTreeSet<NodeId>>,
 ) -> io::Result<()> {
-    let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
-    socket.set_nonblocking(true)?;
-    // A raw socket, wrapped only for the asynchronous datagram API.
-    let socket = UdpSocket::from_std(socket.into())?;
+    let socket = open_socket()?;
+    let mut nodes = serving(&map.borrow_and_update(), me);
     let mut ticks = interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut answer = [0; ANSWER];
+    let mut packet = [0; REPLY_BYTES];
     loop {
         tokio::select! {
-            received = socket.recv_from(&mut answer) => {
-                if let Ok((length, from)) = received && is_answer(&answer[..length]) {
-                    hearing.handle_packet(from.ip());
+            received = socket.recv_from(&mut packet) => {
+                if let Ok((length, from)) = received && is_echo_reply(&packet[..length]) {
+                    probes.handle_packet(from.ip());
                 }
             }
             _ = ticks.tick() => {
-                let nodes = serving(&map.borrow_and_update(), me);
-                publish(silent, hearing.ask(&nodes));
+                if map.has_changed().unwrap_or(true) {
+                    nodes = serving(&map.borrow_and_update(), me);
+                }
+                publish(unreachable, probes.probe(&nodes));
                 if nodes.is_empty() {
                     return Ok(());
                 }
                 for ip in nodes.values() {
                     // A failed send counts as an unanswered probe.
-                    drop(socket.send_to(&QUESTION, SocketAddr::new(*ip, 0)).await);
+                    drop(socket.send_to(&ECHO_REQUEST, SocketAddr::new(*ip, 0)).await);
                 }
             }
         }
     }
 }
 
+/// Opens a raw ICMP socket, wrapped only for the asynchronous datagram API.
+fn open_socket() -> io::Result<UdpSocket> {
+    let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
+    socket.set_nonblocking(true)?;
+    if let Err(error) = socket.attach_filter(&ECHO_REPLIES) {
+        tracing::debug!(%error, "failed to filter ICMP packets in the kernel");
+    }
+    UdpSocket::from_std(socket.into())
+}
+
+/// A classic BPF filter. Without it, every probe from another node would wake this thread.
+const ECHO_REPLIES: [SockFilter; 5] = [
+    SockFilter::new(0xb1, 0, 0, 0), // ldxb: the length of the IP header
+    SockFilter::new(0x50, 0, 0, 0), // ldb [x]: the ICMP type
+    SockFilter::new(0x15, 0, 1, 0), // jeq: echo reply
+    SockFilter::new(0x06, 0, 0, u32::MAX), // ret: accept
+    SockFilter::new(0x06, 0, 0, 0), // ret: drop
+];
+
 /// An echo request, with its checksum.
-const QUESTION: [u8; 8] = [8, 0, 0xda, 0xe0, 0x1d, 0x1f, 0, 0];
+const ECHO_REQUEST: [u8; 8] = [8, 0, 0xda, 0xe0, 0x1d, 0x1f, 0, 0];
 
 /// Whether an IPv4 packet is a reply to this node's probe.
-fn is_answer(packet: &[u8]) -> bool {
+fn is_echo_reply(packet: &[u8]) -> bool {
     let header = usize::from(packet.first().copied().unwrap_or_default() & 0x0f) * 4;
     let message = packet.get(header..).unwrap_or_default();
-    message.first() == Some(&0) && message.get(4..6) == Some(&QUESTION[4..6])
+    message.first() == Some(&0) && message.get(4..6) == Some(&ECHO_REQUEST[4..6])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+    async fn the_socket_receives_replies_but_no_requests() {
+        let (socket, mut packet) = (open_socket().unwrap(), [0; REPLY_BYTES]);
+        socket.send_to(&ECHO_REQUEST, "127.0.0.1:0").await.unwrap();
+        while !is_echo_reply(&packet) {
+            let received = tokio::time::timeout(Duration::from_secs(30), socket.recv(&mut packet));
+            let length = received.await.unwrap().unwrap();
+            assert!(!packet[..length].ends_with(&ECHO_REQUEST));
+        }
+    }
+
     #[test]
     fn the_probe_has_a_valid_checksum() {
-        let words = QUESTION.chunks(2).map(|it| u32::from(u16::from_be_bytes([it[0], it[1]])));
+        let words = ECHO_REQUEST.chunks(2).map(|it| u32::from(u16::from_be_bytes([it[0], it[1]])));
         let sum: u32 = words.sum();
         assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff);
     }
@@ -149,23 +180,23 @@ mod tests {
     #[test]
     fn only_matching_echo_replies_count() {
         let packet = |message: &[u8]| [&[0x45; 1][..], &[0; 19], message].concat();
-        assert!(is_answer(&packet(&[0, 0, 0, 0, 0x1d, 0x1f, 0, 0])));
-        assert!(!is_answer(&packet(&QUESTION)), "a question");
-        assert!(!is_answer(&packet(&[0, 0, 0, 0, 1, 2, 0, 0])), "another program's reply");
-        assert!(!is_answer(&[]) && !is_answer(&[0x4f; 7]));
+        assert!(is_echo_reply(&packet(&[0, 0, 0, 0, 0x1d, 0x1f, 0, 0])));
+        assert!(!is_echo_reply(&packet(&ECHO_REQUEST)), "an echo request");
+        assert!(!is_echo_reply(&packet(&[0, 0, 0, 0, 1, 2, 0, 0])), "another program's reply");
+        assert!(!is_echo_reply(&[]) && !is_echo_reply(&[0x4f; 7]));
     }
 
     #[test]
     fn a_node_is_unreachable_from_two_lost_replies_until_it_responds() {
         let (id, ip) = (NodeId::from_random(2), IpAddr::from([10, 0, 0, 2]));
-        let (mut hearing, nodes) = (MissedProbes::default(), BTreeMap::from([(id, ip)]));
+        let (mut probes, nodes) = (MissedProbes::default(), BTreeMap::from([(id, ip)]));
         for _ in 0..2 {
-            assert!(hearing.ask(&nodes).is_empty() && hearing.ask(&nodes).is_empty());
-            assert!((0..300).all(|_| hearing.ask(&nodes) == [id].into()));
-            hearing.handle_packet(ip);
+            assert!(probes.probe(&nodes).is_empty() && probes.probe(&nodes).is_empty());
+            assert!((0..300).all(|_| probes.probe(&nodes) == [id].into()));
+            probes.handle_packet(ip);
         }
         assert!(
-            (0..9).all(|_| hearing.ask(&BTreeMap::new()).is_empty()),
+            (0..9).all(|_| probes.probe(&BTreeMap::new()).is_empty()),
             "the node is no longer monitored"
         );
     }
