@@ -39,9 +39,8 @@ pub async fn follow(
             claimed.insert(HTTP);
         }
         // Port 80 only redirects to port 443.
-        free.send_replace(
-            [HTTPS, HTTP].into_iter().take_while(|it| !claimed.contains(it)).collect(),
-        );
+        let unclaimed = [HTTPS, HTTP].into_iter().take_while(|it| !claimed.contains(it)).collect();
+        free.send_if_modified(|current| std::mem::replace(current, unclaimed) != *current);
         tokio::select! {
             _ = agent.wait(), if node.is_none() => {}
             changed = maps.changed() => changed.map_err(|_| Stopped("the agent"))?,
