@@ -5,6 +5,7 @@ mod backups;
 mod catalog;
 mod containers;
 mod files;
+mod idle;
 mod import;
 mod ingress;
 mod mesh;

@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 use super::ask;
 use crate::lab::Lab;
 
+const UPDATE: &str = "/services/written/update?version=0";
+
 /// A client with a persistent connection.
 struct Writer<S>(BufReader<S>);
 
@@ -46,9 +48,13 @@ impl<S: Read + Write> Writer<S> {
 
     /// The mean latency of a hundred label updates.
     fn write(&mut self) -> Duration {
+        self.mean_latency(UPDATE, |value| service("written", 0, value))
+    }
+
+    fn mean_latency(&mut self, path: &str, body: impl Fn(u32) -> Value) -> Duration {
         let began = Instant::now();
         for value in 0..100 {
-            self.post("/services/written/update?version=0", &service("written", 0, value));
+            self.post(path, &body(value));
         }
         began.elapsed() / 100
     }
@@ -109,9 +115,10 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
 struct Etcd(Child);
 
 impl Etcd {
-    fn on(lab: &Lab, node: u8) -> Self {
+    /// Clients connect to `port`, and peers to the next port with `scheme`.
+    fn on(lab: &Lab, node: u8, scheme: &str, port: u16) -> Self {
         let program = std::env::var("BRAMBLE_ETCD").expect("`tests/run bench` provides etcd");
-        let peer = |node| format!("http://10.67.0.{node}:2380");
+        let peer = |node| format!("{scheme}://10.67.0.{node}:{}", port + 1);
         let all = [1, 2, 3].map(|node| format!("{node}={}", peer(node))).join(",");
         let mut etcd = lab.on_node(node, &program);
         etcd.args(["--name", &node.to_string(), "--initial-cluster", &all]);
@@ -121,13 +128,17 @@ impl Etcd {
             "--initial-advertise-peer-urls",
             &peer(node),
         ]);
-        etcd.arg("--data-dir").arg(lab.directory().join(node.to_string()).join("etcd"));
+        let client = format!("http://127.0.0.1:{port}");
+        etcd.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
+        etcd.args((scheme == "https").then_some("--peer-auto-tls"));
+        etcd.arg("--data-dir")
+            .arg(lab.directory().join(node.to_string()).join(format!("etcd-{port}")));
         Self(etcd.stderr(Stdio::null()).spawn().expect("etcd starts"))
     }
 
     /// Connects to a node's etcd member if it is the leader.
-    fn leading(lab: &Lab, node: u8) -> Option<Writer<TcpStream>> {
-        let stream = on(&lab.network(node), || TcpStream::connect("127.0.0.1:2379")).join();
+    fn leading(lab: &Lab, node: u8, port: u16) -> Option<Writer<TcpStream>> {
+        let stream = on(&lab.network(node), move || TcpStream::connect(("127.0.0.1", port))).join();
         let mut writer = Writer(BufReader::new(stream.ok()?.ok()?));
         let status: Value =
             serde_json::from_slice(&writer.post("/v3/maintenance/status", &json!({}))).ok()?;
@@ -141,26 +152,41 @@ impl Drop for Etcd {
     }
 }
 
-/// Both use HTTP and JSON against the leader of three nodes. etcd's peers do not use TLS.
+/// Each client sends JSON over plain HTTP to the leader of three nodes. One etcd cluster uses TLS
+/// between its peers, as Bramble does, and the other does not.
 #[test]
 fn write_latency_is_comparable_to_etcd() {
     let lab = Lab::with_whoami(3);
-    let _members = [1, 2, 3].map(|node| Etcd::on(&lab, node));
-    let leading = || (1..=3).find_map(|node| Etcd::leading(&lab, node));
-    lab.wait("etcd has a leader", || leading().is_some());
-    let (mut theirs, mut ours) =
-        (leading().expect("it leads"), Writer::at(&lab, lab.leader(1).expect("a leader")));
+    let [(_plain_members, mut plain), (_tls_members, mut tls)] = [("http", 2379), ("https", 2479)]
+        .map(|(scheme, port)| {
+            let members = [1, 2, 3].map(|node| Etcd::on(&lab, node, scheme, port));
+            let leading = || (1..=3).find_map(|node| Etcd::leading(&lab, node, port));
+            lab.wait("etcd has a leader", || leading().is_some());
+            (members, leading().expect("it leads"))
+        });
+    let leader = lab.leader(1).expect("a leader");
+    let mut ours = Writer::at(&lab, leader);
     ours.post("/services/create", &service("written", 0, 0));
-    let mut times = [const { Vec::new() }; 2];
+    // `docker service update` sends back the image's digest, which saves resolving the tag.
+    let stored = lab.get(leader, "/services/written").expect("the service exists");
+    let with_digest = |value| {
+        let mut spec = service("written", 0, value);
+        spec["TaskTemplate"]["ContainerSpec"]["Image"] =
+            stored["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].clone();
+        spec
+    };
+    let put = |value| json!({"key": "d2Vi", "value": format!("{value:0256}")});
+    let mut times = [const { Vec::new() }; 4];
+    // Alternate, so that background load affects all equally.
     for _ in 0..figures::rounds(15) {
         times[0].push(ours.write());
-        let began = Instant::now();
-        for value in 0..100 {
-            theirs.post("/v3/kv/put", &json!({"key": "d2Vi", "value": format!("{value:0256}")}));
-        }
-        times[1].push(began.elapsed() / 100);
+        times[1].push(plain.mean_latency("/v3/kv/put", put));
+        times[2].push(ours.mean_latency(UPDATE, with_digest));
+        times[3].push(tls.mean_latency("/v3/kv/put", put));
     }
-    let [ours, theirs] = times.map(figures::median);
-    println!("a write takes {:.2} ms, one of etcd {:.2} ms", ours * 1e3, theirs * 1e3);
-    figures::tell("write-etcd", ours / theirs, "times");
+    let [ours, plain, pinned, tls] = times.map(|times| figures::median(times) * 1e3);
+    println!("Bramble: {ours:.2} ms, or {pinned:.2} ms with an image digest");
+    println!("etcd: {plain:.2} ms, or {tls:.2} ms with TLS");
+    figures::tell("write-etcd", ours / plain, "times");
+    figures::tell("write-etcd-tls", ours / tls, "times");
 }
