@@ -115,16 +115,11 @@ open_store() {
 
 wait_for_ntfy() { wait_until prints 1 '"healthy":true' fetch --max-time 3 http://ntfysh.local/v1/health; }
 
-# The static binary does not use nss-mdns.
-list_nodes_by_name() {
-    timeout 5 "$BINARY" --host "tcp://$(getent ahostsv4 bramble.local | awk 'NR==1 {print $1}'):2376" node ls
-}
-
 # Without a registry, the other nodes must first have copied the proxy's image.
 pull_plug() {
     wait_until prints 3 'bramble-ingress.*Running +Running' bramble ps || return
     unplugged="$(bramble service ps ntfysh_app --filter desired-state=running --format '{{.Node}}')" &&
-        lab kill "${unplugged#board}" && wait_until prints 1 "$unplugged +Down" list_nodes_by_name
+        lab kill "${unplugged#board}" && wait_until prints 1 "$unplugged +Down" timeout 10 "$BINARY" node ls
 }
 
 plug_in() { lab start "${unplugged#board}" && wait_until prints 3 Ready bramble node ls; }

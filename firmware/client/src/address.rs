@@ -14,7 +14,6 @@ use rustls::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
@@ -84,7 +83,7 @@ impl Address {
                 let error_context = || format!("cannot connect to the node at {self}");
                 let name = ServerName::try_from(host.clone()).with_context(error_context)?;
                 let open = async {
-                    let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                    let stream = bramble_http::connect(host, *port).await?;
                     TlsConnector::from(Arc::clone(config)).connect(name, stream).await
                 };
                 let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
