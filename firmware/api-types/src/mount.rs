@@ -96,8 +96,8 @@ impl Mount {
                     ..base
                 }
             }
-            MountKind::Volume { name, labels, no_copy: is_not_filled, options } => {
-                let (no_copy, labels) = (*is_not_filled, labels.clone());
+            MountKind::Volume { name, labels, no_copy, options } => {
+                let (no_copy, labels) = (*no_copy, labels.clone());
                 let driver = Driver { name: "local".to_owned(), options: options.clone() };
                 let driver_config = (!options.is_empty()).then_some(driver);
                 let subpath =
