@@ -81,7 +81,7 @@ pub(crate) fn differences(key_path: &str, ours: &Value, theirs: &Value, found: &
 fn compare(files: &[PathBuf]) -> Option<Vec<String>> {
     let name = files[0].file_name().unwrap_or_default().to_string_lossy().into_owned();
     match (bramble_output(files), docker_output(files)) {
-        (Ok(bramble_output), Some(docker_output)) => {
+        (Ok(ours), Some(theirs)) => {
             let mut found = Vec::new();
             differences(&name, &ours, &theirs, &mut found);
             Some(found)

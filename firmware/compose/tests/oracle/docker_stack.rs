@@ -72,7 +72,7 @@ fn compare(file: &Path, directory: &Path) -> Option<Vec<String>> {
     fs::write(&written, docker_output(file)?).expect("write the file");
     let mut found = Vec::new();
     match (bramble_output(file), bramble_output(&written)) {
-        (Ok(bramble_output), Ok(docker_output)) => differences(&name, &ours, &theirs, &mut found),
+        (Ok(ours), Ok(theirs)) => differences(&name, &ours, &theirs, &mut found),
         (Err(ours), Err(theirs)) if ours == theirs => {}
         (ours, theirs) => found.push(format!("{name}: {:?} is not {:?}", ours.err(), theirs.err())),
     }
