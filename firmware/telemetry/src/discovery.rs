@@ -141,10 +141,9 @@ pub(crate) fn node_config(node: NodeId, report: &NodeReport, accepts_commands: b
     );
     if let Some(cluster) = report.cluster {
         let topic = of_member(cluster, node, "state");
-        let state_name =
-            json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
+        let state = json!({"device_class": "enum", "options": NODE_STATES, "state_topic": topic});
         let tasks = json!({"state_class": "measurement", "state_topic": topic});
-        builder.sensor("state", "State", state_name);
+        builder.sensor("state", "State", state);
         builder.sensor("tasks", "Tasks", tasks);
         let system =
             || update(topic, accepts_commands.then(|| of_member(cluster, node, "set/update")));
