@@ -105,12 +105,8 @@ pub(crate) fn node_config(node: NodeId, report: &NodeReport, accepts_commands: b
     let backups = (!report.backups.is_empty()).then(|| oldest_backup(&builder.state));
     builder.control("sensor", "oldest_backup", "Oldest backup", backups);
     if report.power.is_some() {
-        builder.entity(
-            "binary_sensor",
-            "undervoltage",
-            "Undervoltage",
-            flag("problem", "undervoltage"),
-        );
+        let undervoltage = flag("problem", "undervoltage");
+        builder.entity("binary_sensor", "undervoltage", "Undervoltage", undervoltage);
         builder.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
     }
     if report.sensor_readings.temperature_millicelsius.is_some() {
