@@ -81,7 +81,7 @@ use self::{
     reachability::Reachability,
     runtime::spawn_on,
     space::Space,
-    state_machine::{LastInstant, StateMachine},
+    state_machine::{LastEntryTime, StateMachine},
     store::LogStore,
     transport::Transport,
     types::{Types, Voter},
@@ -151,7 +151,7 @@ struct Inner {
     reachability: Reachability,
     view: LocalView,
     clock: ClusterClock,
-    last_instant: LastInstant,
+    last_entry_time: LastEntryTime,
     state: watch::Sender<Arc<ClusterState>>,
     leadership: watch::Sender<Leadership>,
     failure: watch::Sender<Option<String>>,
@@ -178,7 +178,7 @@ impl fmt::Debug for Inner {
 impl Inner {
     /// The cluster's time, given this node's role in `leadership`.
     fn now(&self, leadership: &Leadership) -> Timestamp {
-        let last_entry = self.last_instant.get();
+        let last_entry = self.last_entry_time.get();
         if leadership.is_leader_here {
             self.clock.now(leadership.term, last_entry)
         } else {
@@ -227,7 +227,7 @@ impl Consensus {
                 reachability,
                 view,
                 clock: ClusterClock::new(config.wall_clock, config.reported_time),
-                last_instant: LastInstant::default(),
+                last_entry_time: LastEntryTime::default(),
                 state: watch::Sender::new(Arc::default()),
                 leadership: watch::Sender::new(Leadership::default()),
                 failure: watch::Sender::new(None),
@@ -425,7 +425,7 @@ impl Consensus {
             Arc::clone(&space),
             image,
             self.inner.state.clone(),
-            self.inner.last_instant.clone(),
+            self.inner.last_entry_time.clone(),
         )
         .map_err(|error| restore_error(error.to_string()))?;
         let (links, view) = (self.inner.links.clone(), self.inner.view.clone());

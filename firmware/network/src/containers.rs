@@ -18,9 +18,9 @@ use crate::{
     container_links::{ContainerLinks, LinkError},
     floating_ip,
     linked::{LinkMap, RESOLVER},
+    liveness,
     mesh::{self, MeshInputs, TunnelKeys},
     names::{DnsClient, DnsClients, NameServer, OwnNames},
-    silence,
 };
 
 /// Retry delay for binding the DNS server, whose address the mesh assigns.
@@ -88,7 +88,7 @@ async fn run_mesh(
         };
         let work = async move {
             tokio::select! {
-                never = silence::listen(node, map, sender) => never,
+                never = liveness::listen(node, map, sender) => never,
                 never = mesh::run(node, inputs) => never,
             }
         };

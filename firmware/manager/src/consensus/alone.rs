@@ -16,9 +16,9 @@ use super::{
     CLOSE_TIMEOUT, Consensus, StartError,
     directory::{self, OpenedStorage},
     era,
-    snapshot::{Head, Image},
+    snapshot::{SnapshotContents, SnapshotHeader},
     space::Space,
-    state_machine::{LastInstant, StateMachine},
+    state_machine::{LastEntryTime, StateMachine},
     store::LogStore,
     types::{Position, VoterSets},
 };
@@ -82,7 +82,8 @@ impl Consensus {
         let (directory, node, key) = self.inner.disk();
         let mut opened =
             bramble_threads::blocking(move || directory::open(&directory, node, &key)).await?;
-        let Image { head, mut state } = self.replay(&mut opened).await.map_err(failed)?;
+        let SnapshotContents { head, mut state } =
+            self.replay(&mut opened).await.map_err(failed)?;
         if state.cluster().is_none() || (opened.is_catching_up && state.node(node).is_none()) {
             return Ok(false);
         }
@@ -96,8 +97,10 @@ impl Consensus {
         let term = era::next(opened.log.vote().map_or(0, |vote| vote.term).max(last.term));
         let applied = Some(Position { term, index: last.index + 1 });
         let voters = VoterSets { sets: vec![BTreeSet::from([node])], learners: BTreeSet::new() };
-        let image =
-            Image { head: Head { applied, voters_since: applied, voters, at: head.at }, state };
+        let image = SnapshotContents {
+            head: SnapshotHeader { applied, voters_since: applied, voters, at: head.at },
+            state,
+        };
         let directory = self.inner.directory.clone();
         bramble_threads::blocking(move || {
             directory::restart_from_snapshot(&directory, opened, &image)
@@ -107,7 +110,7 @@ impl Consensus {
     }
 
     /// The state after the last entry of the log.
-    async fn replay(&self, opened: &mut OpenedStorage) -> io::Result<Image> {
+    async fn replay(&self, opened: &mut OpenedStorage) -> io::Result<SnapshotContents> {
         let image = opened.image.take();
         let after = |position: Option<Position>| position.map_or(0, |it| it.index + 1);
         let range =
@@ -115,7 +118,7 @@ impl Consensus {
         let space = Arc::new(Space::new(self.inner.directory.clone()));
         let (snapshots, unpublished) = (Arc::clone(&opened.snapshots), watch::Sender::default());
         let mut machine =
-            StateMachine::new(snapshots, space, image, unpublished, LastInstant::default())?;
+            StateMachine::new(snapshots, space, image, unpublished, LastEntryTime::default())?;
         let mut store = LogStore::new(Arc::clone(&opened.log));
         let entries = store.entries_stream(range).await;
         machine.apply(entries.map_ok(|entry| (entry, None)).boxed()).await?;

@@ -32,7 +32,7 @@ const STAGING_EXTENSION: &str = "anew";
 pub(super) struct OpenedStorage {
     pub(super) log: Arc<Log>,
     pub(super) snapshots: Arc<SnapshotDirectory>,
-    pub(super) image: Option<snapshot::Image>,
+    pub(super) image: Option<snapshot::SnapshotContents>,
     /// Whether the log is still catching up; see [`voters`](super::voters).
     pub(super) is_catching_up: bool,
 }
@@ -146,7 +146,7 @@ pub(super) fn delete_log(directory: &Path, node: NodeId, key: &DiskKey) -> Resul
 pub(super) fn restart_from_snapshot(
     directory: &Path,
     opened: OpenedStorage,
-    image: &snapshot::Image,
+    image: &snapshot::SnapshotContents,
 ) -> Result<(), StartError> {
     opened.snapshots.save(image)?;
     if opened.is_catching_up {

@@ -18,7 +18,7 @@ use super::{
     directory::SUCCESSOR_FILE,
     local_view::Event,
     log::Log,
-    snapshot::Image,
+    snapshot::SnapshotContents,
     types::{Position, RaftVote},
     wire::{RemovalNotice, Reply},
 };
@@ -41,7 +41,11 @@ pub(super) const fn next(term: u64) -> u64 {
 
 /// Moves the vote into the snapshot's era. Saving the snapshot is the atomic step that forces a new
 /// cluster, so this runs at every start.
-pub(super) async fn enter(log: &Log, node: NodeId, image: Option<&Image>) -> io::Result<()> {
+pub(super) async fn enter(
+    log: &Log,
+    node: NodeId,
+    image: Option<&SnapshotContents>,
+) -> io::Result<()> {
     let term = image.and_then(|image| image.head.applied).map_or(0, |it| start(it.term));
     if log.vote().map_or(0, |vote| vote.term) >= term {
         return Ok(());

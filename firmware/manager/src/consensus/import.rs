@@ -30,7 +30,7 @@ use super::{
         segment::Segment,
     },
     propose::PROPOSAL_BYTES,
-    snapshot::{Head, Image, SnapshotDirectory},
+    snapshot::{SnapshotContents, SnapshotDirectory, SnapshotHeader},
     types::{Content, ImportedState, Item, Position},
 };
 
@@ -41,14 +41,14 @@ const STAGING: &str = "import";
 #[derive(Debug, PartialEq)]
 struct Converted {
     summary: Summary,
-    snapshot: Image,
+    snapshot: SnapshotContents,
     uncommitted: Vec<Item>,
 }
 
 /// The state machine of format 1.
 #[derive(Debug, Default, PartialEq)]
 struct Machine {
-    head: Head,
+    head: SnapshotHeader,
     state: format1::State,
 }
 
@@ -112,7 +112,8 @@ fn convert(log: &OldLog, mut machine: Machine) -> Result<Converted, StartError> 
     while let Some((position, content)) = entries.next_if(|(at, _)| Some(*at) <= log.committed) {
         machine.apply(*position, content)?;
     }
-    let snapshot = Image { head: machine.head.clone(), state: Arc::new(machine.state.upgrade()) };
+    let snapshot =
+        SnapshotContents { head: machine.head.clone(), state: Arc::new(machine.state.upgrade()) };
     let mut uncommitted = Vec::new();
     for (position, content) in entries {
         machine.apply(*position, content)?;

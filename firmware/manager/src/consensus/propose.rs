@@ -236,7 +236,7 @@ impl Consensus {
                 return Err(Refusal::NotLeader(self.inner.leadership.borrow().leader));
             }
             self.check_space(&running, &commands).await?;
-            let at = self.inner.clock.stamp(term, self.inner.last_instant.get(), &commands);
+            let at = self.inner.clock.stamp(term, self.inner.last_entry_time.get(), &commands);
             let proposal = Proposal(Arc::new(Entry { at, commands: commands.clone() }));
             let proposal = Payload::Entry(proposal);
             let result = self.await_commit(running.raft.client_write(proposal)).await?;

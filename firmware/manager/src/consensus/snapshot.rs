@@ -34,16 +34,16 @@ const NAME: &str = "snapshot";
 
 /// The result of applying the log up to a position.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Image {
+pub(crate) struct SnapshotContents {
     /// The log position and membership.
-    pub(crate) head: Head,
+    pub(crate) head: SnapshotHeader,
     /// The cluster's state.
     pub(crate) state: Arc<ClusterState>,
 }
 
 /// Snapshot metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct SnapshotHeader {
     /// The last entry that the snapshot includes.
     pub(crate) applied: Option<Position>,
     /// The position of the membership entry.
@@ -57,7 +57,7 @@ pub(crate) struct Head {
 /// The body of the file.
 #[derive(Serialize, Deserialize)]
 struct Body {
-    head: Head,
+    head: SnapshotHeader,
     /// The state in the separately versioned encoding of `cluster`.
     state: Vec<u8>,
 }
@@ -154,7 +154,7 @@ impl SnapshotFile {
     }
 
     /// Reads and decodes the snapshot.
-    pub(crate) fn read(&self) -> Result<Image, SnapshotError> {
+    pub(crate) fn read(&self) -> Result<SnapshotContents, SnapshotError> {
         decode(&self.bytes()?)
     }
 }
@@ -164,7 +164,7 @@ impl SnapshotFile {
 pub(crate) struct SnapshotDirectory {
     directory: PathBuf,
     key: DiskKey,
-    current: Mutex<Option<(Head, SnapshotFile)>>,
+    current: Mutex<Option<(SnapshotHeader, SnapshotFile)>>,
     /// Held during a save. `current` is not, because the consensus runtime reads it.
     saving: Mutex<()>,
 }
@@ -174,7 +174,7 @@ impl SnapshotDirectory {
     pub(crate) fn open(
         directory: &Path,
         key: &DiskKey,
-    ) -> Result<(Self, Option<Image>), SnapshotError> {
+    ) -> Result<(Self, Option<SnapshotContents>), SnapshotError> {
         let with_current = |current| Self {
             directory: directory.to_owned(),
             key: key.clone(),
@@ -207,12 +207,15 @@ impl SnapshotDirectory {
     }
 
     /// The snapshot, if there is one.
-    pub(crate) fn current(&self) -> Option<(Head, SnapshotFile)> {
+    pub(crate) fn current(&self) -> Option<(SnapshotHeader, SnapshotFile)> {
         self.lock().clone()
     }
 
     /// Durably saves `image` as the snapshot, unless the current one is at least as new.
-    pub(crate) fn save(&self, image: &Image) -> Result<(Head, SnapshotFile), SnapshotError> {
+    pub(crate) fn save(
+        &self,
+        image: &SnapshotContents,
+    ) -> Result<(SnapshotHeader, SnapshotFile), SnapshotError> {
         let bytes = self.key.seal(MAGIC_PREFIX, &encode(image)?);
         let path = self.directory.join(NAME);
         let failed = |action| {
@@ -236,7 +239,7 @@ impl SnapshotDirectory {
         Ok(self.lock().insert((image.head.clone(), file)).clone())
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<(Head, SnapshotFile)>> {
+    fn lock(&self) -> MutexGuard<'_, Option<(SnapshotHeader, SnapshotFile)>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -257,7 +260,7 @@ pub(crate) fn reencrypt(
     })
 }
 
-impl Head {
+impl SnapshotHeader {
     /// Converts to openraft's metadata.
     pub(crate) fn meta(&self) -> io::Result<SnapshotMeta> {
         let membership = RaftMembership::try_from(self.voters.clone())?;
@@ -268,7 +271,7 @@ impl Head {
     }
 }
 
-fn encode(image: &Image) -> Result<Vec<u8>, SnapshotError> {
+fn encode(image: &SnapshotContents) -> Result<Vec<u8>, SnapshotError> {
     let state = bramble_cluster::snapshot::encode(&image.state);
     frame(&Body { head: image.head.clone(), state })
 }
@@ -279,7 +282,7 @@ fn frame(body: &Body) -> Result<Vec<u8>, SnapshotError> {
     Ok([&MAGIC, crc32fast::hash(&body).to_le_bytes().as_slice(), &body].concat())
 }
 
-fn decode(bytes: &[u8]) -> Result<Image, SnapshotError> {
+fn decode(bytes: &[u8]) -> Result<SnapshotContents, SnapshotError> {
     let corrupt = |reason: &str| SnapshotError::Damaged { reason: reason.to_owned() };
     let (head, body) =
         bytes.split_at_checked(HEADER_BYTES).ok_or_else(|| corrupt("the file is truncated"))?;
@@ -298,7 +301,7 @@ fn decode(bytes: &[u8]) -> Result<Image, SnapshotError> {
     let body: Body = postcard::from_bytes(body).map_err(|error| corrupt(&error.to_string()))?;
     let state = decode_state(&body.state)?;
     body.head.meta().map_err(|error| corrupt(&error.to_string()))?;
-    Ok(Image { head: body.head, state: Arc::new(state) })
+    Ok(SnapshotContents { head: body.head, state: Arc::new(state) })
 }
 
 fn decode_state(bytes: &[u8]) -> Result<ClusterState, SnapshotError> {

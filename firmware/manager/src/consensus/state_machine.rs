@@ -17,7 +17,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use crate::consensus::{
-    snapshot::{Head, Image, SnapshotDirectory, SnapshotError, SnapshotFile},
+    snapshot::{SnapshotContents, SnapshotDirectory, SnapshotError, SnapshotFile, SnapshotHeader},
     space::{FOLLOWER_MIN_FREE_BYTES, Space},
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
@@ -30,9 +30,9 @@ const INLINE_PORTS: usize = 16;
 
 /// The timestamp of the last applied entry, for a new leader's clock.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LastInstant(Arc<AtomicU64>);
+pub(crate) struct LastEntryTime(Arc<AtomicU64>);
 
-impl LastInstant {
+impl LastEntryTime {
     pub(crate) fn get(&self) -> Timestamp {
         Timestamp::from_millis(self.0.load(Ordering::Acquire))
     }
@@ -49,7 +49,7 @@ pub(crate) struct StateMachine {
     membership: AppliedMembership,
     state: ClusterState,
     at: Timestamp,
-    last_instant: LastInstant,
+    last_entry_time: LastEntryTime,
     published: watch::Sender<Arc<ClusterState>>,
     snapshots: Arc<SnapshotDirectory>,
     space: Arc<Space>,
@@ -60,16 +60,16 @@ impl StateMachine {
     pub(crate) fn new(
         snapshots: Arc<SnapshotDirectory>,
         space: Arc<Space>,
-        image: Option<Image>,
+        image: Option<SnapshotContents>,
         published: watch::Sender<Arc<ClusterState>>,
-        last_instant: LastInstant,
+        last_entry_time: LastEntryTime,
     ) -> io::Result<Self> {
         let mut machine = Self {
             applied: None,
             membership: AppliedMembership::default(),
             state: ClusterState::default(),
             at: Timestamp::default(),
-            last_instant,
+            last_entry_time,
             published,
             snapshots,
             space,
@@ -80,12 +80,12 @@ impl StateMachine {
         Ok(machine)
     }
 
-    fn replace(&mut self, image: Image) -> io::Result<()> {
+    fn replace(&mut self, image: SnapshotContents) -> io::Result<()> {
         let meta = image.head.meta()?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership;
         self.at = image.head.at;
-        self.last_instant.set(self.at);
+        self.last_entry_time.set(self.at);
         self.state = ClusterState::clone(&image.state);
         self.published.send_replace(image.state);
         Ok(())
@@ -111,9 +111,9 @@ impl StateMachine {
         outcomes
     }
 
-    pub(super) fn image(&self) -> Image {
-        Image {
-            head: Head {
+    pub(super) fn image(&self) -> SnapshotContents {
+        SnapshotContents {
+            head: SnapshotHeader {
                 applied: self.applied.map(Into::into),
                 voters_since: self.membership.log_id().map(Into::into),
                 voters: self.membership.membership().into(),
@@ -137,7 +137,7 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         let mut is_changed = false;
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
@@ -160,13 +160,13 @@ impl RaftStateMachine<Types> for StateMachine {
                     Vec::new()
                 }
             };
-            answers.extend(responder.map(|responder| (responder, outcomes)));
+            responses.extend(responder.map(|responder| (responder, outcomes)));
         }
         if is_changed {
-            self.last_instant.set(self.at);
+            self.last_entry_time.set(self.at);
             self.published.send_replace(Arc::new(self.state.clone()));
         }
-        for (responder, outcomes) in answers {
+        for (responder, outcomes) in responses {
             responder.send(outcomes);
         }
         Ok(())
@@ -219,7 +219,7 @@ impl RaftStateMachine<Types> for StateMachine {
 /// Writes a snapshot of the state captured at its creation.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
-    image: Image,
+    image: SnapshotContents,
     snapshots: Arc<SnapshotDirectory>,
 }
 

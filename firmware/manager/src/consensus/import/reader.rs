@@ -20,7 +20,7 @@ use crate::consensus::{
         record::{self, HEADER_BYTES, Summary},
         segment,
     },
-    snapshot::{Head, SnapshotError},
+    snapshot::{SnapshotError, SnapshotHeader},
     types::{Position, RaftVote, VoterSets},
 };
 
@@ -104,7 +104,9 @@ pub(super) fn log(directory: &Path, node: NodeId) -> Result<Option<OldLog>, LogE
 }
 
 /// Reads the snapshot, or returns the empty state if there is none.
-pub(super) fn snapshot(directory: &Path) -> Result<(Head, format1::State), SnapshotError> {
+pub(super) fn snapshot(
+    directory: &Path,
+) -> Result<(SnapshotHeader, format1::State), SnapshotError> {
     let path = directory.join("snapshot");
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,

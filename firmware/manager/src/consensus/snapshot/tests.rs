@@ -9,18 +9,18 @@ fn key() -> DiskKey {
     DiskKey::derive(b"this board's")
 }
 
-fn image(index: u64) -> Image {
+fn image(index: u64) -> SnapshotContents {
     let voters = VoterSets {
         sets: vec![BTreeSet::from([NodeId::from_random(7)])],
         learners: BTreeSet::new(),
     };
-    let head = Head {
+    let head = SnapshotHeader {
         applied: Some(Position { term: 2, index }),
         voters_since: Some(Position { term: 1, index: 0 }),
         voters,
         at: Timestamp::from_millis(300),
     };
-    Image { head, state: Arc::default() }
+    SnapshotContents { head, state: Arc::default() }
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::*;
 use crate::consensus::{
     snapshot::SnapshotDirectory,
     space::Space,
-    state_machine::{LastInstant, StateMachine},
+    state_machine::{LastEntryTime, StateMachine},
     types::{Content, Position, Proposal},
 };
 
@@ -26,9 +26,14 @@ impl StoreBuilder<Types, LogStore, StateMachine, TempDir> for Builder {
             SnapshotDirectory::open(&directory.path().join("snapshot"), &key).unwrap();
         let space = Arc::new(Space::new(directory.path().to_owned()));
         let published = watch::Sender::new(Arc::default());
-        let machine =
-            StateMachine::new(Arc::new(snapshots), space, image, published, LastInstant::default())
-                .expect("a state machine");
+        let machine = StateMachine::new(
+            Arc::new(snapshots),
+            space,
+            image,
+            published,
+            LastEntryTime::default(),
+        )
+        .expect("a state machine");
         Ok((directory, LogStore::new(Arc::new(log)), machine))
     }
 }
