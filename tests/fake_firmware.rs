@@ -55,7 +55,7 @@ pub struct Boot {
 /// State that survives a reset, stored beside the image.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct Memory {
+struct SavedState {
     try_once: bool,
 }
 
@@ -63,7 +63,7 @@ struct Memory {
 #[derive(Debug, Clone)]
 pub struct FakeFirmware {
     image: PathBuf,
-    memory: PathBuf,
+    state_path: PathBuf,
     has_flag: bool,
     /// The model filter for sections of `config.txt`, such as `pi3`.
     model: String,
@@ -72,9 +72,9 @@ pub struct FakeFirmware {
 impl FakeFirmware {
     /// Firmware that boots `image` and supports the boot-once flag.
     pub fn new(image: &Path) -> Self {
-        let mut memory = image.to_owned();
-        memory.as_mut_os_string().push(".firmware");
-        Self { image: image.to_owned(), memory, has_flag: true, model: "qemu".to_owned() }
+        let mut state_path = image.to_owned();
+        state_path.as_mut_os_string().push(".firmware");
+        Self { image: image.to_owned(), state_path, has_flag: true, model: "qemu".to_owned() }
     }
 
     /// Disables the boot-once flag, as on old firmware.
@@ -90,31 +90,37 @@ impl FakeFirmware {
     }
 
     /// Sets the flag, as the mailbox and Raspberry Pi's own kernel do.
-    pub fn try_once(&self) -> io::Result<()> {
-        self.keep(&Memory { try_once: true })
+    pub fn set_trial_flag(&self) -> io::Result<()> {
+        self.save_state(&SavedState { try_once: true })
     }
 
-    /// Selects a slot and extracts its kernel and initramfs to the directory `into`.
-    pub fn boot(&self, reset: Reset, into: &Path) -> io::Result<Boot> {
+    /// Selects a slot and extracts its kernel and initramfs to the directory `destination`.
+    pub fn boot(&self, reset: Reset, destination: &Path) -> io::Result<Boot> {
         let image = Image::open(&self.image)?;
-        let mut memory = self.recall();
-        let is_asked = image.sector(EMULATOR_SECTOR)?[..16] == *emulator::REQUEST;
-        let is_trial = self.has_flag && reset == Reset::Reboot && (memory.try_once || is_asked);
-        memory.try_once = false;
-        self.leave_offer(&image)?;
-        self.keep(&memory)?;
-        self.load(&image, boot_partition(&image, is_trial)?, is_trial, into)
+        let mut state = self.load_state();
+        let is_requested = image.sector(EMULATOR_SECTOR)?[..16] == *emulator::REQUEST;
+        let is_trial = self.has_flag && reset == Reset::Reboot && (state.try_once || is_requested);
+        state.try_once = false;
+        self.advertise_flag(&image)?;
+        self.save_state(&state)?;
+        self.load(&image, boot_partition(&image, is_trial)?, is_trial, destination)
     }
 
-    fn load(&self, image: &Image, partition: u32, is_trial: bool, into: &Path) -> io::Result<Boot> {
-        let missing = |what: String| io::Error::new(io::ErrorKind::NotFound, what);
+    fn load(
+        &self,
+        image: &Image,
+        partition: u32,
+        is_trial: bool,
+        destination: &Path,
+    ) -> io::Result<Boot> {
+        let missing = |message: String| io::Error::new(io::ErrorKind::NotFound, message);
         let slot = Slot::of_partition(partition)
             .ok_or_else(|| missing(format!("partition {partition} is no slot")))?;
         let text = image.text(partition, "config.txt")?;
         let config = Config::parse(&text, partition, &self.model);
-        fs::create_dir_all(into)?;
-        let take = |name: &str| -> io::Result<PathBuf> {
-            let path = into.join(name);
+        fs::create_dir_all(destination)?;
+        let extract = |name: &str| -> io::Result<PathBuf> {
+            let path = destination.join(name);
             fs::write(&path, image.file(partition, name)?)?;
             Ok(path)
         };
@@ -125,8 +131,8 @@ impl FakeFirmware {
             cmdline = format!("{cmdline} bramble.slot={slot}");
         }
         Ok(Boot {
-            kernel: take(&config.kernel)?,
-            initramfs: config.initramfs.as_deref().map(take).transpose()?,
+            kernel: extract(&config.kernel)?,
+            initramfs: config.initramfs.as_deref().map(extract).transpose()?,
             cmdline,
             slot,
             is_trial,
@@ -135,24 +141,24 @@ impl FakeFirmware {
     }
 
     /// Clears any request and advertises whether the flag is supported.
-    fn leave_offer(&self, image: &Image) -> io::Result<()> {
-        let wanted = match self.has_flag {
+    fn advertise_flag(&self, image: &Image) -> io::Result<()> {
+        let expected = match self.has_flag {
             true => emulator::sector(emulator::OFFER),
             false => [0; 512],
         };
-        match image.sector(EMULATOR_SECTOR)? == wanted {
+        match image.sector(EMULATOR_SECTOR)? == expected {
             true => Ok(()),
-            false => image.write_sector(EMULATOR_SECTOR, &wanted),
+            false => image.write_sector(EMULATOR_SECTOR, &expected),
         }
     }
 
-    fn recall(&self) -> Memory {
-        let bytes = fs::read(&self.memory).unwrap_or_default();
+    fn load_state(&self) -> SavedState {
+        let bytes = fs::read(&self.state_path).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
 
-    fn keep(&self, memory: &Memory) -> io::Result<()> {
-        fs::write(&self.memory, serde_json::to_vec(memory)?)
+    fn save_state(&self, state: &SavedState) -> io::Result<()> {
+        fs::write(&self.state_path, serde_json::to_vec(state)?)
     }
 }
 
@@ -160,18 +166,18 @@ impl FakeFirmware {
 fn boot_partition(image: &Image, is_trial: bool) -> io::Result<u32> {
     let text = image.text(1, "autoboot.txt")?;
     let text = text.get(..512).unwrap_or(&text);
-    let (mut chosen, mut is_for_us) = (None, true);
+    let (mut selected, mut is_active) = (None, true);
     for line in text.lines().map(str::trim) {
         match line {
-            "[all]" => is_for_us = true,
-            "[tryboot]" => is_for_us = is_trial,
-            _ if line.starts_with('[') => is_for_us = false,
+            "[all]" => is_active = true,
+            "[tryboot]" => is_active = is_trial,
+            _ if line.starts_with('[') => is_active = false,
             _ => {
                 let number = line.strip_prefix("boot_partition=");
-                let number = number.filter(|_| is_for_us).and_then(|number| number.parse().ok());
-                chosen = number.or(chosen);
+                let number = number.filter(|_| is_active).and_then(|number| number.parse().ok());
+                selected = number.or(selected);
             }
         }
     }
-    chosen.ok_or_else(|| io::Error::other("autoboot.txt names no boot_partition"))
+    selected.ok_or_else(|| io::Error::other("autoboot.txt names no boot_partition"))
 }

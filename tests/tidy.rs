@@ -1,7 +1,7 @@
 //! Source tree rules: allowed imports, file length, and banned names and markers. The import table
 //! is the code map in ARCHITECTURE.md.
 
-mod circles;
+mod import_cycles;
 mod manual;
 mod symbols;
 mod wording;
@@ -83,19 +83,19 @@ fn import_table() -> BTreeMap<String, BTreeSet<String>> {
         let (name, ring) = line[..from].split_once('/').expect("a directory and its ring");
         rows.push((name.trim(), ring.trim(), line[from..].split("  ").next().unwrap_or_default()));
     }
-    let allowed = |words: &str| {
-        let is_named = |name, ring| words.split(' ').any(|it| [name, ring, "all"].contains(&it));
+    let allowed = |names: &str| {
+        let is_named = |name, ring| names.split(' ').any(|it| [name, ring, "all"].contains(&it));
         let named = rows.iter().filter(|(name, ring, _)| is_named(*name, *ring));
         named.map(|(name, ..)| (*name).to_owned()).collect()
     };
-    rows.iter().map(|(name, _, words)| ((*name).to_owned(), allowed(words))).collect()
+    rows.iter().map(|(name, _, names)| ((*name).to_owned(), allowed(names))).collect()
 }
 
 #[test]
 fn confined_crates_are_used_only_in_their_allowed_paths() {
     for_each_source(&root().join("firmware"), &mut |path, text| {
         for (name, allowed_paths, reason) in CONFINED {
-            let is_allowed = allowed_paths.iter().any(|home| relative(path).starts_with(home));
+            let is_allowed = allowed_paths.iter().any(|prefix| relative(path).starts_with(prefix));
             let is_test =
                 relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/");
             let is_named = !is_test && code_lines(text).any(|line| line.contains(name));
@@ -117,9 +117,9 @@ fn the_pure_crates_have_no_side_effects() {
             }
             for (index, line) in product_lines(text) {
                 let code = line.split("//").next().unwrap_or_default();
-                for word in IMPURE {
-                    let place = format!("{}:{}", relative(path), index + 1);
-                    assert!(!code.contains(word), "{place}: {word} in a pure crate");
+                for identifier in IMPURE {
+                    let location = format!("{}:{}", relative(path), index + 1);
+                    assert!(!code.contains(identifier), "{location}: {identifier} in a pure crate");
                 }
             }
         });
@@ -170,8 +170,11 @@ fn every_crate_opens_with_what_it_owns() {
             .into_iter()
             .find(|path| path.exists());
         let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
-        let opening = text.lines().take_while(|line| line.starts_with("//!")).count();
-        assert!(opening >= 5, "{krate}: the crate root opens with {opening} lines of what it owns");
+        let doc_lines = text.lines().take_while(|line| line.starts_with("//!")).count();
+        assert!(
+            doc_lines >= 5,
+            "{krate}: the crate root opens with {doc_lines} lines of what it owns"
+        );
     }
 }
 
@@ -198,21 +201,21 @@ fn every_dependency_is_named_in_the_source() {
     let members = members.map(|entry| entry.expect("an entry").path());
     let members =
         members.chain(["image-build", "tests", "tests/simulation"].map(|it| root().join(it)));
-    let mut asked_for = BTreeSet::new();
+    let mut used = BTreeSet::new();
     for directory in members {
-        let mut words = BTreeSet::new();
+        let mut names = BTreeSet::new();
         for_each_source(&directory, &mut |_, text| {
-            let is_between = |letter: char| !letter.is_alphanumeric() && letter != '_';
-            words.extend(text.split(is_between).map(str::to_owned));
+            let is_separator = |character: char| !character.is_alphanumeric() && character != '_';
+            names.extend(text.split(is_separator).map(str::to_owned));
         });
         for dependency in dependencies(&manifest(&directory)) {
-            let is_named = words.contains(&dependency.replace('-', "_"));
+            let is_named = names.contains(&dependency.replace('-', "_"));
             assert!(is_named, "{} does not use {dependency}", relative(&directory));
-            asked_for.insert(dependency);
+            used.insert(dependency);
         }
     }
     for dependency in dependencies(&workspace["workspace"]) {
-        assert!(asked_for.contains(&dependency), "no crate uses {dependency}");
+        assert!(used.contains(&dependency), "no crate uses {dependency}");
     }
 }
 
@@ -239,11 +242,12 @@ fn manifest(directory: &Path) -> toml::Value {
 }
 
 fn dependencies(manifest: &toml::Value) -> impl Iterator<Item = String> {
-    let systems = manifest.get("target").and_then(toml::Value::as_table);
-    let places = std::iter::once(manifest).chain(systems.into_iter().flat_map(|all| all.values()));
-    let tables = places.flat_map(|place| {
+    let targets = manifest.get("target").and_then(toml::Value::as_table);
+    let sections =
+        std::iter::once(manifest).chain(targets.into_iter().flat_map(|all| all.values()));
+    let tables = sections.flat_map(|section| {
         let kinds = ["dependencies", "dev-dependencies", "build-dependencies"];
-        kinds.into_iter().filter_map(|kind| place.get(kind)?.as_table())
+        kinds.into_iter().filter_map(|kind| section.get(kind)?.as_table())
     });
     tables.flat_map(|table| table.keys().cloned())
 }

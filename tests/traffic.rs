@@ -14,96 +14,96 @@ use std::{
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// Shorter than TCP's first retransmission, so a lost first packet fails the request.
-pub const FIRST_TRY: Duration = Duration::from_millis(900);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Runs `act` on a new thread in a network namespace.
+/// Runs `action` on a new thread in a network namespace.
 pub fn on<T: Send + 'static>(
     network: &Path,
-    act: impl FnOnce() -> T + Send + 'static,
+    action: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     let network = network.to_owned();
     std::thread::spawn(move || {
-        enter(&network);
-        act()
+        enter_netns(&network);
+        action()
     })
 }
 
 /// Moves this thread to a network namespace.
-pub fn enter(network: &Path) {
+pub fn enter_netns(network: &Path) {
     let network = File::open(network).expect("the namespace exists");
     let kind = Some(LinkNameSpaceType::Network);
     move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
 }
 
 /// Fetches `/` from a server.
-pub fn fetch(from: SocketAddr, timeout: Duration) -> io::Result<String> {
-    page(TcpStream::connect_timeout(&from, timeout)?, timeout)
+pub fn fetch(server: SocketAddr, timeout: Duration) -> io::Result<String> {
+    page(TcpStream::connect_timeout(&server, timeout)?, timeout)
 }
 
 /// Fetches `/` over an open connection.
 pub fn page(mut stream: TcpStream, timeout: Duration) -> io::Result<String> {
     stream.set_read_timeout(Some(timeout))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    match answer.split_once("\r\n\r\n") {
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    match response.split_once("\r\n\r\n") {
         Some((head, page)) if head.contains(" 200 OK") => Ok(page.trim().to_owned()),
-        _ => Err(io::Error::other(answer)),
+        _ => Err(io::Error::other(response)),
     }
 }
 
 /// Repeats a request at a fixed rate, regardless of latency.
 #[derive(Debug)]
 pub struct Requester<T> {
-    goes_on: mpsc::Sender<()>,
-    asking: JoinHandle<Vec<(Instant, T)>>,
+    stop_sender: mpsc::Sender<()>,
+    worker: JoinHandle<Vec<(Instant, T)>>,
 }
 
 impl<T: Send + 'static> Requester<T> {
     /// Starts in a network namespace.
-    pub fn begin(
+    pub fn start(
         network: &Path,
-        pace: Duration,
-        ask: impl Fn() -> T + Send + Sync + 'static,
+        interval: Duration,
+        request: impl Fn() -> T + Send + Sync + 'static,
     ) -> Self {
-        let (goes_on, ends) = mpsc::channel();
-        let asking = on(network, move || {
-            let (tell, told) = mpsc::channel();
+        let (stop_sender, stop_receiver) = mpsc::channel();
+        let worker = on(network, move || {
+            let (sender, receiver) = mpsc::channel();
             std::thread::scope(|scope| {
-                while ends.recv_timeout(pace) == Err(RecvTimeoutError::Timeout) {
-                    scope.spawn(|| tell.send((Instant::now(), ask())).is_ok());
+                while stop_receiver.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
+                    scope.spawn(|| sender.send((Instant::now(), request())).is_ok());
                 }
             });
-            told.try_iter().collect()
+            receiver.try_iter().collect()
         });
-        Self { goes_on, asking }
+        Self { stop_sender, worker }
     }
 
     /// Stops and returns each request's start time and result.
-    pub fn end(self) -> Vec<(Instant, T)> {
-        drop(self.goes_on);
-        self.asking.join().expect("all requests finish")
+    pub fn stop(self) -> Vec<(Instant, T)> {
+        drop(self.stop_sender);
+        self.worker.join().expect("all requests finish")
     }
 }
 
 impl Requester<io::Result<String>> {
     /// Fetches a page.
-    pub fn fetching(network: &Path, pace: Duration, from: SocketAddr) -> Self {
-        Self::begin(network, pace, move || fetch(from, FIRST_TRY))
+    pub fn fetching(network: &Path, interval: Duration, server: SocketAddr) -> Self {
+        Self::start(network, interval, move || fetch(server, CONNECT_TIMEOUT))
     }
 
     /// The seconds from a fault to the last failed request, and the failure ratio in between.
     /// Refused connections do not count, because a new process may not be listening yet.
     pub fn outage(self, fault: Instant) -> (f64, f64) {
-        let asked = self.end();
+        let results = self.stop();
         let is_lost = |error: &io::Error| error.kind() != io::ErrorKind::ConnectionRefused;
         let failed =
-            asked.iter().filter(|(at, page)| *at >= fault && page.as_ref().is_err_and(is_lost));
+            results.iter().filter(|(at, page)| *at >= fault && page.as_ref().is_err_and(is_lost));
         for (at, page) in failed.clone() {
             println!("asked {:?} after the fault: {page:?}", *at - fault);
         }
         let last = failed.clone().map(|(at, _)| *at).max().unwrap_or(fault);
-        let all = asked.iter().filter(|(at, _)| (fault..=last).contains(at)).count();
-        ((last - fault).as_secs_f64(), failed.count() as f64 / all.max(1) as f64)
+        let total = results.iter().filter(|(at, _)| (fault..=last).contains(at)).count();
+        ((last - fault).as_secs_f64(), failed.count() as f64 / total.max(1) as f64)
     }
 }

@@ -102,8 +102,8 @@ fn product_text_uses_standard_terms() {
         let path = relative(path);
         if !path.contains("/vendor/") {
             let code = source.lines().filter(|line| !line.trim_start().starts_with(['/', '*']));
-            let pieces = code.flat_map(|line| line.split(['\'', '"', '`', '<', '>']).skip(1));
-            pieces.for_each(|text| check(&path, text));
+            let chunks = code.flat_map(|line| line.split(['\'', '"', '`', '<', '>']).skip(1));
+            chunks.for_each(|text| check(&path, text));
         }
     });
     assert!(findings.is_empty(), "{}", findings.join("\n"));
@@ -163,9 +163,9 @@ fn literal<'a>(before: &str, after: &'a str) -> &'a str {
         after.find(&format!("\"{}", &before[prefix.len()..]))
     } else {
         let mut is_escaped = false;
-        after.find(|letter| {
-            let is_end = letter == '"' && !is_escaped;
-            is_escaped = letter == '\\' && !is_escaped;
+        after.find(|character| {
+            let is_end = character == '"' && !is_escaped;
+            is_escaped = character == '\\' && !is_escaped;
             is_end
         })
     };
@@ -205,12 +205,12 @@ fn retired_word(path: &str, name: &str) -> Option<(&'static str, &'static str)> 
         return None;
     }
     let (mut snake_case, mut previous) = (String::new(), '_');
-    for letter in name.chars() {
-        if letter.is_ascii_uppercase() && !previous.is_ascii_uppercase() {
+    for character in name.chars() {
+        if character.is_ascii_uppercase() && !previous.is_ascii_uppercase() {
             snake_case.push('_');
         }
-        snake_case.push(letter.to_ascii_lowercase());
-        previous = letter;
+        snake_case.push(character.to_ascii_lowercase());
+        previous = character;
     }
     let is_exempt = |word: &str| {
         let mut paths = EXEMPT_PATHS.iter().filter(|it| it.0 == word).flat_map(|it| it.1);

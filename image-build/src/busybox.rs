@@ -53,7 +53,7 @@ fn archive(
     let tree = packages::unpack(&locked.collect::<Result<Vec<_>>>()?)?;
     let programs = Programs::collect(&tree, Kind::QemuArm64, paths.iter().copied())?;
     let mut files: Vec<_> = programs.files().collect();
-    for path in plugins.into_iter().flat_map(|directory| tree.below(directory)) {
+    for path in plugins.into_iter().flat_map(|directory| tree.paths_under(directory)) {
         files.push((path, tree.expect(path)?));
     }
     let mut archive = tar::Builder::new(Vec::new());

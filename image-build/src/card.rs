@@ -18,7 +18,7 @@ const DISK_ID: u32 = 0xb4a4_b1e0;
 /// The partition alignment in sectors: 4 MiB, to match the erase blocks of SD cards.
 const FIRST_SECTOR: u64 = 8192;
 /// The granularity of holes in a sparse file.
-const HOLE: usize = 64 << 10;
+const HOLE_BYTES: usize = 64 << 10;
 
 const FAT32: u8 = 0x0c;
 const LINUX: u8 = 0x83;
@@ -52,7 +52,7 @@ impl Partition<'_> {
 
 impl Card {
     /// Lays out the partitions. Also returns the image's size in sectors.
-    fn laid_out(&self) -> (Vec<Partition<'_>>, u64) {
+    fn layout(&self) -> (Vec<Partition<'_>>, u64) {
         let parts: [(u8, &[u8]); 4] = [
             (FAT32, &self.boot),
             (FAT32, &self.slot_a),
@@ -60,72 +60,72 @@ impl Card {
             (LINUX, &self.data),
         ];
         let mut next = FIRST_SECTOR;
-        let mut laid_out = Vec::new();
+        let mut partitions = Vec::new();
         for (kind, content) in parts {
-            laid_out.push(Partition { start: next, kind, content });
+            partitions.push(Partition { start: next, kind, content });
             next += (content.len().next_multiple_of(MEBIBYTE) / SECTOR) as u64;
         }
-        (laid_out, next)
+        (partitions, next)
     }
 
     /// The image's size in bytes.
     pub(crate) fn size(&self) -> u64 {
-        self.laid_out().1 * SECTOR as u64
+        self.layout().1 * SECTOR as u64
     }
 
     /// Writes the whole image sequentially.
-    pub(crate) fn write(&self, to: &mut impl Write, progress: &Progress) -> Result<()> {
-        let (parts, end) = self.laid_out();
-        to.write_all(&table(&parts)?)?;
-        let mut at = SECTOR as u64;
+    pub(crate) fn write(&self, writer: &mut impl Write, progress: &Progress) -> Result<()> {
+        let (parts, end) = self.layout();
+        writer.write_all(&partition_table(&parts)?)?;
+        let mut offset = SECTOR as u64;
         for part in &parts {
-            zeros(to, part.offset() - at)?;
-            for piece in part.content.chunks(MEBIBYTE) {
-                to.write_all(piece)?;
-                progress.add(piece.len());
+            write_zeros(writer, part.offset() - offset)?;
+            for chunk in part.content.chunks(MEBIBYTE) {
+                writer.write_all(chunk)?;
+                progress.add(chunk.len());
             }
-            at = part.offset() + part.content.len() as u64;
+            offset = part.offset() + part.content.len() as u64;
         }
-        zeros(to, end * SECTOR as u64 - at)?;
+        write_zeros(writer, end * SECTOR as u64 - offset)?;
         Ok(())
     }
 
     /// Writes the image as a sparse file.
     pub(crate) fn write_sparse(&self, path: &Path) -> Result<()> {
-        let written = || -> io::Result<()> {
-            let (parts, end) = self.laid_out();
+        let write_file = || -> io::Result<()> {
+            let (parts, end) = self.layout();
             let mut file = File::create(path)?;
             file.set_len(end * SECTOR as u64)?;
-            let table = table(&parts).map_err(io::Error::other)?;
+            let table = partition_table(&parts).map_err(io::Error::other)?;
             file.write_all(&table)?;
             for part in parts {
-                for (number, piece) in part.content.chunks(HOLE).enumerate() {
-                    if piece.iter().any(|byte| *byte != 0) {
-                        file.seek(SeekFrom::Start(part.offset() + (number * HOLE) as u64))?;
-                        file.write_all(piece)?;
+                for (index, chunk) in part.content.chunks(HOLE_BYTES).enumerate() {
+                    if chunk.iter().any(|byte| *byte != 0) {
+                        file.seek(SeekFrom::Start(part.offset() + (index * HOLE_BYTES) as u64))?;
+                        file.write_all(chunk)?;
                     }
                 }
             }
             Ok(())
         };
-        written().with_context(|| format!("cannot write {}", path.display()))
+        write_file().with_context(|| format!("cannot write {}", path.display()))
     }
 }
 
-fn zeros(to: &mut impl Write, count: u64) -> Result<()> {
-    io::copy(&mut io::repeat(0).take(count), to)?;
+fn write_zeros(writer: &mut impl Write, count: u64) -> Result<()> {
+    io::copy(&mut io::repeat(0).take(count), writer)?;
     Ok(())
 }
 
 /// The first sector: an MBR.
-fn table(parts: &[Partition<'_>]) -> Result<[u8; SECTOR]> {
+fn partition_table(parts: &[Partition<'_>]) -> Result<[u8; SECTOR]> {
     /// The CHS placeholder for addresses that only LBA can express.
     const CHS_PLACEHOLDER: [u8; 3] = [0xfe, 0xff, 0xff];
     let mut sector = [0; SECTOR];
     sector[440..444].copy_from_slice(&DISK_ID.to_le_bytes());
-    for (number, part) in parts.iter().enumerate() {
-        let entry = &mut sector[446 + number * 16..][..16];
-        entry[0] = if number == 0 { 0x80 } else { 0 };
+    for (index, part) in parts.iter().enumerate() {
+        let entry = &mut sector[446 + index * 16..][..16];
+        entry[0] = if index == 0 { 0x80 } else { 0 };
         entry[1..4].copy_from_slice(&CHS_PLACEHOLDER);
         entry[4] = part.kind;
         entry[5..8].copy_from_slice(&CHS_PLACEHOLDER);
@@ -158,15 +158,15 @@ mod tests {
         assert_eq!(bytes.len(), 13 * MEBIBYTE);
         assert_eq!(bytes[440..444], [0xe0, 0xb1, 0xa4, 0xb4]);
         let mut expected = 4;
-        for (number, (kind, size)) in
-            [(0x0c, 2), (0x0c, 3), (0x0c, 3), (0x83, 1)].iter().enumerate()
+        for (index, (kind, size)) in [(0x0c, 2), (0x0c, 3), (0x0c, 3), (0x83, 1)].iter().enumerate()
         {
-            let entry = &bytes[446 + number * 16..][..16];
-            let word = |at: usize| u32::from_le_bytes(entry[at..at + 4].try_into().unwrap());
+            let entry = &bytes[446 + index * 16..][..16];
+            let read_u32 =
+                |offset: usize| u32::from_le_bytes(entry[offset..offset + 4].try_into().unwrap());
             assert_eq!(entry[4], *kind);
-            assert_eq!((word(8), word(12)), (expected * 2048, size * 2048));
+            assert_eq!((read_u32(8), read_u32(12)), (expected * 2048, size * 2048));
             let content = expected as usize * MEBIBYTE + MEBIBYTE / 2;
-            assert_eq!(usize::from(bytes[content]), number + 1);
+            assert_eq!(usize::from(bytes[content]), index + 1);
             expected += size;
         }
     }

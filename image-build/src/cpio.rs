@@ -47,8 +47,8 @@ impl Archive {
     /// Adds an entry and its parent directories, which the kernel does not create.
     fn insert(&mut self, path: &str, mode: u32, device: (u32, u32), content: Vec<u8>) {
         for (end, _) in path.match_indices('/') {
-            let above = Entry { mode: DIRECTORY, device: (0, 0), content: Vec::new() };
-            self.entries.entry(path[..end].to_owned()).or_insert(above);
+            let parent = Entry { mode: DIRECTORY, device: (0, 0), content: Vec::new() };
+            self.entries.entry(path[..end].to_owned()).or_insert(parent);
         }
         self.entries.insert(path.to_owned(), Entry { mode, device, content });
     }
@@ -56,8 +56,8 @@ impl Archive {
     /// The archive's bytes.
     pub(crate) fn bytes(&self) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
-        for (number, (path, entry)) in (1..).zip(&self.entries) {
-            append(&mut bytes, number, path, entry)?;
+        for (inode, (path, entry)) in (1..).zip(&self.entries) {
+            append(&mut bytes, inode, path, entry)?;
         }
         ::cpio::newc::trailer(&mut bytes)?;
         bytes.resize(bytes.len().next_multiple_of(512), 0);
@@ -65,12 +65,12 @@ impl Archive {
     }
 }
 
-fn append(bytes: &mut Vec<u8>, number: u32, path: &str, entry: &Entry) -> Result<()> {
+fn append(bytes: &mut Vec<u8>, inode: u32, path: &str, entry: &Entry) -> Result<()> {
     let size = u32::try_from(entry.content.len())
         .with_context(|| format!("/{path} is too large for an initramfs"))?;
     let links = if entry.mode == DIRECTORY { 2 } else { 1 };
     let (major, minor) = entry.device;
-    let header = ::cpio::NewcBuilder::new(path).ino(number).mode(entry.mode).nlink(links);
+    let header = ::cpio::NewcBuilder::new(path).ino(inode).mode(entry.mode).nlink(links);
     let mut writer = header.rdev_major(major).rdev_minor(minor).write(bytes, size);
     writer.write_all(&entry.content)?;
     writer.finish()?;
@@ -90,10 +90,10 @@ mod tests {
         let bytes = archive.bytes().unwrap();
         assert_eq!(bytes.len() % 512, 0);
         let text = String::from_utf8_lossy(&bytes);
-        let at = |word: &str| text.find(word).unwrap();
-        assert!(at("dev\0") < at("dev/console\0"));
-        assert!(at("sbin\0") < at("sbin/tool\0"));
-        assert!(at("sbin/tool\0") < at("TRAILER!!!\0"));
+        let offset = |needle: &str| text.find(needle).unwrap();
+        assert!(offset("dev\0") < offset("dev/console\0"));
+        assert!(offset("sbin\0") < offset("sbin/tool\0"));
+        assert!(offset("sbin/tool\0") < offset("TRAILER!!!\0"));
         // Mode, owner, link count, time, size, device, rdev and name length.
         assert!(text.contains(
             "00002180000000000000000000000001000000000000000000000000000000000000000500000001"

@@ -48,12 +48,12 @@ impl Tree {
         let mut archive = tar::Archive::new(data);
         for entry in archive.entries()? {
             let mut entry = entry?;
-            let path = plain(&entry.path()?.to_string_lossy());
+            let path = normalize(&entry.path()?.to_string_lossy());
             let target = entry.link_name()?.map(|target| target.to_string_lossy().into_owned());
             let kind = entry.header().entry_type();
             let content = match target {
-                Some(target) if kind.is_symlink() => Entry::Link(beside(&path, &target)),
-                Some(target) if kind.is_hard_link() => Entry::Link(plain(&target)),
+                Some(target) if kind.is_symlink() => Entry::Link(resolve_link(&path, &target)),
+                Some(target) if kind.is_hard_link() => Entry::Link(normalize(&target)),
                 _ if kind.is_file() => {
                     let mut bytes = Vec::new();
                     entry.read_to_end(&mut bytes)?;
@@ -98,21 +98,21 @@ impl Tree {
     }
 
     /// Paths of all files below `directory`, which ends with a slash.
-    pub(crate) fn below<'a>(&'a self, directory: &'a str) -> impl Iterator<Item = &'a str> {
-        let all = self.entries.range(directory.to_owned()..).map(|(path, _)| path.as_str());
-        all.take_while(move |path| path.starts_with(directory))
+    pub(crate) fn paths_under<'a>(&'a self, directory: &'a str) -> impl Iterator<Item = &'a str> {
+        let paths = self.entries.range(directory.to_owned()..).map(|(path, _)| path.as_str());
+        paths.take_while(move |path| path.starts_with(directory))
     }
 }
 
 /// Strips the leading `./` or `/` from an archive path.
-fn plain(path: &str) -> String {
+fn normalize(path: &str) -> String {
     path.trim_start_matches("./").trim_start_matches('/').trim_end_matches('/').to_owned()
 }
 
 /// Resolves the `target` of a link at `path`.
-fn beside(path: &str, target: &str) -> String {
+fn resolve_link(path: &str, target: &str) -> String {
     if target.starts_with('/') {
-        return plain(target);
+        return normalize(target);
     }
     let mut parts: Vec<&str> = path.split('/').collect();
     parts.pop();
@@ -167,7 +167,10 @@ mod tests {
         let mut tree = Tree::default();
         tree.unpack(file.path()).unwrap();
         assert_eq!(tree.file("usr/lib/brcm/radio.bin").unwrap(), b"hello");
-        assert_eq!(tree.below("usr/lib/brcm/").collect::<Vec<_>>(), ["usr/lib/brcm/radio.bin"]);
+        assert_eq!(
+            tree.paths_under("usr/lib/brcm/").collect::<Vec<_>>(),
+            ["usr/lib/brcm/radio.bin"]
+        );
         assert_eq!(tree.file("usr/lib/radios/radio.bin").unwrap(), b"hello");
         let error = tree.expect("usr/lib/none").unwrap_err();
         assert_eq!(error.to_string(), "no locked package has /usr/lib/none");

@@ -8,7 +8,7 @@ const DYNAMIC_ENTRY_BYTES: usize = 16;
 
 /// The path of a program's dynamic loader. `None` for a static program.
 pub(crate) fn interpreter(elf: &[u8]) -> Result<Option<&str>> {
-    section(elf, ".interp")?.map(|path| string(path, 0)).transpose()
+    section(elf, ".interp")?.map(|path| read_string(path, 0)).transpose()
 }
 
 /// The names of the shared libraries that the file links to directly.
@@ -17,8 +17,8 @@ pub(crate) fn needed(elf: &[u8]) -> Result<Vec<&str>> {
     let strings = section(elf, ".dynstr")?.context("section .dynstr is missing")?;
     let mut names = Vec::new();
     for entry in dynamic.chunks_exact(DYNAMIC_ENTRY_BYTES) {
-        if long(entry, 0)? == DT_NEEDED {
-            names.push(string(strings, long(entry, 8)?)?);
+        if read_u64(entry, 0)? == DT_NEEDED {
+            names.push(read_string(strings, read_u64(entry, 8)?)?);
         }
     }
     Ok(names)
@@ -29,42 +29,42 @@ pub(crate) fn section<'a>(elf: &'a [u8], name: &str) -> Result<Option<&'a [u8]>>
     if !elf.starts_with(b"\x7fELF\x02\x01") {
         bail!("not a 64-bit little-endian ELF file");
     }
-    let headers = long(elf, 0x28)?;
-    let size = usize::from(short(elf, 0x3a)?);
-    let count = short(elf, 0x3c)?;
-    let names = short(elf, 0x3e)?;
-    let header = |number: u16| -> Result<&[u8]> {
-        let at = headers + usize::from(number) * size;
-        elf.get(at..at + size).context("the file is truncated")
+    let headers = read_u64(elf, 0x28)?;
+    let size = usize::from(read_u16(elf, 0x3a)?);
+    let count = read_u16(elf, 0x3c)?;
+    let names = read_u16(elf, 0x3e)?;
+    let header = |index: u16| -> Result<&[u8]> {
+        let offset = headers + usize::from(index) * size;
+        elf.get(offset..offset + size).context("the file is truncated")
     };
     let content = |header: &[u8]| -> Result<&'a [u8]> {
-        let (at, size) = (long(header, 0x18)?, long(header, 0x20)?);
-        elf.get(at..at + size).context("the file is truncated")
+        let (offset, size) = (read_u64(header, 0x18)?, read_u64(header, 0x20)?);
+        elf.get(offset..offset + size).context("the file is truncated")
     };
     let names = content(header(names)?)?;
-    for number in 0..count {
-        let header = header(number)?;
-        if string(names, u32::from_le_bytes(array(header, 0)?) as usize)? == name {
+    for index in 0..count {
+        let header = header(index)?;
+        if read_string(names, u32::from_le_bytes(read_array(header, 0)?) as usize)? == name {
             return content(header).map(Some);
         }
     }
     Ok(None)
 }
 
-fn string(table: &[u8], at: usize) -> Result<&str> {
-    let bytes = table.get(at..).context("the file is truncated")?;
+fn read_string(table: &[u8], offset: usize) -> Result<&str> {
+    let bytes = table.get(offset..).context("the file is truncated")?;
     Ok(std::ffi::CStr::from_bytes_until_nul(bytes)?.to_str()?)
 }
 
-fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N]> {
-    let bytes = bytes.get(at..at + N).context("the file is truncated")?;
+fn read_array<const N: usize>(bytes: &[u8], offset: usize) -> Result<[u8; N]> {
+    let bytes = bytes.get(offset..offset + N).context("the file is truncated")?;
     Ok(bytes.try_into()?)
 }
 
-fn short(bytes: &[u8], at: usize) -> Result<u16> {
-    Ok(u16::from_le_bytes(array(bytes, at)?))
+fn read_u16(bytes: &[u8], offset: usize) -> Result<u16> {
+    Ok(u16::from_le_bytes(read_array(bytes, offset)?))
 }
 
-fn long(bytes: &[u8], at: usize) -> Result<usize> {
-    Ok(usize::try_from(u64::from_le_bytes(array(bytes, at)?))?)
+fn read_u64(bytes: &[u8], offset: usize) -> Result<usize> {
+    Ok(usize::try_from(u64::from_le_bytes(read_array(bytes, offset)?))?)
 }

@@ -11,8 +11,8 @@ use crate::card::{MEBIBYTE, SECTOR};
 
 const ENTRY_BYTES: usize = 32;
 /// Sectors before the first table; the boot sector's copy is at 6.
-const RESERVED: usize = 32;
-const TABLES: usize = 2;
+const RESERVED_SECTORS: usize = 32;
+const FAT_COUNT: usize = 2;
 /// A volume with fewer clusters would be detected as FAT16.
 const CLUSTERS_MIN: usize = 65_525;
 const END_OF_CHAIN: u32 = 0x0fff_ffff;
@@ -86,9 +86,9 @@ impl Geometry {
             let table_sectors =
                 ((sectors / cluster_sectors + 2) * 4).div_ceil(SECTOR).next_multiple_of(4);
             // Align clusters to 4 KiB, the page size of an SD card.
-            let reserved =
-                (RESERVED + TABLES * table_sectors).next_multiple_of(8) - TABLES * table_sectors;
-            let clusters = (sectors - reserved - TABLES * table_sectors) / cluster_sectors;
+            let reserved = (RESERVED_SECTORS + FAT_COUNT * table_sectors).next_multiple_of(8)
+                - FAT_COUNT * table_sectors;
+            let clusters = (sectors - reserved - FAT_COUNT * table_sectors) / cluster_sectors;
             if clusters >= CLUSTERS_MIN {
                 return Ok(Self { sectors, cluster_sectors, reserved, table_sectors, clusters });
             }
@@ -102,7 +102,7 @@ impl Geometry {
 
     /// A cluster's offset in bytes.
     fn offset(&self, cluster: u32) -> usize {
-        (self.reserved + TABLES * self.table_sectors) * SECTOR
+        (self.reserved + FAT_COUNT * self.table_sectors) * SECTOR
             + (cluster - FIRST_CLUSTER) as usize * self.cluster_bytes()
     }
 }
@@ -136,35 +136,35 @@ impl<'a> Writer<'a> {
             let (directory, name) = path.split_once('/').unwrap_or(("", path));
             directories.entry(directory).or_default().push((name, content));
         }
-        let in_root = directories.remove("").unwrap_or_default();
+        let root_files = directories.remove("").unwrap_or_default();
 
         // The root directory is allocated first, and its size depends on the names in it.
         let mut root = Vec::new();
         root.extend(entry(names::label(&self.volume.label), LABEL, 0, 0)?);
-        let mut numbers = names::Numbers::default();
-        let mut shorts = Vec::new();
-        for name in directories.keys().copied().chain(in_root.iter().map(|(name, _)| *name)) {
-            let (short, long) = names::entries(name, &mut numbers)?;
-            shorts.push((short, long));
+        let mut used_names = names::ShortNames::default();
+        let mut name_entries = Vec::new();
+        for name in directories.keys().copied().chain(root_files.iter().map(|(name, _)| *name)) {
+            let (short, long) = names::entries(name, &mut used_names)?;
+            name_entries.push((short, long));
         }
-        let entries = 1 + shorts.iter().map(|(_, long)| long.len() + 1).sum::<usize>();
+        let entries = 1 + name_entries.iter().map(|(_, long)| long.len() + 1).sum::<usize>();
         let root_cluster = self.allocate(entries * ENTRY_BYTES)?;
         self.table.resize(self.table.len() + self.gap, FREE);
 
-        let mut shorts = shorts.into_iter();
+        let mut name_entries = name_entries.into_iter();
         for (name, files) in &directories {
-            let (short, long) = shorts.next().context("a directory has no name")?;
+            let (short, long) = name_entries.next().context("a directory has no name")?;
             let cluster = self.directory(name, files)?;
             root.extend(long.concat());
             root.extend(entry(short, DIRECTORY, cluster, 0)?);
         }
-        for (_, content) in &in_root {
-            let (short, long) = shorts.next().context("a file has no name")?;
+        for (_, content) in &root_files {
+            let (short, long) = name_entries.next().context("a file has no name")?;
             let cluster = self.store(content)?;
             root.extend(long.concat());
             root.extend(entry(short, ARCHIVE, cluster, content.len())?);
         }
-        self.place(root_cluster, &root);
+        self.write_clusters(root_cluster, &root);
         Ok(root_cluster)
     }
 
@@ -174,26 +174,26 @@ impl<'a> Writer<'a> {
 
     /// Writes a directory and its files; returns its first cluster.
     fn directory(&mut self, name: &str, files: &[(&str, &[u8])]) -> Result<u32> {
-        let mut numbers = names::Numbers::default();
-        let mut named = Vec::new();
+        let mut used_names = names::ShortNames::default();
+        let mut named_files = Vec::new();
         for (name, content) in files {
             if name.contains('/') {
                 bail!("{name}: nested directories are not supported");
             }
-            named.push((names::entries(name, &mut numbers)?, *content));
+            named_files.push((names::entries(name, &mut used_names)?, *content));
         }
-        let entries = 2 + named.iter().map(|((_, long), _)| long.len() + 1).sum::<usize>();
+        let entries = 2 + named_files.iter().map(|((_, long), _)| long.len() + 1).sum::<usize>();
         let cluster =
             self.allocate(entries * ENTRY_BYTES).with_context(|| format!("directory {name}"))?;
         let mut bytes = Vec::new();
         bytes.extend(entry(*b".          ", DIRECTORY, cluster, 0)?);
         bytes.extend(entry(*b"..         ", DIRECTORY, 0, 0)?);
-        for ((short, long), content) in named {
+        for ((short, long), content) in named_files {
             let start = self.store(content)?;
             bytes.extend(long.concat());
             bytes.extend(entry(short, ARCHIVE, start, content.len())?);
         }
-        self.place(cluster, &bytes);
+        self.write_clusters(cluster, &bytes);
         Ok(cluster)
     }
 
@@ -203,7 +203,7 @@ impl<'a> Writer<'a> {
             return Ok(0);
         }
         let cluster = self.allocate(content.len())?;
-        self.place(cluster, content);
+        self.write_clusters(cluster, content);
         Ok(cluster)
     }
 
@@ -223,9 +223,9 @@ impl<'a> Writer<'a> {
         Ok(first)
     }
 
-    fn place(&mut self, cluster: u32, content: &[u8]) {
-        let at = self.geometry.offset(cluster);
-        self.image[at..at + content.len()].copy_from_slice(content);
+    fn write_clusters(&mut self, cluster: u32, content: &[u8]) {
+        let offset = self.geometry.offset(cluster);
+        self.image[offset..offset + content.len()].copy_from_slice(content);
     }
 
     fn finish(mut self, root_cluster: u32) -> Result<Vec<u8>> {
@@ -239,12 +239,12 @@ impl<'a> Writer<'a> {
         info[492..496].copy_from_slice(&u32::try_from(first_free)?.to_le_bytes());
         info[510..].copy_from_slice(&[0x55, 0xaa]);
         for copy in [0, 6] {
-            let at = copy * SECTOR;
-            self.image[at..at + SECTOR].copy_from_slice(&boot);
-            self.image[at + SECTOR..at + 2 * SECTOR].copy_from_slice(&info);
+            let offset = copy * SECTOR;
+            self.image[offset..offset + SECTOR].copy_from_slice(&boot);
+            self.image[offset + SECTOR..offset + 2 * SECTOR].copy_from_slice(&info);
         }
         let table: Vec<u8> = self.table.iter().flat_map(|next| next.to_le_bytes()).collect();
-        for copy in 0..TABLES {
+        for copy in 0..FAT_COUNT {
             let sector = self.geometry.reserved + copy * self.geometry.table_sectors;
             self.image[sector * SECTOR..][..table.len()].copy_from_slice(&table);
         }
@@ -254,13 +254,15 @@ impl<'a> Writer<'a> {
     fn boot_sector(&self, root_cluster: u32) -> Result<[u8; SECTOR]> {
         let geometry = &self.geometry;
         let mut sector = [0; SECTOR];
-        let mut put = |at: usize, bytes: &[u8]| sector[at..at + bytes.len()].copy_from_slice(bytes);
+        let mut put = |offset: usize, bytes: &[u8]| {
+            sector[offset..offset + bytes.len()].copy_from_slice(bytes)
+        };
         put(0, &[0xeb, 0x58, 0x90]);
         put(3, b"BRAMBLE ");
         put(11, &u16::try_from(SECTOR)?.to_le_bytes());
         put(13, &[u8::try_from(geometry.cluster_sectors)?]);
         put(14, &u16::try_from(geometry.reserved)?.to_le_bytes());
-        put(16, &[u8::try_from(TABLES)?]);
+        put(16, &[u8::try_from(FAT_COUNT)?]);
         put(21, &[0xf8]); // a fixed disk
         put(24, &63_u16.to_le_bytes()); // sectors per track and heads (unused)
         put(26, &255_u16.to_le_bytes());

@@ -14,23 +14,23 @@ use crate::tools;
 
 /// The standard variable for the build time (reproducible-builds.org). The firmware's clock never
 /// starts before it.
-const BUILD_TIME: &str = "SOURCE_DATE_EPOCH";
+const BUILD_TIME_VARIABLE: &str = "SOURCE_DATE_EPOCH";
 /// The fallback build time. Dependencies read `SOURCE_DATE_EPOCH`, so setting that would rebuild
 /// them after every commit.
-const COMMIT_TIME: &str = "BRAMBLE_COMMIT_TIME";
+const COMMIT_TIME_VARIABLE: &str = "BRAMBLE_COMMIT_TIME";
 
 /// The variable that sets the output directory of the `manual` feature.
-const MANUAL: &str = "BRAMBLE_MANUAL";
+const MANUAL_VARIABLE: &str = "BRAMBLE_MANUAL";
 
 /// The full program, with the CLI.
 pub(crate) const FULL_PROGRAM: &str = "bramble";
 /// The appliance's program, without the CLI.
-pub(crate) const CARD: &str = "bramble-init";
+pub(crate) const APPLIANCE_PROGRAM: &str = "bramble-init";
 /// The subdirectory of the build directory for release binaries without symbols.
 const STRIPPED: &str = "stripped";
 
 /// Links glibc targets statically.
-const STATIC: &str =
+const STATIC_LINK_FLAGS: &str =
     "target.'cfg(target_env = \"gnu\")'.rustflags=['-Ctarget-feature=+crt-static']";
 
 /// Merges identical functions. Only lld has the option, and only musl targets link with it.
@@ -85,22 +85,22 @@ fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
 
 /// Prepares a cargo command for a program. Both programs are built with the default features, so
 /// that they share every library; `bramble-init` does not link the CLI.
-fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command {
+fn cargo(subcommand: &str, program: &str, targets: &[&str], profile: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
-    cargo.args(["--config", STATIC]);
+    cargo.args([subcommand, "--package", "bramble", "--bin", program, "--profile", profile]);
+    cargo.args(["--config", STATIC_LINK_FLAGS]);
     if profile == "release" {
         cargo.args(["--config", MERGE_FUNCTIONS]);
         cargo.args(short_paths().iter().flat_map(|flag| ["--config", flag]));
     }
     cargo.args(targets.iter().flat_map(|target| ["--target", target]));
     cargo.current_dir(crate::root()).stdout(Stdio::null());
-    if std::env::var_os(BUILD_TIME).is_none()
+    if std::env::var_os(BUILD_TIME_VARIABLE).is_none()
         && let Some(time) = commit_time()
     {
         // Rounding to the day avoids linking a development build again after each commit.
         let time = if profile == "release" { time } else { time - time % (24 * 3_600) };
-        cargo.env(COMMIT_TIME, time.to_string());
+        cargo.env(COMMIT_TIME_VARIABLE, time.to_string());
     }
     // `cargo run` sets these. A change would rebuild `ring` and everything that depends on it.
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -132,8 +132,8 @@ fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
         return Ok(directory.join(program));
     }
     let (built, stripped) = (directory.join(program), directory.join(STRIPPED).join(program));
-    let failed = || format!("failed to strip {}", built.display());
-    fs::create_dir_all(directory.join(STRIPPED)).with_context(failed)?;
+    let context = || format!("failed to strip {}", built.display());
+    fs::create_dir_all(directory.join(STRIPPED)).with_context(context)?;
     let strip = match target.split_once('-') {
         Some(("aarch64", _)) => {
             tools::find("aarch64-linux-gnu-strip", "binutils-aarch64-linux-gnu")
@@ -141,7 +141,7 @@ fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
         _ => tools::find("x86_64-linux-gnu-strip", "binutils-x86-64-linux-gnu"),
     };
     let status = Command::new(strip?).arg("-o").args([&stripped, &built]).status();
-    anyhow::ensure!(status.with_context(failed)?.success(), failed());
+    anyhow::ensure!(status.with_context(context)?.success(), context());
     Ok(stripped)
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn write_manual(directory: &Path, archs: &[String], profile: &str) ->
     let host = std::env::consts::ARCH;
     let profile = if archs.iter().any(|arch| arch == host) { profile } else { "quick" };
     let mut cargo = cargo("run", FULL_PROGRAM, &[&target(host)?], profile);
-    cargo.args(["--features", "manual"]).env(MANUAL, directory);
+    cargo.args(["--features", "manual"]).env(MANUAL_VARIABLE, directory);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
         bail!("failed to generate the manual: cargo failed with {status}");
@@ -167,18 +167,21 @@ pub(crate) fn write_manual(directory: &Path, archs: &[String], profile: &str) ->
 
 /// The release's timestamp: the source's, or else the current time.
 pub(crate) fn source_time() -> Result<Timestamp> {
-    let stated = std::env::var(BUILD_TIME).ok().or_else(|| Some(commit_time()?.to_string()));
-    let Some(seconds) = stated else { return Ok(Timestamp::now()) };
+    let configured =
+        std::env::var(BUILD_TIME_VARIABLE).ok().or_else(|| Some(commit_time()?.to_string()));
+    let Some(seconds) = configured else { return Ok(Timestamp::now()) };
     let seconds = seconds.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    seconds.with_context(|| format!("invalid {BUILD_TIME}: expected seconds since the Unix epoch"))
+    seconds.with_context(|| {
+        format!("invalid {BUILD_TIME_VARIABLE}: expected seconds since the Unix epoch")
+    })
 }
 
 /// The commit's Unix time, which is reproducible; `None` outside a Git checkout.
 fn commit_time() -> Option<u64> {
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]).current_dir(crate::root()).stderr(Stdio::null());
-    let printed = git.output().ok().filter(|printed| printed.status.success())?;
-    String::from_utf8(printed.stdout).ok()?.trim().parse().ok()
+    let output = git.output().ok().filter(|output| output.status.success())?;
+    String::from_utf8(output.stdout).ok()?.trim().parse().ok()
 }
 
 /// Cargo's target directory.
@@ -188,13 +191,13 @@ pub(crate) fn target_directory() -> PathBuf {
 }
 
 fn has_target(target: &str) -> bool {
-    let printed =
+    let output =
         Command::new("rustc").args(["--print", "target-libdir", "--target", target]).output();
-    printed.is_ok_and(|printed| Path::new(String::from_utf8_lossy(&printed.stdout).trim()).is_dir())
+    output.is_ok_and(|output| Path::new(String::from_utf8_lossy(&output.stdout).trim()).is_dir())
 }
 
 fn add_target(target: &str) -> bool {
-    let added =
+    let status =
         Command::new("rustup").args(["target", "add", target]).stdout(Stdio::null()).status();
-    added.is_ok_and(|status| status.success())
+    status.is_ok_and(|status| status.success())
 }

@@ -39,7 +39,7 @@ impl Flashable {
     /// Builds the files and prints the next steps.
     pub(crate) fn run(self) -> Result<()> {
         let (board, version) = (Kind::Rpi, env!("CARGO_PKG_VERSION"));
-        let made_at = firmware::source_time()?;
+        let created_at = firmware::source_time()?;
         fs::create_dir_all(&self.out)
             .with_context(|| format!("cannot create {}", self.out.display()))?;
         keys::create_missing(&self.keys)?;
@@ -64,7 +64,7 @@ impl Flashable {
         })?;
         UpdateFile::of_slot(slot, board, version, key.clone(), update.clone())?.run()?;
         index::write(std::slice::from_ref(&update), &index::changelog(version)?, &key)?;
-        imager::write(&card, self.url.as_deref(), version, made_at)?;
+        imager::write(&card, self.url.as_deref(), version, created_at)?;
 
         let manifest = self.out.join(imager::MANIFEST);
         println!("\nTo write cards, open {} in Raspberry Pi Imager.", manifest.display());

@@ -69,9 +69,9 @@ impl Feature {
 /// All boards whose file's name begins with `prefix`, by that name.
 pub(crate) fn boards(directory: &Path, prefix: &str) -> Result<BTreeMap<String, Board>> {
     let mut boards = BTreeMap::new();
-    let listed =
+    let listing =
         fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))?;
-    for entry in listed {
+    for entry in listing {
         let path = entry?.path();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         if path.extension().is_some_and(|kind| kind == "toml") && stem.starts_with(prefix) {

@@ -3,8 +3,8 @@
 mod dtc;
 mod kernel_module;
 mod overlays;
+mod settings_partition;
 mod slot;
-mod start;
 
 use std::{collections::BTreeSet, io::Write, path::Path};
 
@@ -36,27 +36,27 @@ const LABEL_B: (&str, u32) = ("BRAMBLE-B", 0xb4a4_b1e2);
 const LABEL_UPDATE: (&str, u32) = ("BRAMBLE-OS", 0xb4a4_b1e3);
 
 /// A row of the image's size summary.
-struct Line {
-    what: String,
+struct SummaryRow {
+    label: String,
     bytes: usize,
 }
 
 /// Builds the requested images and prints a summary.
-pub(crate) fn build(order: &ImageOptions) -> Result<()> {
-    let kind = order.board;
-    order.files().try_for_each(output::probe)?;
-    let key = order.sign.as_deref().map(keys::read_secret).transpose()?;
+pub(crate) fn build(options: &ImageOptions) -> Result<()> {
+    let kind = options.board;
+    options.files().try_for_each(output::probe)?;
+    let key = options.sign.as_deref().map(keys::read_secret).transpose()?;
     let lock = Lock::read()?;
     let locked = packages(kind, &lock)?;
     let mut tree = packages::unpack(&locked)?;
     if kind == Kind::Rpi {
         kernel_module::add_to(&mut tree, &lock)?;
     }
-    let licences = in_initramfs(&locked);
+    let licences = initramfs_packages(&locked);
 
-    let binary = match &order.firmware {
+    let binary = match &options.firmware {
         Some(path) => path.clone(),
-        None => firmware::build(firmware::CARD, kind.arch(), &order.profile)?,
+        None => firmware::build(firmware::APPLIANCE_PROGRAM, kind.arch(), &options.profile)?,
     };
     let binary = output::read(&binary)?;
     let modules = Modules::new(&tree)?;
@@ -64,60 +64,62 @@ pub(crate) fn build(order: &ImageOptions) -> Result<()> {
     let boards = hardware::boards(&directory, kind.boards())?;
     let features = hardware::features(&directory)?;
     let data = data::empty()?;
-    let ingredients = initramfs::Inputs {
+    let inputs = initramfs::Inputs {
         kind,
         packages: &tree,
         modules: &modules,
         boards: boards.values().collect(),
         features: features.values().filter(|feature| feature.is_for(&kind.to_string())).collect(),
         binary: &binary,
-        version: &order.version,
+        version: &options.version,
         data: &gzip(&data)?,
-        trust: &trust(order)?,
-        channel: order.channel.as_deref(),
+        trust: &read_trusted_keys(options)?,
+        channel: options.channel.as_deref(),
         licences: &licences,
     };
-    let (archive, summary) = initramfs::build(&ingredients)?;
+    let (archive, summary) = initramfs::build(&inputs)?;
     let initramfs_bytes = archive.len();
     let slot = slot::Slot {
         kind,
         packages: &tree,
         modules: &modules,
         boards: boards.values().collect(),
-        overlays: checked_overlays(kind, &ingredients, &summary.compatible)?,
-        initramfs: fitted(order, archive)?,
-        version: &order.version,
+        overlays: checked_overlays(kind, &inputs, &summary.compatible)?,
+        initramfs: compress_if_needed(options, archive)?,
+        version: &options.version,
         licences: &locked,
     };
     let slot = slot.volume(LABEL_A.0, LABEL_A.1)?;
 
-    let mut lines = initramfs_lines(&order.version, binary.len(), &summary, initramfs_bytes);
-    lines.extend(slot.files().map(|(path, bytes)| Line { what: format!("slot: {path}"), bytes }));
+    let mut lines = initramfs_lines(&options.version, binary.len(), &summary, initramfs_bytes);
+    lines.extend(
+        slot.files().map(|(path, bytes)| SummaryRow { label: format!("slot: {path}"), bytes }),
+    );
     println!("{kind}: Linux {}, {} boards", modules.release, boards.len());
-    print(&lines);
+    print_summary(&lines);
 
-    if let Some(path) = &order.slot {
+    if let Some(path) = &options.slot {
         output::plain(path, &slot.renamed(LABEL_UPDATE.0, LABEL_UPDATE.1).bytes()?, key.as_ref())?;
     }
-    if let Some(path) = &order.out {
+    if let Some(path) = &options.out {
         let card = Card {
-            boot: start::volume(kind, &tree)?.bytes()?,
+            boot: settings_partition::volume(kind, &tree)?.bytes()?,
             // Place the files close to their copies in slot B, within zstd's window, which halves
             // the compressed size.
-            slot_a: placed(&slot, kind, Slot::A).bytes_at_end()?,
-            slot_b: placed(&slot, kind, Slot::B).bytes()?,
+            slot_a: labelled_for_slot(&slot, kind, Slot::A).bytes_at_end()?,
+            slot_b: labelled_for_slot(&slot, kind, Slot::B).bytes()?,
             data,
         };
-        match order.raw {
+        match options.raw {
             true => output::raw(path, &card)?,
-            false => output::card(path, &card, key.as_ref(), &order.profile)?,
+            false => output::card(path, &card, key.as_ref(), &options.profile)?,
         }
     }
     Ok(())
 }
 
 /// A copy of `volume` that names its slot, which older bootloaders do not report.
-fn placed(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
+fn labelled_for_slot(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
     let (label, id) = match slot {
         Slot::A => LABEL_A,
         Slot::B => LABEL_B,
@@ -128,9 +130,9 @@ fn placed(volume: &Volume, kind: Kind, slot: Slot) -> Volume {
 }
 
 /// Compresses an emulated board's initramfs only if necessary, because that slows its boot.
-fn fitted(order: &ImageOptions, archive: Vec<u8>) -> Result<Vec<u8>> {
-    let limit = if order.raw { SLOT_INITRAMFS_BYTES } else { WINDOW_INITRAMFS_BYTES };
-    if order.board == Kind::Rpi || archive.len() <= limit {
+fn compress_if_needed(options: &ImageOptions, archive: Vec<u8>) -> Result<Vec<u8>> {
+    let limit = if options.raw { SLOT_INITRAMFS_BYTES } else { WINDOW_INITRAMFS_BYTES };
+    if options.board == Kind::Rpi || archive.len() <= limit {
         return Ok(archive);
     }
     let mut compressed = zstd::bulk::compress(&archive, 1)?;
@@ -145,18 +147,21 @@ fn initramfs_lines(
     binary_bytes: usize,
     summary: &initramfs::Summary,
     total_bytes: usize,
-) -> Vec<Line> {
+) -> Vec<SummaryRow> {
     vec![
-        Line { what: format!("firmware {version}"), bytes: binary_bytes },
-        Line { what: format!("{} kernel modules", summary.modules), bytes: summary.module_bytes },
-        Line { what: "radio firmware".to_owned(), bytes: summary.firmware_bytes },
-        Line { what: "Debian programs".to_owned(), bytes: summary.program_bytes },
-        Line { what: "initramfs (total)".to_owned(), bytes: total_bytes },
+        SummaryRow { label: format!("firmware {version}"), bytes: binary_bytes },
+        SummaryRow {
+            label: format!("{} kernel modules", summary.modules),
+            bytes: summary.module_bytes,
+        },
+        SummaryRow { label: "radio firmware".to_owned(), bytes: summary.firmware_bytes },
+        SummaryRow { label: "Debian programs".to_owned(), bytes: summary.program_bytes },
+        SummaryRow { label: "initramfs (total)".to_owned(), bytes: total_bytes },
     ]
 }
 
 /// The names of the packages that have files in the initramfs.
-fn in_initramfs(locked: &[&Locked]) -> Vec<String> {
+fn initramfs_packages(locked: &[&Locked]) -> Vec<String> {
     locked
         .iter()
         .map(|locked| locked.name.clone())
@@ -167,20 +172,20 @@ fn in_initramfs(locked: &[&Locked]) -> Vec<String> {
 /// The device tree overlays by their path in a slot, checked against the image's trees and drivers.
 fn checked_overlays(
     kind: Kind,
-    from: &initramfs::Inputs<'_>,
+    inputs: &initramfs::Inputs<'_>,
     drivers: &BTreeSet<String>,
 ) -> Result<Vec<(String, Vec<u8>)>> {
     if kind != Kind::Rpi {
         return Ok(Vec::new());
     }
     let mut trees = Vec::new();
-    for board in &from.boards {
+    for board in &inputs.boards {
         for name in &board.dtb {
-            let blob = from.modules.device_tree(name)?;
+            let blob = inputs.modules.device_tree(name)?;
             trees.push(BoardTree { name, soc: &board.soc, blob });
         }
     }
-    let overlays = Overlays::load(&crate::root().join("hardware/overlays"), from.packages)?;
+    let overlays = Overlays::load(&crate::root().join("hardware/overlays"), inputs.packages)?;
     overlays.check(&trees, kind.settings(), drivers)?;
     Ok(overlays.files())
 }
@@ -189,7 +194,7 @@ fn checked_overlays(
 pub(crate) fn packages(kind: Kind, lock: &Lock) -> Result<Vec<&Locked>> {
     let features = hardware::features(&crate::root().join("hardware"))?;
     let features = features.values().filter(|feature| feature.is_for(&kind.to_string()));
-    let mut names = names_of(kind).to_vec();
+    let mut names = base_packages(kind).to_vec();
     for name in features.flat_map(|feature| &feature.packages) {
         if !names.contains(&name.as_str()) {
             names.push(name);
@@ -198,7 +203,7 @@ pub(crate) fn packages(kind: Kind, lock: &Lock) -> Result<Vec<&Locked>> {
     names.iter().map(|name| lock.find(name, kind.debian_arch())).collect()
 }
 
-fn names_of(kind: Kind) -> &'static [&'static str] {
+fn base_packages(kind: Kind) -> &'static [&'static str] {
     match kind {
         Kind::Rpi => &[
             "linux-base",
@@ -215,13 +220,13 @@ fn names_of(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-fn trust(order: &ImageOptions) -> Result<Vec<(String, Vec<u8>)>> {
+fn read_trusted_keys(options: &ImageOptions) -> Result<Vec<(String, Vec<u8>)>> {
     let read = |path: &std::path::PathBuf| {
         let key = output::read(path)?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         Ok((format!("{name}.pub"), key))
     };
-    order.trust.iter().map(read).collect()
+    options.trust.iter().map(read).collect()
 }
 
 /// Compresses reproducibly, without a timestamp or file name.
@@ -231,10 +236,10 @@ pub(crate) fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(encoder.finish()?)
 }
 
-fn print(lines: &[Line]) {
-    let width = lines.iter().map(|line| line.what.len()).max().unwrap_or_default();
+fn print_summary(lines: &[SummaryRow]) {
+    let width = lines.iter().map(|line| line.label.len()).max().unwrap_or_default();
     for line in lines {
-        println!("  {:width$}  {:>10}", line.what, size(line.bytes as u64));
+        println!("  {:width$}  {:>10}", line.label, size(line.bytes as u64));
     }
 }
 

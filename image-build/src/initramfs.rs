@@ -47,37 +47,37 @@ pub(crate) struct Summary {
 }
 
 /// Makes the archive.
-pub(crate) fn build(from: &Inputs<'_>) -> Result<(Vec<u8>, Summary)> {
+pub(crate) fn build(inputs: &Inputs<'_>) -> Result<(Vec<u8>, Summary)> {
     let mut archive = Archive::default();
     for directory in ["dev", "proc", "sys", "run", "tmp", "card", "data", "root"] {
         archive.directory(directory);
     }
     archive.device("dev/console", 5, 1);
-    archive.file("init", 0o755, from.binary);
+    archive.file("init", 0o755, inputs.binary);
     archive.link("sbin/modprobe", "/init");
     archive.link("bin/bramble", "/init");
-    archive.file("sbin/e2fsck", 0o755, from.packages.expect("usr/sbin/e2fsck.static")?);
-    archive.file("etc/bramble/data.ext4.gz", 0o644, from.data);
-    archive.file("etc/bramble/version", 0o644, format!("{}\n", from.version));
-    if let Some(url) = from.channel {
+    archive.file("sbin/e2fsck", 0o755, inputs.packages.expect("usr/sbin/e2fsck.static")?);
+    archive.file("etc/bramble/data.ext4.gz", 0o644, inputs.data);
+    archive.file("etc/bramble/version", 0o644, format!("{}\n", inputs.version));
+    if let Some(url) = inputs.channel {
         archive.file("etc/bramble/channel", 0o644, format!("{url}\n"));
     }
     // Containers often bind these files. The daemon writes the cluster's time zone to them.
     archive.file("etc/localtime", 0o644, utc());
     archive.file("etc/timezone", 0o644, "Etc/UTC\n");
-    for (name, key) in from.trust {
+    for (name, key) in inputs.trust {
         archive.file(&format!("etc/bramble/trust/{name}"), 0o644, key.as_slice());
     }
     let mut summary = Summary::default();
-    add_modules(&mut archive, from, &mut summary)?;
-    add_firmware(&mut archive, from, &mut summary)?;
-    add_programs(&mut archive, from, &mut summary)?;
-    for package in from.licences {
-        let text = from.packages.expect(&format!("usr/share/doc/{package}/copyright"))?;
+    add_modules(&mut archive, inputs, &mut summary)?;
+    add_firmware(&mut archive, inputs, &mut summary)?;
+    add_programs(&mut archive, inputs, &mut summary)?;
+    for package in inputs.licences {
+        let text = inputs.packages.expect(&format!("usr/share/doc/{package}/copyright"))?;
         archive.file(&format!("usr/share/licenses/{package}/copyright"), 0o644, text);
     }
-    let own = crate::root().join("LICENSE");
-    archive.file("usr/share/licenses/bramble/copyright", 0o644, read(&own)?);
+    let licence = crate::root().join("LICENSE");
+    archive.file("usr/share/licenses/bramble/copyright", 0o644, read(&licence)?);
     Ok((archive.bytes()?, summary))
 }
 
@@ -92,18 +92,18 @@ fn utc() -> Vec<u8> {
     [part.as_slice(), &part, b"\nUTC0\n"].concat()
 }
 
-fn add_modules(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
+fn add_modules(archive: &mut Archive, inputs: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
     let boot: Vec<&str> =
-        from.features.iter().flat_map(|feature| &feature.boot).map(String::as_str).collect();
-    let of_features = from.features.iter().flat_map(|feature| &feature.modules);
-    let of_boards = from.boards.iter().flat_map(|board| &board.modules);
-    let others = of_features.chain(of_boards).map(String::as_str);
-    let selection = from.modules.select(boot.iter().copied().chain(others))?;
-    summary.compatible = from.modules.compatible(&selection)?;
+        inputs.features.iter().flat_map(|feature| &feature.boot).map(String::as_str).collect();
+    let for_features = inputs.features.iter().flat_map(|feature| &feature.modules);
+    let for_boards = inputs.boards.iter().flat_map(|board| &board.modules);
+    let others = for_features.chain(for_boards).map(String::as_str);
+    let selection = inputs.modules.select(boot.iter().copied().chain(others))?;
+    summary.compatible = inputs.modules.compatible(&selection)?;
 
-    let directory = format!("lib/modules/{}", from.modules.release);
+    let directory = format!("lib/modules/{}", inputs.modules.release);
     for path in selection.paths() {
-        let module = from.modules.kernel_file(path)?;
+        let module = inputs.modules.kernel_file(path)?;
         summary.modules += 1;
         summary.module_bytes += module.len();
         archive.file(&format!("{directory}/{path}"), 0o644, module);
@@ -111,16 +111,16 @@ fn add_modules(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) 
     archive.file(&format!("{directory}/modules.dep"), 0o644, selection.dependencies());
     archive.file(&format!("{directory}/modules.alias"), 0o644, selection.aliases());
     archive.file(&format!("{directory}/modules.softdep"), 0o644, selection.softdeps());
-    let builtin = from.modules.kernel_file("modules.builtin")?;
+    let builtin = inputs.modules.kernel_file("modules.builtin")?;
     archive.file(&format!("{directory}/modules.builtin"), 0o644, builtin);
     archive.file("etc/bramble/boot.modules", 0o644, boot.join("\n") + "\n");
     Ok(())
 }
 
-fn add_firmware(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
-    let of_boards = from.boards.iter().flat_map(|board| &board.firmware);
-    let of_features = from.features.iter().flat_map(|feature| &feature.firmware);
-    let names: BTreeSet<&String> = of_boards.chain(of_features).collect();
+fn add_firmware(archive: &mut Archive, inputs: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
+    let for_boards = inputs.boards.iter().flat_map(|board| &board.firmware);
+    let for_features = inputs.features.iter().flat_map(|feature| &feature.firmware);
+    let names: BTreeSet<&String> = for_boards.chain(for_features).collect();
     for name in names {
         // Use the upstream regulatory database, which every kernel trusts. Debian's is signed with
         // a key that must be enabled when the kernel is built.
@@ -130,16 +130,16 @@ fn add_firmware(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary)
             // own tree and the same radio.
             name => name.replace("5-model-b-d0.", "5-model-b."),
         };
-        let content = from.packages.expect(&format!("usr/lib/firmware/{in_package}"))?;
+        let content = inputs.packages.expect(&format!("usr/lib/firmware/{in_package}"))?;
         summary.firmware_bytes += content.len();
         archive.file(&format!("lib/firmware/{name}"), 0o644, content);
     }
     Ok(())
 }
 
-fn add_programs(archive: &mut Archive, from: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
-    let paths = from.features.iter().flat_map(|feature| &feature.programs).map(String::as_str);
-    let programs = Programs::collect(from.packages, from.kind, paths.clone())?;
+fn add_programs(archive: &mut Archive, inputs: &Inputs<'_>, summary: &mut Summary) -> Result<()> {
+    let paths = inputs.features.iter().flat_map(|feature| &feature.programs).map(String::as_str);
+    let programs = Programs::collect(inputs.packages, inputs.kind, paths.clone())?;
     for (path, content) in programs.files() {
         summary.program_bytes += content.len();
         archive.file(path, 0o755, content);

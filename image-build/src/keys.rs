@@ -77,9 +77,9 @@ pub(crate) fn read_public(directory: &Path) -> Result<Vec<PublicKey>> {
 /// Reads a private key, and checks that it belongs to one of the public keys in `directory`.
 pub(crate) fn read_trusted_secret(path: &Path, directory: &Path) -> Result<SecretKey> {
     let secret = read_secret(path)?;
-    let own = PublicKey::from_secret_key(&secret)?.to_bytes();
+    let public_key = PublicKey::from_secret_key(&secret)?.to_bytes();
     ensure!(
-        read_public(directory)?.iter().any(|key| key.to_bytes() == own),
+        read_public(directory)?.iter().any(|key| key.to_bytes() == public_key),
         "{} matches no public key in {}: nodes would reject its updates",
         path.display(),
         directory.display()

@@ -86,8 +86,9 @@ mod tests {
     /// With a longer value, `usb-storage` fails to load.
     #[test]
     fn usb_storage_quirks_fit_the_buffer_of_the_driver() {
-        let mut words = Kind::Rpi.command_line().split_whitespace();
-        let quirks = words.find_map(|word| word.strip_prefix("usb-storage.quirks=")).unwrap();
+        let mut arguments = Kind::Rpi.command_line().split_whitespace();
+        let quirks =
+            arguments.find_map(|argument| argument.strip_prefix("usb-storage.quirks=")).unwrap();
         assert!(quirks.len() < 128, "{} bytes", quirks.len());
     }
 }

@@ -52,11 +52,11 @@ use crate::kind::Kind;
 #[command(bin_name = "cargo")]
 struct CommandLine {
     #[command(subcommand)]
-    verb: Verb,
+    verb: Task,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Task {
     /// Build a Raspberry Pi image with signing keys, an Imager manifest and an OS update
     Flashable(flashable::Flashable),
     /// Build the firmware as one static binary and print its path
@@ -89,13 +89,13 @@ enum Verb {
 #[command(args_conflicts_with_subcommands = true)]
 struct ImageArguments {
     #[command(subcommand)]
-    verb: Option<ImageVerb>,
+    verb: Option<ImageTask>,
     #[command(flatten)]
     order: Option<ImageOptions>,
 }
 
 #[derive(Debug, Subcommand)]
-enum ImageVerb {
+enum ImageTask {
     /// Update the lock file of Debian packages used in images
     Lock {
         /// Kernel series, such as 7.2 [default: the locked series]
@@ -160,26 +160,26 @@ impl ImageOptions {
 
 fn main() -> Result<()> {
     match CommandLine::parse().verb {
-        Verb::Firmware { arch, profile, card } => {
-            let program = if card { firmware::CARD } else { firmware::FULL_PROGRAM };
+        Task::Firmware { arch, profile, card } => {
+            let program = if card { firmware::APPLIANCE_PROGRAM } else { firmware::FULL_PROGRAM };
             for path in firmware::build_all(program, &arch, &profile)? {
                 println!("{}", path.display());
             }
             Ok(())
         }
-        Verb::Image(arguments) => image(*arguments),
-        Verb::UpdateKeys(order) => order.run(),
-        Verb::UpdateFile(order) => order.run(),
-        Verb::UpdateIndex(order) => order.run(),
-        Verb::Flashable(order) => order.run(),
-        Verb::SignRelease(order) => order.run(),
-        Verb::Release(order) => order.run(),
+        Task::Image(arguments) => image(*arguments),
+        Task::UpdateKeys(options) => options.run(),
+        Task::UpdateFile(options) => options.run(),
+        Task::UpdateIndex(options) => options.run(),
+        Task::Flashable(options) => options.run(),
+        Task::SignRelease(options) => options.run(),
+        Task::Release(options) => options.run(),
     }
 }
 
 fn image(arguments: ImageArguments) -> Result<()> {
     match arguments.verb {
-        Some(ImageVerb::Lock { kernel }) => {
+        Some(ImageTask::Lock { kernel }) => {
             let changed = packages::renew::renew(kernel.as_deref())?;
             for line in &changed {
                 println!("{line}");
@@ -187,34 +187,34 @@ fn image(arguments: ImageArguments) -> Result<()> {
             println!("{} packages changed", changed.len());
             Ok(())
         }
-        Some(ImageVerb::Iptables) => {
+        Some(ImageTask::Iptables) => {
             println!("{}", busybox::iptables()?.display());
             Ok(())
         }
-        Some(ImageVerb::Hostapd) => {
+        Some(ImageTask::Hostapd) => {
             println!("{}", busybox::hostapd()?.display());
             Ok(())
         }
-        Some(ImageVerb::Sqlite) => {
+        Some(ImageTask::Sqlite) => {
             println!("{}", busybox::sqlite()?.display());
             Ok(())
         }
-        Some(ImageVerb::Busybox { board }) => {
+        Some(ImageTask::Busybox { board }) => {
             println!("{}", busybox::path(board)?.display());
             Ok(())
         }
         None => {
-            let order = arguments
+            let options = arguments
                 .order
                 .context("--board is required: see `cargo image --help` for the choices")?;
-            if order.trust.is_empty() {
+            if options.trust.is_empty() {
                 eprintln!(
                     "warning: without --trust, nodes that run this image can never be updated, \
                      only reflashed: create keys with `cargo update-keys --out keys`, then add \
                      `--trust keys/current.pub --trust keys/recovery.pub`"
                 );
             }
-            image::build(&order)
+            image::build(&options)
         }
     }
 }

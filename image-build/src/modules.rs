@@ -29,13 +29,13 @@ pub(crate) struct Modules<'a> {
 /// The selected modules and their dependencies.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
-    chosen: BTreeMap<String, Module>,
+    modules: BTreeMap<String, Module>,
 }
 
 #[derive(Debug)]
 struct Module {
     path: String,
-    needs: Vec<String>,
+    dependencies: Vec<String>,
     softdeps: Vec<String>,
     aliases: Vec<String>,
 }
@@ -44,22 +44,22 @@ impl<'a> Modules<'a> {
     /// Indexes the modules of the only kernel in `tree`.
     pub(crate) fn new(tree: &'a Tree) -> Result<Self> {
         let release = tree
-            .below("usr/lib/modules/")
+            .paths_under("usr/lib/modules/")
             .find_map(|path| path.strip_prefix("usr/lib/modules/")?.split('/').next())
             .context("the locked packages have no kernel")?
             .to_owned();
         let directory = format!("usr/lib/modules/{release}/");
         let paths = tree
-            .below(&directory)
+            .paths_under(&directory)
             .filter_map(|path| {
                 let path = path.strip_prefix(&directory)?;
                 let name = path.rsplit('/').next()?.strip_suffix(".ko.xz")?;
-                Some((plain(name), path.to_owned()))
+                Some((canonical_name(name), path.to_owned()))
             })
             .collect();
         let builtin = String::from_utf8_lossy(tree.expect(&format!("{directory}modules.builtin"))?)
             .lines()
-            .filter_map(|path| Some(plain(path.rsplit('/').next()?.strip_suffix(".ko")?)))
+            .filter_map(|path| Some(canonical_name(path.rsplit('/').next()?.strip_suffix(".ko")?)))
             .collect();
         Ok(Self { tree, release, paths, builtin })
     }
@@ -78,7 +78,7 @@ impl<'a> Modules<'a> {
     pub(crate) fn compatible(&self, selection: &Selection) -> Result<BTreeSet<String>> {
         let modinfo = String::from_utf8_lossy(self.kernel_file("modules.builtin.modinfo")?);
         let builtin = modinfo.split('\0').filter_map(|field| Some(field.split_once(".alias=")?.1));
-        let modules = selection.chosen.values().flat_map(|module| &module.aliases);
+        let modules = selection.modules.values().flat_map(|module| &module.aliases);
         let aliases = builtin.chain(modules.map(String::as_str));
         let names = aliases.filter_map(|alias| alias.strip_prefix("of:N*T*C"));
         Ok(names.map(|name| name.trim_end_matches("C*").to_owned()).collect())
@@ -87,23 +87,23 @@ impl<'a> Modules<'a> {
     /// Selects `names` and their dependencies. Fails if a name is neither a module nor built in.
     pub(crate) fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<Selection> {
         let mut selection = Selection::default();
-        let mut open: Vec<String> = Vec::new();
+        let mut pending: Vec<String> = Vec::new();
         for name in names {
-            let name = plain(name);
+            let name = canonical_name(name);
             if self.paths.contains_key(&name) {
-                open.push(name);
+                pending.push(name);
             } else if !self.builtin.contains(&name) {
                 bail!("kernel {} has no module {name}", self.release);
             }
         }
-        while let Some(name) = open.pop() {
-            if selection.chosen.contains_key(&name) {
+        while let Some(name) = pending.pop() {
+            if selection.modules.contains_key(&name) {
                 continue;
             }
             let Some(module) = self.read(&name)? else { continue };
-            open.extend(module.needs.iter().cloned());
-            open.extend(module.soft_names().map(plain));
-            selection.chosen.insert(name, module);
+            pending.extend(module.dependencies.iter().cloned());
+            pending.extend(module.softdep_names().map(canonical_name));
+            selection.modules.insert(name, module);
         }
         Ok(selection)
     }
@@ -117,7 +117,7 @@ impl<'a> Modules<'a> {
             .with_context(|| format!("cannot decompress {path}"))?;
         let mut module = Module {
             path: path.clone(),
-            needs: Vec::new(),
+            dependencies: Vec::new(),
             softdeps: Vec::new(),
             aliases: Vec::new(),
         };
@@ -125,18 +125,21 @@ impl<'a> Modules<'a> {
             match key.as_str() {
                 "depends" => {
                     let names = value.split(',').filter(|name| !name.is_empty());
-                    module
-                        .needs
-                        .extend(names.map(plain).filter(|name| !self.builtin.contains(name)));
+                    module.dependencies.extend(
+                        names.map(canonical_name).filter(|name| !self.builtin.contains(name)),
+                    );
                 }
                 "softdep" => module.softdeps.push(value),
                 "alias" => module.aliases.push(value),
                 _ => {}
             }
         }
-        for need in &module.needs {
-            if !self.paths.contains_key(need) {
-                bail!("{path} depends on {need}, which is missing from kernel {}", self.release);
+        for dependency in &module.dependencies {
+            if !self.paths.contains_key(dependency) {
+                bail!(
+                    "{path} depends on {dependency}, which is missing from kernel {}",
+                    self.release
+                );
             }
         }
         Ok(Some(module))
@@ -145,7 +148,7 @@ impl<'a> Modules<'a> {
 
 impl Module {
     /// The names of the soft dependencies, without the `pre:` and `post:` markers.
-    fn soft_names(&self) -> impl Iterator<Item = &str> {
+    fn softdep_names(&self) -> impl Iterator<Item = &str> {
         self.softdeps.iter().flat_map(|line| line.split_whitespace()).filter(|s| !s.ends_with(':'))
     }
 }
@@ -153,13 +156,13 @@ impl Module {
 impl Selection {
     /// The modules' paths, relative to the release's directory.
     pub(crate) fn paths(&self) -> impl Iterator<Item = &str> {
-        self.chosen.values().map(|module| module.path.as_str())
+        self.modules.values().map(|module| module.path.as_str())
     }
 
     /// `modules.dep`: each module's dependencies, in reverse load order.
     pub(crate) fn dependencies(&self) -> String {
         let mut text = String::new();
-        for (name, module) in &self.chosen {
+        for (name, module) in &self.modules {
             let mut order = Vec::new();
             self.visit(name, &mut order);
             order.pop();
@@ -175,12 +178,12 @@ impl Selection {
 
     /// Appends the dependencies of `name` to `order`, and then the module itself.
     fn visit<'a>(&'a self, name: &str, order: &mut Vec<&'a str>) {
-        let Some(module) = self.chosen.get(name) else { return };
+        let Some(module) = self.modules.get(name) else { return };
         if order.contains(&module.path.as_str()) {
             return;
         }
-        for need in &module.needs {
-            self.visit(need, order);
+        for dependency in &module.dependencies {
+            self.visit(dependency, order);
         }
         order.push(&module.path);
     }
@@ -197,14 +200,14 @@ impl Selection {
 
     fn lines(
         &self,
-        word: &str,
-        of: impl Fn(&Module) -> &Vec<String>,
-        rest: impl Fn(&str, &str) -> String,
+        keyword: &str,
+        values_of: impl Fn(&Module) -> &Vec<String>,
+        format_value: impl Fn(&str, &str) -> String,
     ) -> String {
         let mut text = String::new();
-        for (name, module) in &self.chosen {
-            for value in of(module) {
-                let _ = writeln!(text, "{word} {}", rest(name, value));
+        for (name, module) in &self.modules {
+            for value in values_of(module) {
+                let _ = writeln!(text, "{keyword} {}", format_value(name, value));
             }
         }
         text
@@ -212,7 +215,7 @@ impl Selection {
 }
 
 /// The kernel's spelling of a module name, with `_` for `-`.
-fn plain(name: &str) -> String {
+fn canonical_name(name: &str) -> String {
     name.replace('-', "_")
 }
 
@@ -221,18 +224,18 @@ mod tests {
     use super::*;
 
     fn selection() -> Selection {
-        let module = |path: &str, needs: &[&str], softdeps: &[&str]| Module {
+        let module = |path: &str, dependencies: &[&str], softdeps: &[&str]| Module {
             path: path.to_owned(),
-            needs: needs.iter().map(|need| (*need).to_owned()).collect(),
+            dependencies: dependencies.iter().map(|dependency| (*dependency).to_owned()).collect(),
             softdeps: softdeps.iter().map(|soft| (*soft).to_owned()).collect(),
             aliases: vec![format!("of:N*T*C{path}")],
         };
-        let chosen = [
+        let modules = [
             ("a", module("kernel/a.ko.xz", &["b", "c"], &["pre: d post: e"])),
             ("b", module("kernel/b.ko.xz", &["c"], &[])),
             ("c", module("kernel/c.ko.xz", &[], &[])),
         ];
-        Selection { chosen: chosen.map(|(name, module)| (name.to_owned(), module)).into() }
+        Selection { modules: modules.map(|(name, module)| (name.to_owned(), module)).into() }
     }
 
     #[test]
@@ -250,6 +253,6 @@ mod tests {
         assert!(selection().aliases().starts_with("alias of:N*T*Ckernel/a.ko.xz a\n"));
         assert_eq!(selection().softdeps(), "softdep a pre: d post: e\n");
         let names = selection();
-        assert_eq!(names.chosen["a"].soft_names().collect::<Vec<_>>(), ["d", "e"]);
+        assert_eq!(names.modules["a"].softdep_names().collect::<Vec<_>>(), ["d", "e"]);
     }
 }

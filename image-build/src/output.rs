@@ -34,12 +34,12 @@ const IMAGE_BYTES_MAX: u64 = 64_000_000;
 /// # Errors
 /// If it is not.
 pub(crate) fn probe(path: &Path) -> Result<()> {
-    let cannot = || format!("cannot write {}", path.display());
+    let context = || format!("cannot write {}", path.display());
     if path.is_dir() {
-        return Err(io::Error::from(io::ErrorKind::IsADirectory)).with_context(cannot);
+        return Err(io::Error::from(io::ErrorKind::IsADirectory)).with_context(context);
     }
-    let partial = beside(path, ".partial");
-    File::create(&partial).and_then(|_| fs::remove_file(&partial)).with_context(cannot)
+    let partial = with_suffix(path, ".partial");
+    File::create(&partial).and_then(|_| fs::remove_file(&partial)).with_context(context)
 }
 
 /// Writes an uncompressed, sparse image.
@@ -52,7 +52,7 @@ pub(crate) fn raw(path: &Path, card: &Card) -> Result<()> {
 /// Writes a compressed image, and signs it if there is a key. The size limit applies only to the
 /// release profile, because the others cannot meet it.
 pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &str) -> Result<()> {
-    replace(path, |file| {
+    write_atomically(path, |file| {
         let progress = Progress::new("compressing", card.size());
         let level = if profile == "release" { LEVEL } else { QUICK_LEVEL };
         let mut encoder = zstd::Encoder::new(BufWriter::new(file), level)?;
@@ -64,16 +64,16 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
         card.write(&mut encoder, &progress)?;
         encoder.finish()?.flush()?;
         match profile {
-            "release" => limit("the image", file.metadata()?.len(), IMAGE_BYTES_MAX),
+            "release" => check_size("the image", file.metadata()?.len(), IMAGE_BYTES_MAX),
             _ => Ok(()),
         }
     })?;
-    describe(path, key)
+    write_sidecars(path, key)
 }
 
 /// Recompresses an image from [`card`] with xz, because balenaEtcher cannot read zstd.
 pub(crate) fn xz(path: &Path, image: &Path, profile: &str) -> Result<()> {
-    replace(path, |file| {
+    write_atomically(path, |file| {
         let mut options = LzmaOptions::new_preset(if profile == "release" { 6 } else { 0 })?;
         // Reaches from slot B back to the same files in slot A.
         options.dict_size(1 << IMAGE_WINDOW_LOG);
@@ -83,40 +83,41 @@ pub(crate) fn xz(path: &Path, image: &Path, profile: &str) -> Result<()> {
         encoder.finish()?;
         Ok(())
     })?;
-    describe(path, None)
+    write_sidecars(path, None)
 }
 
 /// Enforces a size limit.
-fn limit(what: &str, bytes: u64, max: u64) -> Result<()> {
+fn check_size(label: &str, bytes: u64, max: u64) -> Result<()> {
     if bytes > max {
-        bail!("{what} is {}, over the limit of {}", size(bytes), size(max));
+        bail!("{label} is {}, over the limit of {}", size(bytes), size(max));
     }
     Ok(())
 }
 
 /// Writes `bytes` as they are.
 pub(crate) fn plain(path: &Path, bytes: &[u8], key: Option<&SecretKey>) -> Result<()> {
-    replace(path, |mut file| Ok(file.write_all(bytes)?))?;
-    describe(path, key)
+    write_atomically(path, |mut file| Ok(file.write_all(bytes)?))?;
+    write_sidecars(path, key)
 }
 
 /// Writes through a temporary file, so that `path` never holds a partial image.
-fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
-    let partial = beside(path, ".partial");
-    let written = || -> Result<()> {
+fn write_atomically(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
+    let partial = with_suffix(path, ".partial");
+    let write_file = || -> Result<()> {
         write(&File::create(&partial)?)?;
         fs::rename(&partial, path)?;
         Ok(())
     };
-    written().with_context(|| format!("cannot write {}", path.display()))
+    write_file().with_context(|| format!("cannot write {}", path.display()))
 }
 
 /// Writes `.sha256` for `sha256sum -c` and `.minisig` for `minisign -V`, and prints a summary.
-fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
+fn write_sidecars(path: &Path, key: Option<&SecretKey>) -> Result<()> {
     let bytes = read(path)?;
-    let sum = sha256(&bytes);
-    write(&beside(path, ".sha256"), &format!("{sum}  {}\n", file_name(path)))?;
-    let mut lines = format!("{}: {}\n  sha256 {sum}\n", path.display(), size(bytes.len() as u64));
+    let checksum = sha256(&bytes);
+    write(&with_suffix(path, ".sha256"), &format!("{checksum}  {}\n", file_name(path)))?;
+    let mut lines =
+        format!("{}: {}\n  sha256 {checksum}\n", path.display(), size(bytes.len() as u64));
     if let Some(signature) = sign(path, &bytes, key)? {
         lines += &format!("  signature {}\n", signature.display());
     }
@@ -125,7 +126,7 @@ fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
 
 /// Writes a detached signature if there is a key, and returns its path.
 pub(crate) fn sign(path: &Path, bytes: &[u8], key: Option<&SecretKey>) -> Result<Option<PathBuf>> {
-    let signature = beside(path, ".minisig");
+    let signature = with_suffix(path, ".minisig");
     let Some(key) = key else {
         // A stale signature is worse than none.
         if signature.exists() {
@@ -141,9 +142,9 @@ pub(crate) fn sign(path: &Path, bytes: &[u8], key: Option<&SecretKey>) -> Result
     Ok(Some(signature))
 }
 
-fn beside(path: &Path, ending: &str) -> PathBuf {
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
-    name.push(ending);
+    name.push(suffix);
     name.into()
 }
 
@@ -164,8 +165,8 @@ mod tests {
 
     use super::*;
 
-    fn a_card() -> Card {
-        let word = |at: u32| at.wrapping_mul(0x9e37_79b9).to_le_bytes();
+    fn sample_card() -> Card {
+        let word = |offset: u32| offset.wrapping_mul(0x9e37_79b9).to_le_bytes();
         let noise: Vec<u8> = (0..1_u32 << 18).flat_map(word).collect();
         Card { boot: noise.clone(), slot_a: noise.clone(), slot_b: noise.clone(), data: noise }
     }
@@ -177,8 +178,8 @@ mod tests {
         probe(&path).unwrap();
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "no file is left");
         for path in [directory.path().to_owned(), path.join("in/no/folder")] {
-            let refused = probe(&path).unwrap_err().to_string();
-            assert_eq!(refused, format!("cannot write {}", path.display()));
+            let error = probe(&path).unwrap_err().to_string();
+            assert_eq!(error, format!("cannot write {}", path.display()));
         }
     }
 
@@ -187,8 +188,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (plain, out) =
             (directory.path().join("card.img"), directory.path().join("card.img.zst"));
-        raw(&plain, &a_card()).unwrap();
-        card(&out, &a_card(), None, "release").unwrap();
+        raw(&plain, &sample_card()).unwrap();
+        card(&out, &sample_card(), None, "release").unwrap();
         let mut image = Vec::new();
         let file = BufReader::new(File::open(&out).unwrap());
         zstd_decoder(file, IMAGE_WINDOW_LOG).unwrap().read_to_end(&mut image).unwrap();
@@ -199,8 +200,8 @@ mod tests {
         decoder.read_to_end(&mut image).unwrap();
         assert!(image == fs::read(&plain).unwrap());
 
-        let stated = zstd::zstd_safe::get_frame_content_size(&fs::read(&out).unwrap()).unwrap();
-        assert_eq!(stated, Some(image.len() as u64), "Imager needs the size");
+        let frame_size = zstd::zstd_safe::get_frame_content_size(&fs::read(&out).unwrap()).unwrap();
+        assert_eq!(frame_size, Some(image.len() as u64), "Imager needs the size");
 
         let for_etcher = directory.path().join("card.img.xz");
         xz(&for_etcher, &out, "release").unwrap();
@@ -213,24 +214,24 @@ mod tests {
         let out = directory.path().join("slot.img");
         let pair = KeyPair::generate_unencrypted_keypair().unwrap();
         plain(&out, b"a slot", Some(&pair.sk)).unwrap();
-        let text = fs::read_to_string(beside(&out, ".minisig")).unwrap();
+        let text = fs::read_to_string(with_suffix(&out, ".minisig")).unwrap();
         let public = pair.pk.to_box().unwrap().into_string();
         let key = PublicKey::from_box(minisign::PublicKeyBox::from_string(&public).unwrap());
         let signature = minisign::SignatureBox::from_string(&text).unwrap();
-        let holds = |bytes: &[u8]| {
+        let is_valid = |bytes: &[u8]| {
             let bytes = io::Cursor::new(bytes);
             minisign::verify(key.as_ref().unwrap(), &signature, bytes, true, false, false).is_ok()
         };
-        assert!(holds(b"a slot") && !holds(b"another"));
+        assert!(is_valid(b"a slot") && !is_valid(b"another"));
         assert!(signature.trusted_comment().unwrap().contains("file:slot.img"));
         plain(&out, b"a slot of tomorrow", None).unwrap();
-        assert!(!beside(&out, ".minisig").exists(), "the signature is stale");
+        assert!(!with_suffix(&out, ".minisig").exists(), "the signature is stale");
     }
 
     #[test]
     fn an_oversized_image_is_rejected() {
-        limit("it", 64_000_000, IMAGE_BYTES_MAX).unwrap();
-        let refused = limit("it", 64_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
-        assert_eq!(refused, "it is 64.1 MB, over the limit of 64.0 MB");
+        check_size("it", 64_000_000, IMAGE_BYTES_MAX).unwrap();
+        let error = check_size("it", 64_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
+        assert_eq!(error, "it is 64.1 MB, over the limit of 64.0 MB");
     }
 }

@@ -132,14 +132,14 @@ fn fetch_verified(base: &str, locked: &Locked, path: &Path) -> Result<()> {
     let partial = PathBuf::from(format!("{}.{}", path.display(), std::process::id()));
     let progress = Progress::new(&locked.name, locked.size);
     let url = format!("{base}/{}", locked.path);
-    let fetched = download(&url, &partial, locked, &progress).and_then(|()| {
+    let result = download(&url, &partial, locked, &progress).and_then(|()| {
         ensure!(is_intact(&partial, locked), "{url}: SHA-256 checksum mismatch");
         Ok(fs::rename(&partial, path)?)
     });
     let _ = fs::remove_file(&partial);
     // apt renames a download that has the wrong checksum.
     let _ = fs::remove_file(format!("{}.FAILED", partial.display()));
-    fetched
+    result
 }
 
 /// `BRAMBLE_DEBIAN_SNAPSHOT`, or Debian's archive. An empty value disables the fallback.
@@ -149,11 +149,11 @@ fn snapshot_archive() -> Option<String> {
 }
 
 /// Downloads `url` with apt, which knows the host's proxy and CAs.
-fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Result<()> {
+fn download(url: &str, destination: &Path, locked: &Locked, progress: &Progress) -> Result<()> {
     let hash = format!("SHA256:{}", locked.sha256);
     let mut apt = Command::new("/usr/lib/apt/apt-helper")
         .args(["-o", "APT::Sandbox::User=root", "download-file", url])
-        .arg(to)
+        .arg(destination)
         .arg(hash)
         // `Sources::fetch` reads the error message.
         .env("LC_ALL", "C")
@@ -165,27 +165,27 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
         if let Some(status) = apt.try_wait()? {
             break status;
         }
-        if let Ok(metadata) = fs::metadata(to) {
+        if let Ok(metadata) = fs::metadata(destination) {
             progress.set(metadata.len());
         }
         std::thread::sleep(std::time::Duration::from_millis(50));
     };
     if !status.success() {
-        let mut printed = String::new();
+        let mut output = String::new();
         if let Some(mut stderr) = apt.stderr.take() {
-            std::io::Read::read_to_string(&mut stderr, &mut printed)?;
+            std::io::Read::read_to_string(&mut stderr, &mut output)?;
         }
         // The first error has the URL and the cause; the last is generic.
         let line =
-            printed.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
+            output.lines().find(|line| line.starts_with("E:")).unwrap_or("apt-helper failed");
         bail!("{}", line.trim_start_matches("E: "));
     }
     Ok(())
 }
 
 fn is_intact(path: &Path, locked: &Locked) -> bool {
-    let is_as_long = fs::metadata(path).is_ok_and(|metadata| metadata.len() == locked.size);
-    is_as_long && fs::read(path).is_ok_and(|bytes| sha256(&bytes) == locked.sha256)
+    let size_matches = fs::metadata(path).is_ok_and(|metadata| metadata.len() == locked.size);
+    size_matches && fs::read(path).is_ok_and(|bytes| sha256(&bytes) == locked.sha256)
 }
 
 /// The hex-encoded SHA-256 checksum.
@@ -209,11 +209,11 @@ fn mirrors() -> Result<Vec<String>> {
     if let Ok(mirror) = std::env::var("BRAMBLE_DEBIAN_MIRROR") {
         return Ok(vec![mirror.trim_end_matches('/').to_owned()]);
     }
-    let mut mirrors = mirrors_of_apt();
+    let mut mirrors = apt_mirrors();
     if mirrors.is_empty() && crate::is_root()? {
         // apt lists no mirrors before its first update.
         let _ = Command::new("apt-get").args(["update", "-qq"]).status();
-        mirrors = mirrors_of_apt();
+        mirrors = apt_mirrors();
     }
     if mirrors.is_empty() {
         bail!(
@@ -224,13 +224,13 @@ fn mirrors() -> Result<Vec<String>> {
     Ok(mirrors)
 }
 
-fn mirrors_of_apt() -> Vec<String> {
-    let listed = Command::new("apt-get")
+fn apt_mirrors() -> Vec<String> {
+    let listing = Command::new("apt-get")
         .args(["indextargets", "--format", "$(REPO_URI)", "Created-By: Packages"])
         .output();
-    let listed = listed.map(|listed| listed.stdout).unwrap_or_default();
+    let listing = listing.map(|listing| listing.stdout).unwrap_or_default();
     let mut mirrors: Vec<String> = Vec::new();
-    for line in String::from_utf8_lossy(&listed).lines() {
+    for line in String::from_utf8_lossy(&listing).lines() {
         let mirror = line.trim_end_matches('/');
         if mirror.ends_with("/debian") && !mirrors.iter().any(|known| known == mirror) {
             mirrors.push(mirror.to_owned());
@@ -267,9 +267,9 @@ mod tests {
             Sources { mirrors: vec![url("mirror")], snapshots: fallback.then(|| url("archive")) };
         let cache = tempfile::tempdir().unwrap();
         let path = cache.path().join("package.deb");
-        let fetched = sources.fetch(&locked, &path);
-        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), usize::from(fetched.is_ok()));
-        fetched.map(|()| fs::read_to_string(path).unwrap())
+        let result = sources.fetch(&locked, &path);
+        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), usize::from(result.is_ok()));
+        result.map(|()| fs::read_to_string(path).unwrap())
     }
 
     #[test]

@@ -7,14 +7,14 @@ use indicatif::{ProgressBar, ProgressStyle};
 pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
-    /// A bar for `total` bytes of work, called `what`.
-    pub(crate) fn new(what: &str, total: u64) -> Self {
+    /// A bar for `total` bytes of work, called `label`.
+    pub(crate) fn new(label: &str, total: u64) -> Self {
         let bar = ProgressBar::new(total);
         let style = "{msg:24} {bar:32} {bytes:>10} of {total_bytes}";
         if let Ok(style) = ProgressStyle::with_template(style) {
             bar.set_style(style);
         }
-        bar.set_message(what.to_owned());
+        bar.set_message(label.to_owned());
         Self(bar)
     }
 

@@ -18,7 +18,7 @@ use jiff::Timestamp;
 
 use crate::{
     ImageOptions,
-    firmware::{self, CARD, FULL_PROGRAM},
+    firmware::{self, APPLIANCE_PROGRAM, FULL_PROGRAM},
     image, index, keys,
     kind::Kind,
     output,
@@ -62,16 +62,16 @@ pub(crate) struct Release {
 impl Release {
     /// Builds all artifacts. Other files in the directory are kept.
     pub(crate) fn run(&self) -> Result<()> {
-        let own = env!("CARGO_PKG_VERSION");
+        let cargo_version = env!("CARGO_PKG_VERSION");
         anyhow::ensure!(
-            self.version == own,
-            "the version in Cargo.toml is {own}, not {}: update Cargo.toml or --version",
+            self.version == cargo_version,
+            "the version in Cargo.toml is {cargo_version}, not {}: update Cargo.toml or --version",
             self.version
         );
-        let cannot = || format!("cannot create {}", self.out.display());
-        fs::create_dir_all(&self.out).with_context(cannot)?;
-        let out = self.out.canonicalize().with_context(cannot)?;
-        let made_at = firmware::source_time()?;
+        let context = || format!("cannot create {}", self.out.display());
+        fs::create_dir_all(&self.out).with_context(context)?;
+        let out = self.out.canonicalize().with_context(context)?;
+        let created_at = firmware::source_time()?;
         let boards = match self.boards.as_slice() {
             [] => Kind::value_variants(),
             boards => boards,
@@ -83,7 +83,7 @@ impl Release {
             keys::read_trusted_secret(key, &out)?;
         }
         let notices = notices::collect()?;
-        names.extend(self.binaries(&out, &notices, made_at)?);
+        names.extend(self.binaries(&out, &notices, created_at)?);
         for board in boards {
             names.extend(self.card(&out, *board)?);
         }
@@ -92,7 +92,7 @@ impl Release {
             names.push(name);
             Ok(())
         };
-        let contents = contents::describe(&self.version, made_at, boards)?;
+        let contents = contents::describe(&self.version, created_at, boards)?;
         add(format!("bramble-{}.cdx.json", self.version), &contents)?;
         add(index::NOTES.to_owned(), &index::changelog(&self.version)?)?;
         add("THIRD-PARTY-NOTICES.txt".to_owned(), &notices)?;
@@ -101,7 +101,7 @@ impl Release {
             let (image, xz) = (out.join(format!("{stem}.img.zst")), format!("{stem}.img.xz"));
             output::xz(&out.join(&xz), &image, &self.profile)?;
             names.push(xz);
-            let lists = imager::write(&image, self.url.as_deref(), &self.version, made_at)?;
+            let lists = imager::write(&image, self.url.as_deref(), &self.version, created_at)?;
             names.extend(lists.map(str::to_owned));
         }
         match key {
@@ -129,7 +129,7 @@ impl Release {
     }
 
     /// Builds the plain binaries and the Debian packages.
-    fn binaries(&self, out: &Path, notices: &str, made_at: Timestamp) -> Result<Vec<String>> {
+    fn binaries(&self, out: &Path, notices: &str, created_at: Timestamp) -> Result<Vec<String>> {
         // Generate the manual first, because its generator has the same file name as a binary.
         let manual = tempfile::tempdir().context("cannot create a directory")?;
         firmware::write_manual(manual.path(), &self.archs, &self.profile)?;
@@ -146,7 +146,7 @@ impl Release {
                 notices,
                 version: &self.version,
                 architecture: debian,
-                made_at,
+                created_at,
             }
             .write(&out.join(&package))?;
             names.extend(copy_symbols(&binary, out, &plain)?);
@@ -160,7 +160,7 @@ impl Release {
         let stem = stem(&self.version, board);
         let card = format!("{stem}.img.zst");
         let slot = self.trusted().map(|_| format!("{stem}.slot"));
-        let init = firmware::build(CARD, board.arch(), &self.profile)?;
+        let init = firmware::build(APPLIANCE_PROGRAM, board.arch(), &self.profile)?;
         let symbols = copy_symbols(&init, out, &stem)?;
         image::build(&ImageOptions {
             board,

@@ -63,7 +63,7 @@ impl UpdateFile {
     /// Writes the update and prints a summary.
     pub(crate) fn run(self) -> Result<()> {
         let key = keys::read_secret(&self.key)?;
-        let slot = slot_of(output::read(&self.slot)?)?;
+        let slot = extract_slot(output::read(&self.slot)?)?;
         let counter = match self.counter {
             Some(counter) => counter,
             None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
@@ -101,10 +101,10 @@ fn write(path: &Path, header: &Header, body: &[u8], key: &SecretKey) -> io::Resu
 }
 
 /// Returns a slot image unchanged, or extracts the first slot from an SD card image.
-fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
+fn extract_slot(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
     const SLOT_ENTRY: usize = 446 + 16;
-    let number = |at: usize| -> Option<usize> {
-        let number = bytes.get(at..at + 4)?.try_into().ok()?;
+    let number = |offset: usize| -> Option<usize> {
+        let number = bytes.get(offset..offset + 4)?.try_into().ok()?;
         usize::try_from(u32::from_le_bytes(number)).ok()?.checked_mul(512)
     };
     // A card's first partition starts at 4 MiB and is FAT32, as is the slot that follows it.
@@ -117,7 +117,7 @@ fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
         let slot = start.zip(end).and_then(|(start, end)| bytes.get(start..end));
         bytes =
             slot.context("the disk image is truncated before the end of its first slot")?.to_vec();
-        unlabel(&mut bytes).context("failed to read cmdline.txt in the first slot")?;
+        remove_slot_label(&mut bytes).context("failed to read cmdline.txt in the first slot")?;
     }
     let is_fat = bytes.get(510..512) == Some(&[0x55, 0xaa]);
     if bytes.len() > SLOT_BYTES_MAX || !bytes.len().is_multiple_of(512) || !is_fat {
@@ -130,15 +130,15 @@ fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
 }
 
 /// Removes the name of a card's slot. Earlier releases write an update to either slot unchanged.
-fn unlabel(slot: &mut [u8]) -> io::Result<()> {
+fn remove_slot_label(slot: &mut [u8]) -> io::Result<()> {
     let file_system = FileSystem::new(Cursor::new(slot), FsOptions::new())?;
     let mut file = file_system.root_dir().open_file("cmdline.txt")?;
     let line = io::read_to_string(&mut file)?;
-    let (labels, words): (Vec<_>, Vec<_>) =
-        line.split_whitespace().partition(|word| word.starts_with("bramble.slot="));
+    let (labels, arguments): (Vec<_>, Vec<_>) =
+        line.split_whitespace().partition(|argument| argument.starts_with("bramble.slot="));
     if !labels.is_empty() {
         file.rewind()?;
-        writeln!(file, "{}", words.join(" "))?;
+        writeln!(file, "{}", arguments.join(" "))?;
         file.truncate()?;
     }
     drop(file);
@@ -188,7 +188,7 @@ mod tests {
         fs::write(path("it.pub"), pair.pk.to_box().unwrap().into_string()).unwrap();
         fs::write(path("it.key"), pair.sk.to_box(None).unwrap().into_string()).unwrap();
         fs::write(path("slot"), slot()).unwrap();
-        let order = UpdateFile {
+        let options = UpdateFile {
             slot: path("slot"),
             board: "rpi".to_owned(),
             version: Version::new(1, 2, 3),
@@ -196,7 +196,7 @@ mod tests {
             key: path("it.key"),
             out: path("it.bup"),
         };
-        order.run().unwrap();
+        options.run().unwrap();
         let mut file = File::open(path("it.bup")).unwrap();
         let header = read_head(&mut file, &Trust::read(directory.path()).unwrap()).unwrap();
         assert_eq!((header.counter, header.slot), (7, content(&slot())));
@@ -212,16 +212,16 @@ mod tests {
             card[entry + 12..entry + 16].copy_from_slice(&length.to_le_bytes());
         }
         card[9000 * 512..][..1 << 20].copy_from_slice(&slot());
-        assert_eq!(slot_of(card.clone()).unwrap(), slot());
+        assert_eq!(extract_slot(card.clone()).unwrap(), slot());
         card[9000 * 512..][..1 << 20]
             .copy_from_slice(&slot_with("quiet bramble.slot=a panic=10\n"));
-        let update = Cursor::new(slot_of(card.clone()).unwrap());
+        let update = Cursor::new(extract_slot(card.clone()).unwrap());
         let file_system = FileSystem::new(update, FsOptions::new()).unwrap();
         let file = file_system.root_dir().open_file("cmdline.txt").unwrap();
         assert_eq!(io::read_to_string(file).unwrap(), "quiet panic=10\n");
         card.truncate(9001 * 512);
-        assert!(slot_of(card).is_err());
-        assert!(slot_of(vec![0; 4096]).is_err());
-        assert!(slot_of(b"short".to_vec()).is_err());
+        assert!(extract_slot(card).is_err());
+        assert!(extract_slot(vec![0; 4096]).is_err());
+        assert!(extract_slot(b"short".to_vec()).is_err());
     }
 }

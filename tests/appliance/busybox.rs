@@ -5,7 +5,7 @@ use std::{fs::File, io::BufWriter, path::Path};
 use bramble_cluster::Platform;
 use bramble_images::{FileContent, ImageBuilder};
 
-use crate::{command::given, machine::Model};
+use crate::{command::test_input, machine::Model};
 
 /// The image's name.
 pub const IMAGE: &str = "busybox";
@@ -22,7 +22,7 @@ pub fn write_image(model: Model, programs: &[&Path], archive: &Path) {
     let architecture = model.architecture();
     let platform = Platform { os: "linux".to_owned(), architecture: architecture.to_owned() };
     let busybox = format!("BRAMBLE_BUSYBOX_{}", architecture.to_uppercase());
-    let binary = FileContent::Copy(given(&busybox));
+    let binary = FileContent::Copy(test_input(&busybox));
     let mut image = ImageBuilder::new()
         .platform(platform)
         .file("/bin/busybox", binary, 0o755)

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::command::{both, run, try_run};
+use crate::command::{all_output, run, try_run};
 
 const SECTOR: u64 = 512;
 /// The partition alignment.
@@ -87,7 +87,7 @@ impl Card {
     }
 
     /// Overwrites `length` bytes of a partition with garbage.
-    pub fn garble(&self, partition: u8, offset: u64, length: usize) {
+    pub fn overwrite(&self, partition: u8, offset: u64, length: usize) {
         let noise: Vec<u8> = (0..length).map(|at| (at % 251) as u8 ^ 0xa5).collect();
         self.write_bytes(self.extent(partition).start + offset, &noise);
     }
@@ -126,7 +126,7 @@ impl Card {
             fs::write(&filler, vec![0x5a; 1 << 20]).expect("a file");
             for number in 0.. {
                 let command = format!("write {} filler{number}", filler.display());
-                let written = both(&try_run("debugfs", &["-w", "-R", &command, text(data)]));
+                let written = all_output(&try_run("debugfs", &["-w", "-R", &command, text(data)]));
                 if written.contains("Could not allocate") {
                     break;
                 }
@@ -137,13 +137,13 @@ impl Card {
     }
 
     /// Overwrites a file on the data partition with garbage.
-    pub fn garble_file(&self, path: &str) {
+    pub fn overwrite_file(&self, path: &str) {
         self.change_data(|data| {
             let noise = self.path.with_extension("noise");
             fs::write(&noise, [0xa5; 300]).expect("a file");
             for command in [format!("rm {path}"), format!("write {} {path}", noise.display())] {
                 let output = try_run("debugfs", &["-w", "-R", &command, text(data)]);
-                assert!(output.status.success(), "{command}: {}", both(&output));
+                assert!(output.status.success(), "{command}: {}", all_output(&output));
             }
             fs::remove_file(noise).expect("a file");
         });
@@ -151,10 +151,10 @@ impl Card {
 
     /// Changes the data partition's file system.
     fn change_data(&self, change: impl FnOnce(&Path)) {
-        let data = self.take_out_data();
+        let data = self.extract_data();
         // Replay the journal first, or a later replay would undo the change.
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
-        assert!(replayed.status.code().is_some_and(|code| code <= 1), "{}", both(&replayed));
+        assert!(replayed.status.code().is_some_and(|code| code <= 1), "{}", all_output(&replayed));
         change(&data);
         let seek = format!("seek={}", self.extent(DATA).start / MIB);
         self.dd(&data, &self.path, &[&seek, "conv=notrunc"]);
@@ -163,7 +163,7 @@ impl Card {
 
     /// Checks the data partition's file system after replaying its journal.
     pub fn check_data(&self) -> Result<(), String> {
-        let data = self.take_out_data();
+        let data = self.extract_data();
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         let checked = try_run("e2fsck", &["-f", "-n", text(&data)]);
         fs::remove_file(data).expect("a file");
@@ -172,12 +172,12 @@ impl Card {
         if is_replayed && checked.status.success() {
             return Ok(());
         }
-        Err(both(&replayed) + &both(&checked))
+        Err(all_output(&replayed) + &all_output(&checked))
     }
 
     /// Extracts the data partition, because e2fsck loses its offset in an image after a journal
     /// replay.
-    fn take_out_data(&self) -> PathBuf {
+    fn extract_data(&self) -> PathBuf {
         let extent = self.extent(DATA);
         let path = self.path.with_extension("data.img");
         let (skip, count) = (extent.start / MIB, extent.length / MIB);

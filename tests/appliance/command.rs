@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A file that `tests/run appliance` builds and names in the environment.
-pub fn given(name: &str) -> PathBuf {
+pub fn test_input(name: &str) -> PathBuf {
     let path = PathBuf::from(std::env::var_os(name).unwrap_or_else(|| {
         panic!("{name} is not set: `tests/run appliance` builds the images and sets it")
     }));
@@ -27,7 +27,7 @@ pub fn given(name: &str) -> PathBuf {
 /// Runs a program to completion, and panics if it fails.
 pub fn run(program: &str, arguments: &[&str]) -> String {
     let output = try_run(program, arguments);
-    assert!(output.status.success(), "{program} {arguments:?}: {}", both(&output));
+    assert!(output.status.success(), "{program} {arguments:?}: {}", all_output(&output));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -53,7 +53,7 @@ pub fn in_namespace(namespace: &str, signal: &str, program: &str) -> Command {
 }
 
 /// A program's standard output and standard error.
-pub fn both(output: &Output) -> String {
+pub fn all_output(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -69,28 +69,32 @@ pub fn signal(process: u32, signal: Signal) {
 }
 
 /// Waits for a condition and returns the elapsed time. On timeout, panics with the output of
-/// `story`.
+/// `diagnostics`.
 pub fn wait_for(
-    what: &str,
+    description: &str,
     timeout: Duration,
-    story: impl Fn() -> String,
-    holds: impl FnMut() -> bool,
+    diagnostics: impl Fn() -> String,
+    condition: impl FnMut() -> bool,
 ) -> Duration {
-    wait_at(POLL_INTERVAL, what, timeout, story, holds)
+    wait_every(POLL_INTERVAL, description, timeout, diagnostics, condition)
 }
 
 /// As [`wait_for`], with a custom poll interval.
-pub fn wait_at(
-    pace: Duration,
-    what: &str,
+pub fn wait_every(
+    interval: Duration,
+    description: &str,
     timeout: Duration,
-    story: impl Fn() -> String,
-    mut holds: impl FnMut() -> bool,
+    diagnostics: impl Fn() -> String,
+    mut condition: impl FnMut() -> bool,
 ) -> Duration {
     let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < timeout, "{what}: timed out after {timeout:?}\n{}", story());
-        std::thread::sleep(pace);
+    while !condition() {
+        assert!(
+            started.elapsed() < timeout,
+            "{description}: timed out after {timeout:?}\n{}",
+            diagnostics()
+        );
+        std::thread::sleep(interval);
     }
     started.elapsed()
 }

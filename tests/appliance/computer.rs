@@ -76,20 +76,20 @@ impl Computer {
     }
 
     /// Requests a URL and returns the status and body.
-    pub fn browse(&self, url: &str, more: &[&str]) -> (String, String) {
+    pub fn browse(&self, url: &str, extra: &[&str]) -> (String, String) {
         let all =
             ["--silent", "--insecure", "--max-time", "120", "--write-out", "%{stderr}%{http_code}"];
-        let output = self.run("curl", &[&all[..], more, &[url]].concat());
+        let output = self.run("curl", &[&all[..], extra, &[url]].concat());
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
         (text(&output.stderr), text(&output.stdout))
     }
 
-    pub fn wait(&self, what: &str, holds: impl FnMut() -> bool) {
-        wait_for(what, TIMEOUT, String::new, holds);
+    pub fn wait(&self, description: &str, condition: impl FnMut() -> bool) {
+        wait_for(description, TIMEOUT, String::new, condition);
     }
 
     /// Sets the first admin password in the dashboard and downloads client credentials.
-    pub fn get_in(&self, page: &str) {
+    pub fn claim_and_log_in(&self, page: &str) {
         self.wait("the dashboard responds", || self.browse(page, &[]).0 == "200");
         let choice = format!("password={PASSWORD}&again={PASSWORD}");
         // Password hashing is deliberately slow, especially under emulation.
@@ -106,10 +106,10 @@ impl Computer {
         self.wait("the password is set", || self.browse(page, &[]).1.contains(r#"id="sign-in""#));
         let archive = self.directory.join("access.tar");
         let archive = archive.to_str().expect("a path");
-        let wanted = format!("name=laptop&password={PASSWORD}");
+        let form = format!("name=laptop&password={PASSWORD}");
         self.wait("credentials are issued", || {
-            let given = ["--output", archive, "--data", &wanted];
-            self.browse(&format!("{page}/access"), &given).0 == "200"
+            let arguments = ["--output", archive, "--data", &form];
+            self.browse(&format!("{page}/access"), &arguments).0 == "200"
         });
         run("tar", &["-xf", archive, "-C", self.directory.to_str().expect("a path")]);
     }

@@ -17,7 +17,7 @@ const TAIL_LINES: usize = 60;
 pub struct Console {
     name: String,
     power_on: Instant,
-    shared: Arc<(Mutex<Printed>, Condvar)>,
+    shared: Arc<(Mutex<Buffer>, Condvar)>,
 }
 
 /// A line and its start time, relative to power-on.
@@ -28,10 +28,10 @@ pub struct Line {
 }
 
 #[derive(Default)]
-struct Printed {
+struct Buffer {
     lines: Vec<Line>,
     is_line_open: bool,
-    is_over: bool,
+    is_closed: bool,
 }
 
 impl Console {
@@ -43,14 +43,14 @@ impl Console {
         let reader = console.clone();
         thread::spawn(move || {
             let mut output = output;
-            let mut piece = [0; 4096];
-            let mut seen = 0;
-            while let Ok(length @ 1..) = output.read(&mut piece) {
-                reader.take(piece.get(..length).unwrap_or_default());
-                seen = reader.copy(&mut copy, seen);
+            let mut chunk = [0; 4096];
+            let mut copied_lines = 0;
+            while let Ok(length @ 1..) = output.read(&mut chunk) {
+                reader.take(chunk.get(..length).unwrap_or_default());
+                copied_lines = reader.copy(&mut copy, copied_lines);
             }
-            reader.end();
-            reader.copy(&mut copy, seen);
+            reader.close();
+            reader.copy(&mut copy, copied_lines);
         });
         console
     }
@@ -64,37 +64,37 @@ impl Console {
     pub fn wait_after(&self, mark: usize, text: &str, timeout: Duration) -> Line {
         let deadline = Instant::now() + timeout;
         let (_, changed) = &*self.shared;
-        let mut printed = self.printed();
+        let mut buffer = self.lock();
         loop {
-            let new = printed.lines.iter().skip(mark);
+            let new = buffer.lines.iter().skip(mark);
             if let Some(line) = new.into_iter().find(|line| line.text.contains(text)) {
                 return line.clone();
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            if printed.is_over || left.is_zero() {
-                let why = if printed.is_over { "before it ended" } else { "in time" };
-                drop(printed);
-                panic!("{} did not print `{text}` {why} ({timeout:?})", self.name);
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if buffer.is_closed || remaining.is_zero() {
+                let when = if buffer.is_closed { "before it ended" } else { "in time" };
+                drop(buffer);
+                panic!("{} did not print `{text}` {when} ({timeout:?})", self.name);
             }
-            let waited = changed.wait_timeout(printed, left);
-            printed = waited.unwrap_or_else(PoisonError::into_inner).0;
+            let waited = changed.wait_timeout(buffer, remaining);
+            buffer = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 
     /// The current line count, for [`Self::wait_after`].
     pub fn mark(&self) -> usize {
-        self.printed().lines.len()
+        self.lock().lines.len()
     }
 
     /// Whether a line contains `text`.
     pub fn has_printed(&self, text: &str) -> bool {
-        self.printed().lines.iter().any(|line| line.text.contains(text))
+        self.lock().lines.iter().any(|line| line.text.contains(text))
     }
 
     /// All lines that contain `text`.
     pub fn lines_with(&self, text: &str) -> Vec<String> {
-        let printed = self.printed();
-        let lines = printed.lines.iter().filter(|line| line.text.contains(text));
+        let buffer = self.lock();
+        let lines = buffer.lines.iter().filter(|line| line.text.contains(text));
         lines.map(|line| line.text.clone()).collect()
     }
 
@@ -105,10 +105,10 @@ impl Console {
 
     /// The number after the first occurrence of `before`. Waits for that line to be complete.
     pub fn number(&self, before: &str) -> Option<f64> {
-        let is_coming = |it: &mut Printed| {
+        let is_incomplete = |it: &mut Buffer| {
             it.is_line_open && it.lines.last().is_some_and(|line| line.text.contains(before))
         };
-        drop(self.shared.1.wait_timeout_while(self.printed(), Duration::from_secs(30), is_coming));
+        drop(self.shared.1.wait_timeout_while(self.lock(), Duration::from_secs(30), is_incomplete));
         let line = self.lines_with(before).into_iter().next()?;
         let (_, rest) = line.split_once(before)?;
         let digits: String =
@@ -118,50 +118,51 @@ impl Console {
 
     /// The last lines, for failure messages.
     pub fn tail(&self) -> String {
-        let printed = self.printed();
-        let skipped = printed.lines.len().saturating_sub(TAIL_LINES);
-        let lines = printed.lines.iter().skip(skipped);
-        let shown = lines.map(|line| format!("{:8.3} {}\n", line.at.as_secs_f64(), line.text));
-        format!("-- console of {}\n{}", self.name, shown.collect::<String>())
+        let buffer = self.lock();
+        let skipped = buffer.lines.len().saturating_sub(TAIL_LINES);
+        let lines = buffer.lines.iter().skip(skipped);
+        let formatted = lines.map(|line| format!("{:8.3} {}\n", line.at.as_secs_f64(), line.text));
+        format!("-- console of {}\n{}", self.name, formatted.collect::<String>())
     }
 
-    fn take(&self, piece: &[u8]) {
+    fn take(&self, chunk: &[u8]) {
         let at = self.power_on.elapsed();
-        let text = String::from_utf8_lossy(piece);
-        let mut printed = self.printed();
+        let text = String::from_utf8_lossy(chunk);
+        let mut buffer = self.lock();
         for part in text.split_inclusive('\n') {
-            let words: String = part.chars().filter(|letter| !letter.is_control()).collect();
-            let is_open = printed.is_line_open;
-            match printed.lines.last_mut().filter(|_| is_open) {
-                Some(line) => line.text.push_str(&words),
-                None => printed.lines.push(Line { at, text: words }),
+            let printable: String =
+                part.chars().filter(|character| !character.is_control()).collect();
+            let is_open = buffer.is_line_open;
+            match buffer.lines.last_mut().filter(|_| is_open) {
+                Some(line) => line.text.push_str(&printable),
+                None => buffer.lines.push(Line { at, text: printable }),
             }
-            printed.is_line_open = !part.ends_with('\n');
+            buffer.is_line_open = !part.ends_with('\n');
         }
-        drop(printed);
+        drop(buffer);
         self.shared.1.notify_all();
     }
 
-    fn end(&self) {
-        let mut printed = self.printed();
-        printed.is_over = true;
-        printed.is_line_open = false;
-        drop(printed);
+    fn close(&self) {
+        let mut buffer = self.lock();
+        buffer.is_closed = true;
+        buffer.is_line_open = false;
+        drop(buffer);
         self.shared.1.notify_all();
     }
 
     /// Copies the complete lines from index `from`, and returns the total number of complete lines.
     fn copy(&self, copy: &mut File, from: usize) -> usize {
-        let printed = self.printed();
-        let whole = printed.lines.len() - usize::from(printed.is_line_open);
-        for line in printed.lines.iter().take(whole).skip(from) {
+        let buffer = self.lock();
+        let complete_lines = buffer.lines.len() - usize::from(buffer.is_line_open);
+        for line in buffer.lines.iter().take(complete_lines).skip(from) {
             // The copy is only for debugging.
             let _ = writeln!(copy, "{:8.3} {}", line.at.as_secs_f64(), line.text);
         }
-        whole
+        complete_lines
     }
 
-    fn printed(&self) -> MutexGuard<'_, Printed> {
+    fn lock(&self) -> MutexGuard<'_, Buffer> {
         self.shared.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

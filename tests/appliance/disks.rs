@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::{
     busybox,
-    command::{both, given, run, wait_for},
+    command::{all_output, run, test_input, wait_for},
     computer::{ADMIN_CONFIG, Computer},
     dhcp,
     machine::{API_READY, BOOT, Machine, Model, Settings},
@@ -24,9 +24,9 @@ struct Home {
 
 impl Home {
     fn start(segment: Segment, disks: Vec<UsbDisk>) -> Self {
-        let words = "norandmaps".to_owned();
+        let cmdline = "norandmaps".to_owned();
         let mut board =
-            Machine::with(&segment, 1, Settings { disks, words, ..Settings::default() });
+            Machine::with(&segment, 1, Settings { disks, cmdline, ..Settings::default() });
         let key = segment.key();
         board.card().configure(&format!(
             "[board]\nhostname = 'pi'\n[cluster]\nkey = '{key}'\n{ADMIN_CONFIG}"
@@ -43,13 +43,13 @@ impl Home {
 
     /// Whether a line of shell succeeds, and its output.
     fn shell(&self, line: &str) -> (bool, String) {
-        let (binary, address) = (given("BRAMBLE_BINARY"), dhcp::address(1));
+        let (binary, address) = (test_input("BRAMBLE_BINARY"), dhcp::address(1));
         let prelude = format!(
             "export DOCKER_HOST=tcp://{address}:2376; bramble() {{ timeout 120 {} \"$@\"; }}",
             binary.display()
         );
         let output = self.computer.run("sh", &["-c", &format!("{prelude}; {line}")]);
-        (output.status.success(), both(&output))
+        (output.status.success(), all_output(&output))
     }
 
     #[track_caller]
@@ -68,9 +68,9 @@ impl Home {
 
     /// Waits until a line prints a text.
     fn expect(&self, line: &str, text: &str) {
-        let story =
+        let diagnostics =
             || format!("{}\n{}", self.shell(line).1, self.shell("bramble disk ls; bramble why").1);
-        wait_for(&format!("`{line}` prints `{text}`"), BOOT, story, || {
+        wait_for(&format!("`{line}` prints `{text}`"), BOOT, diagnostics, || {
             self.shell(line).1.contains(text)
         });
     }
@@ -200,9 +200,9 @@ fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
 #[test]
 fn shares_are_tested_and_stand_behind_a_path() {
     let segment = Segment::new();
-    let station = Nas::new(&segment);
+    let nas = Nas::new(&segment);
     let home = Home::start(segment, Vec::new());
-    fs::write(station.share().join("known"), "what was there").expect("a file");
+    fs::write(nas.share().join("known"), "what was there").expect("a file");
     let smb = |password: &str| {
         format!(
             "echo {password} | bramble disk add-share smb smb://{NAME}/share -u {USER} --password-stdin"
@@ -220,15 +220,15 @@ fn shares_are_tested_and_stand_behind_a_path() {
         home.run(&format!(
             "bramble exec {name} sh -c 'cp /known /own/file; cp /known /data; sync'"
         ));
-        let copy = fs::read_to_string(station.share().join(name).join("file"));
+        let copy = fs::read_to_string(nas.share().join(name).join("file"));
         assert_eq!(copy.expect("the file is on the server"), "what was there");
     }
     home.run("bramble protection enable --to /mnt/smb/backups");
     home.expect("bramble protection ls --format '{{.Loss}}' | grep -c 'since backup'", "2");
-    let shown =
+    let output =
         home.run("bramble disk ls --format json; bramble node logs pi; bramble node inspect pi");
-    assert!(!shown.contains(PASSWORD) && !home.board.console().has_printed(PASSWORD));
-    drop(station);
+    assert!(!output.contains(PASSWORD) && !home.board.console().has_printed(PASSWORD));
+    drop(nas);
     assert!(
         home.segment
             .directory()

@@ -64,8 +64,8 @@ impl FaultyCard {
             // A power cut breaks the connection at any point.
             let _ = negotiate(&mut stream, size)
                 .and_then(|()| transmit(&mut stream, &mut cache, &shared));
-            let mut dice = Rng(seed);
-            cache.lose_power(|| dice.below(2) == 0);
+            let mut rng = Rng(seed);
+            cache.lose_power(|| rng.below(2) == 0);
         });
         Self { socket, disk, server: Some(server) }
     }

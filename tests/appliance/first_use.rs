@@ -14,7 +14,7 @@ use bramble_tests::figures;
 use crate::{
     busybox,
     card::{Card, SETTINGS},
-    command::{given, wait_at},
+    command::{test_input, wait_every},
     computer::Computer,
     machine::{BOOT, Machine, Model, Settings},
     segment::Segment,
@@ -31,7 +31,7 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
     let (directory, computer) = (segment.directory(), Computer::new(&segment));
     println!("console logs and screenshots: {}", directory.display());
     busybox::write_image(Model::Virt, &[], &directory.join("busybox.tar"));
-    let image = given("BRAMBLE_RELEASED_IMAGE");
+    let image = test_input("BRAMBLE_RELEASED_IMAGE");
     let mut boards = [1, 2, 3].map(|number| {
         let mut board = flash(&segment, number, &image, Settings::default());
         // A Pi has no battery, so its clock starts at the build date.
@@ -48,8 +48,8 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
     let hold = Duration::from_secs(figures::length("BRAMBLE_FIRST_USE_HOLD", 0));
     if !status.success() && !hold.is_zero() {
         println!("the boards stay up; to resume, append the name of a step to: {command:?}");
-        let began = Instant::now();
-        while began.elapsed() < hold {
+        let started = Instant::now();
+        while started.elapsed() < hold {
             supply_power(directory, &mut boards);
         }
     }
@@ -68,10 +68,10 @@ fn a_new_card_serves_the_sign_in_page() {
     board.boot();
     let page = || computer.browse("http://bramble.local", &["--location"]).1;
     let is_served = || page().contains(r#"id="sign-in""#);
-    wait_at(POLL_INTERVAL, "the sign-in page is served", BOOT * 2, page, is_served);
+    wait_every(POLL_INTERVAL, "the sign-in page is served", BOOT * 2, page, is_served);
     let seconds = board.read_clock();
     assert!((1..3600).contains(&seconds), "the RTC does not count from power-on: {seconds}");
-    figures::tell("sign-in-page", f64::from(seconds + 1), "s");
+    figures::record("sign-in-page", f64::from(seconds + 1), "s");
 }
 
 /// A board whose card has only the image and Imager's settings.
@@ -93,7 +93,7 @@ fn supply_power(directory: &Path, boards: &mut [Machine]) {
             board.cut_power();
         } else if !board.has_power() {
             board.start();
-        } else if board.has_ended() {
+        } else if board.has_exited() {
             board.follow_reboot();
         }
     }

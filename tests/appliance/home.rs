@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     busybox,
-    command::both,
+    command::all_output,
     computer::{ADDRESS, Computer},
     console::Console,
     machine::{API_READY, BOOT, Machine, Model},
@@ -24,17 +24,17 @@ fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
     let computer = Computer::new(&segment);
     let mut address = String::new();
     computer.wait("bramble.local has an address", || {
-        let found = both(&computer.run("getent", &["ahostsv4", "bramble.local"]));
+        let found = all_output(&computer.run("getent", &["ahostsv4", "bramble.local"]));
         address = found.split_whitespace().next().unwrap_or_default().to_owned();
         address.starts_with("10.77.0.")
     });
 
-    computer.get_in("https://bramble.local");
+    computer.claim_and_log_in("https://bramble.local");
 
     let host = format!("tcp://{address}:2376");
     let docker = |arguments: &[&str]| computer.run("docker", &[&["-H", &host], arguments].concat());
     computer.wait("three nodes are Ready", || {
-        let nodes = both(&docker(&["node", "ls", "--format", "{{.Status}}"]));
+        let nodes = all_output(&docker(&["node", "ls", "--format", "{{.Status}}"]));
         nodes.lines().filter(|status| *status == "Ready").count() == 3
     });
     let image = computer.directory.join("busybox.tar");
@@ -49,13 +49,13 @@ fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
     let rest = ["--publish", "8080:80", busybox::IMAGE, "sh", "-c", script];
     computer.wait("the service exists", || {
         docker(&[&create[..], &rest].concat());
-        both(&docker(&["service", "ls", "--format", "{{.Name}}"])).trim() == "who"
+        all_output(&docker(&["service", "ls", "--format", "{{.Name}}"])).trim() == "who"
     });
     for board in &boards {
         let url = format!("http://{}:8080/cgi-bin/who", board.address());
         computer.wait("all three tasks respond through each node and see the client", || {
-            let answers = (0..12).map(|_| computer.browse(&url, &[]).1);
-            let tasks: BTreeSet<String> = answers
+            let responses = (0..12).map(|_| computer.browse(&url, &[]).1);
+            let tasks: BTreeSet<String> = responses
                 .filter_map(|text| {
                     let (task, client) = text.trim().split_once('\n')?;
                     (client == ADDRESS).then(|| task.to_owned())

@@ -16,7 +16,7 @@ use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::{figures, registry};
 
 use crate::{
-    command::{both, given, in_namespace, run, try_run, wait_for},
+    command::{all_output, in_namespace, run, test_input, try_run, wait_for},
     computer::{ADMIN_CONFIG, Computer},
     machine::{BOOT, Machine},
     one_board::BOOTSTRAPPING,
@@ -27,9 +27,9 @@ use crate::{
 /// The soak test, `tests/run power-cuts`, uses 100.
 const CUTS: u32 = 1;
 /// The time window for power cuts. An emulated board receives the image in about three seconds.
-const BUSY: Duration = Duration::from_secs(4);
+const CUT_WINDOW: Duration = Duration::from_secs(4);
 /// The size of an image's incompressible content.
-const BYTES: u64 = 8 << 20;
+const CONTENT_BYTES: u64 = 8 << 20;
 /// The address of the segment's registry.
 const REGISTRY: &str = "10.77.0.1:5000";
 const TIMEOUT: Duration = Duration::from_secs(200);
@@ -43,7 +43,7 @@ enum Transfer {
 }
 
 /// A client computer and its target node.
-struct User {
+struct Client {
     computer: Computer,
     board: String,
 }
@@ -53,7 +53,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let cuts = figures::length("BRAMBLE_IMAGE_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_IMAGE_CUTS_SEED", fresh_seed());
     println!("{cuts} cuts, BRAMBLE_IMAGE_CUTS_SEED={seed}");
-    let mut dice = Rng(seed);
+    let mut rng = Rng(seed);
     let segment = Segment::new();
     let registry = Registry::start(&segment);
     let mut board = Machine::parallel(&segment, 1);
@@ -63,50 +63,50 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     ));
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let computer = Computer::new(&segment);
-    let user = User { computer, board: board.address() };
-    user.computer.log_in(&format!("https://{}", user.board));
-    registry.take(&user.write("base"), "base");
-    user.docker_with_retry(&["pull", "--quiet", &format!("{REGISTRY}/base:1")]);
+    let client = Client { computer, board: board.address() };
+    client.computer.log_in(&format!("https://{}", client.board));
+    registry.take(&client.write("base"), "base");
+    client.docker_with_retry(&["pull", "--quiet", &format!("{REGISTRY}/base:1")]);
 
-    let first = usize::try_from(dice.below(3)).expect("a small number");
+    let first = usize::try_from(rng.below(3)).expect("a small number");
     for cut in 1..=cuts {
-        let way = [Transfer::Pull, Transfer::Push, Transfer::Build][(first + cut as usize) % 3];
+        let method = [Transfer::Pull, Transfer::Push, Transfer::Build][(first + cut as usize) % 3];
         let name = format!("image{cut}");
-        let archive = user.write(&name);
-        if matches!(way, Transfer::Pull) {
+        let archive = client.write(&name);
+        if matches!(method, Transfer::Pull) {
             registry.take(&archive, &name);
         }
-        let moment = dice.within(BUSY);
+        let delay = rng.within(CUT_WINDOW);
         std::thread::scope(|scope| {
             // The client would otherwise wait for the powered-off node.
-            let coming = scope.spawn(|| user.bring(way, &name, &archive, moment));
-            std::thread::sleep(moment);
+            let transfer = scope.spawn(|| client.transfer(method, &name, &archive, delay));
+            std::thread::sleep(delay);
             board.cut_power();
-            coming.join().expect("the client exits");
+            transfer.join().expect("the client exits");
         });
         board.boot();
-        let listed = user.images();
-        println!("cut {cut}, {moment:?} into a {way:?}: {listed:?}");
+        let listing = client.images();
+        println!("cut {cut}, {delay:?} into a {method:?}: {listing:?}");
         assert!(
-            listed.iter().any(|it| it.contains("base")),
-            "an earlier image is missing: {listed:?}"
+            listing.iter().any(|it| it.contains("base")),
+            "an earlier image is missing: {listing:?}"
         );
-        for image in &listed {
-            user.check(image);
+        for image in &listing {
+            client.check(image);
         }
-        let again = user.bring(way, &name, &archive, TIMEOUT);
-        assert!(again.status.success(), "{way:?} again: {}", both(&again));
-        let image = user.images().into_iter().find(|it| it.contains(&name));
+        let retry = client.transfer(method, &name, &archive, TIMEOUT);
+        assert!(retry.status.success(), "{method:?} again: {}", all_output(&retry));
+        let image = client.images().into_iter().find(|it| it.contains(&name));
         let image = image.expect("the image has arrived");
-        user.check(&image);
-        user.docker_with_retry(&["rmi", &image]);
+        client.check(&image);
+        client.docker_with_retry(&["rmi", &image]);
         fs::remove_file(archive).expect("it was written");
     }
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
 }
 
-impl User {
+impl Client {
     fn docker(&self, arguments: &[&str]) -> Output {
         let host = format!("tcp://{}:2376", self.board);
         self.computer.run("docker", &[&["-H", &host], arguments].concat())
@@ -117,7 +117,7 @@ impl User {
         let mut output_text = String::new();
         wait_for(&format!("docker {arguments:?}"), TIMEOUT, String::new, || {
             let output = self.docker(arguments);
-            output_text = both(&output);
+            output_text = all_output(&output);
             output.status.success()
         });
         output_text
@@ -126,36 +126,37 @@ impl User {
     /// Writes an image that checks itself when it runs.
     fn write(&self, name: &str) -> PathBuf {
         let data = self.random(name);
-        let sum = run("md5sum", &[text(&data)]);
-        let sum = format!("{}  /data\n", sum.split_whitespace().next().expect("a checksum"));
+        let checksum = run("md5sum", &[text(&data)]);
+        let checksum =
+            format!("{}  /data\n", checksum.split_whitespace().next().expect("a checksum"));
         let image = ImageBuilder::new()
             .platform(Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() })
-            .file("/busybox", FileContent::Copy(given("BRAMBLE_BUSYBOX_ARM64")), 0o755)
+            .file("/busybox", FileContent::Copy(test_input("BRAMBLE_BUSYBOX_ARM64")), 0o755)
             .file("/data", FileContent::Copy(data.clone()), 0o644)
-            .file("/sum", FileContent::Bytes(sum.into_bytes()), 0o644)
+            .file("/sum", FileContent::Bytes(checksum.into_bytes()), 0o644)
             .command(["/busybox", "md5sum", "-c", "/sum"]);
         let archive = self.computer.directory.join(format!("{name}.tar"));
         let file = BufWriter::new(File::create(&archive).expect("a file"));
-        let full = format!("{name}:1").parse().expect("a name");
-        image.write_archive(&full, file).expect("the archive is written");
+        let reference = format!("{name}:1").parse().expect("a name");
+        image.write_archive(&reference, file).expect("the archive is written");
         fs::remove_file(data).expect("it was written");
         archive
     }
 
     fn random(&self, name: &str) -> PathBuf {
         let path = self.computer.directory.join(format!("{name}.data"));
-        let mut random = File::open("/dev/urandom").expect("it exists").take(BYTES);
+        let mut random = File::open("/dev/urandom").expect("it exists").take(CONTENT_BYTES);
         let mut file = File::create(&path).expect("a file");
         std::io::copy(&mut random, &mut file).expect("there is space");
         path
     }
 
     /// Pulls, pushes or builds an image, with a timeout.
-    fn bring(&self, way: Transfer, name: &str, archive: &Path, timeout: Duration) -> Output {
+    fn transfer(&self, method: Transfer, name: &str, archive: &Path, timeout: Duration) -> Output {
         let seconds = format!("{:.3}", timeout.as_secs_f64().max(0.001));
         let limit = ["--signal=KILL", &seconds];
         let host = format!("tcp://{}:2376", self.board);
-        match way {
+        match method {
             Transfer::Pull => {
                 let image = format!("{REGISTRY}/{name}:1");
                 let pull = ["docker", "-H", &host, "pull", "--quiet", &image];
@@ -188,23 +189,23 @@ impl User {
 
     /// The names of all images that the node lists.
     fn images(&self) -> Vec<String> {
-        let listed =
+        let listing =
             self.docker_with_retry(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]);
-        listed.lines().filter(|name| !name.contains("<none>")).map(str::to_owned).collect()
+        listing.lines().filter(|name| !name.contains("<none>")).map(str::to_owned).collect()
     }
 
     /// Checks that the image runs with intact files and that its blobs match their digests.
     fn check(&self, image: &str) {
-        let ran = self.docker_with_retry(&["run", "--rm", "--network", "none", image]);
-        assert!(ran.contains("/data: OK"), "{image}: {ran}");
+        let output = self.docker_with_retry(&["run", "--rm", "--network", "none", image]);
+        assert!(output.contains("/data: OK"), "{image}: {output}");
         let directory = self.computer.directory.join("saved");
         fs::create_dir_all(&directory).expect("a directory");
         let archive = directory.join("image.tar");
         self.docker_with_retry(&["save", "--output", text(&archive), image]);
         run("tar", &["-xf", text(&archive), "-C", text(&directory)]);
-        let sums = "cd \"$0\"/blobs/sha256 && for blob in *; do echo \"$blob  $blob\"; done | sha256sum --check --quiet";
-        let checked = try_run("sh", &["-c", sums, text(&directory)]);
-        assert!(checked.status.success(), "{image}: {}", both(&checked));
+        let script = "cd \"$0\"/blobs/sha256 && for blob in *; do echo \"$blob  $blob\"; done | sha256sum --check --quiet";
+        let checked = try_run("sh", &["-c", script, text(&directory)]);
+        assert!(checked.status.success(), "{image}: {}", all_output(&checked));
         fs::remove_dir_all(directory).expect("it was written");
     }
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::{
-    facts::{ask, data_size, used_memory},
+    inspect::{data_size, run_on, used_memory},
     machine::{API_READY, Machine, Model, Settings},
     observer::{Node, Observer},
     one_board::BOOTSTRAPPING,
@@ -20,27 +20,27 @@ fn the_raspberry_pi_image_boots_to_a_ready_single_node_cluster() {
         model: Model::Pi3,
         // Emulation stalls would trigger the watchdog. The image's console settings are unchanged:
         // the default is the screen, and the test reads serial.
-        words: "bramble.watchdog=off".to_owned(),
+        cmdline: "bramble.watchdog=off".to_owned(),
         ..Settings::default()
     };
-    boots_to_a_ready_cluster_of_one(settings, "aarch64", "mmcblk0p4");
+    assert_boots(settings, "aarch64", "mmcblk0p4");
 }
 
 #[test]
 fn the_card_boots_on_raspi4b_with_two_gigabytes() {
-    let words = "bramble.watchdog=off".to_owned();
-    let settings = Settings { model: Model::Pi4, words, ..Settings::default() };
+    let cmdline = "bramble.watchdog=off".to_owned();
+    let settings = Settings { model: Model::Pi4, cmdline, ..Settings::default() };
     // The number of its SD card depends on the order in which the controllers are probed.
-    boots_to_a_ready_cluster_of_one(settings, "aarch64", "p4");
+    assert_boots(settings, "aarch64", "p4");
 }
 
 #[test]
 fn the_image_for_a_pc_boots_to_a_ready_single_node_cluster() {
     let settings = Settings { model: Model::Pc, ..Settings::default() };
-    boots_to_a_ready_cluster_of_one(settings, "x86_64", "vda4");
+    assert_boots(settings, "x86_64", "vda4");
 }
 
-fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partition: &str) {
+fn assert_boots(settings: Settings, architecture: &str, partition: &str) {
     let segment = Segment::new();
     let model = settings.model;
     let mut board = Machine::with(&segment, 1, settings);
@@ -55,22 +55,23 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_for(model);
     let node = observer.wait_for_machines(1).remove(0);
-    let facts = ask(&observer, &node, "uname -m; df -Pk /; cat /proc/diskstats /proc/self/cgroup");
-    assert!(facts.starts_with(processor), "{facts}");
-    assert!(facts.contains(partition), "the data is on the card: {facts}");
-    assert!(facts.lines().any(|line| line == "0::/"), "cgroup v2 and no other: {facts}");
-    let grown = data_size(&facts).expect("the size is reported");
-    assert!(grown > 1 << 30, "the data partition has grown to the card: {grown} bytes");
+    let output =
+        run_on(&observer, &node, "uname -m; df -Pk /; cat /proc/diskstats /proc/self/cgroup");
+    assert!(output.starts_with(architecture), "{output}");
+    assert!(output.contains(partition), "the data is on the card: {output}");
+    assert!(output.lines().any(|line| line == "0::/"), "cgroup v2 and no other: {output}");
+    let data_bytes = data_size(&output).expect("the size is reported");
+    assert!(data_bytes > 1 << 30, "the data partition has grown to the card: {data_bytes} bytes");
     if model != Model::Pc {
-        scales_its_frequency_and_reads_the_mailbox(&observer, &node, model);
+        check_cpufreq_and_mailbox(&observer, &node, model);
     }
 }
 
-fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, model: Model) {
+fn check_cpufreq_and_mailbox(observer: &Observer, node: &Node, model: Model) {
     let line = "cd /sys; grep -H . devices/system/cpu/cpufreq/policy0/scaling_* \
                 kernel/bramble_firmware/t*; cat /proc/meminfo /proc/modules";
-    let facts = ask(observer, node, line);
-    println!("{facts}");
+    let output = run_on(observer, node, line);
+    println!("{output}");
     // QEMU's firmware always reports 25 °C and no throttling.
     let mut expected = vec!["throttled:0", "temperature:25000"];
     // The Pi 3 runs on Debian 12's QEMU, whose firmware reports no CPU clock.
@@ -78,17 +79,17 @@ fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, 
         expected.extend(["driver:cpufreq-dt", "governor:schedutil"]);
     }
     for fact in expected {
-        assert!(facts.lines().any(|line| line.ends_with(fact)), "{fact}: {facts}");
+        assert!(output.lines().any(|line| line.ends_with(fact)), "{fact}: {output}");
     }
     // The newest module is listed first.
-    let modules = Vec::from_iter(facts.lines().filter(|line| line.contains(" Live ")));
-    assert!(modules.last().is_some_and(|line| line.starts_with("bcm2835_wdt ")), "{facts}");
-    assert!(!modules.iter().any(|line| line.starts_with("vc4 ")), "{facts}");
-    let total = facts.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    let modules = Vec::from_iter(output.lines().filter(|line| line.contains(" Live ")));
+    assert!(modules.last().is_some_and(|line| line.starts_with("bcm2835_wdt ")), "{output}");
+    assert!(!modules.iter().any(|line| line.starts_with("vc4 ")), "{output}");
+    let total = output.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kibibytes: u64 =
         total.and_then(|it| it.trim_end_matches("kB").trim().parse().ok()).unwrap();
-    assert_eq!(kibibytes > 1_800_000, model == Model::Pi4, "{facts}");
-    let used = used_memory(&facts).expect("memory is reported");
+    assert_eq!(kibibytes > 1_800_000, model == Model::Pi4, "{output}");
+    let used = used_memory(&output).expect("memory is reported");
     println!("memory in use, QEMU {model:?}: {} MB", used / 1_000_000);
     let os = observer.get(&format!("/bramble/os?node={}", node.id)).expect("the OS status");
     assert_eq!(os["backend"], "firmware", "{os}");

@@ -5,7 +5,7 @@ mod caddy_image;
 
 use crate::{
     busybox,
-    command::{both, given},
+    command::{all_output, test_input},
     computer::Computer,
     machine::{API_READY, BOOT, Machine, Model, Settings},
     segment::Segment,
@@ -17,11 +17,11 @@ fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
     let mut node = Machine::with(&segment, 1, Settings { model: Model::Pc, ..Settings::default() });
     node.boot().wait_for(API_READY, BOOT * 3);
     let computer = Computer::new(&segment);
-    computer.get_in("https://bramble.local");
+    computer.claim_and_log_in("https://bramble.local");
     let host = format!("tcp://{}:2376", node.address());
     let run = |program: &str, arguments: &[&str]| {
         let output = computer.run(program, &[&["-H", &host], arguments].concat());
-        assert!(output.status.success(), "{arguments:?}: {}", both(&output));
+        assert!(output.status.success(), "{arguments:?}: {}", all_output(&output));
     };
     let [application, proxy] = ["app.tar", "caddy.tar"].map(|name| computer.directory.join(name));
     busybox::write_image(Model::Pc, &[], &application);
@@ -32,7 +32,7 @@ fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
     for archive in [application, proxy] {
         run("docker", &["load", "-i", archive.to_str().unwrap()]);
     }
-    let bramble = given("BRAMBLE_BINARY");
+    let bramble = test_input("BRAMBLE_BINARY");
     run(bramble.to_str().unwrap(), &["ingress", "config", "--image", caddy_image::NAME]);
     let create = ["service", "create", "-d", "--name=app", "-l", "bramble.ingress=app.local:8000"];
     let script = "echo routed > /tmp/index.html; exec httpd -f -p 8000 -h /tmp";

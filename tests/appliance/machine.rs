@@ -12,11 +12,11 @@ use serde_json::json;
 
 use crate::{
     card::Card,
-    command::{given, in_namespace, wait_for},
+    command::{in_namespace, test_input, wait_for},
     console::Console,
     dhcp::{address, mac},
     faulty_card::{Disk, FaultyCard},
-    qmp::{End, Qmp},
+    qmp::{ExitReason, Qmp},
     rng::{Rng, fresh_seed},
     segment::Segment,
     usb_disk::UsbDisk,
@@ -32,7 +32,7 @@ pub const USB: [&str; 4] = ["-device", "qemu-xhci", "-chardev", "null,id=line"];
 
 /// Kernel arguments for emulation only. KPTI switches page tables on every system call, which
 /// flushes QEMU's translations and raises idle cost by half. x86 kernels ignore this argument.
-const FOR_EMULATION: &str = "kpti=0";
+const EMULATION_ARGUMENTS: &str = "kpti=0";
 
 const MIB: u64 = 1 << 20;
 
@@ -52,7 +52,7 @@ pub enum Model {
 impl Model {
     /// The image that `tests/run appliance` has built for it.
     pub fn image(self) -> PathBuf {
-        given(match self {
+        test_input(match self {
             Self::Virt => "BRAMBLE_IMAGE_QEMU_ARM64",
             Self::Pi3 | Self::Pi4 => "BRAMBLE_IMAGE_RPI",
             Self::Pc => "BRAMBLE_IMAGE_QEMU_X86_64",
@@ -70,7 +70,7 @@ impl Model {
     fn program(self) -> String {
         match self {
             Self::Virt | Self::Pi3 => "qemu-system-aarch64".to_owned(),
-            Self::Pi4 => given("BRAMBLE_QEMU_RASPI4B").display().to_string(),
+            Self::Pi4 => test_input("BRAMBLE_QEMU_RASPI4B").display().to_string(),
             Self::Pc => "qemu-system-x86_64".to_owned(),
         }
     }
@@ -114,7 +114,7 @@ pub struct Settings {
     /// Selects the unflushed writes that such a card loses.
     pub seed: u64,
     /// Extra kernel arguments.
-    pub words: String,
+    pub cmdline: String,
     /// Extra QEMU arguments.
     pub arguments: Vec<String>,
     /// Whether the firmware lacks a boot-once flag.
@@ -134,7 +134,7 @@ impl Default for Settings {
             card_is_read_only: false,
             has_faulty_card: false,
             seed: fresh_seed(),
-            words: String::new(),
+            cmdline: String::new(),
             arguments: Vec::new(),
             has_no_flag: false,
             disks: Vec::new(),
@@ -147,7 +147,7 @@ pub struct Machine {
     number: u8,
     namespace: String,
     directory: PathBuf,
-    cable: String,
+    tap: String,
     card: Card,
     firmware: FakeFirmware,
     /// The reset reason that the firmware will see.
@@ -155,11 +155,11 @@ pub struct Machine {
     /// The boot selection of the current or last run.
     boot: Option<Boot>,
     settings: Settings,
-    running: Option<Running>,
+    running: Option<Emulator>,
     last_console: Option<Console>,
 }
 
-struct Running {
+struct Emulator {
     qemu: Child,
     qmp: Qmp,
     /// Its faulty card, if it has one, and its USB disks.
@@ -189,7 +189,7 @@ impl Machine {
             number,
             namespace: segment.namespace().to_owned(),
             directory: segment.directory().to_owned(),
-            cable: segment.add_tap(number),
+            tap: segment.add_tap(number),
             card,
             firmware,
             reset: Reset::Power,
@@ -250,7 +250,7 @@ impl Machine {
             .arg("-initrd")
             .arg(boot.initramfs.as_ref().expect("config.txt names an initramfs"))
             .arg("-append")
-            .arg(format!("{} {FOR_EMULATION} {}", boot.cmdline, self.settings.words));
+            .arg(format!("{} {EMULATION_ARGUMENTS} {}", boot.cmdline, self.settings.cmdline));
         if let Some(name) = self.settings.model.device_tree() {
             let tree = directory.join(name);
             self.card.extract(boot.slot.partition(), name, &tree);
@@ -284,7 +284,7 @@ impl Machine {
             .expect("nsenter is installed");
         let output = qemu.stdout.take().expect("its output is a pipe");
         let console = Console::read(&name, output, &self.directory.join(format!("{name}.console")));
-        self.running = Some(Running { qemu, qmp: Qmp::connect(&socket), drives });
+        self.running = Some(Emulator { qemu, qmp: Qmp::connect(&socket), drives });
         self.last_console = Some(console.clone());
         console
     }
@@ -297,27 +297,32 @@ impl Machine {
     }
 
     /// Whether QEMU has exited.
-    pub fn has_ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         let running = self.running.as_mut().expect("the machine has power");
         !matches!(running.qemu.try_wait(), Ok(None))
     }
 
     /// Waits for QEMU to exit and returns the reason.
-    pub fn wait_for_end(&mut self, timeout: Duration) -> End {
-        let story = self.diagnostics();
-        let what = format!("board{} ends", self.number);
+    pub fn wait_for_exit(&mut self, timeout: Duration) -> ExitReason {
+        let diagnostics = self.diagnostics();
+        let description = format!("board{} ends", self.number);
         let running = self.running.as_mut().expect("the machine has power");
-        wait_for(&what, timeout, || story.clone(), || !matches!(running.qemu.try_wait(), Ok(None)));
-        let end = running.qmp.end();
+        wait_for(
+            &description,
+            timeout,
+            || diagnostics.clone(),
+            || !matches!(running.qemu.try_wait(), Ok(None)),
+        );
+        let reason = running.qmp.exit_reason();
         self.running = None;
-        self.reset = if end == End::Reset { Reset::Reboot } else { Reset::Power };
-        end
+        self.reset = if reason == ExitReason::Reset { Reset::Reboot } else { Reset::Power };
+        reason
     }
 
     /// Attaches or detaches a USB serial adapter (0403:6001). The machine needs [`USB`].
-    pub fn set_stick(&mut self, is_in: bool) {
+    pub fn set_serial_adapter(&mut self, is_plugged: bool) {
         let running = self.running.as_mut().expect("the machine has power");
-        if is_in {
+        if is_plugged {
             let stick = json!({"driver": "usb-serial", "chardev": "line", "id": "stick", "always-plugged": true});
             running.qmp.execute("device_add", &stick);
         } else {
@@ -343,7 +348,7 @@ impl Machine {
 
     /// Waits until the guest initiates a reboot, and continues that reboot.
     pub fn follow_reboot(&mut self) -> Console {
-        assert_eq!(self.wait_for_end(BOOT), End::Reset);
+        assert_eq!(self.wait_for_exit(BOOT), ExitReason::Reset);
         self.start()
     }
 
@@ -395,10 +400,10 @@ impl Machine {
         } else {
             self.card.path().display().to_string()
         };
-        let net = format!("tap,id=net,ifname={},script=no,downscript=no", self.cable);
+        let net = format!("tap,id=net,ifname={},script=no,downscript=no", self.tap);
         let mac = mac(self.number);
         let processors = self.settings.processors.to_string();
-        let words: &[&str] = match self.settings.model {
+        let arguments: &[&str] = match self.settings.model {
             Model::Virt => &["-M", "virt", "-cpu", "cortex-a72", "-smp", &processors, "-m", "512"],
             Model::Pc => &["-M", "q35", "-cpu", "max", "-smp", &processors, "-m", "512"],
             // The console is the second serial line, as on the board; the first is Bluetooth's.
@@ -416,16 +421,17 @@ impl Machine {
             Model::Pi3 | Model::Pi4 => ("if=sd", vec![format!("usb-net,netdev=net,mac={mac}")]),
         };
         let drive = format!("file={card},{drive},format=raw{read_only}");
-        let mut words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        words.extend(["-serial".to_owned(), "stdio".to_owned(), "-drive".to_owned(), drive]);
+        let mut arguments: Vec<String> =
+            arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        arguments.extend(["-serial".to_owned(), "stdio".to_owned(), "-drive".to_owned(), drive]);
         for device in devices {
-            words.extend(["-device".to_owned(), device]);
+            arguments.extend(["-device".to_owned(), device]);
         }
-        words.extend(["-netdev".to_owned(), net]);
+        arguments.extend(["-netdev".to_owned(), net]);
         if self.settings.counts_instructions {
-            words.extend(["-icount".to_owned(), "shift=1".to_owned()]);
+            arguments.extend(["-icount".to_owned(), "shift=1".to_owned()]);
         }
-        words
+        arguments
     }
 }
 

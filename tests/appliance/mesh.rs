@@ -9,7 +9,7 @@ use std::{
 };
 
 use bramble_planner::timing::REBALANCE_AFTER;
-use bramble_tests::traffic::{FIRST_TRY, Requester, fetch, on, page};
+use bramble_tests::traffic::{CONNECT_TIMEOUT, Requester, fetch, on, page};
 
 use crate::{
     busybox,
@@ -27,25 +27,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// A function that sends one request to a server.
 type RequestFn = fn(SocketAddr, Duration) -> io::Result<String>;
 
-fn by_datagram(server: SocketAddr, timeout: Duration) -> io::Result<String> {
-    let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, [0; 64]);
+fn request_udp(server: SocketAddr, timeout: Duration) -> io::Result<String> {
+    let (socket, mut response) = (UdpSocket::bind("0.0.0.0:0")?, [0; 64]);
     socket.set_read_timeout(Some(timeout))?;
     socket.send_to(b"?", server)?;
-    let length = socket.recv(&mut answer)?;
-    Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
+    let length = socket.recv(&mut response)?;
+    Ok(String::from_utf8_lossy(&response[..length]).into_owned())
 }
 
-fn at(board: u8, port: u16) -> SocketAddr {
+fn socket_address(board: u8, port: u16) -> SocketAddr {
     SocketAddr::new(dhcp::address(board).parse().expect("an address"), port)
 }
 
 /// The responses to five requests that show the client's real address.
-fn answers(computer: &Computer, ask: RequestFn, server: SocketAddr) -> BTreeSet<String> {
-    let asking = on(&computer.network(), move || {
-        let answers = (0..5).map_while(|_| ask(server, TIMEOUT).ok());
-        answers.filter(|answer| answer.split(' ').nth(1) == Some(ADDRESS)).collect()
+fn responses(computer: &Computer, request: RequestFn, server: SocketAddr) -> BTreeSet<String> {
+    let worker = on(&computer.network(), move || {
+        let responses = (0..5).map_while(|_| run_on(server, TIMEOUT).ok());
+        responses.filter(|response| response.split(' ').nth(1) == Some(ADDRESS)).collect()
     });
-    asking.join().expect("the request was sent")
+    worker.join().expect("the request was sent")
 }
 
 fn load_server(observer: &Observer, directory: &Path) {
@@ -67,7 +67,7 @@ fn load_server(observer: &Observer, directory: &Path) {
 /// Waits until rebalancing stops, because emulated nodes that start containers compete for CPU.
 fn wait_for_convergence(observer: &Observer) {
     let mut before = None;
-    observer.wait_at(
+    observer.wait_every(
         REBALANCE_AFTER + Duration::from_secs(2),
         "the tasks stay where they are",
         || observer.get("/tasks").is_some_and(|now| before.replace(now.clone()) == Some(now)),
@@ -91,9 +91,9 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     serve("--name web -p 8080:80 -p 8080:80/udp", "exec /who");
     docker("service scale --detach web=5");
     for board in 1..=3 {
-        for ask in [fetch, by_datagram] {
+        for request in [fetch, request_udp] {
             observer.wait("five tasks respond round-robin", || {
-                answers(&computer, ask, at(board, 8080)).len() == 5
+                responses(&computer, request, socket_address(board, 8080)).len() == 5
             });
         }
     }
@@ -105,33 +105,36 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     );
     serve("--name application --network back --replicas 2", "exec /who database");
     serve("--name proxy --network back -p 8081:80", "exec /who application");
-    let three_tiers_answer = || {
+    let all_tiers_respond = || {
         (1..=3).all(|board| {
-            answers(&computer, fetch, at(board, 8081)).iter().any(|page| page.ends_with("a row"))
+            responses(&computer, fetch, socket_address(board, 8081))
+                .iter()
+                .any(|page| page.ends_with("a row"))
         })
     };
-    observer.wait("three tiers respond on every node", three_tiers_answer);
+    observer.wait("three tiers respond on every node", all_tiers_respond);
 
     for board in 1..=3 {
         wait_for_convergence(&observer);
-        let other = at(board % 3 + 1, 8080);
+        let other = socket_address(board % 3 + 1, 8080);
         // A task may take over a second to respond on an accepted connection, while its emulated
         // node starts the lost node's tasks.
-        let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, TIMEOUT);
-        let load = Requester::begin(&computer.network(), Duration::from_millis(30), ask);
+        let request = move || page(TcpStream::connect_timeout(&other, CONNECT_TIMEOUT)?, TIMEOUT);
+        let load = Requester::start(&computer.network(), Duration::from_millis(30), request);
         let cut = Instant::now();
-        segment.set_cable(board, false);
+        segment.set_link(board, false);
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
         println!(
             "without board {board}, {:.0} % of requests failed for {seconds:.2} s",
             share * 100.0
         );
-        observer
-            .wait("five tasks respond without it", || answers(&computer, fetch, other).len() == 5);
-        segment.set_cable(board, true);
+        observer.wait("five tasks respond without it", || {
+            responses(&computer, fetch, other).len() == 5
+        });
+        segment.set_link(board, true);
         observer.wait_for_machines(3);
-        observer.wait("all names resolve again", three_tiers_answer);
+        observer.wait("all names resolve again", all_tiers_respond);
     }
 
     // The ipvlan driver is tested here because the host's kernel may lack it.
@@ -141,6 +144,6 @@ fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     serve("--name device --network home", "exec /who");
     let device = ([10, 77, 0, 222], 80).into();
     observer.wait("a container has its own LAN address", || {
-        answers(&computer, fetch, device).len() == 1
+        responses(&computer, fetch, device).len() == 1
     });
 }

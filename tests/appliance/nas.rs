@@ -38,12 +38,12 @@ impl Nas {
         }
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &[&format!("{ADDRESS}/24")]);
-        let mut station = Self { namespace, directory, servers: Vec::new() };
-        station.share_by_nfs();
-        station.share_by_smb();
-        station.announce_name();
-        station.serve_time();
-        station
+        let mut nas = Self { namespace, directory, servers: Vec::new() };
+        nas.start_nfs();
+        nas.start_smb();
+        nas.announce_name();
+        nas.serve_time();
+        nas
     }
 
     /// The shared directory.
@@ -52,7 +52,7 @@ impl Nas {
     }
 
     /// Avoids NFS 4.2, where this server's READ_PLUS returns zeros to current kernels.
-    fn share_by_nfs(&mut self) {
+    fn start_nfs(&mut self) {
         let (settings, directory) = (self.directory.join("nfs.conf"), self.directory.display());
         let text = format!(
             "NFS_CORE_PARAM {{ Protocols = 4; Enable_NLM = false; Enable_RQUOTA = false; }}\n\
@@ -66,18 +66,19 @@ impl Nas {
         self.start("ganesha.nfsd", &[&arguments[..], &["-p".as_ref(), &pid]].concat());
     }
 
-    fn share_by_smb(&mut self) {
+    fn start_smb(&mut self) {
         let (settings, directory) = (self.directory.join("smb.conf"), self.directory.display());
-        let places = ["private dir", "lock directory", "state directory", "cache directory"];
-        let places = places.iter().chain(&["pid directory", "ncalrpc dir"]);
-        let places: String = places.map(|place| format!("{place} = {directory}/state\n")).collect();
+        let directories = ["private dir", "lock directory", "state directory", "cache directory"];
+        let directories = directories.iter().chain(&["pid directory", "ncalrpc dir"]);
+        let directories: String =
+            directories.map(|key| format!("{key} = {directory}/state\n")).collect();
         let text = format!(
-            "[global]\n{places}log file = {directory}/smb.log\n\
+            "[global]\n{directories}log file = {directory}/smb.log\n\
              passdb backend = smbpasswd:{directory}/state/passwd\ndisable netbios = yes\nsmb ports = 445\n\
              load printers = no\n[share]\npath = {directory}/share\nread only = no\n"
         );
         fs::write(&settings, text).expect("its settings are written");
-        let mut adding = Command::new("smbpasswd")
+        let mut smbpasswd = Command::new("smbpasswd")
             .arg("-c")
             .arg(&settings)
             .args(["-s", "-a", USER])
@@ -86,10 +87,10 @@ impl Nas {
             .stderr(Stdio::null())
             .spawn()
             .expect("samba is installed: `tests/run shares` does it");
-        let mut typed = adding.stdin.take().expect("a pipe");
-        write!(typed, "{PASSWORD}\n{PASSWORD}\n").expect("it reads its input");
-        drop(typed);
-        assert!(adding.wait().expect("it ends").success(), "the user is created");
+        let mut stdin = smbpasswd.stdin.take().expect("a pipe");
+        write!(stdin, "{PASSWORD}\n{PASSWORD}\n").expect("it reads its input");
+        drop(stdin);
+        assert!(smbpasswd.wait().expect("it ends").success(), "the user is created");
         let arguments = ["-F".as_ref(), "-s".as_ref(), &*settings];
         self.start("smbd", &arguments);
     }

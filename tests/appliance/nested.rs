@@ -1,8 +1,8 @@
 //! A daemon in a privileged container creates its own cgroups and runs a container.
 
 use crate::{
-    command::given,
-    facts::ask_with,
+    command::test_input,
+    inspect::run_on_with,
     machine::{BOOT, Machine, Model, Settings},
     observer::Observer,
     one_board::BOOTSTRAPPING,
@@ -44,12 +44,12 @@ fn a_daemon_in_a_container_creates_its_own_cgroups() {
     let mut board = Machine::with(&segment, 1, settings);
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
-    observer.load_busybox_with(Model::Pc, &[&given("BRAMBLE_BINARY")]);
+    observer.load_busybox_with(Model::Pc, &[&test_input("BRAMBLE_BINARY")]);
     let node = observer.machine_at(&board.address());
-    let facts = ask_with(&observer, &node, &PRIVILEGED, LINE);
-    let line = |start: &str| facts.lines().find_map(|line| line.strip_prefix(start));
+    let output = run_on_with(&observer, &node, &PRIVILEGED, LINE);
+    let line = |start: &str| output.lines().find_map(|line| line.strip_prefix(start));
     let controllers = line("controllers:").unwrap_or_default();
-    assert!(["cpu", "memory", "pids"].iter().all(|name| controllers.contains(name)), "{facts}");
-    assert_eq!(line("processes:").map(str::trim), Some(""), "all have moved: {facts}");
-    assert_eq!(line("replicas:").map(str::trim), Some("1/1"), "{facts}");
+    assert!(["cpu", "memory", "pids"].iter().all(|name| controllers.contains(name)), "{output}");
+    assert_eq!(line("processes:").map(str::trim), Some(""), "all have moved: {output}");
+    assert_eq!(line("replicas:").map(str::trim), Some("1/1"), "{output}");
 }

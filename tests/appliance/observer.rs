@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::{
     busybox,
-    command::{both, given, in_namespace, run, signal, try_run, wait_at},
+    command::{all_output, in_namespace, run, signal, test_input, try_run, wait_every},
     machine::Model,
     segment::Segment,
 };
@@ -23,7 +23,7 @@ use crate::{
 /// The timeout for any cluster operation. Emulated boards are slow.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// The poll interval. Most requests go to the leader, a busy emulated node.
-const PACE: Duration = Duration::from_millis(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(120);
 /// The observer's host name, which distinguishes it from the machines.
 pub const NAME: &str = "observer";
 /// The number of services whose tasks are shown when a test fails.
@@ -68,7 +68,7 @@ impl Observer {
         );
         fs::write(directory.join("bramble.toml"), settings).expect("its settings are written");
         let log = File::create(directory.join("log")).expect("a log");
-        let supervisor = in_namespace(&namespace, "TERM", text(&given("BRAMBLE_BINARY")))
+        let supervisor = in_namespace(&namespace, "TERM", text(&test_input("BRAMBLE_BINARY")))
             .arg("daemon")
             .arg("--config")
             .arg(directory.join("bramble.toml"))
@@ -91,16 +91,16 @@ impl Observer {
     /// The observer runs no tasks and does not vote.
     pub fn join(segment: &Segment, machines: usize) -> Self {
         let observer = Self::start(segment);
-        let mut own = None;
+        let mut own_node = None;
         observer.wait("the observer is a member", || {
             let is_own = |node: &Node| node.hostname == NAME && node.is_ready;
-            own = observer.nodes().into_iter().find(is_own);
-            own.is_some() && observer.ready_machines().len() == machines
+            own_node = observer.nodes().into_iter().find(is_own);
+            own_node.is_some() && observer.ready_machines().len() == machines
         });
-        let own = own.expect("it is a member").id;
+        let own_node = own_node.expect("it is a member").id;
         // A promotion between the client's read and write causes a version conflict.
         for change in [["update", "--availability=drain"].as_slice(), &["demote"]] {
-            let arguments = [["node"].as_slice(), change, &[own.as_str()]].concat();
+            let arguments = [["node"].as_slice(), change, &[own_node.as_str()]].concat();
             observer.wait("the observer's node is changed", || {
                 observer.try_docker(&arguments).status.success()
             });
@@ -110,15 +110,15 @@ impl Observer {
 
     /// Waits until `count` machines are Ready and one is the leader. Demotes the observer again if
     /// the cluster promoted it after losing a machine.
-    pub fn wait_for_leading_machine(&self, count: usize) -> Vec<Node> {
+    pub fn wait_for_machine_leader(&self, count: usize) -> Vec<Node> {
         let mut ready = Vec::new();
         self.wait(&format!("{count} machines are Ready and one leads"), || {
             ready = self.ready_machines();
-            let leads = ready.iter().any(|node| node.is_leader);
-            if ready.len() == count && !leads {
+            let has_leader = ready.iter().any(|node| node.is_leader);
+            if ready.len() == count && !has_leader {
                 self.try_docker(&["node", "demote", NAME]);
             }
-            ready.len() == count && leads
+            ready.len() == count && has_leader
         });
         ready
     }
@@ -146,7 +146,7 @@ impl Observer {
         assert!(
             output.status.success(),
             "docker {arguments:?}: {}\n{}",
-            both(&output),
+            all_output(&output),
             self.diagnostics()
         );
         String::from_utf8_lossy(&output.stdout).into_owned()
@@ -158,12 +158,12 @@ impl Observer {
         let mut failure = None;
         self.wait(&format!("docker {arguments:?} gets a response"), || {
             let output = self.try_docker(arguments);
-            failure = (!output.status.success()).then(|| both(&output));
+            failure = (!output.status.success()).then(|| all_output(&output));
             // The leader also updates a new service, to allocate its addresses.
-            let passes = |output_text: &String| {
+            let is_transient = |output_text: &String| {
                 output_text.contains("leader") || output_text.contains("out of sequence")
             };
-            !failure.as_ref().is_some_and(passes)
+            !failure.as_ref().is_some_and(is_transient)
         });
         let failure = failure.filter(|output_text| !output_text.contains("already exists"));
         assert_eq!(failure, None, "docker {arguments:?}");
@@ -176,7 +176,7 @@ impl Observer {
 
     /// Runs the `bramble` client on the cluster.
     pub fn try_bramble(&self, arguments: &[&str]) -> Output {
-        self.client(text(&given("BRAMBLE_BINARY")), arguments)
+        self.client(text(&test_input("BRAMBLE_BINARY")), arguments)
     }
 
     /// Kills the running client, if any. Its request may already have taken effect.
@@ -194,13 +194,13 @@ impl Observer {
     /// As [`Self::serve`], without host networking.
     pub fn serve_on_default_network(&self, name: &str, options: &[&str], line: &str) {
         let create = ["service", "create", "--detach", "--quiet", "--name", name];
-        let what = [busybox::IMAGE, "sh", "-c", line];
-        self.docker_with_retry(&[&create[..], options, &what[..]].concat());
+        let command = [busybox::IMAGE, "sh", "-c", line];
+        self.docker_with_retry(&[&create[..], options, &command[..]].concat());
     }
 
     /// Runs a shell command once on the node that `constraint` selects, with the host's `/proc` at
     /// `/data`, which requires administrator access.
-    pub fn sabotage(&self, constraint: &str, line: &str) {
+    pub fn run_with_host_proc(&self, constraint: &str, line: &str) {
         let kernel =
             ["--restart-condition", "none", "--mount", "type=bind,source=/proc,target=/data"];
         self.serve("sabotage", &[&["--constraint", constraint], &kernel[..]].concat(), line);
@@ -212,9 +212,9 @@ impl Observer {
         stream.set_read_timeout(Some(Duration::from_secs(5))).ok()?;
         // HTTP/1.0 avoids chunked encoding.
         write!(stream, "GET {path} HTTP/1.0\r\nHost: board\r\n\r\n").ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        let (head, body) = answer.split_once("\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        let (head, body) = response.split_once("\r\n\r\n")?;
         if head.split_whitespace().nth(1) != Some("200") {
             return None;
         }
@@ -224,11 +224,11 @@ impl Observer {
     /// All cluster members, or none if the API does not respond.
     pub fn nodes(&self) -> Vec<Node> {
         let nodes = self.get("/nodes").unwrap_or_default();
-        let word = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let nodes = nodes.as_array().into_iter().flatten().map(|node| Node {
-            hostname: word(&node["Description"]["Hostname"]),
-            id: word(&node["ID"]),
-            address: word(&node["Status"]["Addr"]),
+            hostname: string(&node["Description"]["Hostname"]),
+            id: string(&node["ID"]),
+            address: string(&node["Status"]["Addr"]),
             is_ready: node["Status"]["State"] == "ready",
             is_leader: node["ManagerStatus"]["Leader"] == true,
             is_manager: node["ManagerStatus"].is_object(),
@@ -274,13 +274,18 @@ impl Observer {
     }
 
     /// Waits for a condition and returns how long that took.
-    pub fn wait(&self, what: &str, holds: impl FnMut() -> bool) -> Duration {
-        self.wait_at(PACE, what, holds)
+    pub fn wait(&self, description: &str, condition: impl FnMut() -> bool) -> Duration {
+        self.wait_every(POLL_INTERVAL, description, condition)
     }
 
     /// As [`Self::wait`], with a custom poll interval.
-    pub fn wait_at(&self, pace: Duration, what: &str, holds: impl FnMut() -> bool) -> Duration {
-        wait_at(pace, what, WAIT_TIMEOUT, || self.diagnostics(), holds)
+    pub fn wait_every(
+        &self,
+        interval: Duration,
+        description: &str,
+        condition: impl FnMut() -> bool,
+    ) -> Duration {
+        wait_every(interval, description, WAIT_TIMEOUT, || self.diagnostics(), condition)
     }
 
     /// Its log and cluster view, for failure messages.
@@ -288,12 +293,12 @@ impl Observer {
         let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();
         let skipped = log.lines().count().saturating_sub(25);
         let tail: Vec<&str> = log.lines().skip(skipped).collect();
-        let services = both(&self.try_docker(&["service", "ls"]));
-        let names = both(&self.try_docker(&["service", "ls", "--format", "{{.Name}}"]));
+        let services = all_output(&self.try_docker(&["service", "ls"]));
+        let names = all_output(&self.try_docker(&["service", "ls", "--format", "{{.Name}}"]));
         let tasks = names
             .lines()
             .take(DIAGNOSTIC_SERVICES)
-            .map(|name| both(&self.try_docker(&["service", "ps", "--no-trunc", name])));
+            .map(|name| all_output(&self.try_docker(&["service", "ps", "--no-trunc", name])));
         let services = services + &tasks.collect::<String>();
         format!("-- observer\n{}\n{:#?}\n{services}", tail.join("\n"), self.nodes())
     }

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::{
-    command::both,
-    facts::ask_with,
+    command::all_output,
+    inspect::run_on_with,
     machine::Machine,
     observer::{NAME, Observer},
     one_board::BOOTSTRAPPING,
-    qmp::End,
+    qmp::ExitReason,
     segment::Segment,
 };
 
@@ -27,7 +27,7 @@ fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     let node = observer.machine_at(&board.address());
-    let place = format!("node.id=={}", node.id);
+    let constraint = format!("node.id=={}", node.id);
     let is_same_member = || {
         let nodes = observer.wait_for_machines(1);
         assert_eq!(nodes.first().map(|node| node.id.as_str()), Some(node.id.as_str()));
@@ -35,27 +35,27 @@ fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     };
 
     let output = observer.try_bramble(&["node", "reboot", &node.id]);
-    assert!(output.status.success(), "{}", both(&output));
-    assert_eq!(board.wait_for_end(SHUTDOWN_TIMEOUT), End::Reset);
+    assert!(output.status.success(), "{}", all_output(&output));
+    assert_eq!(board.wait_for_exit(SHUTDOWN_TIMEOUT), ExitReason::Reset);
     board.boot();
     is_same_member();
 
-    observer.serve("busy", &["--constraint", &place], "exec sleep 100000");
+    observer.serve("busy", &["--constraint", &constraint], "exec sleep 100000");
     observer.wait("a task runs", || observer.running("busy").len() == 1);
     // The container does not sync; a graceful shutdown must.
-    ask_with(&observer, &node, &VOLUME, "echo kept > /data/words");
+    run_on_with(&observer, &node, &VOLUME, "echo kept > /data/words");
     let output = observer.try_bramble(&["node", "power-off", &node.id]);
-    assert!(output.status.success(), "{}", both(&output));
-    assert_eq!(board.wait_for_end(SHUTDOWN_TIMEOUT), End::PowerOff);
+    assert!(output.status.success(), "{}", all_output(&output));
+    assert_eq!(board.wait_for_exit(SHUTDOWN_TIMEOUT), ExitReason::PowerOff);
     assert_eq!(board.card().check_data(), Ok(()));
     board.boot();
     is_same_member();
-    assert_eq!(ask_with(&observer, &node, &VOLUME, "cat /data/words"), "kept");
+    assert_eq!(run_on_with(&observer, &node, &VOLUME, "cat /data/words"), "kept");
     observer.wait("the task runs again", || observer.running("busy").len() == 1);
 
     // This runs last, because the task is retried after the node reboots.
-    observer.sabotage(&place, "echo c > /data/sysrq-trigger");
-    assert_eq!(board.wait_for_end(PANIC), End::Reset);
+    observer.run_with_host_proc(&constraint, "echo c > /data/sysrq-trigger");
+    assert_eq!(board.wait_for_exit(PANIC), ExitReason::Reset);
     let console = board.boot();
     is_same_member();
     println!("after the panic it says: {:?}", console.problems());

@@ -25,13 +25,13 @@ use crate::{
 /// The soak test, `tests/run power-cuts`, uses 500.
 const CUTS: u32 = 2;
 /// The time window for cuts during boot, from power-on.
-const BOOTING: Duration = Duration::from_secs(8);
+const BOOT_CUT_WINDOW: Duration = Duration::from_secs(8);
 /// The time window for cuts under load.
-const LOADED: Duration = Duration::from_secs(5);
+const LOAD_CUT_WINDOW: Duration = Duration::from_secs(5);
 /// How long a response may be in flight.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 /// The maximum number of services that the load keeps.
-const SERVICES: usize = 20;
+const SERVICES_MAX: usize = 20;
 
 /// Writes numbers to a volume and prints each after flushing it. Reports existing files at startup.
 /// Files are renamed after the flush, so each is complete or absent.
@@ -44,11 +44,11 @@ const WRITER: &str = "cd /data; n=0; for file in number.*; do \
 
 /// The acknowledged writes.
 #[derive(Debug, Default)]
-struct Ledger {
-    kept: BTreeSet<String>,
+struct History {
+    created: BTreeSet<String>,
     removed: BTreeSet<String>,
     /// Unacknowledged requests, whose outcome is unknown.
-    unsure: BTreeSet<String>,
+    unacknowledged: BTreeSet<String>,
     /// The last number that the writer printed.
     number: u64,
     counter: u32,
@@ -58,10 +58,10 @@ struct Ledger {
 fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let cuts = figures::length("BRAMBLE_POWER_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_POWER_CUTS_SEED", fresh_seed());
-    let mut dice = Rng(seed);
+    let mut rng = Rng(seed);
     let segment = Segment::new();
     // The seed picks one or two CPUs: real boards have several, but one boots faster in QEMU.
-    let processors = if dice.below(2) == 0 { 1 } else { 2 };
+    let processors = if rng.below(2) == 0 { 1 } else { 2 };
     println!("{cuts} cuts, {processors} processors, BRAMBLE_POWER_CUTS_SEED={seed}");
     let mut board = Machine::with(&segment, 1, Settings { processors, ..Settings::default() });
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
@@ -75,53 +75,53 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     ];
     observer.serve("writer", &options, WRITER);
     let name = observer.machine_at(&board.address()).hostname;
-    let mut ledger = Ledger::default();
-    let begun = Instant::now();
+    let mut history = History::default();
+    let started = Instant::now();
     let (mut done, mut while_booting) = (0, 0);
     while done < cuts {
         let machines = observer.wait_for_machines(1);
         assert_eq!(machines[0].hostname, name, "after {done} cuts: the hostname changed");
-        ledger.check(&observer, done);
-        ledger.load_until(&observer, dice.within(LOADED), || board.cut_power());
+        history.check(&observer, done);
+        history.load_until(&observer, rng.within(LOAD_CUT_WINDOW), || board.cut_power());
         done += 1;
-        while done < cuts && dice.below(3) == 0 {
+        while done < cuts && rng.below(3) == 0 {
             board.start();
-            std::thread::sleep(dice.within(BOOTING));
+            std::thread::sleep(rng.within(BOOT_CUT_WINDOW));
             board.cut_power();
             while_booting += 1;
             done += 1;
         }
         board.boot();
         // Show progress during long runs.
-        let (seconds, writes) = (begun.elapsed().as_secs(), ledger.counter);
+        let (seconds, writes) = (started.elapsed().as_secs(), history.counter);
         println!("cut {done}, after {seconds} s: nothing lost so far, {writes} writes asked for");
     }
     observer.wait_for_machines(1);
-    ledger.check(&observer, cuts);
+    history.check(&observer, cuts);
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
     println!(
         "power cuts at random moments: {cuts}, {while_booting} of them while booting; writes asked for: {}, acknowledged writes lost: 0",
-        ledger.counter
+        history.counter
     );
 }
 
-impl Ledger {
+impl History {
     /// Checks that every acknowledged write has survived `cuts` power cuts.
     fn check(&mut self, observer: &Observer, cuts: u32) {
-        let listed = observer.docker(&["service", "ls", "--format", "{{.Name}}"]);
-        let listed: BTreeSet<&str> = listed.lines().collect();
-        for name in &self.kept {
-            assert!(listed.contains(name.as_str()), "after {cuts} cuts: {name} was lost");
+        let listing = observer.docker(&["service", "ls", "--format", "{{.Name}}"]);
+        let listing: BTreeSet<&str> = listing.lines().collect();
+        for name in &self.created {
+            assert!(listing.contains(name.as_str()), "after {cuts} cuts: {name} was lost");
         }
         for name in &self.removed {
-            assert!(!listed.contains(name.as_str()), "after {cuts} cuts: {name} came back");
+            assert!(!listing.contains(name.as_str()), "after {cuts} cuts: {name} came back");
         }
         self.removed.clear();
         // The outcome of these requests is now known.
-        for name in std::mem::take(&mut self.unsure) {
-            if listed.contains(name.as_str()) {
-                self.kept.insert(name);
+        for name in std::mem::take(&mut self.unacknowledged) {
+            if listing.contains(name.as_str()) {
+                self.created.insert(name);
             }
         }
         let mut log = String::new();
@@ -142,10 +142,10 @@ impl Ledger {
 
     /// Writes to the cluster, and calls `cut` under load once `after` has elapsed.
     fn load_until(&mut self, observer: &Observer, after: Duration, cut: impl FnOnce()) {
-        let is_over = AtomicBool::new(false);
+        let is_finished = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let load = scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
+                while !is_finished.load(Ordering::Relaxed) {
                     self.write(observer);
                     if let Some(number) = last_number(&writer_log(observer), "wrote ") {
                         self.number = self.number.max(number);
@@ -154,7 +154,7 @@ impl Ledger {
             });
             std::thread::sleep(after);
             cut();
-            is_over.store(true, Ordering::Relaxed);
+            is_finished.store(true, Ordering::Relaxed);
             std::thread::sleep(RESPONSE_TIMEOUT);
             // The client would otherwise wait seconds for the dead node.
             while !load.is_finished() {
@@ -167,13 +167,13 @@ impl Ledger {
 
     fn write(&mut self, observer: &Observer) {
         self.counter += 1;
-        if self.kept.len() >= SERVICES
-            && let Some(name) = self.kept.pop_first()
+        if self.created.len() >= SERVICES_MAX
+            && let Some(name) = self.created.pop_first()
         {
             if observer.try_docker(&["service", "rm", &name]).status.success() {
                 self.removed.insert(name);
             } else {
-                self.unsure.insert(name);
+                self.unacknowledged.insert(name);
             }
             return;
         }
@@ -181,9 +181,9 @@ impl Ledger {
         let create = ["service", "create", "--detach", "--quiet", "--replicas", "0", "--network"];
         let arguments = [&create[..], &["host", "--name", &name, IMAGE]].concat();
         if observer.try_docker(&arguments).status.success() {
-            self.kept.insert(name);
+            self.created.insert(name);
         } else {
-            self.unsure.insert(name);
+            self.unacknowledged.insert(name);
         }
     }
 }

@@ -4,11 +4,11 @@ use bramble_host::slot::Slot;
 
 use crate::{
     card::Card,
-    command::{both, given},
-    facts::ask_with,
+    command::{all_output, test_input},
+    inspect::run_on_with,
     machine::{BOOT, Machine, Model, Settings},
     segment::Segment,
-    updates::Bench,
+    updates::Fixture,
 };
 
 /// What the previous release logs when it bootstraps a cluster.
@@ -29,7 +29,8 @@ fn the_previous_release_updates_with_the_tryboot_flag() {
 #[test]
 fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
     let directory = tempfile::tempdir().expect("a directory");
-    let old = Card::copy(&given("BRAMBLE_PREVIOUS_IMAGE"), &directory.path().join("old"), None);
+    let old =
+        Card::copy(&test_input("BRAMBLE_PREVIOUS_IMAGE"), &directory.path().join("old"), None);
     let new = Card::copy(&Model::Pi3.image(), &directory.path().join("new"), None);
     for partition in 1..=3 {
         assert_eq!(old.extent(partition), new.extent(partition));
@@ -37,26 +38,27 @@ fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
 }
 
 fn updates(has_no_flag: bool) {
-    let image = Some(given("BRAMBLE_PREVIOUS_IMAGE"));
+    let image = Some(test_input("BRAMBLE_PREVIOUS_IMAGE"));
     let settings = Settings { model: Model::Pc, image, has_no_flag, ..Settings::default() };
     let segment = Segment::new();
     let mut board = Machine::with(&segment, 1, settings);
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
-    let mut bench = Bench::of(segment, board);
-    bench.observer.load_busybox_for(Model::Pc);
+    let mut fixture = Fixture::of(segment, board);
+    fixture.observer.load_busybox_for(Model::Pc);
     let volume = ["--mount", "source=photos,target=/photos"];
-    let in_volume = |bench: &Bench, line| ask_with(&bench.observer, &bench.node, &volume, line);
-    in_volume(&bench, "echo irreplaceable > /photos/one; sync");
-    let table = |bench: &Bench| [1, 2, 3, 4].map(|number| bench.board.card().extent(number));
-    let partitions = table(&bench);
+    let in_volume =
+        |fixture: &Fixture, line| run_on_with(&fixture.observer, &fixture.node, &volume, line);
+    in_volume(&fixture, "echo irreplaceable > /photos/one; sync");
+    let table = |fixture: &Fixture| [1, 2, 3, 4].map(|number| fixture.board.card().extent(number));
+    let partitions = table(&fixture);
 
-    let output = bench.roll_out(&given("BRAMBLE_UPDATE_QEMU_X86_64"), |_| {});
-    assert!(output.status.success(), "{}", both(&output));
-    bench.runs(Slot::B);
-    bench.board.cut_power();
-    bench.board.boot();
-    assert!(bench.runs(Slot::B)["failure"].is_null());
-    assert_eq!(table(&bench), partitions);
-    assert!(in_volume(&bench, "cat /photos/one").contains("irreplaceable"));
-    assert_eq!(bench.board.console().problems(), Vec::<String>::new());
+    let output = fixture.roll_out(&test_input("BRAMBLE_UPDATE_QEMU_X86_64"), |_| {});
+    assert!(output.status.success(), "{}", all_output(&output));
+    fixture.assert_committed(Slot::B);
+    fixture.board.cut_power();
+    fixture.board.boot();
+    assert!(fixture.assert_committed(Slot::B)["failure"].is_null());
+    assert_eq!(table(&fixture), partitions);
+    assert!(in_volume(&fixture, "cat /photos/one").contains("irreplaceable"));
+    assert_eq!(fixture.board.console().problems(), Vec::<String>::new());
 }

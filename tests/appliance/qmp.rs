@@ -12,23 +12,23 @@ use std::{
 use serde_json::{Value, json};
 
 /// How long QEMU may take to open its socket.
-const OPENING: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why a machine stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum ExitReason {
     /// The guest powered off.
     PowerOff,
     /// The guest rebooted, or its watchdog expired.
     Reset,
     /// QEMU exited without an event, as when killed.
-    Cut,
+    Killed,
 }
 
 /// A QMP connection.
 pub struct Qmp {
     commands: UnixStream,
-    end: Arc<Mutex<Option<End>>>,
+    exit_reason: Arc<Mutex<Option<ExitReason>>>,
     reader: Option<thread::JoinHandle<()>>,
 }
 
@@ -39,7 +39,7 @@ impl Qmp {
         let mut stream = loop {
             match UnixStream::connect(socket) {
                 Ok(stream) => break stream,
-                Err(error) if started.elapsed() > OPENING => {
+                Err(error) if started.elapsed() > CONNECT_TIMEOUT => {
                     panic!("QEMU does not open {}: {error}", socket.display())
                 }
                 Err(_) => thread::sleep(Duration::from_millis(5)),
@@ -48,18 +48,19 @@ impl Qmp {
         let lines = BufReader::new(stream.try_clone().expect("a socket"));
         stream.write_all(b"{\"execute\":\"qmp_capabilities\"}\n").expect("QEMU listens");
         let commands = stream.try_clone().expect("a socket");
-        let end = Arc::new(Mutex::new(None));
-        let told = Arc::clone(&end);
+        let exit_reason = Arc::new(Mutex::new(None));
+        let shared_reason = Arc::clone(&exit_reason);
         let reader = thread::spawn(move || {
             // Keep the socket open until QEMU exits.
             let _stream = stream;
             for line in lines.lines().map_while(Result::ok) {
-                if let Some(end) = end_in(&line) {
-                    *told.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+                if let Some(exit_reason) = parse_exit_reason(&line) {
+                    *shared_reason.lock().unwrap_or_else(PoisonError::into_inner) =
+                        Some(exit_reason);
                 }
             }
         });
-        Self { commands, end, reader: Some(reader) }
+        Self { commands, exit_reason, reader: Some(reader) }
     }
 
     /// Sends a command without waiting for its result.
@@ -69,21 +70,24 @@ impl Qmp {
     }
 
     /// Why the machine stopped. Call this after QEMU has exited.
-    pub fn end(&mut self) -> End {
+    pub fn exit_reason(&mut self) -> ExitReason {
         if let Some(reader) = self.reader.take() {
             reader.join().expect("the reader of QEMU's events does not panic");
         }
-        self.end.lock().unwrap_or_else(PoisonError::into_inner).unwrap_or(End::Cut)
+        self.exit_reason
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .unwrap_or(ExitReason::Killed)
     }
 }
 
-fn end_in(line: &str) -> Option<End> {
+fn parse_exit_reason(line: &str) -> Option<ExitReason> {
     let event: Value = serde_json::from_str(line).ok()?;
     match (event["event"].as_str()?, event["data"]["reason"].as_str().unwrap_or_default()) {
-        ("SHUTDOWN", "guest-shutdown") => Some(End::PowerOff),
-        ("SHUTDOWN", "guest-reset") => Some(End::Reset),
+        ("SHUTDOWN", "guest-shutdown") => Some(ExitReason::PowerOff),
+        ("SHUTDOWN", "guest-reset") => Some(ExitReason::Reset),
         // QEMU attributes a watchdog reset to the host.
-        ("WATCHDOG", _) => Some(End::Reset),
+        ("WATCHDOG", _) => Some(ExitReason::Reset),
         _ => None,
     }
 }
@@ -94,11 +98,11 @@ mod tests {
 
     #[test]
     fn the_shutdown_reason_is_parsed() {
-        let output_text =
+        let event =
             |reason: &str| format!(r#"{{"event":"SHUTDOWN","data":{{"reason":"{reason}"}}}}"#);
-        assert_eq!(end_in(&output_text("guest-shutdown")), Some(End::PowerOff));
-        assert_eq!(end_in(&output_text("guest-reset")), Some(End::Reset));
-        assert_eq!(end_in(&output_text("host-signal")), None);
-        assert_eq!(end_in(r#"{"return":{}}"#), None);
+        assert_eq!(parse_exit_reason(&event("guest-shutdown")), Some(ExitReason::PowerOff));
+        assert_eq!(parse_exit_reason(&event("guest-reset")), Some(ExitReason::Reset));
+        assert_eq!(parse_exit_reason(&event("host-signal")), None);
+        assert_eq!(parse_exit_reason(r#"{"return":{}}"#), None);
     }
 }

@@ -15,12 +15,12 @@ use crate::{
 /// The base64 encodings of `bytes` at each alignment, without the characters that depend on
 /// neighbouring bytes.
 fn in_base64(bytes: &[u8]) -> Vec<String> {
-    let shown = |before: usize| {
-        let text = BASE64_STANDARD.encode([&vec![0; before], bytes].concat());
-        let whole = (before + bytes.len()) / 3 * 4;
-        text[before.div_ceil(3) * 4..whole].to_owned()
+    let encode = |padding: usize| {
+        let text = BASE64_STANDARD.encode([&vec![0; padding], bytes].concat());
+        let end = (padding + bytes.len()) / 3 * 4;
+        text[padding.div_ceil(3) * 4..end].to_owned()
     };
-    (0..3).map(shown).collect()
+    (0..3).map(encode).collect()
 }
 
 #[test]
@@ -50,14 +50,14 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     board.cut_power();
 
     let card = board.card().path().to_str().expect("a path").to_owned();
-    let is_there = |text: &str| {
+    let is_on_card = |text: &str| {
         let found = try_run("grep", &["--text", "--quiet", "--fixed-strings", "--", text, &card]);
         assert!(found.status.code().is_some_and(|code| code < 2), "{found:?}");
         found.status.success()
     };
-    assert!(is_there(segment.key()), "the search finds known text");
+    assert!(is_on_card(segment.key()), "the search finds known text");
     let hexadecimal: String = secret.bytes().map(|byte| format!("{byte:02x}")).collect();
     for text in in_base64(secret.as_bytes()).iter().chain([&secret, &hexadecimal]) {
-        assert!(!is_there(text), "the card has the secret as {text}");
+        assert!(!is_on_card(text), "the card has the secret as {text}");
     }
 }

@@ -16,7 +16,7 @@ pub const BRIDGE: &str = "segment";
 const PREFIX: &str = "bramble-appliance";
 
 /// A short path, for Unix sockets, on a real disk, for the images.
-const DIRECTORIES: &str = "/var/tmp";
+const BASE_DIRECTORY: &str = "/var/tmp";
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
@@ -35,7 +35,7 @@ impl Segment {
         remove_leftovers();
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("{PREFIX}-{}-{number}", std::process::id());
-        let directory = Path::new(DIRECTORIES).join(&namespace);
+        let directory = Path::new(BASE_DIRECTORY).join(&namespace);
         fs::create_dir_all(&directory).expect("a directory for the machines' disks");
         let segment = Self { namespace, directory, key: random_hex(32), dhcp: None };
         run("ip", &["netns", "add", &segment.namespace]);
@@ -86,7 +86,7 @@ impl Segment {
     }
 
     /// Connects or disconnects the link of machine `number`.
-    pub fn set_cable(&self, number: u8, is_plugged_in: bool) {
+    pub fn set_link(&self, number: u8, is_plugged_in: bool) {
         let state = if is_plugged_in { "up" } else { "down" };
         self.ip(&["link", "set", &format!("board{number}"), state]);
     }
@@ -94,11 +94,11 @@ impl Segment {
     /// Connects another network namespace, in which the link is `eth0`.
     pub fn add_veth(&self, namespace: &str, addresses: &[&str]) {
         // Name the bridge port after the machine, which is the namespace's suffix.
-        let end = namespace.rsplit('-').next().expect("a name suffix");
+        let port = namespace.rsplit('-').next().expect("a name suffix");
         // The veth pair of a deleted namespace may linger.
-        drop(try_run("ip", &["-n", &self.namespace, "link", "delete", end]));
-        self.ip(&["link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", namespace]);
-        self.ip(&["link", "set", end, "master", BRIDGE, "up"]);
+        drop(try_run("ip", &["-n", &self.namespace, "link", "delete", port]));
+        self.ip(&["link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", namespace]);
+        self.ip(&["link", "set", port, "master", BRIDGE, "up"]);
         for address in addresses {
             run("ip", &["-n", namespace, "address", "add", address, "dev", "eth0"]);
         }
@@ -154,7 +154,7 @@ fn remove_leftovers() {
         // Another test may do the same at this moment.
         let _ = try_run("ip", &["netns", "delete", &namespace]);
     }
-    let directories = Path::new(DIRECTORIES);
+    let directories = Path::new(BASE_DIRECTORY);
     for directory in names_in(directories).filter(|name| is_dead(name)) {
         delete_disks(&directories.join(directory));
     }

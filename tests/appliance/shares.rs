@@ -27,24 +27,24 @@ fn read(path: &Path) -> String {
 #[test]
 fn services_store_their_data_and_backups_on_a_nas() {
     let segment = Segment::new();
-    let station = Nas::new(&segment);
+    let nas = Nas::new(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
 
     let address = format!("o=addr={NAME}");
-    let windows = format!("o=username={USER},password={PASSWORD}");
+    let smb_login = format!("o=username={USER},password={PASSWORD}");
     let share = format!("device=//{NAME}/share");
     for (kind, options) in [
         ("nfs", ["type=nfs", &address, "device=:/share"]),
-        ("cifs", ["type=cifs", &windows, &share]),
+        ("cifs", ["type=cifs", &smb_login, &share]),
     ] {
         let line =
             format!("mkdir -p /data/{kind}; cat /data/known > /data/{kind}/file; sleep 100000");
-        fs::write(station.share().join("known"), "what was there").expect("a file");
+        fs::write(nas.share().join("known"), "what was there").expect("a file");
         serve(&observer, kind, kind, &options, &line);
-        let file = station.share().join(kind).join("file");
+        let file = nas.share().join(kind).join("file");
         observer
             .wait(&format!("a container writes over {kind}"), || read(&file) == "what was there");
     }
@@ -61,15 +61,15 @@ fn services_store_their_data_and_backups_on_a_nas() {
         expected.push(name);
     }
     let backups = || {
-        let found = fs::read_dir(station.share().join("backups")).into_iter().flatten().flatten();
+        let found = fs::read_dir(nas.share().join("backups")).into_iter().flatten().flatten();
         let found = found.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
         found.map(|entry| entry.path()).collect::<Vec<_>>()
     };
     observer.wait("both volumes are backed up", || {
         let found = backups();
-        let is_whole = |path: &Path| path.to_string_lossy().ends_with(".tar.zst");
+        let is_complete = |path: &Path| path.to_string_lossy().ends_with(".tar.zst");
         expected.iter().all(|name| {
-            found.iter().any(|it| is_whole(it) && it.to_string_lossy().contains(name.as_str()))
+            found.iter().any(|it| is_complete(it) && it.to_string_lossy().contains(name.as_str()))
         })
     });
     for backup in backups() {
@@ -82,7 +82,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
 #[test]
 fn a_node_sets_its_clock_from_a_time_server_with_a_local_name() {
     let segment = Segment::new();
-    let _station = Nas::new(&segment);
+    let _nas = Nas::new(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.set_clock("2020-01-01");
     board.card().configure(&format!("[time]\nservers = ['{NAME}']\n"));

@@ -21,19 +21,19 @@ fn a_service_follows_its_usb_device_between_two_boards() {
     observer.load_busybox();
     // PID 1 ignores other signals unless it installs a handler.
     let stop = ["--stop-signal", "KILL"];
-    let stick = ["--label", "bramble.devices=usb:0403:6001:/dev/zigbee"];
-    observer.serve("zigbee", &[stick, stop].concat(), "test -c /dev/zigbee && exec sleep 100000");
+    let device = ["--label", "bramble.devices=usb:0403:6001:/dev/zigbee"];
+    observer.serve("zigbee", &[device, stop].concat(), "test -c /dev/zigbee && exec sleep 100000");
     // Each node has to fetch the image when it first runs the service.
-    for place in [0, 1, 0, 1] {
-        let board = &mut boards[place];
+    for index in [0, 1, 0, 1] {
+        let board = &mut boards[index];
         assert_eq!(observer.running("zigbee"), Vec::<String>::new(), "there is no device");
-        let here = nodes.iter().find(|node| node.address == board.address());
-        let here = here.expect("the machine is a node").id.clone();
-        board.set_stick(true);
+        let node = nodes.iter().find(|node| node.address == board.address());
+        let node = node.expect("the machine is a node").id.clone();
+        board.set_serial_adapter(true);
         observer.wait("the service runs on its device's node", || {
-            observer.running("zigbee") == [here.as_str()]
+            observer.running("zigbee") == [node.as_str()]
         });
-        board.set_stick(false);
+        board.set_serial_adapter(false);
         observer.wait("the service waits for its device", || observer.running("zigbee").is_empty());
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::{
     command::wait_for,
     console::Console,
-    facts::ask_with,
+    inspect::run_on_with,
     machine::{API_READY, BOOT, Machine, Settings},
     observer::{NAME, Node, Observer},
     one_board::BOOTSTRAPPING,
@@ -19,7 +19,7 @@ const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 /// The message that a node logs when it joins a cluster.
 pub const JOINED: &str = "joined the cluster";
 /// The message that it logs when its session with the leader opens.
-const LED: &str = "session opened";
+const SESSION_OPENED: &str = "session opened";
 
 /// Starts machines with the same card at once and waits until all are members.
 pub fn boot_together(segment: &Segment, count: u8) -> Vec<Machine> {
@@ -35,8 +35,8 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
     // An observer that starts before discovery completes might bootstrap the cluster itself.
     let is_member =
         |console: &Console| console.has_printed(BOOTSTRAPPING) || console.has_printed(JOINED);
-    let story = || consoles.iter().map(Console::tail).collect();
-    wait_for("every machine is a member", BOOT, story, || consoles.iter().all(is_member));
+    let diagnostics = || consoles.iter().map(Console::tail).collect();
+    wait_for("every machine is a member", BOOT, diagnostics, || consoles.iter().all(is_member));
     boards
 }
 
@@ -56,12 +56,12 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
             let is_used = |node: &Node| running.contains(&node.id);
             running.len() == 6 && before.iter().all(is_used)
         });
-        let nodes = observer.wait_for_leading_machine(3);
+        let nodes = observer.wait_for_machine_leader(3);
         let victim = nodes.iter().find(|node| node.is_leader == lost_is_leader);
         let victim = victim.expect("both exist").clone();
-        let words = format!("written before {} was lost", victim.hostname);
-        let write = format!("echo {words} > /data/words; sync");
-        ask_with(&observer, &victim, &VOLUME, &write);
+        let content = format!("written before {} was lost", victim.hostname);
+        let write = format!("echo {content} > /data/words; sync");
+        run_on_with(&observer, &victim, &VOLUME, &write);
 
         let board = boards.iter_mut().find(|board| board.address() == victim.address);
         let board = board.expect("the node is one of the machines");
@@ -79,8 +79,8 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
             ids
         };
         assert_eq!(ids(&before), ids(&after), "the same members");
-        let read = ask_with(&observer, &victim, &VOLUME, "cat /data/words");
-        assert_eq!(read, words, "its volume is unchanged");
+        let read = run_on_with(&observer, &victim, &VOLUME, "cat /data/words");
+        assert_eq!(read, content, "its volume is unchanged");
     }
 }
 
@@ -93,10 +93,10 @@ fn a_temporary_link_outage_changes_nothing() {
     let follower = before.iter().find(|node| !node.is_leader).expect("a follower");
     let number = (1..=2).find(|number| crate::dhcp::address(*number) == follower.address);
     let number = number.expect("the node is one of the machines");
-    segment.set_cable(number, false);
+    segment.set_link(number, false);
     observer.wait("the node is down", || observer.ready_machines().len() == 1);
     std::thread::sleep(Duration::from_secs(5));
-    segment.set_cable(number, true);
+    segment.set_link(number, true);
     observer.wait_for_machines(2);
     drop(boards);
 }
@@ -122,21 +122,21 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
         observer.nodes().iter().all(|node| node.is_manager == before.contains(&node.id))
     });
     let later = crate::command::run("date", &["--date", "next year", "+%F"]);
-    for knowing in [0, 1, 3] {
+    for clocks_set in [0, 1, 3] {
         for (number, board) in boards.iter_mut().enumerate() {
             board.cut_power();
-            board.set_clock(if number < knowing { later.trim() } else { "1970-01-01" });
+            board.set_clock(if number < clocks_set { later.trim() } else { "1970-01-01" });
         }
         for console in boards.iter_mut().map(Machine::start).collect::<Vec<_>>() {
             // Ready is not enough: a new leader initially assumes that all nodes are up.
-            console.wait_for(LED, BOOT * 3);
+            console.wait_for(SESSION_OPENED, BOOT * 3);
         }
         for id in &before {
             observer.docker_with_retry(&[
                 "node",
                 "update",
                 "--label-add",
-                &format!("knowing={knowing}"),
+                &format!("knowing={clocks_set}"),
                 id,
             ]);
         }
@@ -144,5 +144,5 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
     }
     observer.load_busybox();
     let node = observer.machine_at(&boards[2].address());
-    assert_eq!(ask_with(&observer, &node, &[], "date +%F"), later.trim());
+    assert_eq!(run_on_with(&observer, &node, &[], "date +%F"), later.trim());
 }

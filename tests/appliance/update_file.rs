@@ -15,16 +15,16 @@ use bramble_host::{
 use flate2::{Compression, write::GzEncoder};
 use minisign::{KeyPair, SecretKey, SecretKeyBox};
 
-use crate::{card::Card, command::given, machine::Model};
+use crate::{card::Card, command::test_input, machine::Model};
 
 /// The update that `tests/run appliance` built from the image under test.
-pub fn good() -> PathBuf {
-    given("BRAMBLE_UPDATE_QEMU_ARM64")
+pub fn valid_update() -> PathBuf {
+    test_input("BRAMBLE_UPDATE_QEMU_ARM64")
 }
 
 /// The good update with another header, signed by `key`.
-pub fn good_with(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header)) {
-    let mut file = File::open(good()).expect("the valid update exists");
+pub fn write_with_header(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header)) {
+    let mut file = File::open(valid_update()).expect("the valid update exists");
     let mut header = peek_head(&mut file).expect("an update");
     change(&mut header);
     let mut out = BufWriter::new(File::create(path).expect("a file"));
@@ -34,22 +34,23 @@ pub fn good_with(path: &Path, key: &SecretKey, change: impl FnOnce(&mut Header))
 }
 
 /// An update of the same OS with another kernel command line.
-pub fn with_words(path: &Path, words: &str) {
-    let slot = slot_with(path, words);
+pub fn write_with_cmdline(path: &Path, arguments: &str) {
+    let slot = slot_with(path, arguments);
     let mut body = GzEncoder::new(Vec::new(), Compression::fast());
     body.write_all(&slot).expect("an in-memory write");
     let body = body.finish().expect("an in-memory write");
-    let header = peek_head(&mut File::open(good()).expect("the valid update exists"));
+    let header = peek_head(&mut File::open(valid_update()).expect("the valid update exists"));
     let header = header.expect("an update");
     let header = Header { slot: content(&slot), body: content(&body), ..header };
     let mut out = BufWriter::new(File::create(path).expect("a file"));
-    write_head(&mut out, &header, |bytes| sign(&our_key(), bytes)).expect("the file is written");
+    write_head(&mut out, &header, |bytes| sign(&trusted_key(), bytes))
+        .expect("the file is written");
     out.write_all(&body).and_then(|()| out.flush()).expect("the file is written");
 }
 
 /// The key whose public half is in the image.
-pub fn our_key() -> SecretKey {
-    let text = fs::read_to_string(given("BRAMBLE_UPDATE_KEY")).expect("a key");
+pub fn trusted_key() -> SecretKey {
+    let text = fs::read_to_string(test_input("BRAMBLE_UPDATE_KEY")).expect("a key");
     let key = SecretKeyBox::from_string(&text).and_then(SecretKeyBox::into_unencrypted_secret_key);
     key.expect("`cargo update-keys` made the key")
 }
@@ -60,10 +61,10 @@ pub fn untrusted_key() -> SecretKey {
 }
 
 /// The image's first slot with other kernel arguments.
-fn slot_with(path: &Path, words: &str) -> Vec<u8> {
+fn slot_with(path: &Path, arguments: &str) -> Vec<u8> {
     let image = path.with_extension("img");
     let card = Card::copy(&Model::Virt.image(), &image, None);
-    card.write_file(Slot::A.partition(), "cmdline.txt", format!("{words}\n").as_bytes());
+    card.write_file(Slot::A.partition(), "cmdline.txt", format!("{arguments}\n").as_bytes());
     let extent = card.extent(Slot::A.partition());
     let slot = card.read_bytes(extent.start, extent.length);
     fs::remove_file(image).expect("a file");

@@ -16,27 +16,29 @@ use serde_json::Value;
 
 use crate::{
     card::{Card, SETTINGS},
-    command::{both, wait_for},
+    command::{all_output, wait_for},
     machine::{API_READY, BOOT, Machine, Settings},
     observer::{Node, Observer},
     one_board::BOOTSTRAPPING,
-    qmp::End,
+    qmp::ExitReason,
     segment::Segment,
-    update_file::{good, good_with, our_key, untrusted_key, with_words},
+    update_file::{
+        trusted_key, untrusted_key, valid_update, write_with_cmdline, write_with_header,
+    },
 };
 
 /// How long a trial boot must be healthy before it is committed.
-const HEALTHY: Duration = Duration::from_secs(60);
+const COMMIT_AFTER: Duration = Duration::from_secs(60);
 /// The rollout timeout, including the trial boot.
-const ROLLOUT: Duration = Duration::from_secs(600);
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Poll interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The kernel arguments of a working image.
-const WORDS: &str = "console=ttyAMA0 panic=10 quiet";
+const KERNEL_ARGUMENTS: &str = "console=ttyAMA0 panic=10 quiet";
 const SERVICE: &str = "lasting";
 
 /// A single-node cluster and its observer.
-pub struct Bench {
+pub struct Fixture {
     pub board: Machine,
     pub observer: Observer,
     pub node: Node,
@@ -44,7 +46,7 @@ pub struct Bench {
     segment: Segment,
 }
 
-impl Bench {
+impl Fixture {
     fn new(settings: Settings) -> Self {
         let segment = Segment::new();
         let mut board = Machine::with(&segment, 1, settings);
@@ -69,29 +71,29 @@ impl Bench {
         self.observer.try_bramble(&[&["os", "update"], arguments, &[file]].concat())
     }
 
-    /// Runs `bramble os update`, restarting the machine whenever it reboots. Calls `look`
+    /// Runs `bramble os update`, restarting the machine whenever it reboots. Calls `on_poll`
     /// repeatedly so that it can inject faults.
     pub fn roll_out(
         &mut self,
         file: &std::path::Path,
-        mut look: impl FnMut(&mut Machine),
+        mut on_poll: impl FnMut(&mut Machine),
     ) -> Output {
         let file = file.to_str().expect("a UTF-8 path");
         let Self { board, observer, .. } = self;
-        let begun = Instant::now();
+        let started = Instant::now();
         thread::scope(|scope| {
             let client = scope.spawn(|| observer.try_bramble(&["os", "update", file]));
             while !client.is_finished() {
-                if begun.elapsed() > ROLLOUT {
+                if started.elapsed() > ROLLOUT_TIMEOUT {
                     observer.interrupt();
                     let output_text = client.join().expect("the client runs");
-                    panic!("the roll-out does not end: {}", both(&output_text));
+                    panic!("the roll-out does not end: {}", all_output(&output_text));
                 }
-                if board.has_ended() {
-                    assert_eq!(board.wait_for_end(BOOT), End::Reset);
+                if board.has_exited() {
+                    assert_eq!(board.wait_for_exit(BOOT), ExitReason::Reset);
                     board.start();
                 }
-                look(board);
+                on_poll(board);
                 thread::sleep(POLL_INTERVAL);
             }
             client.join().expect("the client runs")
@@ -111,7 +113,7 @@ impl Bench {
     }
 
     /// Asserts that the node is an active member and has committed `slot`.
-    pub fn runs(&self, slot: Slot) -> Value {
+    pub fn assert_committed(&self, slot: Slot) -> Value {
         let status = self.status();
         assert_eq!(self.board.slot(), slot, "{status}");
         assert_eq!(default_slot(self.board.card()), slot, "{status}");
@@ -143,106 +145,110 @@ fn is_armed(card: &Card) -> bool {
 
 #[test]
 fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones_are_rejected() {
-    let mut bench = Bench::new(Settings::default());
-    bench.observer.load_busybox();
-    let place = format!("node.id=={}", bench.node.id);
-    bench.observer.serve(SERVICE, &["--constraint", &place], "exec sleep 100000");
-    bench.observer.wait("a task runs", || bench.observer.running(SERVICE).len() == 1);
+    let mut fixture = Fixture::new(Settings::default());
+    fixture.observer.load_busybox();
+    let constraint = format!("node.id=={}", fixture.node.id);
+    fixture.observer.serve(SERVICE, &["--constraint", &constraint], "exec sleep 100000");
+    fixture.observer.wait("a task runs", || fixture.observer.running(SERVICE).len() == 1);
 
-    let output = bench.update(&["--send-only"], &good());
-    assert!(output.status.success(), "{}", both(&output));
-    let strange = bench.path("strange.bup");
-    good_with(&strange, &untrusted_key(), |header| header.version.patch += 1);
-    refuses(&bench, &strange, "not signed by a key that this node trusts");
+    let output = fixture.update(&["--send-only"], &valid_update());
+    assert!(output.status.success(), "{}", all_output(&output));
+    let untrusted = fixture.path("strange.bup");
+    write_with_header(&untrusted, &untrusted_key(), |header| header.version.patch += 1);
+    assert_rejected(&fixture, &untrusted, "not signed by a key that this node trusts");
 
-    let mut tried = None;
-    let output = bench.roll_out(&good(), |board| {
-        if board.slot() == Slot::B && tried.is_none() {
-            tried = Some(Instant::now());
+    let mut trial_started = None;
+    let output = fixture.roll_out(&valid_update(), |board| {
+        if board.slot() == Slot::B && trial_started.is_none() {
+            trial_started = Some(Instant::now());
             assert_eq!(default_slot(board.card()), Slot::A, "the trial was committed too early");
         }
     });
-    println!("{}", both(&output));
-    assert!(output.status.success(), "{}", both(&output));
-    let took = tried.expect("the other slot was booted").elapsed();
-    assert!(took >= HEALTHY, "committed after {took:?}");
-    let status = bench.runs(Slot::B);
+    println!("{}", all_output(&output));
+    assert!(output.status.success(), "{}", all_output(&output));
+    let elapsed = trial_started.expect("the other slot was booted").elapsed();
+    assert!(elapsed >= COMMIT_AFTER, "committed after {elapsed:?}");
+    let status = fixture.assert_committed(Slot::B);
     assert_eq!((&status["staged"], &status["failure"]), (&Value::Null, &Value::Null), "{status}");
     assert_eq!(status["backend"], "firmware");
-    bench.observer.wait("its task is back", || bench.observer.running(SERVICE).len() == 1);
-    let listed = both(&bench.observer.try_bramble(&["os", "status"]));
-    println!("{listed}");
-    let board = listed.lines().find(|line| line.contains(&bench.node.hostname));
-    assert!(board.is_some_and(|line| line.contains(" b ")), "{listed}");
+    fixture.observer.wait("its task is back", || fixture.observer.running(SERVICE).len() == 1);
+    let listing = all_output(&fixture.observer.try_bramble(&["os", "status"]));
+    println!("{listing}");
+    let board = listing.lines().find(|line| line.contains(&fixture.node.hostname));
+    assert!(board.is_some_and(|line| line.contains(" b ")), "{listing}");
 
     let later = status["counter"].as_u64().expect("a number") + 1;
-    let old = bench.path("old.bup");
-    good_with(&old, &our_key(), |header| {
+    let old = fixture.path("old.bup");
+    write_with_header(&old, &trusted_key(), |header| {
         header.version = semver::Version::new(0, 0, 1);
         header.counter = later;
     });
-    refuses(&bench, &old, "the update is older than the running OS: version 0.0.1");
-    let earlier = bench.path("earlier.bup");
-    good_with(&earlier, &our_key(), |header| {
+    assert_rejected(&fixture, &old, "the update is older than the running OS: version 0.0.1");
+    let earlier = fixture.path("earlier.bup");
+    write_with_header(&earlier, &trusted_key(), |header| {
         header.version.patch += 1;
         header.counter -= 1;
     });
-    refuses(&bench, &earlier, "downgrades are not allowed");
+    assert_rejected(&fixture, &earlier, "downgrades are not allowed");
 
-    bench.board.cut_power();
-    bench.board.boot();
-    bench.runs(Slot::B);
+    fixture.board.cut_power();
+    fixture.board.boot();
+    fixture.assert_committed(Slot::B);
 }
 
 /// Asserts that the update is rejected with `reason` before anything is written.
-fn refuses(bench: &Bench, file: &std::path::Path, reason: &str) {
-    let (card, running) = (bench.board.card(), bench.board.slot());
+fn assert_rejected(fixture: &Fixture, file: &std::path::Path, reason: &str) {
+    let (card, running) = (fixture.board.card(), fixture.board.slot());
     let (staged, before) =
-        (bench.runs(running)["staged"].take(), slot_bytes(card, running.other()));
-    let output = bench.update(&[], file);
-    println!("{}", both(&output));
-    assert_eq!(output.status.code(), Some(1), "{}", both(&output));
-    assert!(both(&output).contains(reason), "{}", both(&output));
+        (fixture.assert_committed(running)["staged"].take(), slot_bytes(card, running.other()));
+    let output = fixture.update(&[], file);
+    println!("{}", all_output(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", all_output(&output));
+    assert!(all_output(&output).contains(reason), "{}", all_output(&output));
     assert!(slot_bytes(card, running.other()) == before, "nothing is written");
-    assert_eq!(bench.runs(running)["staged"], staged, "the staged update is still valid");
+    assert_eq!(
+        fixture.assert_committed(running)["staged"],
+        staged,
+        "the staged update is still valid"
+    );
 }
 
 #[test]
 fn an_update_that_stays_unhealthy_is_rolled_back() {
-    stays_unhealthy(&mut Bench::new(Settings::default()));
+    assert_unhealthy_rollback(&mut Fixture::new(Settings::default()));
 }
 
 /// In the `rollbacks` suite. By default, `boot_settings` covers a panic during a trial boot.
 #[test]
 fn an_update_that_panics_or_is_unreachable_is_rolled_back_with_a_reason() {
-    let mut bench = Bench::new(Settings::default());
+    let mut fixture = Fixture::new(Settings::default());
     // No init program and no root device.
-    let words = "console=ttyAMA0 panic=1 quiet rdinit=/none";
-    given_up(&mut bench, words, "Kernel panic", "fell back");
-    stays_unhealthy(&mut bench);
+    let arguments = "console=ttyAMA0 panic=1 quiet rdinit=/none";
+    assert_rolled_back(&mut fixture, arguments, "Kernel panic", "fell back");
+    assert_unhealthy_rollback(&mut fixture);
 }
 
-fn stays_unhealthy(bench: &mut Bench) {
+fn assert_unhealthy_rollback(fixture: &mut Fixture) {
     // The daemon runs but is unreachable.
-    let words = format!("{WORDS} module_blacklist=virtio_net bramble.trial=20");
-    given_up(bench, &words, API_READY, "the network was unavailable");
+    let arguments = format!("{KERNEL_ARGUMENTS} module_blacklist=virtio_net bramble.trial=20");
+    assert_rolled_back(fixture, &arguments, API_READY, "the network was unavailable");
 }
 
-/// Asserts that an update with these kernel arguments prints `sign`, fails and is rolled back.
-fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
-    let file = bench.path("bad.bup");
-    with_words(&file, words);
+/// Asserts that an update with these kernel arguments prints `message`, fails and is rolled back.
+fn assert_rolled_back(fixture: &mut Fixture, arguments: &str, message: &str, reason: &str) {
+    let file = fixture.path("bad.bup");
+    write_with_cmdline(&file, arguments);
     let mut was_tried = false;
-    let output = bench.roll_out(&file, |board| {
-        was_tried |= board.slot() == Slot::B && board.console().has_printed(sign);
+    let output = fixture.roll_out(&file, |board| {
+        was_tried |= board.slot() == Slot::B && board.console().has_printed(message);
     });
-    println!("{}", both(&output));
-    assert!(was_tried, "{}", both(&output));
-    assert_eq!(output.status.code(), Some(1), "{}", both(&output));
-    let output_text = both(&output);
-    let told = output_text.lines().last().unwrap_or_default();
-    assert!(told.contains("rolled back from") && told.contains(reason), "{output_text}");
-    let status = bench.runs(Slot::A);
+    println!("{}", all_output(&output));
+    assert!(was_tried, "{}", all_output(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", all_output(&output));
+    let output_text = all_output(&output);
+    let last_line = output_text.lines().last().unwrap_or_default();
+    assert!(last_line.contains("rolled back from") && last_line.contains(reason), "{output_text}");
+    let status = fixture.assert_committed(Slot::A);
     assert!(status["failure"]["reason"].as_str().is_some_and(|it| it.contains(reason)), "{status}");
     assert_eq!(status["staged"], Value::Null, "{status}");
 }
@@ -250,31 +256,31 @@ fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
 /// Uses firmware without a boot-once flag, where a trial is recorded in two sectors of the card.
 #[test]
 fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
-    let mut bench = Bench::new(Settings { has_no_flag: true, ..Settings::default() });
-    assert_eq!(bench.status()["backend"], "counted");
-    bench.board.cut_power();
+    let mut fixture = Fixture::new(Settings { has_no_flag: true, ..Settings::default() });
+    assert_eq!(fixture.status()["backend"], "counted");
+    fixture.board.cut_power();
     // Overwrite the slot, so that the update has to write every chunk.
-    let extent = bench.board.card().extent(Slot::B.partition());
+    let extent = fixture.board.card().extent(Slot::B.partition());
     let length = usize::try_from(extent.length).expect("it fits into memory");
-    bench.board.card().garble(Slot::B.partition(), 0, length);
-    bench.board.boot();
-    bench.runs(Slot::A);
+    fixture.board.card().overwrite(Slot::B.partition(), 0, length);
+    fixture.board.boot();
+    fixture.assert_committed(Slot::A);
 
-    cut_while_writing(&mut bench);
-    assert_eq!(bench.runs(Slot::A)["staged"], Value::Null);
+    cut_while_writing(&mut fixture);
+    assert_eq!(fixture.assert_committed(Slot::A)["staged"], Value::Null);
 
-    let output = bench.update(&["--send-only"], &good());
-    assert!(output.status.success(), "{}", both(&output));
-    bench.board.cut_power();
-    bench.board.boot();
-    assert!(bench.runs(Slot::A)["staged"].is_string(), "the update is still staged");
+    let output = fixture.update(&["--send-only"], &valid_update());
+    assert!(output.status.success(), "{}", all_output(&output));
+    fixture.board.cut_power();
+    fixture.board.boot();
+    assert!(fixture.assert_committed(Slot::A)["staged"].is_string(), "the update is still staged");
 
-    cut_while_arming(&mut bench);
-    assert!(cut_and_given_up(&mut bench, cut_on_trial), "the node was on trial");
+    cut_while_arming(&mut fixture);
+    assert!(cut_and_roll_back(&mut fixture, cut_on_trial), "the node was on trial");
 
     // Cut at the commit, before the node reports it.
     let mut is_cut = false;
-    let output = bench.roll_out(&good(), |board| {
+    let output = fixture.roll_out(&valid_update(), |board| {
         if !is_cut && board.slot() == Slot::B && default_slot(board.card()) == Slot::B {
             // A counted trial starts by making the old slot the default.
             is_cut = !is_armed(board.card());
@@ -284,15 +290,15 @@ fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
             }
         }
     });
-    println!("{}", both(&output));
-    assert!(is_cut && output.status.success(), "{}", both(&output));
-    assert_eq!(bench.runs(Slot::B)["failure"], Value::Null);
+    println!("{}", all_output(&output));
+    assert!(is_cut && output.status.success(), "{}", all_output(&output));
+    assert_eq!(fixture.assert_committed(Slot::B)["failure"], Value::Null);
 }
 
-fn cut_while_writing(bench: &mut Bench) {
-    let file = good();
+fn cut_while_writing(fixture: &mut Fixture) {
+    let file = valid_update();
     let file = file.to_str().expect("a UTF-8 path");
-    let Bench { board, observer, .. } = bench;
+    let Fixture { board, observer, .. } = fixture;
     let start = board.card().extent(Slot::B.partition()).start + (32 << 20);
     let before = board.card().read_bytes(start, 4096);
     let output = thread::scope(|scope| {
@@ -302,16 +308,16 @@ fn cut_while_writing(bench: &mut Bench) {
         board.cut_power();
         client.join().expect("the client runs")
     });
-    println!("{}", both(&output));
-    assert!(!output.status.success(), "{}", both(&output));
+    println!("{}", all_output(&output));
+    assert!(!output.status.success(), "{}", all_output(&output));
     board.boot();
 }
 
 /// Cuts the power as soon as the trial is recorded on the card. If the trial boot starts anyway, it
 /// is interrupted too.
-fn cut_while_arming(bench: &mut Bench) {
+fn cut_while_arming(fixture: &mut Fixture) {
     let mut is_cut = false;
-    cut_and_given_up(bench, |board| {
+    cut_and_roll_back(fixture, |board| {
         if !is_cut && is_armed(board.card()) {
             is_cut = true;
             board.cut_power();
@@ -328,7 +334,7 @@ fn cut_on_trial(board: &mut Machine) -> bool {
     let is_on_trial = board.slot() == Slot::B;
     if is_on_trial {
         board.console().wait_for(API_READY, BOOT);
-        thread::sleep(HEALTHY / 3);
+        thread::sleep(COMMIT_AFTER / 3);
         board.cut_power();
         board.start();
     }
@@ -336,13 +342,13 @@ fn cut_on_trial(board: &mut Machine) -> bool {
 }
 
 /// Rolls out the good update while `cut` prevents its commit. Returns whether `cut` fired.
-fn cut_and_given_up(bench: &mut Bench, mut cut: impl FnMut(&mut Machine) -> bool) -> bool {
+fn cut_and_roll_back(fixture: &mut Fixture, mut cut: impl FnMut(&mut Machine) -> bool) -> bool {
     let mut was_cut = false;
-    let output = bench.roll_out(&good(), |board| was_cut |= cut(board));
-    println!("{}", both(&output));
-    assert_eq!(output.status.code(), Some(1), "{}", both(&output));
-    assert!(both(&output).contains("rolled back from"), "{}", both(&output));
-    let status = bench.runs(Slot::A);
+    let output = fixture.roll_out(&valid_update(), |board| was_cut |= cut(board));
+    println!("{}", all_output(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", all_output(&output));
+    assert!(all_output(&output).contains("rolled back from"), "{}", all_output(&output));
+    let status = fixture.assert_committed(Slot::A);
     assert!(status["failure"].is_object(), "{status}");
     was_cut
 }

@@ -13,7 +13,7 @@ const VLAN: u16 = 5;
 fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> = (1..=3).map(|number| Machine::new(&segment, number)).collect();
-    let (beside, tagged) = boards.split_last_mut().expect("there are three");
+    let (untagged, tagged) = boards.split_last_mut().expect("there are three");
     for (number, board) in tagged.iter_mut().enumerate() {
         board.card().configure(&format!(
             "[cluster]\nkey = \"{}\"\n[network]\nmethod = \"static\"\naddress = \"10.78.0.1{number}/24\"\nvlan = {VLAN}\n",
@@ -21,16 +21,16 @@ fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
         ));
         board.start();
     }
-    let beside = beside.start();
+    let untagged = untagged.start();
     for board in &*tagged {
         board.console().wait_for(API_READY, BOOT * 3);
     }
-    beside.wait_for(BOOTSTRAPPING, BOOT * 3);
+    untagged.wait_for(BOOTSTRAPPING, BOOT * 3);
     let bootstrap_nodes =
         || tagged.iter().filter(|board| board.console().has_printed(BOOTSTRAPPING)).count();
-    let story = || tagged.iter().map(|board| board.console().tail()).collect();
-    crate::command::wait_for("one node of the VLAN joins the other", BOOT, story, || {
+    let diagnostics = || tagged.iter().map(|board| board.console().tail()).collect();
+    crate::command::wait_for("one node of the VLAN joins the other", BOOT, diagnostics, || {
         tagged.iter().any(|board| board.console().has_printed(JOINED)) && bootstrap_nodes() == 1
     });
-    assert!(!beside.has_printed(JOINED), "{}", beside.tail());
+    assert!(!untagged.has_printed(JOINED), "{}", untagged.tail());
 }

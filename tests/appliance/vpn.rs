@@ -4,7 +4,7 @@ use std::{fmt::Write, time::Duration};
 
 use crate::{
     busybox,
-    command::given,
+    command::test_input,
     machine::{BOOT, Machine, Model},
     observer::Observer,
     one_board::BOOTSTRAPPING,
@@ -52,18 +52,18 @@ fn a_container_opens_a_tun_device_and_installs_reject_and_connmark_rules() {
     let mut board = Machine::parallel(&segment, 1);
     board.boot().wait_for(BOOTSTRAPPING, BOOT);
     let observer = Observer::join(&segment, 1);
-    observer.load_busybox_with(Model::Virt, &[&given("BRAMBLE_IPTABLES_ARM64")]);
-    let place = format!("node.id=={}", observer.machine_at(&board.address()).id);
+    observer.load_busybox_with(Model::Virt, &[&test_input("BRAMBLE_IPTABLES_ARM64")]);
+    let constraint = format!("node.id=={}", observer.machine_at(&board.address()).id);
 
     // Unprivileged and in its own network namespace, as VPN images are usually run.
     let create = ["service", "create", "--detach", "--quiet", "--name", "vpn"];
-    let once = ["--restart-condition", "none", "--constraint", &place];
+    let once = ["--restart-condition", "none", "--constraint", &constraint];
     let devices = "bramble.devices=/dev/net/tun /dev/loop-control";
     let access = ["--cap-add", "NET_ADMIN", "--cap-add", "NET_RAW", "--label", devices];
     let command = [busybox::IMAGE, "sh", "-c", &script()];
     observer.docker_with_retry(&[&create[..], &once, &access, &command].concat());
     let mut log = String::new();
-    observer.wait_at(Duration::from_millis(500), "the VPN container finishes", || {
+    observer.wait_every(Duration::from_millis(500), "the VPN container finishes", || {
         let output = observer.try_docker(&["service", "logs", "--raw", "vpn"]);
         log = String::from_utf8_lossy(&output.stdout).into_owned();
         log.contains(END)

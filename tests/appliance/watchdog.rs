@@ -6,7 +6,7 @@ use crate::{
     machine::{BOOT, Machine, Settings},
     observer::Observer,
     one_board::BOOTSTRAPPING,
-    qmp::End,
+    qmp::ExitReason,
     segment::Segment,
 };
 
@@ -26,9 +26,9 @@ fn a_board_that_hangs_is_restarted_by_its_watchdog() {
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
     std::thread::sleep(TIMEOUT * 2);
-    assert!(!board.has_ended(), "a board that works feeds its watchdog");
-    observer.sabotage("node.platform.arch==aarch64", HANG);
-    assert_eq!(board.wait_for_end(TIMEOUT * 6), End::Reset);
+    assert!(!board.has_exited(), "a board that works feeds its watchdog");
+    observer.run_with_host_proc("node.platform.arch==aarch64", HANG);
+    assert_eq!(board.wait_for_exit(TIMEOUT * 6), ExitReason::Reset);
     board.boot();
     observer.wait_for_machines(1);
 }

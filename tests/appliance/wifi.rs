@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::{
     busybox,
     card::SETTINGS,
-    command::{both, given},
+    command::{all_output, test_input},
     machine::{API_READY, BOOT, Machine, Model},
     observer::{Observer, WAIT_TIMEOUT},
     one_board::BOOTSTRAPPING,
@@ -21,7 +21,7 @@ const PASSWORD: &str = r##"hunter2 "# \x"##;
 /// The WPA2 key of the two, as Raspberry Pi Imager writes it.
 const HASHED: &str = "ffff5ff8be99b9baf1f83340051138c5efe6534157ad9532b2ce52c7763b0956";
 const WRONG_PASSWORD: &str = "authentication failed: check the password";
-const PACE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Creates the radios and a DHCP server with one address. PID 1 is the node's. Power saving is
 /// turned on, which is the default of a real radio but not of a simulated one.
@@ -72,7 +72,7 @@ fn wpa2(lab: &Lab) {
     lab.access_point(&protected("WPA-PSK", "another password"));
     lab.expect_warning(mark, WRONG_PASSWORD);
     let mut status = String::new();
-    lab.observer.wait_at(PACE, "status.txt names the wrong password", || {
+    lab.observer.wait_every(POLL_INTERVAL, "status.txt names the wrong password", || {
         let file = lab.board.card().read_file(SETTINGS, "status.txt").unwrap_or_default();
         status = String::from_utf8_lossy(&file).into_owned();
         status.contains(WRONG_PASSWORD)
@@ -178,16 +178,16 @@ impl Lab {
         board.card().configure(&(settings.clone() + &wifi(Some(PASSWORD))));
         board.boot().wait_for(BOOTSTRAPPING, BOOT);
         let observer = Observer::join(segment, 1);
-        observer.load_busybox_with(Model::Virt, &[&given("BRAMBLE_HOSTAPD_ARM64")]);
-        let place = format!("node.id=={}", observer.machine_at(&board.address()).id);
+        observer.load_busybox_with(Model::Virt, &[&test_input("BRAMBLE_HOSTAPD_ARM64")]);
+        let constraint = format!("node.id=={}", observer.machine_at(&board.address()).id);
         let create = ["service", "create", "--detach", "--quiet", "--name", "ap"];
-        let once = ["--restart-condition", "none", "--constraint", &place];
+        let once = ["--restart-condition", "none", "--constraint", &constraint];
         let access = ["--label", "bramble.privileged=true", "--label", "bramble.pid=host"];
         observer.docker_with_retry(
             &[&create[..], &once, &access, &[busybox::IMAGE, "sh", "-c", SETUP]].concat(),
         );
-        observer.wait_at(PACE, "the access point's radio is ready", || {
-            let log = both(&observer.try_docker(&["service", "logs", "--raw", "ap"]));
+        observer.wait_every(POLL_INTERVAL, "the access point's radio is ready", || {
+            let log = all_output(&observer.try_docker(&["service", "logs", "--raw", "ap"]));
             assert!(!log.contains("setup failed"), "{log}");
             log.contains("setup done")
         });
@@ -243,7 +243,7 @@ impl Lab {
     }
 
     fn wait_until(&self, script: &str) {
-        self.observer.wait_at(PACE, &format!("`{script}` succeeds"), || {
+        self.observer.wait_every(POLL_INTERVAL, &format!("`{script}` succeeds"), || {
             self.observer
                 .try_docker(&["exec", &self.container, "sh", "-c", script])
                 .status

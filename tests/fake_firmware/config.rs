@@ -22,14 +22,14 @@ impl Config {
             cmdline: "cmdline.txt".to_owned(),
             watchdog_seconds: None,
         };
-        let mut is_for_us = true;
+        let mut is_active = true;
         for line in text.lines().map(str::trim) {
             if let Some(filter) = line.strip_prefix('[') {
                 let filter = filter.trim_end_matches(']');
-                is_for_us = filter == "all"
+                is_active = filter == "all"
                     || filter == model
                     || filter == format!("boot_partition={partition}");
-            } else if is_for_us {
+            } else if is_active {
                 config.set(line);
             }
         }
@@ -38,8 +38,8 @@ impl Config {
 
     fn set(&mut self, line: &str) {
         // The one setting that has no `=`.
-        if let Some(words) = line.strip_prefix("initramfs ") {
-            self.initramfs = words.split_ascii_whitespace().next().map(str::to_owned);
+        if let Some(arguments) = line.strip_prefix("initramfs ") {
+            self.initramfs = arguments.split_ascii_whitespace().next().map(str::to_owned);
             return;
         }
         let Some((key, value)) = line.split_once('=') else { return };

@@ -48,10 +48,18 @@ impl Image {
         let index = usize::try_from(number).ok().and_then(|number| number.checked_sub(1));
         let entry = index.filter(|index| *index < 4).map(|index| &table[446 + 16 * index..][..16]);
         let entry = entry.ok_or_else(|| io::Error::other(format!("no partition {number}")))?;
-        let number = |at: usize| {
-            entry[at..at + 4].iter().rev().fold(0, |number, byte| number << 8 | u64::from(*byte))
+        let number = |position: usize| {
+            entry[position..position + 4]
+                .iter()
+                .rev()
+                .fold(0, |number, byte| number << 8 | u64::from(*byte))
         };
-        Ok(Partition { file: &self.0, start: number(8) * 512, bytes: number(12) * 512, at: 0 })
+        Ok(Partition {
+            file: &self.0,
+            start: number(8) * 512,
+            bytes: number(12) * 512,
+            position: 0,
+        })
     }
 }
 
@@ -60,15 +68,16 @@ struct Partition<'a> {
     file: &'a File,
     start: u64,
     bytes: u64,
-    at: u64,
+    position: u64,
 }
 
 impl Read for Partition<'_> {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.bytes.saturating_sub(self.at)).unwrap_or(usize::MAX);
-        let length = into.len().min(left);
-        let length = self.file.read_at(&mut into[..length], self.start + self.at)?;
-        self.at += length as u64;
+    fn read(&mut self, destination: &mut [u8]) -> io::Result<usize> {
+        let remaining =
+            usize::try_from(self.bytes.saturating_sub(self.position)).unwrap_or(usize::MAX);
+        let length = destination.len().min(remaining);
+        let length = self.file.read_at(&mut destination[..length], self.start + self.position)?;
+        self.position += length as u64;
         Ok(length)
     }
 }
@@ -85,12 +94,12 @@ impl Write for Partition<'_> {
 
 impl Seek for Partition<'_> {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let at = match to {
-            SeekFrom::Start(at) => Some(at),
-            SeekFrom::End(by) => self.bytes.checked_add_signed(by),
-            SeekFrom::Current(by) => self.at.checked_add_signed(by),
+        let position = match to {
+            SeekFrom::Start(position) => Some(position),
+            SeekFrom::End(delta) => self.bytes.checked_add_signed(delta),
+            SeekFrom::Current(delta) => self.position.checked_add_signed(delta),
         };
-        self.at = at.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
-        Ok(self.at)
+        self.position = position.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
+        Ok(self.position)
     }
 }

@@ -21,9 +21,9 @@ fn a_mounted_socket_responds_during_and_after_daemon_restarts() {
         project.lab.wait("the daemon has exited", || project.lab.daemon(1) != daemon);
         for pid in &processes {
             let socket = format!("/proc/{pid}/root/var/run/docker.sock");
-            let answer =
-                http::ask(Path::new(&socket), "GET", "/version", None, Duration::from_secs(60));
-            assert_eq!(answer.map(|it| it.status), Some(200), "{socket}");
+            let response =
+                http::request(Path::new(&socket), "GET", "/version", None, Duration::from_secs(60));
+            assert_eq!(response.map(|it| it.status), Some(200), "{socket}");
         }
     }
 }

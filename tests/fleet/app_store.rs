@@ -43,7 +43,7 @@ impl AppStore {
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join("nginx.conf"), CONFIG).unwrap();
         let program = std::env::var("BRAMBLE_NGINX").expect("tests/run sets BRAMBLE_NGINX");
-        let mut nginx = Computer::beside(lab).command(&program);
+        let mut nginx = Computer::attach(lab).command(&program);
         nginx.args(["-e", "error.log", "-c", "nginx.conf", "-p"]).arg(&directory);
         let store = Self { server: nginx.stdout(Stdio::null()).spawn().unwrap(), directory };
         store.write_index(&[]);
@@ -94,13 +94,13 @@ impl AppStore {
         self.write(&format!("{directory}/docker-compose.yml"), compose);
         self.write(&format!("{directory}/meta.json"), details.to_string());
         self.write(&format!("{directory}/icon.png"), ICON);
-        let mut listed = listing(name);
-        listed.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        let mut listing = listing(name);
+        listing.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         let index = fs::read(self.root().join("index.json")).unwrap();
         let mut index: Value = serde_json::from_slice(&index).unwrap();
         let apps = index["apps"].as_array_mut().unwrap();
-        apps.retain(|app| app["id"] != listed["id"]);
-        apps.push(listed);
+        apps.retain(|app| app["id"] != listing["id"]);
+        apps.push(listing);
         self.write_index(apps);
     }
 }

@@ -29,12 +29,12 @@ configs: {site: {content: first}}
 "#;
 
 /// When the first container of a service started, by the cluster's clock.
-fn started(lab: &Lab, service: &str) -> Option<String> {
+fn start_time(lab: &Lab, service: &str) -> Option<String> {
     let tasks = lab.get(1, "/tasks")?;
     let tasks = tasks.as_array()?.iter();
-    let of_service =
+    let service_tasks =
         tasks.filter(|task| task["Spec"]["ContainerSpec"]["Labels"]["service"] == service);
-    of_service.filter_map(|task| Some(task["Status"]["Timestamp"].as_str()?.to_owned())).min()
+    service_tasks.filter_map(|task| Some(task["Status"]["Timestamp"].as_str()?.to_owned())).min()
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     fs::write(&file, labelled).expect("it is written");
     let file = file.to_str().expect("a path");
     lab.bramble(&["stack", "deploy", "-c", file, "shop"]);
-    let (web, database) = (started(&lab, "web"), started(&lab, "db"));
+    let (web, database) = (start_time(&lab, "web"), start_time(&lab, "db"));
     assert!(web > database && database.is_some(), "{web:?} waits for {database:?}");
     let jobs = lab.docker(1, &["service", "ls", "--format", "{{.Name}} {{.Replicas}}"]);
     assert!(jobs.contains("shop_setup 0/0 (1/1 completed)"), "{jobs}");
@@ -58,8 +58,8 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     assert!(healthy.starts_with("shop_db.1."), "{healthy}");
 
     let current = |lab: &Lab| {
-        let wanted = ["--quiet", "--filter", "desired-state=running"];
-        lab.docker(1, &[&["service", "ps", "shop_db"], &wanted[..]].concat())
+        let filter = ["--quiet", "--filter", "desired-state=running"];
+        lab.docker(1, &[&["service", "ps", "shop_db"], &filter[..]].concat())
     };
     let before = current(&lab);
     let container = healthy.trim();
@@ -70,15 +70,15 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     let tasks =
         lab.docker(1, &["service", "ps", "shop_db", "--no-trunc", "--format", "{{.Error}}"]);
     assert!(tasks.contains("unhealthy container"), "{tasks}");
-    follows_its_file(&lab, file);
+    check_watch(&lab, file);
     lab.bramble(&["stack", "rm", "shop"]);
     lab.wait("nothing is left", || lab.container_processes(1).is_empty());
 }
 
 /// A watched stack follows every valid version of its file.
-fn follows_its_file(lab: &Lab, file: &str) {
+fn check_watch(lab: &Lab, file: &str) {
     let output_text = lab.directory().join("watching.txt");
-    let mut watching = Command::new(binary())
+    let mut watcher = Command::new(binary())
         .args(["stack", "deploy", "--watch", "-c", file, "shop"])
         .env("DOCKER_HOST", lab.docker_host(1))
         .stderr(fs::File::create(&output_text).expect("it is created"))
@@ -102,9 +102,9 @@ fn follows_its_file(lab: &Lab, file: &str) {
             .is_ok_and(|output_text| output_text.contains("The stack was not changed."))
     });
     runs_as("1001");
-    let process = watching.id().to_string();
-    let told = Command::new("kill").args(["-INT", &process]).status().expect("kill starts");
-    assert!(told.success());
-    let end = watching.wait().expect("it ends");
-    assert!(end.success(), "Ctrl-C is a clean exit: {end}");
+    let process = watcher.id().to_string();
+    let status = Command::new("kill").args(["-INT", &process]).status().expect("kill starts");
+    assert!(status.success());
+    let exit_status = watcher.wait().expect("it ends");
+    assert!(exit_status.success(), "Ctrl-C is a clean exit: {exit_status}");
 }

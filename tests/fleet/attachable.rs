@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -16,19 +16,19 @@ fn run(lab: &Lab, node: u8, name: &str, options: &[&str]) {
 }
 
 /// Whether a container on a node can fetch `page` from `name` on the network `shop`.
-fn finds(lab: &Lab, node: u8, name: &str, page: &str) -> bool {
+fn can_fetch(lab: &Lab, node: u8, name: &str, page: &str) -> bool {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     let line = format!("{request} | busybox nc -w 2 {name} 80 | busybox tail -n 1");
-    let ask = ["run", "--rm", "--network", "shop", "busybox", "sh", "-c", &line];
-    both(&lab.try_docker(node, &ask)).lines().any(|line| line == page)
+    let arguments = ["run", "--rm", "--network", "shop", "busybox", "sh", "-c", &line];
+    all_output(&lab.try_docker(node, &arguments)).lines().any(|line| line == page)
 }
 
 /// The network's containers and addresses, as a node reports them.
-fn residents(lab: &Lab, node: u8) -> Vec<(String, String)> {
+fn endpoints(lab: &Lab, node: u8) -> Vec<(String, String)> {
     let format = "{{range .Containers}}{{.Name}} {{.IPv4Address}}\n{{end}}";
-    let listed = lab.docker(node, &["network", "inspect", "--format", format, "shop"]);
+    let listing = lab.docker(node, &["network", "inspect", "--format", format, "shop"]);
     let pair = |line: &str| line.split_once(' ').map(|(a, b)| (a.to_owned(), b.to_owned()));
-    listed.lines().filter_map(pair).collect()
+    listing.lines().filter_map(pair).collect()
 }
 
 #[test]
@@ -51,38 +51,40 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
         for (name, page) in
             [("web", "web"), ("pages", "web"), ("other", "other"), ("store", "kept")]
         {
-            lab.wait("they reach each other", || finds(&lab, node, name, page));
+            lab.wait("they reach each other", || can_fetch(&lab, node, name, page));
         }
     }
-    let all = residents(&lab, 2);
+    let all = endpoints(&lab, 2);
     let addresses: BTreeSet<_> = all.iter().map(|(_, address)| address).collect();
     assert_eq!((all.len(), addresses.len()), (3, 3), "{all:?}");
     let mut curl = lab.on_node(1, "curl");
     let page = curl.args(["--silent", "--max-time", "5", "http://10.67.0.1:8080/"]).output();
-    assert_eq!(both(&page.expect("curl")).trim(), "web", "its published port is reachable");
+    assert_eq!(all_output(&page.expect("curl")).trim(), "web", "its published port is reachable");
 
     let refused = lab.try_docker(2, &["run", "--rm", "--network", "closed", "busybox", "true"]);
-    let words = "Could not attach to network closed: rpc error: code = PermissionDenied desc = \
+    let expected = "Could not attach to network closed: rpc error: code = PermissionDenied desc = \
                  network closed not manually attachable";
-    assert!(both(&refused).contains(words), "{}", both(&refused));
+    assert!(all_output(&refused).contains(expected), "{}", all_output(&refused));
     let refused = lab.try_docker(1, &["network", "rm", "shop"]);
     assert!(!refused.status.success(), "it is in use");
 
     run(&lab, 1, "late", &[]);
     lab.docker(1, &["network", "connect", "--alias", "shelf", "shop", "late"]);
-    lab.wait("it is reachable at once", || finds(&lab, 2, "shelf", "late"));
+    lab.wait("it is reachable at once", || can_fetch(&lab, 2, "shelf", "late"));
     lab.docker(1, &["network", "disconnect", "shop", "late"]);
-    lab.wait("it is removed", || !residents(&lab, 2).iter().any(|(name, _)| name == "late"));
+    lab.wait("it is removed", || !endpoints(&lab, 2).iter().any(|(name, _)| name == "late"));
 
     // Attachments survive a daemon restart, and containers restart after a power loss.
     lab.crash(1);
     lab.kill(2);
     lab.start(2);
     lab.wait_until_ready();
-    lab.wait("all are back", || finds(&lab, 1, "other", "other") && finds(&lab, 2, "web", "web"));
+    lab.wait("all are back", || {
+        can_fetch(&lab, 1, "other", "other") && can_fetch(&lab, 2, "web", "web")
+    });
     lab.docker(1, &["service", "rm", "store"]);
     lab.docker(1, &["rm", "--force", "web", "late"]);
     lab.docker(2, &["rm", "--force", "other"]);
-    lab.wait("all addresses are released", || residents(&lab, 1).is_empty());
+    lab.wait("all addresses are released", || endpoints(&lab, 1).is_empty());
     lab.docker(1, &["network", "rm", "shop"]);
 }

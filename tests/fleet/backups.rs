@@ -12,7 +12,7 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
     network_faults::with_busybox,
 };
 
@@ -22,7 +22,7 @@ const SCHEDULE: &str = "--label=bramble.backup=@yearly --label=bramble.backup.to
 fn try_volume(lab: &Lab, line: &str) -> Result<String, String> {
     let output =
         lab.try_bramble(&["volume"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
-    if output.status.success() { Ok(both(&output)) } else { Err(both(&output)) }
+    if output.status.success() { Ok(all_output(&output)) } else { Err(all_output(&output)) }
 }
 
 fn volume(lab: &Lab, line: &str) -> String {

@@ -2,17 +2,17 @@
 
 use std::fs;
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
-/// Asserts that the client fails and prints all of `words`.
-fn refused(lab: &Lab, arguments: &[&str], words: &[&str]) {
+/// Asserts that the client fails and prints all of `expected`.
+fn assert_rejected(lab: &Lab, arguments: &[&str], expected: &[&str]) {
     let output = lab.try_docker(1, arguments);
-    let output_text = both(&output);
+    let output_text = all_output(&output);
     assert!(!output.status.success(), "docker {arguments:?} should fail: {output_text}");
-    for word in words {
+    for text in expected {
         assert!(
-            output_text.contains(word),
-            "docker {arguments:?} should print `{word}`: {output_text}"
+            output_text.contains(text),
+            "docker {arguments:?} should print `{text}`: {output_text}"
         );
     }
 }
@@ -23,19 +23,19 @@ fn bad_services_are_refused_and_change_nothing() {
     let create = ["service", "create", "--detach", "--name"];
     let with = |rest: &[&'static str]| [&create[..], rest].concat();
     lab.docker(1, &with(&["taken", "--network", "host", "whoami"]));
-    refused(&lab, &with(&["other", "No-Image"]), &["No-Image"]);
-    refused(&lab, &with(&["taken", "whoami"]), &["taken"]);
-    refused(&lab, &with(&["bad name!", "whoami"]), &["bad name!"]);
-    refused(&lab, &with(&["port", "--publish", "99999:80", "whoami"]), &["99999"]);
-    refused(
+    assert_rejected(&lab, &with(&["other", "No-Image"]), &["No-Image"]);
+    assert_rejected(&lab, &with(&["taken", "whoami"]), &["taken"]);
+    assert_rejected(&lab, &with(&["bad name!", "whoami"]), &["bad name!"]);
+    assert_rejected(&lab, &with(&["port", "--publish", "99999:80", "whoami"]), &["99999"]);
+    assert_rejected(
         &lab,
         &with(&["where", "--constraint", "node.colour==red", "whoami"]),
         &["node.colour"],
     );
-    refused(&lab, &with(&["much", "--replicas", "100000", "whoami"]), &["100000", "1000"]);
-    refused(&lab, &["service", "scale", "--detach", "nobody=3"], &["nobody"]);
-    refused(&lab, &["node", "inspect", "nobody"], &["nobody"]);
-    refused(&lab, &["node", "rm", "board1"], &["board1"]);
+    assert_rejected(&lab, &with(&["much", "--replicas", "100000", "whoami"]), &["100000", "1000"]);
+    assert_rejected(&lab, &["service", "scale", "--detach", "nobody=3"], &["nobody"]);
+    assert_rejected(&lab, &["node", "inspect", "nobody"], &["nobody"]);
+    assert_rejected(&lab, &["node", "rm", "board1"], &["board1"]);
     let services = lab.docker(1, &["service", "ls", "--format", "{{.Name}}"]);
     assert_eq!(services.trim(), "taken");
 }
@@ -43,12 +43,12 @@ fn bad_services_are_refused_and_change_nothing() {
 #[test]
 fn a_size_limit_that_the_disk_cannot_enforce_is_refused() {
     let lab = Lab::with_whoami(1);
-    let _disk = crate::disks::Disk::give(&lab, 1, 600);
+    let _disk = crate::disks::Disk::attach(&lab, 1, 600);
     lab.wait_until_ready();
-    for (option, word) in
+    for (option, text) in
         [("size=1G", "prjquota"), ("size=much", "size=2g"), ("colour=1", "colour")]
     {
-        refused(&lab, &["create", "--storage-opt", option, "whoami"], &[word]);
+        assert_rejected(&lab, &["create", "--storage-opt", option, "whoami"], &[text]);
     }
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]).trim(), "");
     // Stop the node before removing its disk.
@@ -99,7 +99,7 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
     ] {
         fs::write(&path, content).expect("the file is written");
         let output = lab.try_bramble(&["image", "load", path.to_str().expect("a path")]);
-        assert!(!output.status.success(), "{content:?}: {}", both(&output));
+        assert!(!output.status.success(), "{content:?}: {}", all_output(&output));
         assert!(!output.stderr.is_empty(), "it reports the cause");
     }
     assert_eq!(lab.docker(1, &["images", "--quiet"]).trim(), "");
@@ -120,7 +120,7 @@ fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
             .arg(directory.path())
             .output()
             .expect("bramble starts");
-        let output_text = both(&output);
+        let output_text = all_output(&output);
         assert!(!output.status.success() && output_text.contains(word), "{output_text}");
         assert!(output_text.contains("bramble.toml"), "the file is named: {output_text}");
     }

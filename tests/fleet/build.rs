@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -39,7 +39,7 @@ fn try_build(lab: &Lab, arguments: &[&str], context: &Path) -> Output {
 
 fn build(lab: &Lab, arguments: &[&str], context: &Path) -> String {
     let output = try_build(lab, arguments, context);
-    assert!(output.status.success(), "docker build {arguments:?}: {}", both(&output));
+    assert!(output.status.success(), "docker build {arguments:?}: {}", all_output(&output));
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -94,13 +94,13 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
         "FROM busybox\nRUN echo \"made $(id -u)\" > /made && cat /made\nRUN echo no >&2; exit 3\n";
     let failing = context(&lab, "failing", &[("Dockerfile", file)]);
     let failed = try_build(&lab, &[], &failing);
-    let output_text = both(&failed);
+    let output_text = all_output(&failed);
     assert_eq!(failed.status.code(), Some(3), "{output_text}");
-    for words in ["made 0\n", "no\n", "The command '/bin/sh -c echo no >&2; exit 3' returned"] {
-        assert!(output_text.contains(words), "`{words}` is missing: {output_text}");
+    for expected in ["made 0\n", "no\n", "The command '/bin/sh -c echo no >&2; exit 3' returned"] {
+        assert!(output_text.contains(expected), "`{expected}` is missing: {output_text}");
     }
     assert!(
-        both(&try_build(&lab, &[], &failing)).contains("Using cache"),
+        all_output(&try_build(&lab, &[], &failing)).contains("Using cache"),
         "finished steps are cached"
     );
 
@@ -136,12 +136,12 @@ fn buildkit_dockerfiles_produce_the_expected_files() {
             output = lab.try_docker(1, &["run", "--rm", "case", "sh", "-exc", check]);
         }
         if !output.status.success() {
-            failures.push(format!("{file}: {}", both(&output)));
+            failures.push(format!("{file}: {}", all_output(&output)));
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 
     let file = "FROM busybox\nRUN --mount=type=secret,id=token,required true\n";
     let output = try_build(&lab, &[], &context(&lab, "secret", &[("Dockerfile", file)]));
-    assert!(both(&output).contains("required secret"), "{}", both(&output));
+    assert!(all_output(&output).contains("required secret"), "{}", all_output(&output));
 }

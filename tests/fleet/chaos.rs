@@ -4,9 +4,9 @@
 
 mod clients;
 pub(crate) mod clock;
+mod convergence;
 mod faults;
-mod ledger;
-mod rest;
+mod history;
 
 use std::{
     fs,
@@ -21,8 +21,8 @@ use bramble_tests::figures;
 
 use self::{
     clients::{Clients, WRITERS},
+    convergence::wait,
     faults::{FaultRound, heal_all, replace_card},
-    rest::wait,
 };
 use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_busybox};
 
@@ -38,19 +38,19 @@ const MIB: f64 = 1_048_576.0;
 
 /// The highest per-node usage of supervisor, daemon and disk while no service exists.
 #[derive(Debug, Clone, Copy)]
-struct Cost {
+struct Usage {
     memory: f64,
     files: usize,
     disk: f64,
 }
 
-impl Cost {
+impl Usage {
     fn of(lab: &Lab, disks: &[Disk]) -> Self {
         let nodes = || 1..=lab.nodes;
         let files = |process: &u32| {
             fs::read_dir(format!("/proc/{process}/fd")).map_or(0, std::iter::Iterator::count)
         };
-        let files = |node| lab.own_processes(node).iter().map(files).sum();
+        let files = |node| lab.node_processes(node).iter().map(files).sum();
         let free = disks.iter().map(Disk::free).min().unwrap_or_default();
         Self {
             memory: nodes().map(|node| resident(lab, node)).fold(0.0, f64::max) / MIB,
@@ -61,14 +61,15 @@ impl Cost {
 
     /// The resources that grew beyond the noise threshold.
     fn drift(first: Self, last: Self) -> Vec<String> {
-        let grown = [
+        let resources = [
             ("MiB of memory", first.memory, last.memory, 16.0),
             ("open files", first.files as f64, last.files as f64, 24.0),
             ("MiB on the disk", first.disk, last.disk, 32.0),
         ];
-        let is_drift = |(_, first, last, chance): &(_, f64, f64, f64)| last - first > *chance;
-        let tell = |(what, first, last, _)| format!("{what} grew from {first:.1} to {last:.1}");
-        grown.into_iter().filter(is_drift).map(tell).collect()
+        let is_drift = |(_, first, last, threshold): &(_, f64, f64, f64)| last - first > *threshold;
+        let describe =
+            |(resource, first, last, _)| format!("{resource} grew from {first:.1} to {last:.1}");
+        resources.into_iter().filter(is_drift).map(describe).collect()
     }
 }
 
@@ -77,7 +78,7 @@ struct StopOnDrop<'a>(&'a Clients);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.is_over.store(true, Ordering::Relaxed);
+        self.0.should_stop.store(true, Ordering::Relaxed);
     }
 }
 
@@ -85,13 +86,14 @@ impl Drop for StopOnDrop<'_> {
 fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_CHAOS_SEED", now);
-    let lasts = Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));
+    let duration =
+        Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));
     println!("to have the same faults again: --seed {seed}");
     let lab = with_busybox(figures::length("BRAMBLE_CHAOS_BOARDS", 5));
-    let disks: Vec<Disk> = (1..=lab.nodes).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
+    let disks: Vec<Disk> = (1..=lab.nodes).map(|it| Disk::attach(&lab, it, MEBIBYTES)).collect();
     let clients = Clients::new(&lab);
     thread::scope(|scope| {
-        let _ending = StopOnDrop(&clients);
+        let _stop_guard = StopOnDrop(&clients);
         let random = |number| Random::new(seed.wrapping_add(number));
         for number in 1..=WRITERS {
             let (clients, random) = (&clients, random(number));
@@ -101,85 +103,95 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
             let clients = &clients;
             scope.spawn(move || clients.read(node));
         }
-        campaign(&lab, &disks, &clients, random(0), lasts);
+        run_rounds(&lab, &disks, &clients, random(0), duration);
     });
-    clients.complain((1..=lab.nodes).filter_map(|node| panic_of(&lab, node)));
-    let complaints = clients.complaints();
-    if !complaints.is_empty() {
-        let evidence = keep_evidence(&lab, seed);
-        panic!("seed {seed}, the nodes' logs are in {evidence}:\n{}", complaints.join("\n"));
+    clients.report((1..=lab.nodes).filter_map(|node| find_panic(&lab, node)));
+    let violations = clients.violations();
+    if !violations.is_empty() {
+        let log_directory = save_logs(&lab, seed);
+        panic!("seed {seed}, the nodes' logs are in {log_directory}:\n{}", violations.join("\n"));
     }
     // Stop the nodes before removing their disks.
     drop(lab);
 }
 
-fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, lasts: Duration) {
-    let began = Instant::now();
-    let (mut rests, mut blows, mut costs) = (Vec::new(), 0, Vec::new());
-    while began.elapsed() < lasts || costs.len() < 2 {
+fn run_rounds(
+    lab: &Lab,
+    disks: &[Disk],
+    clients: &Clients,
+    mut random: Random,
+    duration: Duration,
+) {
+    let started = Instant::now();
+    let (mut recovery_times, mut rounds, mut usage) = (Vec::new(), 0, Vec::new());
+    while started.elapsed() < duration || usage.len() < 2 {
         for _ in 0..FAULT_ROUNDS {
-            FaultRound::draw(&mut random, lab.nodes).strike(lab, disks);
-            blows += 1;
+            FaultRound::generate(&mut random, lab.nodes).inject(lab, disks);
+            rounds += 1;
         }
         heal_all(lab, disks);
-        let good = Instant::now();
-        let nobody_writes = clients.writing.write().unwrap_or_else(PoisonError::into_inner);
-        let answered = good.elapsed();
+        let healed_at = Instant::now();
+        let write_pause = clients.write_lock.write().unwrap_or_else(PoisonError::into_inner);
+        let drain_time = healed_at.elapsed();
         match wait(lab, CONVERGENCE_TIMEOUT) {
-            Ok((took, services)) => {
-                rests.push((answered + took).as_secs_f64());
-                let complaints = clients.ledger().settle(&services);
-                clients.complain(complaints);
+            Ok((elapsed, services)) => {
+                recovery_times.push((drain_time + elapsed).as_secs_f64());
+                let violations = clients.history().reconcile(&services);
+                clients.report(violations);
             }
-            Err(wrong) => return clients.complain([wrong]),
+            Err(error) => return clients.report([error]),
         }
         if random.percent(25) {
             replace_card(&mut random, lab, disks);
-            if let Err(wrong) = wait(lab, CONVERGENCE_TIMEOUT) {
-                return clients.complain([wrong]);
+            if let Err(error) = wait(lab, CONVERGENCE_TIMEOUT) {
+                return clients.report([error]);
             }
         }
-        let is_last = began.elapsed() >= lasts;
-        if costs.is_empty() || is_last {
+        let is_last = started.elapsed() >= duration;
+        if usage.is_empty() || is_last {
             clients.remove_all();
-            if let Err(wrong) = wait(lab, CONVERGENCE_TIMEOUT) {
-                return clients.complain([wrong]);
+            if let Err(error) = wait(lab, CONVERGENCE_TIMEOUT) {
+                return clients.report([error]);
             }
-            costs.push(Cost::of(lab, disks));
+            usage.push(Usage::of(lab, disks));
         }
-        drop(nobody_writes);
-        let [made, refused, unknown] = clients.ledger().told;
+        drop(write_pause);
+        let [acknowledged, refused, unknown] = clients.history().outcome_counts;
         println!(
-            "{:.0} s: {blows} blows; changes: {made} acknowledged, {refused} refused, {unknown} \
+            "{:.0} s: {rounds} blows; changes: {acknowledged} acknowledged, {refused} refused, {unknown} \
              open; {} reads; {} faults found",
-            began.elapsed().as_secs_f64(),
+            started.elapsed().as_secs_f64(),
             clients.reads.load(Ordering::Relaxed),
-            clients.complaints().len()
+            clients.violations().len()
         );
     }
-    rests.sort_by(f64::total_cmp);
-    println!("at rest {} times, the median after {:.2} s", rests.len(), rests[rests.len() / 2]);
-    println!("without a service, after the first blows and in the end: {costs:?}");
-    clients.complain(Cost::drift(costs[0], costs[costs.len() - 1]));
-    let what = "chaos-recovery";
-    figures::tell(what, rests.last().copied().unwrap_or_default(), "s");
+    recovery_times.sort_by(f64::total_cmp);
+    println!(
+        "at rest {} times, the median after {:.2} s",
+        recovery_times.len(),
+        recovery_times[recovery_times.len() / 2]
+    );
+    println!("without a service, after the first blows and in the end: {usage:?}");
+    clients.report(Usage::drift(usage[0], usage[usage.len() - 1]));
+    let benchmark = "chaos-recovery";
+    figures::record(benchmark, recovery_times.last().copied().unwrap_or_default(), "s");
 }
 
 /// The panic line in a node's log, if any.
-fn panic_of(lab: &Lab, node: u8) -> Option<String> {
+fn find_panic(lab: &Lab, node: u8) -> Option<String> {
     let log = fs::read(lab.directory().join(node.to_string()).join("log")).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let is_panic = |line: &&str| line.contains("panicked at") || line.contains("stack overflow");
     log.lines().find(is_panic).map(|line| format!("board {node}: {line}"))
 }
 
-fn keep_evidence(lab: &Lab, seed: u64) -> String {
+fn save_logs(lab: &Lab, seed: u64) -> String {
     let directory = std::env::temp_dir().join(format!("bramble-chaos-{seed}"));
     let copy = |node: u8| {
         let node = node.to_string();
         fs::create_dir_all(&directory)?;
         fs::copy(lab.directory().join(&node).join("log"), Path::new(&directory).join(node + ".log"))
     };
-    let kept: Result<Vec<u64>, _> = (1..=lab.nodes).map(copy).collect();
-    kept.map_or_else(|error| format!("no folder: {error}"), |_| directory.display().to_string())
+    let copied: Result<Vec<u64>, _> = (1..=lab.nodes).map(copy).collect();
+    copied.map_or_else(|error| format!("no folder: {error}"), |_| directory.display().to_string())
 }

@@ -1,13 +1,13 @@
 //! The real `docker` client works against any node.
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 #[test]
 fn the_docker_client_manages_nodes_through_any_node() {
     let lab = Lab::with_whoami(3);
     let info = lab.docker(2, &["info"]);
-    for words in ["Swarm: active", "Managers: 3", "Nodes: 3", "Is Manager: true"] {
-        assert!(info.contains(words), "docker info should print `{words}`:\n{info}");
+    for expected in ["Swarm: active", "Managers: 3", "Nodes: 3", "Is Manager: true"] {
+        assert!(info.contains(expected), "docker info should print `{expected}`:\n{info}");
     }
     assert!(lab.docker(1, &["version"]).contains("Bramble"));
     for node in 1..=3 {
@@ -55,9 +55,9 @@ fn the_docker_client_manages_services_through_any_node() {
             "whoami",
         ],
     );
-    let listed = lab
+    let listing = lab
         .docker(3, &["service", "ls", "--format", "{{.Name}} {{.Mode}} {{.Replicas}} {{.Image}}"]);
-    assert!(listed.starts_with("web replicated 2/2 whoami"), "{listed}");
+    assert!(listing.starts_with("web replicated 2/2 whoami"), "{listing}");
     lab.docker(2, &["service", "scale", "web=4"]);
     assert_eq!(lab.running(3, "web").len(), 4);
     lab.docker(
@@ -127,7 +127,11 @@ fn join_tokens_are_shown_and_rotated_and_a_node_can_leave() {
     let rotated = lab.docker(3, &["swarm", "join-token", "--quiet", "--rotate", "worker"]);
     assert_ne!(rotated, token);
     let refused = lab.try_docker(2, &["swarm", "leave"]);
-    assert!(!refused.status.success() && both(&refused).contains("--force"), "{}", both(&refused));
+    assert!(
+        !refused.status.success() && all_output(&refused).contains("--force"),
+        "{}",
+        all_output(&refused)
+    );
     lab.docker(2, &["swarm", "leave", "--force"]);
     lab.wait("node 2 is no longer a member", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);

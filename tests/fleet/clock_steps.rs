@@ -9,7 +9,7 @@ use std::{
 use crate::{
     chaos::clock,
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// Four years, with one leap day.
@@ -50,16 +50,16 @@ fn assert_accepted(computer: &Computer, node: u8) {
     // This client's own clock is four years behind.
     curl.args("-fsSk --noproxy * --cert cert.pem --key key.pem".split(' '));
     curl.arg(format!("https://10.67.0.{node}:2376/_ping")).current_dir(computer.bundle("laptop"));
-    assert_eq!(both(&curl.output().unwrap()).trim(), "OK");
+    assert_eq!(all_output(&curl.output().unwrap()).trim(), "OK");
 }
 
 #[test]
 fn the_cluster_follows_most_clocks_and_nothing_times_out() {
     let lab = Lab::with_whoami(3);
-    let (computer, leader) = (Computer::beside(&lab), lab.leader(1).unwrap());
+    let (computer, leader) = (Computer::attach(&lab), lab.leader(1).unwrap());
     docker(&lab, 1, "service create -d --name web --replicas 3 whoami");
     lab.wait("the service runs", || lab.running(leader, "web").len() == 3);
-    computer.gets(&lab, "laptop", &[]);
+    computer.issue_credential(&lab, "laptop", &[]);
     let (tasks, start) = (docker(&lab, leader, "service ps -q web"), year(&lab, leader));
     let [second, last] = [leader % 3 + 1, (leader + 1) % 3 + 1];
     let membership =
@@ -86,12 +86,12 @@ mod extended {
 
     #[test]
     fn nodes_join_before_and_after_the_step() {
-        let lab = Lab::by_hand(3);
-        let computer = Computer::beside(&lab);
+        let lab = Lab::standalone(3);
+        let computer = Computer::attach(&lab);
         docker(&lab, 1, "swarm init");
         let (start, token) = (year(&lab, 1), docker(&lab, 1, "swarm join-token -q worker"));
         let join = format!("swarm join --token {token} 10.67.0.1");
-        let warns = |text| both(&lab.try_bramble(&["doctor"])).contains(text);
+        let warns = |text| all_output(&lab.try_bramble(&["doctor"])).contains(text);
         set_clock(&lab, 2, JUMP);
         docker(&lab, 2, &join);
         sleep(Duration::from_secs(15));
@@ -101,7 +101,7 @@ mod extended {
         lab.wait("the cluster clock steps", || year(&lab, 1) == start + 4);
         docker(&lab, 3, &join);
         lab.wait_until_ready();
-        computer.gets(&lab, "laptop", &[]);
+        computer.issue_credential(&lab, "laptop", &[]);
         for node in 1..=3 {
             await_certificates(&lab, &computer, node, JUMP);
         }

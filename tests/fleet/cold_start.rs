@@ -48,12 +48,12 @@ fn a_worker_runs_its_pinned_tasks_alone_and_keeps_them_when_the_quorum_returns()
     assert!(!String::from_utf8_lossy(&saved).contains(PASSWORD));
 
     boot_alone(&mut project, worker);
-    let ask = "docker exec $(docker ps -qf name=dns) sh -c \
+    let request = "docker exec $(docker ps -qf name=dns) sh -c \
                'test -s /big && wget -qO- db:81/hosts && wget -qO- db/password'";
-    project.await_output(ask, PASSWORD);
+    project.await_output(request, PASSWORD);
     assert_eq!(project.run(NAMES), "db dns side");
     project.run("docker kill $(docker ps -qf name=db.1)");
-    project.await_output(ask, PASSWORD);
+    project.await_output(request, PASSWORD);
     let processes = project.lab.container_processes(worker);
     let is_own = |pid: &u32| {
         fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|it| !it.contains("wget"))
@@ -61,7 +61,7 @@ fn a_worker_runs_its_pinned_tasks_alone_and_keeps_them_when_the_quorum_returns()
     let processes: Vec<_> = processes.into_iter().filter(is_own).collect();
     assert_eq!(processes.len(), 3);
     project.lab.crash(worker);
-    project.await_output(ask, PASSWORD);
+    project.await_output(request, PASSWORD);
     let page = format!("10.67.0.{worker}:8080/password");
     project.lab.wait("the port is published", || project.reaches(worker, &page));
     assert!(fs::read(record(&project, worker)).unwrap() == saved, "a restart wrote the record");

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::{
-    lab::{binary, both},
+    lab::{all_output, binary},
     project::Project,
 };
 
@@ -30,7 +30,9 @@ volumes: {data: {}}
 ";
 
 fn help(line: &str) -> String {
-    both(&Command::new(binary()).args(line.split_whitespace()).arg("--help").output().unwrap())
+    all_output(
+        &Command::new(binary()).args(line.split_whitespace()).arg("--help").output().unwrap(),
+    )
 }
 
 #[test]
@@ -122,7 +124,7 @@ fn a_restart_revives_services_in_order_with_the_same_image_and_revision() {
 }
 
 mod extended {
-    use super::{COMPOSE, both, shop};
+    use super::{COMPOSE, all_output, shop};
 
     #[test]
     fn a_restart_does_not_disturb_an_operation() {
@@ -194,7 +196,7 @@ mod extended {
             ("cluster credential rm", "labtop", "laptop"),
         ] {
             for command in commands.split(',') {
-                let output = both(&project.shell(&format!("bramble {command} {typo}")));
+                let output = all_output(&project.shell(&format!("bramble {command} {typo}")));
                 if !output.contains(&format!("Did you mean `{meant}`?")) {
                     failures.push(format!("{command}: {output}"));
                 }

@@ -8,7 +8,7 @@ use std::{
 use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::registry;
 
-use crate::lab::{Lab, binary, both};
+use crate::lab::{Lab, all_output, binary};
 
 const CREATE: &str = "service create --stop-grace-period 100ms --update-monitor 100ms";
 
@@ -39,7 +39,7 @@ fn shell(lab: &Lab, line: &str) -> Output {
 
 fn run(lab: &Lab, line: &str) -> String {
     let output = shell(lab, line);
-    assert!(output.status.success(), "{line}: {}", both(&output));
+    assert!(output.status.success(), "{line}: {}", all_output(&output));
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 
@@ -60,7 +60,7 @@ fn exec_reaches_a_task_on_another_node_by_any_name() {
     }
     let script = "busybox sh -c 'echo $A $PWD; busybox id -u >&2; exit 7'";
     let output = shell(&lab, &format!("$BRAMBLE exec -e A=1 -u 12 -w /tmp web {script}"));
-    assert_eq!(output.status.code(), Some(7), "{}", both(&output));
+    assert_eq!(output.status.code(), Some(7), "{}", all_output(&output));
     assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"1 /tmp\n"[..], &b"12\n"[..]));
     assert_eq!(shell(&lab, "$BRAMBLE exec web missing").status.code(), Some(127));
     let piped = "head -c 4000000 /dev/zero | $BRAMBLE exec -i web busybox cat | wc -c";
@@ -82,7 +82,8 @@ fn one_shot_services_finish_and_their_stack_has_one_log() {
     let log = bramble(&lab, "logs --raw shop");
     assert_eq!(log.lines().collect::<Vec<_>>(), ["one", "two", "three"]);
     assert!(bramble(&lab, "why shop").contains("of 3 services"));
-    let failed = both(&shell(&lab, &format!("$BRAMBLE {create} --name bad box busybox false")));
+    let failed =
+        all_output(&shell(&lab, &format!("$BRAMBLE {create} --name bad box busybox false")));
     assert!(failed.contains("will not be restarted"), "{failed}");
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// A computer that can reach the nodes but has only the credentials issued to it.
 pub struct Computer {
@@ -20,7 +20,7 @@ pub struct Computer {
 
 impl Computer {
     /// The lab's one computer, which the first call connects.
-    pub fn beside(lab: &Lab) -> Self {
+    pub fn attach(lab: &Lab) -> Self {
         let networks = lab.directory().join("net");
         let network = networks.join("computer");
         if network.exists() {
@@ -34,9 +34,9 @@ impl Computer {
         assert!(unshared.is_ok_and(|status| status.success()), "a namespace is created");
         let path = network.to_str().expect("a path");
         let switch = networks.join("switch");
-        let cable =
+        let veth =
             ["link", "add", "computer", "type", "veth", "peer", "name", "eth0", "netns", path];
-        ip(&switch, &cable);
+        ip(&switch, &veth);
         ip(&switch, &["link", "set", "computer", "master", "segment", "up"]);
         ip(&network, &["address", "add", "10.67.0.200/24", "dev", "eth0"]);
         ip(&network, &["link", "set", "lo", "up"]);
@@ -45,12 +45,12 @@ impl Computer {
     }
 
     /// Issues client credentials for it.
-    pub fn gets(&self, lab: &Lab, name: &str, more: &[&str]) -> String {
+    pub fn issue_credential(&self, lab: &Lab, name: &str, extra: &[&str]) -> String {
         fs::create_dir_all(&self.directory).expect("it has a directory");
         let directory = self.bundle(name);
         let directory = directory.to_str().expect("a path");
         let add = ["cluster", "access", "add", name, "--out", directory];
-        lab.bramble(&[&add, more].concat())
+        lab.bramble(&[&add, extra].concat())
     }
 
     pub fn bundle(&self, name: &str) -> PathBuf {
@@ -79,22 +79,22 @@ impl Computer {
         self.docker(node, name, arguments).output().expect("the docker client is installed")
     }
 
-    /// Runs the printed instruction that starts with `begins`.
-    pub fn follow(&self, output_text: &str, begins: &str) -> String {
-        let line = output_text.lines().map(str::trim).find(|line| line.starts_with(begins));
-        let line = line.unwrap_or_else(|| panic!("no `{begins}` in: {output_text}"));
+    /// Runs the printed instruction that starts with `prefix`.
+    pub fn follow(&self, output_text: &str, prefix: &str) -> String {
+        let line = output_text.lines().map(str::trim).find(|line| line.starts_with(prefix));
+        let line = line.unwrap_or_else(|| panic!("no `{prefix}` in: {output_text}"));
         let output = self.command("sh").args(["-c", line]).output().expect("sh starts");
-        assert!(output.status.success(), "{line}: {}", both(&output));
-        both(&output)
+        assert!(output.status.success(), "{line}: {}", all_output(&output));
+        all_output(&output)
     }
 
     /// Opens idle connections to a node's public ports, round-robin.
-    pub fn connects(&self, node: u8, times: usize) -> Vec<TcpStream> {
+    pub fn open_connections(&self, node: u8, count: usize) -> Vec<TcpStream> {
         let network = fs::File::open(&self.network).expect("it has a network");
         let connect = move || {
             let kind = Some(LinkNameSpaceType::Network);
             move_into_link_name_space(network.as_fd(), kind).expect("the thread is on its network");
-            let ports = [2376, 7443].into_iter().cycle().take(times);
+            let ports = [2376, 7443].into_iter().cycle().take(count);
             let connect = |port| TcpStream::connect((format!("10.67.0.{node}"), port));
             ports.map(|port| connect(port).expect("the node listens")).collect()
         };
@@ -102,22 +102,22 @@ impl Computer {
     }
 
     /// Whether a node accepts this client certificate. The server's is not verified.
-    pub fn is_answered(&self, node: u8, shown: Option<(&Path, &Path)>) -> bool {
+    pub fn is_accepted(&self, node: u8, identity: Option<(&Path, &Path)>) -> bool {
         let mut curl = self.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5"]);
-        if let Some((certificate, key)) = shown {
+        if let Some((certificate, key)) = identity {
             curl.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
         let output = curl.arg(format!("https://10.67.0.{node}:2376/_ping")).output();
         let output = output.expect("curl is installed");
-        assert_eq!(output.status.success(), !output.stdout.is_empty(), "{}", both(&output));
+        assert_eq!(output.status.success(), !output.stdout.is_empty(), "{}", all_output(&output));
         output.status.success()
     }
 
     /// Whether a node accepts the named credentials.
     pub fn is_authorized(&self, node: u8, name: &str) -> bool {
         let bundle = self.bundle(name);
-        self.is_answered(node, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))
+        self.is_accepted(node, Some((&bundle.join("cert.pem"), &bundle.join("key.pem"))))
     }
 }
 
@@ -125,5 +125,5 @@ pub fn ip(network: &Path, arguments: &[&str]) {
     let network = format!("--net={}", network.display());
     let output = Command::new("nsenter").arg(network).arg("ip").args(arguments).output();
     let output = output.expect("ip starts");
-    assert!(output.status.success(), "ip {arguments:?}: {}", both(&output));
+    assert!(output.status.success(), "ip {arguments:?}: {}", all_output(&output));
 }

@@ -9,7 +9,7 @@ use std::{
 
 use bramble_images::{FileContent, ImageBuilder};
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// A single-node lab with an image `shell` that runs the busybox shell.
 fn lab_with_shell() -> Lab {
@@ -31,7 +31,7 @@ fn lab_with_shell() -> Lab {
 }
 
 /// Runs the client with `input` on standard input, and returns its output and exit status.
-fn typed(lab: &Lab, arguments: &[&str], input: &str) -> Output {
+fn run_with_input(lab: &Lab, arguments: &[&str], input: &str) -> Output {
     let mut client = Command::new("docker")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()))
         .args(arguments)
@@ -51,7 +51,7 @@ fn inspect(lab: &Lab, name: &str, format: &str) -> String {
 }
 
 /// Ctrl-P, Ctrl-Q detaches and leaves the container running.
-fn leave_by_keys(lab: &Lab) {
+fn check_detach_keys(lab: &Lab) {
     let mut client = Command::new("script")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()))
         .args(["-qec", "docker run -it --name left shell cat", "/dev/null"])
@@ -62,8 +62,8 @@ fn leave_by_keys(lab: &Lab) {
     lab.wait("it runs", || lab.docker(1, &["ps", "--quiet"]).lines().count() == 1);
     // The terminal swallows Ctrl-Q until the client enables raw mode.
     lab.wait("it leaves", || {
-        let typed = client.stdin.as_mut().expect("a pipe").write_all(b"\x10\x11");
-        typed.is_err() || client.try_wait().expect("a client").is_some()
+        let result = client.stdin.as_mut().expect("a pipe").write_all(b"\x10\x11");
+        result.is_err() || client.try_wait().expect("a client").is_some()
     });
     client.wait().expect("it has detached");
     assert_eq!(inspect(lab, "left", "{{.State.Status}}"), "running");
@@ -74,17 +74,17 @@ fn leave_by_keys(lab: &Lab) {
 fn docker_run_behaves_as_on_docker() {
     let lab = lab_with_shell();
     let run = |arguments: &[&str]| lab.try_docker(1, &[&["run", "--rm"], arguments].concat());
-    let output_text = run(&["shell", "sh", "-c", "echo out; echo err >&2; exit 7"]);
-    assert_eq!(output_text.status.code(), Some(7), "{}", both(&output_text));
-    assert_eq!((&output_text.stdout[..], &output_text.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
+    let output = run(&["shell", "sh", "-c", "echo out; echo err >&2; exit 7"]);
+    assert_eq!(output.status.code(), Some(7), "{}", all_output(&output));
+    assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"out\n"[..], &b"err\n"[..]));
     assert_eq!(run(&["shell", "no-such-program"]).status.code(), Some(127));
     assert_eq!(run(&["shell", "/tmp"]).status.code(), Some(126));
     assert_eq!(run(&["--log-driver", "magic", "shell"]).status.code(), Some(125));
     // All input arrives, followed by end of file.
     let text = "0123456789\n".repeat(50_000);
-    let echoed = typed(&lab, &["run", "--rm", "-i", "shell", "cat"], &text);
+    let echoed = run_with_input(&lab, &["run", "--rm", "-i", "shell", "cat"], &text);
     assert_eq!(echoed.stdout.len(), text.len(), "{}", String::from_utf8_lossy(&echoed.stderr));
-    leave_by_keys(&lab);
+    check_detach_keys(&lab);
     // Removing a container frees its name.
     assert_eq!(run(&["--name", "once", "shell", "true"]).status.code(), Some(0));
     assert_eq!(run(&["--name", "once", "shell", "true"]).status.code(), Some(0));
@@ -101,8 +101,12 @@ fn a_container_persists_until_it_is_removed() {
     );
     assert_eq!(id.trim().len(), 64);
     lab.wait("it logs output", || lab.docker(1, &["logs", "one"]) == "run\n");
-    let taken = lab.try_docker(1, &["create", "--name", "one", "shell"]);
-    assert!(both(&taken).contains("is already in use by container"), "{}", both(&taken));
+    let conflict = lab.try_docker(1, &["create", "--name", "one", "shell"]);
+    assert!(
+        all_output(&conflict).contains("is already in use by container"),
+        "{}",
+        all_output(&conflict)
+    );
     lab.docker(1, &["stop", "one"]);
     assert_eq!(inspect(&lab, "one", "{{.State.Status}} {{.State.ExitCode}}"), "exited 137");
     assert_eq!(lab.docker(1, &["ps", "--quiet"]), "");
@@ -114,7 +118,7 @@ fn a_container_persists_until_it_is_removed() {
     lab.docker(1, &["unpause", "one"]);
     lab.docker(1, &["rename", "one", "other"]);
     let refused = lab.try_docker(1, &["rm", "other"]);
-    assert!(both(&refused).contains("container is running"), "{}", both(&refused));
+    assert!(all_output(&refused).contains("container is running"), "{}", all_output(&refused));
     // The container survives a daemon crash, and the new daemon adopts it.
     let before = inspect(&lab, "other", "{{.State.Pid}} {{.State.StartedAt}}");
     lab.crash(1);

@@ -15,8 +15,8 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    http::ask,
-    lab::{Lab, binary, both},
+    http::request,
+    lab::{Lab, all_output, binary},
     network_faults::with_busybox,
     swarm_keys::unlock,
 };
@@ -115,13 +115,13 @@ fn a_corrupt_autolock_file_is_not_mistaken_for_a_wrong_key() {
     for corrupt in [garbage, truncated] {
         let warnings = restart_with(&corrupt(&intact));
         assert!(is_reported(Path::new(LOCK), &warnings), "{warnings:?}");
-        let refusal = both(&unlock(&lab, 1, key.trim()));
+        let refusal = all_output(&unlock(&lab, 1, key.trim()));
         assert!(refusal.contains("consensus/lock is corrupt"), "{refusal}");
     }
     // The error names two remedies: restore the file, or leave the cluster.
     assert_eq!(restart_with(&intact), [""; 0]);
     let unlocked = unlock(&lab, 1, key.trim());
-    assert!(unlocked.status.success(), "{}", both(&unlocked));
+    assert!(unlocked.status.success(), "{}", all_output(&unlocked));
     lab.wait_until_ready();
     assert_eq!(restart_with(b"").len(), 1);
     lab.docker(1, &["swarm", "leave", "--force"]);
@@ -276,7 +276,7 @@ fn warnings(lab: &Lab) -> Vec<String> {
 fn append_entries(lab: &Lab, name: &str, count: usize) {
     let (config, path) = (json!({"Name": name, "Data": "eA=="}), format!("/configs/{name}"));
     let status = |method, path, body| {
-        ask(&lab.socket(1), method, path, body, Duration::from_secs(60)).map(|it| it.status)
+        request(&lab.socket(1), method, path, body, Duration::from_secs(60)).map(|it| it.status)
     };
     for _ in 0..count / 2 {
         assert_eq!(status("POST", "/configs/create", Some(&config)), Some(201));
@@ -300,7 +300,7 @@ fn push_artifact(lab: &Lab) {
     let index = json!({"schemaVersion": 2, "mediaType": kind, "manifests": []}).to_string();
     let header = format!("Content-Type: {kind}");
     let output = curl("chart/manifests/1", &["-X", "PUT", "--header", &header, "--data", &index]);
-    assert!(output.status.success(), "{}", both(&output));
+    assert!(output.status.success(), "{}", all_output(&output));
 }
 
 /// The regular files below a directory, relative to it.

@@ -11,33 +11,33 @@ use bramble_tests::figures;
 
 use crate::{
     computer::{Computer, ip},
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 fn openssl(arguments: &[&str]) {
     let output = Command::new("openssl").args(arguments).output().expect("openssl is installed");
-    assert!(output.status.success(), "openssl {arguments:?}: {}", both(&output));
+    assert!(output.status.success(), "openssl {arguments:?}: {}", all_output(&output));
 }
 
 /// Extracts a node's certificate and key from its disk.
-fn stolen_from(lab: &Lab, node: u8, directory: &Path) -> (PathBuf, PathBuf) {
+fn extract_identity(lab: &Lab, node: u8, directory: &Path) -> (PathBuf, PathBuf) {
     let peering = lab.directory().join(node.to_string()).join("data/peering");
     let membership = fs::read(peering.join("membership")).expect("the node is a member");
     // Two DER sequences with two-byte lengths: the CA certificate, then the node's.
     let start = |from: usize| {
-        let begins = membership[from..].windows(2).position(|bytes| bytes == [0x30, 0x82]);
-        from + begins.expect("a certificate")
+        let header = membership[from..].windows(2).position(|bytes| bytes == [0x30, 0x82]);
+        from + header.expect("a certificate")
     };
     let end = |at: usize| {
         at + 4 + usize::from(membership[at + 2]) * 256 + usize::from(membership[at + 3])
     };
     let own = start(end(start(0)));
     let identity = fs::read(peering.join("identity")).expect("the node has an identity");
-    let marked = identity.windows(4).position(|bytes| bytes == [0x04, 0x22, 0x04, 0x20]);
-    let secret = marked.expect("an Ed25519 key") + 4;
+    let marker = identity.windows(4).position(|bytes| bytes == [0x04, 0x22, 0x04, 0x20]);
+    let secret = marker.expect("an Ed25519 key") + 4;
     // PKCS #8 version 1, which every tool can read.
-    let begins = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
-    let key = [&begins, &identity[secret..secret + 32]].concat();
+    let header = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+    let key = [&header, &identity[secret..secret + 32]].concat();
     let (certificate_path, key_path) = (directory.join("node.pem"), directory.join("node-key.pem"));
     let raw = directory.join("raw");
     let convert = |kind: &str, bytes: &[u8], to: &Path| {
@@ -59,7 +59,7 @@ impl Stream {
         Self(command.spawn().expect("the docker client is installed"))
     }
 
-    fn has_ended(&mut self) -> bool {
+    fn has_exited(&mut self) -> bool {
         self.0.try_wait().expect("a child process").is_some()
     }
 }
@@ -76,31 +76,31 @@ fn check_top(lab: &Lab, computer: &Computer) {
     let (program, bundle) = (crate::lab::binary(), computer.bundle("laptop"));
     let credential = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
     let top = format!("{} {credential} top", program.display());
-    let printed = computer.command("sh").args(["-c", &top]).output().expect("sh starts");
-    assert!(both(&printed).starts_with("NODE") && both(&printed).contains("board4"));
+    let output = computer.command("sh").args(["-c", &top]).output().expect("sh starts");
+    assert!(all_output(&output).starts_with("NODE") && all_output(&output).contains("board4"));
     let mut terminal = computer.command("script");
     terminal.args(["-qec", &format!("stty rows 30 cols 100; {top}"), "/dev/null"]);
     terminal.env("TERM", "xterm").stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut looking = terminal.spawn().expect("these tests need `script`");
+    let mut child = terminal.spawn().expect("these tests need `script`");
     lab.wait("a key press quits it", || {
-        let typed = looking.stdin.as_mut().expect("a pipe").write_all(b"q");
-        typed.is_err() || looking.try_wait().expect("a child").is_some()
+        let result = child.stdin.as_mut().expect("a pipe").write_all(b"q");
+        result.is_err() || child.try_wait().expect("a child").is_some()
     });
-    let shown = looking.wait_with_output().expect("it has exited");
-    let text = String::from_utf8_lossy(&shown.stdout);
-    assert!(shown.status.success() && text.contains("board4") && text.contains("web"), "{text}");
+    let output = child.wait_with_output().expect("it has exited");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("board4") && text.contains("web"), "{text}");
 }
 
 #[test]
 fn the_cli_explains_read_only_and_revoked_credentials() {
     let lab = Lab::with_whoami(1);
-    let computer = Computer::beside(&lab);
-    computer.gets(&lab, "guest", &["--read-only"]);
+    let computer = Computer::attach(&lab);
+    computer.issue_credential(&lab, "guest", &["--read-only"]);
     lab.wait("the node accepts the credential", || computer.is_authorized(1, "guest"));
     let run = |arguments: &[&str]| {
         let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
         bramble.args(["--host", "tcp://10.67.0.1", "--cert-path"]).arg(computer.bundle("guest"));
-        both(&bramble.args(arguments).output().expect("bramble starts"))
+        all_output(&bramble.args(arguments).output().expect("bramble starts"))
     };
     let output = run(&["cluster", "join-token", "worker"]);
     assert!(output.contains("this client credential is read-only"), "{output}");
@@ -117,8 +117,8 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
 #[test]
 fn client_credentials_work_until_they_are_revoked() {
     let lab = Lab::with_whoami(4);
-    let computer = Computer::beside(&lab);
-    let output_text = computer.gets(&lab, "laptop", &[]);
+    let computer = Computer::attach(&lab);
+    let output_text = computer.issue_credential(&lab, "laptop", &[]);
     assert!(
         output_text.contains("docker context create laptop --docker \"host=tcp://10.67.0."),
         "{output_text}"
@@ -129,8 +129,12 @@ fn client_credentials_work_until_they_are_revoked() {
     assert!(computer.follow(&output_text, "docker node ls").contains("board3"));
     for node in 1..=4 {
         lab.wait("the node accepts the client", || computer.is_authorized(node, "laptop"));
-        let listed = computer.try_docker(node, "laptop", &["node", "ls"]);
-        assert!(listed.status.success() && both(&listed).contains("board3"), "{}", both(&listed));
+        let listing = computer.try_docker(node, "laptop", &["node", "ls"]);
+        assert!(
+            listing.status.success() && all_output(&listing).contains("board3"),
+            "{}",
+            all_output(&listing)
+        );
     }
     ip(&lab.directory().join("net/4"), &["address", "add", "10.67.0.77/24", "dev", "eth0"]);
     lab.wait("the node is reachable at its new address", || {
@@ -138,49 +142,53 @@ fn client_credentials_work_until_they_are_revoked() {
     });
     let create = ["service", "create", "--name", "web", "--network", "host", "whoami"];
     let created = computer.try_docker(2, "laptop", &create);
-    assert!(created.status.success(), "{}", both(&created));
+    assert!(created.status.success(), "{}", all_output(&created));
     lab.wait("its log is read remotely", || {
         let logs = computer.try_docker(4, "laptop", &["service", "logs", "web"]);
-        both(&logs).contains("listening on 0.0.0.0:8000")
+        all_output(&logs).contains("listening on 0.0.0.0:8000")
     });
     let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
     bramble.args(["--host", "tcp://10.67.0.3:2376", "--cert-path"]).arg(computer.bundle("laptop"));
-    let listed = bramble.args(["service", "ls"]).output().expect("bramble starts");
-    assert!(both(&listed).contains("web"), "{}", both(&listed));
+    let listing = bramble.args(["service", "ls"]).output().expect("bramble starts");
+    assert!(all_output(&listing).contains("web"), "{}", all_output(&listing));
     check_top(&lab, &computer);
 
     let mut streams: Vec<Stream> =
         (1..=4).map(|node| Stream::start(computer.docker(node, "laptop", &["events"]))).collect();
     std::thread::sleep(std::time::Duration::from_secs(1));
-    assert!(!streams.iter_mut().any(Stream::has_ended), "the event stream stays open");
+    assert!(!streams.iter_mut().any(Stream::has_exited), "the event stream stays open");
     lab.bramble(&["cluster", "access", "rm", "laptop"]);
-    let took = lab.wait("every node refuses it, and its streams have ended", || {
+    let elapsed = lab.wait("every node refuses it, and its streams have ended", || {
         (1..=4).all(|node| !computer.is_authorized(node, "laptop"))
-            && streams.iter_mut().all(Stream::has_ended)
+            && streams.iter_mut().all(Stream::has_exited)
     });
-    figures::tell("revocation", took.as_secs_f64(), "s");
+    figures::record("revocation", elapsed.as_secs_f64(), "s");
 }
 
 #[test]
 fn clients_without_credentials_do_not_get_past_the_handshake() {
     let lab = Lab::with_whoami(3);
-    let computer = Computer::beside(&lab);
-    computer.gets(&lab, "guest", &["--read-only", "--days", "1"]);
+    let computer = Computer::attach(&lab);
+    computer.issue_credential(&lab, "guest", &["--read-only", "--days", "1"]);
     lab.wait("the node accepts the credential", || computer.is_authorized(1, "guest"));
     let create = ["service", "create", "--detach", "--name", "web", "--network", "host", "whoami"];
     lab.docker(1, &create);
     for member in 1..=3 {
         lab.wait("the node accepts the credential", || computer.is_authorized(member, "guest"));
         let read = computer.try_docker(member, "guest", &["service", "ls"]);
-        assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
+        assert!(
+            read.status.success() && all_output(&read).contains("web"),
+            "{}",
+            all_output(&read)
+        );
         let refused = computer.try_docker(member, "guest", &["service", "rm", "web"]);
         assert!(
-            both(&refused).contains("this client credential is read-only"),
+            all_output(&refused).contains("this client credential is read-only"),
             "{}",
-            both(&refused)
+            all_output(&refused)
         );
         let token = computer.try_docker(member, "guest", &["swarm", "join-token", "manager"]);
-        assert!(!both(&token).contains("BRMTKN"), "a token would let it join as a node");
+        assert!(!all_output(&token).contains("BRMTKN"), "a token would let it join as a node");
     }
 
     let (certificate, key) =
@@ -201,14 +209,14 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
         "-keyout",
         key_path.expect("a path"),
     ]);
-    let (node, node_key) = stolen_from(&lab, 2, &computer.directory);
+    let (node, node_key) = extract_identity(&lab, 2, &computer.directory);
     for member in 1..=3 {
-        assert!(!computer.is_answered(member, None), "without a certificate");
+        assert!(!computer.is_accepted(member, None), "without a certificate");
         assert!(
-            !computer.is_answered(member, Some((&certificate, &key))),
+            !computer.is_accepted(member, Some((&certificate, &key))),
             "with a self-signed one"
         );
-        assert!(!computer.is_answered(member, Some((&node, &node_key))), "with a node's");
+        assert!(!computer.is_accepted(member, Some((&node, &node_key))), "with a node's");
     }
 
     lab.cut(3);
@@ -226,13 +234,13 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
 #[test]
 fn a_thousand_idle_connections_do_not_block_clients() {
     let lab = Lab::up(3);
-    let computer = Computer::beside(&lab);
-    computer.gets(&lab, "laptop", &[]);
+    let computer = Computer::attach(&lab);
+    computer.issue_credential(&lab, "laptop", &[]);
     lab.wait("the node accepts the client", || computer.is_authorized(1, "laptop"));
-    let _silent = computer.connects(1, 1_000);
+    let _idle = computer.open_connections(1, 1_000);
     // From the same address, so its own idle connections are evicted.
-    let listed = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);
-    assert_eq!(both(&listed).lines().collect::<Vec<_>>(), ["Ready"; 3]);
+    let listing = computer.try_docker(1, "laptop", &["node", "ls", "--format", "{{.Status}}"]);
+    assert_eq!(all_output(&listing).lines().collect::<Vec<_>>(), ["Ready"; 3]);
     let own = lab.docker(1, &["node", "ls", "--format", "{{.Status}}"]);
     assert_eq!(own.lines().collect::<Vec<_>>(), ["Ready"; 3]);
 }

@@ -3,7 +3,7 @@
 use std::{env, fs, process::Command};
 
 use crate::{
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
     network_faults::load_busybox,
 };
 
@@ -21,13 +21,13 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
     python.arg(lab.directory()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
     python.env("PYTHONPATH", packages).env("LAB", lab.directory()).env("BRAMBLE_BINARY", binary());
     let output = python.envs(variables.iter().copied()).output().expect("the script starts");
-    assert!(output.status.success(), "{}\n{}", both(&output), lab.diagnostics());
+    assert!(output.status.success(), "{}\n{}", all_output(&output), lab.diagnostics());
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 #[test]
 fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard() {
-    let lab = load_busybox(Lab::by_hand(3));
+    let lab = load_busybox(Lab::standalone(3));
     for node in 1..=3 {
         lab.request_approval(node);
         lab.wait("the first node has bootstrapped", || lab.leader(1).is_some());

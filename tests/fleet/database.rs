@@ -19,7 +19,7 @@ use std::{
 use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::figures;
 
-use crate::lab::{Lab, binary, both};
+use crate::lab::{Lab, all_output, binary};
 
 /// Debian's Redis is a multi-call binary that acts as the server when invoked under that name.
 const REDIS: &str = "/usr/bin/redis-check-rdb";
@@ -31,89 +31,89 @@ const ROWS: u64 = 20;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A fault injected into a node or the service.
-type Fault = fn(&Scene);
+type Fault = fn(&Fixture);
 
 /// The faults, in the order that CI injects them.
 const KINDS: &[(&str, Fault)] = &[
-    ("its volume moves to another board", |scene| {
-        let (_, to) = scene.places();
-        scene.must(to, &["volume", "move", "db", &format!("board{to}")]);
-        scene.lab.wait("it runs on the target node", || scene.home() == Some(to));
+    ("its volume moves to another board", |fixture| {
+        let (_, to) = fixture.pick_nodes();
+        fixture.bramble(to, &["volume", "move", "db", &format!("board{to}")]);
+        fixture.lab.wait("it runs on the target node", || fixture.current_node() == Some(to));
     }),
-    ("its board loses power", |scene| {
-        let (node, _) = scene.places();
-        scene.lab.kill(node);
-        scene.lab.start(node);
+    ("its board loses power", |fixture| {
+        let (node, _) = fixture.pick_nodes();
+        fixture.lab.kill(node);
+        fixture.lab.start(node);
     }),
-    ("the daemon crashes while the volume leaves", |scene| {
-        let (from, to) = scene.places();
-        let moving = scene.begin(to, &["volume", "move", "db", &format!("board{to}")]);
-        thread::sleep(Duration::from_millis(scene.draw(600)));
-        scene.lab.crash(from);
-        drop(moving.wait_with_output());
+    ("the daemon crashes while the volume leaves", |fixture| {
+        let (from, to) = fixture.pick_nodes();
+        let migration = fixture.spawn(to, &["volume", "move", "db", &format!("board{to}")]);
+        thread::sleep(Duration::from_millis(fixture.random_below(600)));
+        fixture.lab.crash(from);
+        drop(migration.wait_with_output());
     }),
-    ("it is drained", |scene| {
-        let (node, witness) = scene.places();
+    ("it is drained", |fixture| {
+        let (node, witness) = fixture.pick_nodes();
         let (name, set) = (format!("board{node}"), ["node", "update", "--availability"]);
-        scene.must(witness, &[&set[..], &["drain", &name]].concat());
-        scene.lab.wait("it has stopped", || scene.servers().is_empty());
-        scene.must(witness, &[&set[..], &["active", &name]].concat());
+        fixture.bramble(witness, &[&set[..], &["drain", &name]].concat());
+        fixture.lab.wait("it has stopped", || fixture.servers().is_empty());
+        fixture.bramble(witness, &[&set[..], &["active", &name]].concat());
     }),
-    ("the board that the volume goes to loses power", |scene| {
-        let (from, to) = scene.places();
-        let moving = scene.begin(from, &["volume", "move", "db", &format!("board{to}")]);
-        thread::sleep(Duration::from_millis(scene.draw(600)));
-        scene.lab.kill(to);
-        scene.lab.start(to);
-        drop(moving.wait_with_output());
+    ("the board that the volume goes to loses power", |fixture| {
+        let (from, to) = fixture.pick_nodes();
+        let migration = fixture.spawn(from, &["volume", "move", "db", &format!("board{to}")]);
+        thread::sleep(Duration::from_millis(fixture.random_below(600)));
+        fixture.lab.kill(to);
+        fixture.lab.start(to);
+        drop(migration.wait_with_output());
     }),
-    ("the cable of its board is pulled", |scene| {
-        let (node, _) = scene.places();
-        scene.lab.cut(node);
-        thread::sleep(Duration::from_millis(1_000 + scene.draw(3_000)));
-        scene.lab.heal(node);
+    ("the cable of its board is pulled", |fixture| {
+        let (node, _) = fixture.pick_nodes();
+        fixture.lab.cut(node);
+        thread::sleep(Duration::from_millis(1_000 + fixture.random_below(3_000)));
+        fixture.lab.heal(node);
     }),
-    ("it is backed up, killed, and restored", |scene| {
-        let (_, witness) = scene.places();
-        let file = scene.lab.directory().join("db.tar.zst");
+    ("it is backed up, killed, and restored", |fixture| {
+        let (_, witness) = fixture.pick_nodes();
+        let file = fixture.lab.directory().join("db.tar.zst");
         let file = file.to_str().expect("a path");
-        scene.must(witness, &["volume", "backup", "db", "--to", file]);
-        scene.kill_server();
+        fixture.bramble(witness, &["volume", "backup", "db", "--to", file]);
+        fixture.kill_server();
         // Restore the latest state, so that every row must still be present.
-        scene.load.pause(|| {
-            scene.must(witness, &["volume", "backup", "db", "--to", file]);
-            scene.must(witness, &["volume", "restore", "--stop", "db", file]);
+        fixture.load.pause(|| {
+            fixture.bramble(witness, &["volume", "backup", "db", "--to", file]);
+            fixture.bramble(witness, &["volume", "restore", "--stop", "db", file]);
         });
     }),
-    ("its service is updated", |scene| {
-        let (_, witness) = scene.places();
+    ("its service is updated", |fixture| {
+        let (_, witness) = fixture.pick_nodes();
         // Wait for the update, or the old task's rows would count for the new one.
         let update = ["service", "update", "--update-monitor=1s", "--force", "--quiet", "db"];
-        scene.lab.docker(witness, &update);
+        fixture.lab.docker(witness, &update);
     }),
-    ("the leader loses power while the volume moves", |scene| {
-        let (from, to) = scene.places();
-        let moving = scene.begin(from, &["volume", "move", "db", &format!("board{to}")]);
-        thread::sleep(Duration::from_millis(scene.draw(600)));
-        if let Some(leader) = scene.lab.leader(from) {
-            scene.lab.kill(leader);
-            scene.lab.start(leader);
+    ("the leader loses power while the volume moves", |fixture| {
+        let (from, to) = fixture.pick_nodes();
+        let migration = fixture.spawn(from, &["volume", "move", "db", &format!("board{to}")]);
+        thread::sleep(Duration::from_millis(fixture.random_below(600)));
+        if let Some(leader) = fixture.lab.leader(from) {
+            fixture.lab.kill(leader);
+            fixture.lab.start(leader);
         }
-        drop(moving.wait_with_output());
+        drop(migration.wait_with_output());
     }),
-    ("the daemon of its board crashes", |scene| scene.lab.crash(scene.places().0)),
-    ("its process is killed", Scene::kill_server),
-    ("it is scaled to nothing and back", |scene| {
-        let (_, witness) = scene.places();
+    ("the daemon of its board crashes", |fixture| fixture.lab.crash(fixture.pick_nodes().0)),
+    ("its process is killed", Fixture::kill_server),
+    ("it is scaled to nothing and back", |fixture| {
+        let (_, witness) = fixture.pick_nodes();
         for replicas in ["db=0", "db=1"] {
-            scene.lab.docker(witness, &["service", "scale", "--detach", replicas]);
-            thread::sleep(Duration::from_millis(scene.draw(1_000)));
+            fixture.lab.docker(witness, &["service", "scale", "--detach", replicas]);
+            thread::sleep(Duration::from_millis(fixture.random_below(1_000)));
         }
     }),
 ];
 
 /// A lab with a database and its write load.
-struct Scene {
+struct Fixture {
     lab: Lab,
     load: Load,
     random: AtomicU64,
@@ -124,37 +124,39 @@ fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_DATABASE_SEED", now);
     println!("BRAMBLE_DATABASE_SEED={seed}");
-    let scene = Scene::new(seed);
+    let fixture = Fixture::new(seed);
     for number in 0..figures::length("BRAMBLE_DATABASE_FAULTS", FAULTS) {
         let index = match number < KINDS.len() {
             true => number,
-            false => usize::try_from(scene.draw(KINDS.len() as u64)).expect("a small number"),
+            false => {
+                usize::try_from(fixture.random_below(KINDS.len() as u64)).expect("a small number")
+            }
         };
-        let (what, happen) = KINDS[index];
-        let (began, before) = (Instant::now(), scene.load.acknowledged());
-        happen(&scene);
-        let lost = scene.load.acknowledged();
-        scene.lab.wait("rows are written again", || {
-            scene.load.check(what);
-            scene.load.acknowledged() >= lost + ROWS
+        let (description, inject) = KINDS[index];
+        let (started, before) = (Instant::now(), fixture.load.acknowledged());
+        inject(&fixture);
+        let at_fault = fixture.load.acknowledged();
+        fixture.lab.wait("rows are written again", || {
+            fixture.load.check(description);
+            fixture.load.acknowledged() >= at_fault + ROWS
         });
-        scene.lab.wait_until_ready();
+        fixture.lab.wait_until_ready();
         println!(
-            "{number}: {what}: {} rows more after {:.1} s",
-            scene.load.acknowledged() - before,
-            began.elapsed().as_secs_f64()
+            "{number}: {description}: {} rows more after {:.1} s",
+            fixture.load.acknowledged() - before,
+            started.elapsed().as_secs_f64()
         );
     }
-    let rows = scene.load.end();
-    let mut database = Database::connect(&scene.sockets()).expect("it exists");
+    let rows = fixture.load.stop();
+    let mut database = Database::connect(&fixture.sockets()).expect("it exists");
     for row in 0..rows {
-        let value = database.ask(&["GET", &format!("row:{row}")]);
+        let value = database.query(&["GET", &format!("row:{row}")]);
         assert_eq!(value.as_deref(), Some(row.to_string().as_str()), "row {row} of {rows} is lost");
     }
     println!("{rows} rows, all there");
 }
 
-impl Scene {
+impl Fixture {
     fn new(seed: u64) -> Self {
         let lab = Lab::up(3);
         let archive = lab.directory().join("redis.tar");
@@ -164,20 +166,20 @@ impl Scene {
         let options =
             ["--mount", "type=volume,source=db,target=/data", "--stop-grace-period", "5s"];
         lab.docker(1, &[&create[..], &options, &["redis"]].concat());
-        let load = Load::begin(sockets(&lab), lab.directory().clone());
-        let scene = Self { lab, load, random: AtomicU64::new(seed) };
-        scene.lab.wait("the first rows", || scene.load.acknowledged() > ROWS);
-        scene
+        let load = Load::spawn(sockets(&lab), lab.directory().clone());
+        let fixture = Self { lab, load, random: AtomicU64::new(seed) };
+        fixture.lab.wait("the first rows", || fixture.load.acknowledged() > ROWS);
+        fixture
     }
 
-    /// A seeded pseudorandom number below `end`.
-    fn draw(&self, end: u64) -> u64 {
+    /// A seeded pseudorandom number below `bound`.
+    fn random_below(&self, bound: u64) -> u64 {
         let step = |old: u64| {
             old.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
         };
         let old = self.random.load(Ordering::Relaxed);
         self.random.store(step(old), Ordering::Relaxed);
-        (step(old) >> 33) % end
+        (step(old) >> 33) % bound
     }
 
     fn sockets(&self) -> Vec<PathBuf> {
@@ -185,16 +187,17 @@ impl Scene {
     }
 
     /// The node that runs the database, and one that does not.
-    fn places(&self) -> (u8, u8) {
-        self.lab.wait("it runs", || self.home().is_some());
-        let home = self.home().expect("it runs");
-        let others: Vec<u8> = (1..=self.lab.nodes).filter(|node| *node != home).collect();
-        let other = usize::try_from(self.draw(others.len() as u64)).expect("a small number");
-        (home, others[other])
+    fn pick_nodes(&self) -> (u8, u8) {
+        self.lab.wait("it runs", || self.current_node().is_some());
+        let current = self.current_node().expect("it runs");
+        let others: Vec<u8> = (1..=self.lab.nodes).filter(|node| *node != current).collect();
+        let other =
+            usize::try_from(self.random_below(others.len() as u64)).expect("a small number");
+        (current, others[other])
     }
 
     /// The node where the service's task runs.
-    fn home(&self) -> Option<u8> {
+    fn current_node(&self) -> Option<u8> {
         (1..=self.lab.nodes).find_map(|node| self.lab.running(node, "db").first().copied())
     }
 
@@ -216,12 +219,12 @@ impl Scene {
     }
 
     /// Runs `bramble` against a node, and panics if it fails.
-    fn must(&self, node: u8, arguments: &[&str]) {
+    fn bramble(&self, node: u8, arguments: &[&str]) {
         let output: Output = self.command(node, arguments).output().expect("bramble starts");
-        assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
+        assert!(output.status.success(), "bramble {arguments:?}: {}", all_output(&output));
     }
 
-    fn begin(&self, node: u8, arguments: &[&str]) -> Child {
+    fn spawn(&self, node: u8, arguments: &[&str]) -> Child {
         let mut command = self.command(node, arguments);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().expect("bramble starts")
@@ -230,10 +233,10 @@ impl Scene {
 
 /// Writes an image with Redis and its libraries. Redis flushes each write before acknowledging it.
 fn write_image(archive: &Path) {
-    let linked = Command::new("ldd").arg(REDIS).output().expect("ldd starts");
-    let linked = String::from_utf8_lossy(&linked.stdout).into_owned();
+    let ldd = Command::new("ldd").arg(REDIS).output().expect("ldd starts");
+    let ldd = String::from_utf8_lossy(&ldd.stdout).into_owned();
     let libraries: Vec<&str> =
-        linked.split_whitespace().filter(|word| word.starts_with('/')).collect();
+        ldd.split_whitespace().filter(|field| field.starts_with('/')).collect();
     assert!(!libraries.is_empty(), "these tests need the package redis-tools");
     let mut image =
         ImageBuilder::new().file("/redis-server", FileContent::Copy(REDIS.into()), 0o755);
@@ -292,13 +295,13 @@ impl Database {
     }
 
     /// Sends a command. Returns `None` if the response is missing or an error.
-    fn ask(&mut self, words: &[&str]) -> Option<String> {
-        let mut line = words.join(" ");
+    fn query(&mut self, arguments: &[&str]) -> Option<String> {
+        let mut line = arguments.join(" ");
         line.push_str("\r\n");
         self.reader.get_mut().write_all(line.as_bytes()).ok()?;
-        let answer = self.line()?;
-        match answer.split_at_checked(1)? {
-            ("+" | ":", answer) => Some(answer.to_owned()),
+        let response = self.line()?;
+        match response.split_at_checked(1)? {
+            ("+" | ":", response) => Some(response.to_owned()),
             ("$", length) if length != "-1" => self.line(),
             _ => None,
         }
@@ -320,19 +323,19 @@ struct Load {
 #[derive(Default)]
 struct Shared {
     acknowledged: AtomicU64,
-    has_ended: AtomicBool,
-    complaints: Mutex<Vec<String>>,
+    should_stop: AtomicBool,
+    violations: Mutex<Vec<String>>,
     /// Held for each write, and to pause writes.
-    writing: Mutex<()>,
+    write_lock: Mutex<()>,
 }
 
 impl Load {
-    fn begin(sockets: Vec<PathBuf>, lab: PathBuf) -> Self {
+    fn spawn(sockets: Vec<PathBuf>, lab: PathBuf) -> Self {
         let shared = Arc::new(Shared::default());
-        let (writing, watching) = (Arc::clone(&shared), Arc::clone(&shared));
+        let (writer, watcher) = (Arc::clone(&shared), Arc::clone(&shared));
         let threads = vec![
-            thread::spawn(move || writing.write(&sockets)),
-            thread::spawn(move || watching.watch(&lab)),
+            thread::spawn(move || writer.write(&sockets)),
+            thread::spawn(move || watcher.watch(&lab)),
         ];
         Self { shared, threads }
     }
@@ -341,21 +344,21 @@ impl Load {
         self.shared.acknowledged.load(Ordering::SeqCst)
     }
 
-    fn check(&self, what: &str) {
-        let complaints = self.shared.complaints.lock().expect("a lock");
-        assert!(complaints.is_empty(), "{what}: {complaints:?}");
+    fn check(&self, description: &str) {
+        let violations = self.shared.violations.lock().expect("a lock");
+        assert!(violations.is_empty(), "{description}: {violations:?}");
     }
 
-    /// Runs `act` while writes are paused.
-    fn pause(&self, act: impl FnOnce()) {
-        let _writing = self.shared.writing.lock().expect("a lock");
-        act();
+    /// Runs `action` while writes are paused.
+    fn pause(&self, action: impl FnOnce()) {
+        let _guard = self.shared.write_lock.lock().expect("a lock");
+        action();
     }
 
     /// Stops both threads and returns the number of acknowledged rows.
-    fn end(&self) -> u64 {
-        self.shared.has_ended.store(true, Ordering::SeqCst);
-        let _writing = self.shared.writing.lock().expect("a lock");
+    fn stop(&self) -> u64 {
+        self.shared.should_stop.store(true, Ordering::SeqCst);
+        let _guard = self.shared.write_lock.lock().expect("a lock");
         self.check("in the end");
         self.acknowledged()
     }
@@ -363,7 +366,7 @@ impl Load {
 
 impl Drop for Load {
     fn drop(&mut self) {
-        self.shared.has_ended.store(true, Ordering::SeqCst);
+        self.shared.should_stop.store(true, Ordering::SeqCst);
         for thread in self.threads.drain(..) {
             drop(thread.join());
         }
@@ -373,21 +376,21 @@ impl Drop for Load {
 impl Shared {
     fn write(&self, sockets: &[PathBuf]) {
         let mut database = None;
-        while !self.has_ended.load(Ordering::SeqCst) {
-            let writing = self.writing.lock();
+        while !self.should_stop.load(Ordering::SeqCst) {
+            let writer = self.write_lock.lock();
             let row = self.acknowledged.load(Ordering::SeqCst);
             if database.is_none() {
                 database = self.connect(sockets, row);
             }
             let (key, value) = (format!("row:{row}"), row.to_string());
-            let answer =
-                database.as_mut().and_then(|database| database.ask(&["SET", &key, &value]));
-            if answer.as_deref() == Some("OK") {
+            let response =
+                database.as_mut().and_then(|database| database.query(&["SET", &key, &value]));
+            if response.as_deref() == Some("OK") {
                 self.acknowledged.store(row + 1, Ordering::SeqCst);
             } else {
                 database = None;
             }
-            drop(writing);
+            drop(writer);
             thread::sleep(Duration::from_millis(if database.is_some() { 1 } else { 20 }));
         }
     }
@@ -395,20 +398,20 @@ impl Shared {
     /// Connects and checks that no row is missing.
     fn connect(&self, sockets: &[PathBuf], rows: u64) -> Option<Database> {
         let mut database = Database::connect(sockets)?;
-        let found: u64 = database.ask(&["DBSIZE"])?.parse().ok()?;
+        let found: u64 = database.query(&["DBSIZE"])?.parse().ok()?;
         if found < rows {
-            let complaint = format!("a database with {found} rows, and {rows} were acknowledged");
-            self.complaints.lock().expect("a lock").push(complaint);
+            let violation = format!("a database with {found} rows, and {rows} were acknowledged");
+            self.violations.lock().expect("a lock").push(violation);
         }
         Some(database)
     }
 
     fn watch(&self, lab: &Path) {
-        while !self.has_ended.load(Ordering::SeqCst) {
+        while !self.should_stop.load(Ordering::SeqCst) {
             let servers = servers(lab);
             if servers.len() > 1 {
-                let complaint = format!("there are {} databases: {servers:?}", servers.len());
-                self.complaints.lock().expect("a lock").push(complaint);
+                let violation = format!("there are {} databases: {servers:?}", servers.len());
+                self.violations.lock().expect("a lock").push(violation);
             }
             thread::sleep(Duration::from_millis(20));
         }

@@ -11,7 +11,7 @@ use std::{
 
 use crate::{
     computer::Computer,
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
 };
 
 /// Every planted value contains this.
@@ -37,8 +37,8 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn failure(output: &Output) -> String {
-    assert!(!output.status.success(), "{}", both(output));
-    both(output)
+    assert!(!output.status.success(), "{}", all_output(output));
+    all_output(output)
 }
 
 /// Adds a line to a node's log, as its supervisor would.
@@ -53,17 +53,17 @@ fn doctor(lab: &Lab) -> (String, BTreeMap<String, String>) {
     let directory = tempfile::tempdir().expect("a directory");
     let bundle = directory.path().join("bundle.tar.gz");
     let arguments = ["doctor", "--output", bundle.to_str().expect("a path")];
-    let printed = lab.bramble(&arguments);
+    let output = lab.bramble(&arguments);
     assert_eq!(fs::metadata(&bundle).expect("a bundle").permissions().mode() & 0o777, 0o600);
     assert!(failure(&lab.try_bramble(&arguments)).contains("already exists"));
     let mut tar = Command::new("tar");
-    let listed = tar.arg("-xvzf").arg(&bundle).current_dir(&directory).output().expect("tar");
-    assert!(listed.status.success(), "{}", both(&listed));
+    let listing = tar.arg("-xvzf").arg(&bundle).current_dir(&directory).output().expect("tar");
+    assert!(listing.status.success(), "{}", all_output(&listing));
     let read = |path: &str| {
         let text = fs::read_to_string(directory.path().join(path)).expect("a text file");
         (path.split_once('/').expect("a root directory").1.to_owned(), text)
     };
-    (printed, String::from_utf8_lossy(&listed.stdout).lines().map(read).collect())
+    (output, String::from_utf8_lossy(&listing.stdout).lines().map(read).collect())
 }
 
 fn of_node<'a>(bundle: &'a BTreeMap<String, String>, node: u8, file: &str) -> &'a str {
@@ -78,50 +78,51 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     lab.crash(2);
     let logs = |line: &str| lab.try_bramble(&words(&format!("node logs {line}")));
     lab.wait("the restarted daemon responds", || {
-        both(&logs("board2")).matches("node starting").count() >= 2
+        all_output(&logs("board2")).matches("node starting").count() >= 2
     });
-    let log = both(&logs("board2"));
+    let log = all_output(&logs("board2"));
     let (before, after) = log.split_once("the daemon exited; restarting it").expect("the crash");
     assert!(before.contains("hostname=board2") && after.contains("hostname=board2"), "{log}");
     lab.wait_until_ready();
     assert!(doctor(&lab).0.contains("the daemon crashed once"));
 
     let id = lab.docker(1, &words("node inspect --format {{.ID}} board2"));
-    let stamped = both(&logs(&format!("-t --tail 2 {}", &id[..12])));
+    let stamped = all_output(&logs(&format!("-t --tail 2 {}", &id[..12])));
     assert_eq!(stamped.lines().count(), 2, "{stamped}");
     stamped.split(' ').next().expect("a word").parse::<jiff::Timestamp>().expect("a timestamp");
-    assert_eq!(both(&logs("--since 2200-01-01T00:00:00Z")), "");
-    assert!(both(&logs("--since 1h self")).contains("hostname=board1"));
-    assert!(both(&logs("--kernel --tail 1 board2")).starts_with('['));
-    assert!(both(&logs("--panic board2")).contains("No saved kernel panic"));
+    assert_eq!(all_output(&logs("--since 2200-01-01T00:00:00Z")), "");
+    assert!(all_output(&logs("--since 1h self")).contains("hostname=board1"));
+    assert!(all_output(&logs("--kernel --tail 1 board2")).starts_with('['));
+    assert!(all_output(&logs("--panic board2")).contains("No saved kernel panic"));
     assert!(failure(&logs("board9")).contains("node board9 not found"));
     assert!(failure(&logs("--tail many")).contains("invalid --tail"));
 
-    let computer = Computer::beside(&lab);
+    let computer = Computer::attach(&lab);
     let remote = |credential: &str, line: &str| {
         let mut bramble = computer.command(binary().to_str().expect("a path"));
         bramble.args(["--host", "tcp://10.67.0.1", "--cert-path"]).arg(computer.bundle(credential));
         bramble.args(words(line));
         bramble
     };
-    computer.gets(&lab, "guest", &["--read-only"]);
-    computer.gets(&lab, "admin", &[]);
+    computer.issue_credential(&lab, "guest", &["--read-only"]);
+    computer.issue_credential(&lab, "admin", &[]);
     lab.wait("the node accepts the credentials", || computer.is_authorized(1, "admin"));
     for line in ["node logs board2", "doctor --markdown"] {
         let refusal = failure(&remote("guest", line).output().expect("bramble starts"));
         assert!(refusal.contains("read-only"), "{refusal}");
     }
-    let markdown = both(&remote("admin", "doctor --markdown").output().expect("bramble starts"));
+    let markdown =
+        all_output(&remote("admin", "doctor --markdown").output().expect("bramble starts"));
     assert!(markdown.contains("### board2") && markdown.contains("| CPUs and memory | detected |"));
 
     let followed = lab.directory().join("followed");
     let mut follow = remote("admin", "node logs --follow --tail 1 board2");
     follow.stdout(fs::File::create(&followed).expect("a file")).stderr(Stdio::null());
     let mut follower = follow.spawn().expect("bramble starts");
-    let printed = || fs::read_to_string(&followed).expect("text");
-    lab.wait("the last line arrives", || !printed().is_empty());
+    let output = || fs::read_to_string(&followed).expect("text");
+    lab.wait("the last line arrives", || !output().is_empty());
     plant_in_log(&lab, 2, "title \x1b]0;x\x07");
-    lab.wait("a new line arrives, escaped", || printed().contains(r"title \x1b]0;x\x07"));
+    lab.wait("a new line arrives, escaped", || output().contains(r"title \x1b]0;x\x07"));
     lab.kill(2);
     lab.wait("the follower ends", || follower.try_wait().expect("a child").is_some());
     assert!(!follower.wait().expect("a child").success(), "an interrupted log is an error");
@@ -141,11 +142,11 @@ fn logs_and_doctor_work_without_a_quorum() {
     assert!(log.contains(&format!("hostname=board{survivor}")), "{log}");
     let refusal = failure(&lab.try_bramble(&["node", "logs", &format!("board{}", lost[0])]));
     assert!(refusal.contains("is not available"), "{refusal}");
-    let (printed, bundle) = doctor(&lab);
-    assert!(printed.contains("2 of 4 nodes") && printed.contains("no leader"), "{printed}");
+    let (output, bundle) = doctor(&lab);
+    assert!(output.contains("2 of 4 nodes") && output.contains("no leader"), "{output}");
     for node in lost {
-        let heading = printed.lines().find(|line| line.starts_with(&format!("board{node} ")));
-        assert!(heading.is_some_and(|line| line.contains("unreachable")), "{printed}");
+        let heading = output.lines().find(|line| line.starts_with(&format!("board{node} ")));
+        assert!(heading.is_some_and(|line| line.contains("unreachable")), "{output}");
         assert!(!of_node(&bundle, node, "error.txt").is_empty());
     }
     assert!(of_node(&bundle, survivor, "daemon.log").contains("node starting"));
@@ -162,10 +163,10 @@ fn voters(lab: &Lab) -> Vec<u8> {
 
 #[test]
 fn logs_and_doctor_work_outside_a_cluster() {
-    let lab = Lab::by_hand(1);
+    let lab = Lab::standalone(1);
     assert!(lab.bramble(&["node", "logs", "board1"]).contains("node starting"));
-    let (printed, bundle) = doctor(&lab);
-    assert!(printed.contains("not in a cluster") && !printed.contains("no leader"), "{printed}");
+    let (output, bundle) = doctor(&lab);
+    assert!(output.contains("not in a cluster") && !output.contains("no leader"), "{output}");
     assert!(!bundle.contains_key("cluster.json"));
     assert!(of_node(&bundle, 1, "metrics.txt").contains("node_load1"));
     assert!(!of_node(&bundle, 1, "kernel.log").is_empty());
@@ -218,8 +219,8 @@ fn the_bundle_contains_no_planted_secret() {
     plant_in_log(&lab, 2, &format!("planted {planted}{key} {token} ftp://me:canary-url@host"));
     assert!(lab.bramble(&words("node logs board2")).contains("canary-env"));
 
-    let (printed, bundle) = doctor(&lab);
-    for (path, text) in bundle.iter().chain([(&"the output".to_owned(), &printed)]) {
+    let (output, bundle) = doctor(&lab);
+    for (path, text) in bundle.iter().chain([(&"the output".to_owned(), &output)]) {
         for secret in [CANARY, key, token.trim(), "pbkdf2", "PRIVATE KEY"] {
             let line = text.lines().find(|line| line.contains(secret));
             assert_eq!(line, None, "{path} contains {secret}");
@@ -229,7 +230,7 @@ fn the_bundle_contains_no_planted_secret() {
     assert!(of_node(&bundle, 2, "node.json").contains(r#""wifi.password": "[redacted]""#));
     assert!(of_node(&bundle, 2, "metrics.txt").contains("name=\"own\""));
     assert!(bundle["cluster.json"].contains("broken.1"));
-    assert!(printed.to_lowercase().contains("service broken "), "{printed}");
+    assert!(output.to_lowercase().contains("service broken "), "{output}");
 }
 
 /// Serves what an older release returns for a route that it does not have.

@@ -53,7 +53,7 @@ fn listed() -> BTreeSet<&'static str> {
 fn the_manual_lists_every_difference_from_compose() {
     let project = Project::new(1);
     let theirs = {
-        let dockerd = Dockerd::beside(&project.lab, 1);
+        let dockerd = Dockerd::attach(&project.lab, 1);
         let shell = format!("export DOCKER_HOST={};", dockerd.host());
         project.run(&format!("{shell} {PREPARE}"));
         let compose = |verb| format!("\"$BRAMBLE_DOCKER_COMPOSE\" -p app {verb}");

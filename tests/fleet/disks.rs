@@ -24,7 +24,7 @@ pub struct Disk {
 
 impl Disk {
     /// Moves a node's data to a disk of the given size, while the node is powered off.
-    pub fn give(lab: &Lab, node: u8, mebibytes: u64) -> Self {
+    pub fn attach(lab: &Lab, node: u8, mebibytes: u64) -> Self {
         let directory = PathBuf::from(format!("{}-disk{node}", lab.directory().display()));
         let image = directory.with_extension("image");
         let data = lab.directory().join(node.to_string()).join("data");
@@ -45,14 +45,14 @@ impl Disk {
         self.node
     }
 
-    /// Fills the disk, leaving `left` bytes.
-    pub fn fill(&self, left: u64) {
+    /// Fills the disk, leaving `remaining` bytes.
+    pub fn fill(&self, remaining: u64) {
         let filler = OpenOptions::new().create(true).append(true).open(self.filler());
         let filler = filler.expect("a file");
-        let mut step = self.free().saturating_sub(left);
+        let mut step = self.free().saturating_sub(remaining);
         while step >= BLOCK {
             let end = filler.metadata().expect("it exists").len();
-            let free = self.free().saturating_sub(left);
+            let free = self.free().saturating_sub(remaining);
             if free < step || fallocate(&filler, FallocateFlags::empty(), end, step).is_err() {
                 step /= 2;
             }
@@ -66,17 +66,17 @@ impl Disk {
 
     /// Blocks writes. Idempotent.
     pub fn freeze(&self) {
-        self.hold("--freeze");
+        self.fsfreeze("--freeze");
     }
 
     /// Unblocks writes.
     pub fn thaw(&self) {
-        self.hold("--unfreeze");
+        self.fsfreeze("--unfreeze");
     }
 
-    fn hold(&self, verb: &str) {
-        let done = Command::new("fsfreeze").arg(verb).arg(&self.directory).output();
-        drop(done.expect("fsfreeze is installed"));
+    fn fsfreeze(&self, flag: &str) {
+        let output = Command::new("fsfreeze").arg(flag).arg(&self.directory).output();
+        drop(output.expect("fsfreeze is installed"));
     }
 
     pub fn free(&self) -> u64 {

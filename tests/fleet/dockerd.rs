@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// Startup timeout.
@@ -26,26 +26,26 @@ pub struct Dockerd {
 
 impl Dockerd {
     pub fn start() -> Self {
-        Self::by(Command::new("dockerd").args(["--iptables=false", "--bridge=none"]))
+        Self::spawn(Command::new("dockerd").args(["--iptables=false", "--bridge=none"]))
     }
 
     /// Starts a daemon with its bridge and iptables rules on a separate computer.
     pub fn on(computer: &Computer) -> Self {
-        Self::by(&mut computer.command("dockerd"))
+        Self::spawn(&mut computer.command("dockerd"))
     }
 
     /// Starts a daemon with its bridge and iptables rules in a lab node's network namespace.
-    pub fn beside(lab: &Lab, node: u8) -> Self {
+    pub fn attach(lab: &Lab, node: u8) -> Self {
         let programs = std::env::var("BRAMBLE_DOCKERD_PATH").expect("tests/run sets it");
         let path = format!("{programs}:{}", std::env::var("PATH").expect("a search path"));
-        Self::by(
+        Self::spawn(
             lab.on_node(node, "dockerd")
                 .env("PATH", path)
                 .args(["--storage-driver=vfs", "--init-path=/usr/bin/tini-static"]),
         )
     }
 
-    fn by(command: &mut Command) -> Self {
+    fn spawn(command: &mut Command) -> Self {
         let directory = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
         fs::create_dir_all(&directory).expect("a directory");
         let path = |name: &str| directory.join(name).display().to_string();
@@ -58,10 +58,10 @@ impl Dockerd {
             .spawn()
             .expect("dockerd is installed (tests/run installs it)");
         let dockerd = Self { directory, daemon };
-        let began = Instant::now();
-        while !dockerd.answers() {
+        let started = Instant::now();
+        while !dockerd.is_ready() {
             let log = || fs::read_to_string(dockerd.directory.join("log")).unwrap_or_default();
-            assert!(began.elapsed() < TIMEOUT, "dockerd does not respond:\n{}", log());
+            assert!(started.elapsed() < TIMEOUT, "dockerd does not respond:\n{}", log());
             sleep(Duration::from_millis(100));
         }
         dockerd
@@ -77,14 +77,14 @@ impl Dockerd {
         let output =
             Command::new("docker").env("DOCKER_HOST", self.host()).args(arguments).output();
         let output = output.expect("a docker client");
-        assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
+        assert!(output.status.success(), "docker {arguments:?}: {}", all_output(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    fn answers(&self) -> bool {
+    fn is_ready(&self) -> bool {
         let mut client = Command::new("docker");
-        let asked = client.env("DOCKER_HOST", self.host()).arg("version").output();
-        asked.is_ok_and(|output| output.status.success())
+        let result = client.env("DOCKER_HOST", self.host()).arg("version").output();
+        result.is_ok_and(|output| output.status.success())
     }
 }
 

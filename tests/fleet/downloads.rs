@@ -13,7 +13,7 @@ use bramble_tests::{figures, registry};
 
 use crate::{
     computer::Computer,
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
 };
 
 const MIB: f64 = 1_048_576.0;
@@ -29,8 +29,8 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn beside(lab: &Lab) -> Self {
-        let computer = Computer::beside(lab);
+    pub(crate) fn attach(lab: &Lab) -> Self {
+        let computer = Computer::attach(lab);
         fs::create_dir_all(&computer.directory).expect("a directory");
         let config = registry::configure(&computer.directory, REGISTRY, "");
         let mut server = computer.command("docker-registry");
@@ -40,8 +40,8 @@ impl Registry {
         for node in 1..=lab.nodes {
             let path = lab.directory().join(node.to_string()).join("bramble.toml");
             let config = fs::read_to_string(&path).expect("the node has a configuration");
-            let more = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
-            fs::write(&path, config + &more).expect("it can be written");
+            let extra = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
+            fs::write(&path, config + &extra).expect("it can be written");
             lab.kill(node);
             lab.start(node);
         }
@@ -80,7 +80,7 @@ impl Registry {
             copy.arg(format!("docker://{REGISTRY}/{name}:1"));
             let output = copy.output().expect("skopeo is installed (tests/run installs it)");
             if !output.status.success() {
-                println!("{}", both(&output));
+                println!("{}", all_output(&output));
             }
             output.status.success()
         });
@@ -88,11 +88,11 @@ impl Registry {
     }
 
     /// Limits the bandwidth to the nodes.
-    pub(crate) fn narrow(&self, rate: &str) {
+    pub(crate) fn limit_bandwidth(&self, rate: &str) {
         let mut tc = self.computer.command("tc");
         tc.args(["qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate]);
         let output = tc.args(["burst", "256kb", "latency", "400ms"]).output().expect("tc starts");
-        assert!(output.status.success(), "{}", both(&output));
+        assert!(output.status.success(), "{}", all_output(&output));
     }
 
     /// The bytes sent to the nodes so far.
@@ -116,15 +116,15 @@ impl Drop for Registry {
 fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     const IMAGE_BYTES: u64 = 100 << 20;
     let lab = Lab::up(5);
-    let registry = Registry::beside(&lab);
+    let registry = Registry::attach(&lab);
     registry.fill(&lab, "one", IMAGE_BYTES);
     registry.fill(&lab, "all", IMAGE_BYTES);
-    registry.narrow(UPLINK_RATE);
-    let took = |name: &str, more: &[&str], count: usize| {
+    registry.limit_bandwidth(UPLINK_RATE);
+    let took = |name: &str, extra: &[&str], count: usize| {
         let image = format!("{REGISTRY}/{name}:1");
         let create =
             ["service", "create", "--detach", "--quiet", "--network", "host", "--name", name];
-        lab.docker(1, &[&create[..], more, &[&image]].concat());
+        lab.docker(1, &[&create[..], extra, &[&image]].concat());
         lab.wait("it runs", || lab.running(1, name).len() == count).as_secs_f64()
     };
     let one = took("one", &["--constraint", "node.hostname==board2"], 1);
@@ -134,46 +134,46 @@ fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     let sent = registry.sent() - before;
     println!("one board: {one:.1} s, five: {all:.1} s");
     let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("it exists").len() as f64;
-    let what = "pull-traffic";
-    figures::tell(what, sent / size, "times");
-    let what = "pull-five-nodes";
-    figures::tell(what, all / one, "times");
+    let benchmark = "pull-traffic";
+    figures::record(benchmark, sent / size, "times");
+    let benchmark = "pull-five-nodes";
+    figures::record(benchmark, all / one, "times");
     assert!(sent < size * 1.05, "{sent} bytes for an image of {size}");
 }
 
 #[test]
 fn pulling_a_large_image_uses_little_memory() {
     let lab = Lab::up(1);
-    let registry = Registry::beside(&lab);
+    let registry = Registry::attach(&lab);
     registry.fill(&lab, "large", 1 << 30);
     std::thread::sleep(Duration::from_secs(5));
-    let own = lab.own_processes(1);
+    let pids = lab.node_processes(1);
     let resident = || {
-        let of = |pid: &u32| {
+        let usage_of = |pid: &u32| {
             let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("it is running");
             let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
             let number = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
             number.expect("procfs is readable") / 1024.0
         };
-        own.iter().map(of).sum::<f64>()
+        pids.iter().map(usage_of).sum::<f64>()
     };
     let idle = resident();
-    let is_over = AtomicBool::new(false);
-    let (most, took) = std::thread::scope(|scope| {
-        let watching = scope.spawn(|| {
-            let mut most = idle;
-            while !is_over.load(Ordering::Relaxed) {
-                most = most.max(resident());
+    let is_finished = AtomicBool::new(false);
+    let (peak, took) = std::thread::scope(|scope| {
+        let watcher = scope.spawn(|| {
+            let mut peak = idle;
+            while !is_finished.load(Ordering::Relaxed) {
+                peak = peak.max(resident());
                 std::thread::sleep(Duration::from_millis(20));
             }
-            most
+            peak
         });
-        let began = Instant::now();
+        let started = Instant::now();
         let pulled = lab.try_docker(1, &["pull", "--quiet", &format!("{REGISTRY}/large:1")]);
-        is_over.store(true, Ordering::Relaxed);
-        assert!(pulled.status.success(), "{}", both(&pulled));
-        (watching.join().expect("the monitor finishes"), began.elapsed())
+        is_finished.store(true, Ordering::Relaxed);
+        assert!(pulled.status.success(), "{}", all_output(&pulled));
+        (watcher.join().expect("the monitor finishes"), started.elapsed())
     });
     println!("{:.0} MiB in {took:?}, from {idle:.1} MiB", (1_u64 << 30) as f64 / MIB);
-    figures::tell("memory-pull", most - idle, "MiB");
+    figures::record("memory-pull", peak - idle, "MiB");
 }

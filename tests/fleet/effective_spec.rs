@@ -5,7 +5,7 @@ use std::fs::File;
 use bramble_images::{FileContent, ImageBuilder};
 use serde_json::{Value, json};
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 fn config(lab: &Lab, name: &str) -> Value {
     serde_json::from_str(&lab.docker(1, &["inspect", "-f", "{{json .Config}}", name]))
@@ -40,7 +40,7 @@ fn start_task(lab: &Lab, entrypoint: &[&str], arguments: &[&str]) -> String {
         .arg("http://localhost/services/create")
         .output()
         .expect("these tests need curl");
-    assert!(created.status.success(), "{}", both(&created));
+    assert!(created.status.success(), "{}", all_output(&created));
     lab.wait("the task runs", || lab.running(1, "web").len() == 1);
     lab.docker(1, &["ps", "-q", "-f", "is-task=true"]).trim().to_owned()
 }

@@ -9,8 +9,8 @@ use bramble_tests::figures;
 
 use crate::{lab::Lab, project::Project};
 
-/// Disconnects the node that `choose` selects and reports the worst recovery time as `what`.
-fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
+/// Disconnects the node that `choose` selects and reports the worst recovery time as `benchmark`.
+fn measure_failover(choose: impl Fn(u8, u8) -> bool, benchmark: &str) {
     let lab = Lab::with_whoami(3);
     lab.docker(1, &["service", "create", "--quiet", "--name", "web", "--replicas", "6", "whoami"]);
     let mut worst = 0.0_f64;
@@ -29,25 +29,27 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
             let nodes = lab.running(witness, "web");
             nodes.len() == 6 && !nodes.contains(&victim)
         });
-        let took = cut.elapsed().as_secs_f64();
-        println!("run {run}: board {victim} cut, leader {leader}, six Running after {took:.2} s");
-        worst = worst.max(took);
+        let elapsed = cut.elapsed().as_secs_f64();
+        println!(
+            "run {run}: board {victim} cut, leader {leader}, six Running after {elapsed:.2} s"
+        );
+        worst = worst.max(elapsed);
         lab.heal(victim);
     }
-    figures::tell(what, worst, "s");
+    figures::record(benchmark, worst, "s");
     assert!(worst < 15.0, "a failover took {worst:.1} s, which no busy machine explains");
 }
 
 #[test]
 fn replicas_of_a_lost_follower_run_elsewhere() {
-    let what = "failover-follower";
-    replaces_what_ran_on(|node, leader| node != leader, what);
+    let benchmark = "failover-follower";
+    measure_failover(|node, leader| node != leader, benchmark);
 }
 
 #[test]
 fn replicas_of_a_lost_leader_run_elsewhere() {
-    let what = "failover-leader";
-    replaces_what_ran_on(|node, leader| node == leader, what);
+    let benchmark = "failover-leader";
+    measure_failover(|node, leader| node == leader, benchmark);
 }
 
 #[test]
@@ -132,12 +134,12 @@ fn a_daemon_adopts_its_containers_after_a_crash() {
 fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let lab = busy_node();
     let before = lab.container_processes(1);
-    let own = lab.own_processes(1);
+    let own = lab.node_processes(1);
     let daemon = own.iter().find(|pid| **pid != lab.supervisor(1)).expect("it runs").to_string();
     let stopped = Command::new("kill").args(["-STOP", &daemon]).status();
     assert!(stopped.expect("kill is installed").success());
     lab.wait("another daemon responds", || {
-        lab.own_processes(1) != own && lab.running(1, "web").len() == 3
+        lab.node_processes(1) != own && lab.running(1, "web").len() == 3
     });
     assert_eq!(lab.container_processes(1), before, "the same containers");
 }

@@ -13,20 +13,20 @@ const PT_INTERP: usize = 3;
 
 /// A field of `/proc/<pid>/smaps_rollup`, in bytes, summed over processes.
 pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
-    let of = |pid: &u32| {
+    let usage_of = |pid: &u32| {
         let text =
             fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("the process exists");
         let line = text.lines().find(|line| line.starts_with(field)).expect("procfs is readable");
         let kibibytes: f64 =
-            line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).expect("a number");
+            line.split_whitespace().nth(1).and_then(|value| value.parse().ok()).expect("a number");
         kibibytes * 1024.0
     };
-    processes.iter().map(of).sum()
+    processes.iter().map(usage_of).sum()
 }
 
 /// The resident memory of a node's supervisor and daemon, in bytes.
 pub(crate) fn resident(lab: &Lab, node: u8) -> f64 {
-    memory(&lab.own_processes(node), "Rss:")
+    memory(&lab.node_processes(node), "Rss:")
 }
 
 /// Each entry of the nodes' data directories with its change time, which every write advances. A
@@ -43,24 +43,24 @@ fn change_times(lab: &Lab) -> BTreeSet<String> {
 fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     let lab = Lab::with_whoami(1);
     std::thread::sleep(Duration::from_secs(5));
-    let own = lab.own_processes(1);
-    assert_eq!(own.len(), 2, "a supervisor and a daemon");
-    let idle = memory(&own, "Rss:");
-    println!("of which its own share: {:.1} MiB", memory(&own, "Pss:") / MIB);
-    figures::tell("memory-idle", idle / MIB, "MiB");
-    let anonymous = memory(&own, "Anonymous:") / MIB;
-    figures::tell("memory-idle-anonymous", anonymous, "MiB");
+    let pids = lab.node_processes(1);
+    assert_eq!(pids.len(), 2, "a supervisor and a daemon");
+    let idle = memory(&pids, "Rss:");
+    println!("of which its own share: {:.1} MiB", memory(&pids, "Pss:") / MIB);
+    figures::record("memory-idle", idle / MIB, "MiB");
+    let anonymous = memory(&pids, "Anonymous:") / MIB;
+    figures::record("memory-idle-anonymous", anonymous, "MiB");
     assert!(anonymous < 64.0, "even an unoptimized build is small: {anonymous} MiB");
 
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
     lab.docker(1, &[&create[..], &["whoami"]].concat());
     lab.wait("fifty tasks run", || lab.running(1, "many").len() == 50);
     std::thread::sleep(Duration::from_secs(10));
-    assert_eq!(lab.own_processes(1), own, "containers have no shim process");
+    assert_eq!(lab.node_processes(1), pids, "containers have no shim process");
     assert_eq!(lab.container_processes(1).len(), 50);
-    let more = (memory(&own, "Rss:") - idle) / MIB;
-    figures::tell("memory-50", more, "MiB");
-    assert!(more < 50.0, "a container costs less than one MiB: {more}");
+    let growth = (memory(&pids, "Rss:") - idle) / MIB;
+    figures::record("memory-50", growth, "MiB");
+    assert!(growth < 50.0, "a container costs less than one MiB: {growth}");
 }
 
 #[test]

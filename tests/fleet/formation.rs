@@ -10,8 +10,8 @@ use crate::lab::Lab;
 fn three_nodes_form_a_cluster_automatically() {
     let started = Instant::now();
     let lab = Lab::up(3);
-    let took = started.elapsed().as_secs_f64();
-    figures::tell("formation", took, "s");
+    let elapsed = started.elapsed().as_secs_f64();
+    figures::record("formation", elapsed, "s");
     let nodes =
         lab.docker(2, &["node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.ManagerStatus}}"]);
     let mut lines: Vec<&str> = nodes.lines().collect();
@@ -82,14 +82,14 @@ fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_runni
     lab.wait("the first node has noticed", || {
         let output = lab.try_docker(1, &["service", "scale", "--detach", "steady=4"]);
         !output.status.success()
-            && crate::lab::both(&output).contains("no quorum: 1 of 3 managers reachable")
+            && crate::lab::all_output(&output).contains("no quorum: 1 of 3 managers reachable")
     });
     let started = Instant::now();
     let output = lab.try_docker(1, &["service", "scale", "--detach", "steady=4"]);
     assert!(!output.status.success());
-    figures::tell("no-quorum-error", started.elapsed().as_secs_f64(), "s");
-    let listed = lab.try_docker(1, &["service", "ls"]);
-    assert!(crate::lab::both(&listed).contains("The swarm does not have a leader."));
+    figures::record("no-quorum-error", started.elapsed().as_secs_f64(), "s");
+    let listing = lab.try_docker(1, &["service", "ls"]);
+    assert!(crate::lab::all_output(&listing).contains("The swarm does not have a leader."));
     let service = lab.docker(1, &["service", "inspect", "--format", "{{.Spec.Name}}", "steady"]);
     assert_eq!(service.trim(), "steady", "reads still respond");
     assert_eq!(lab.container_processes(1), on_first, "the tasks keep running");

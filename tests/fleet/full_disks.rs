@@ -2,7 +2,7 @@
 
 use crate::{
     disks::Disk,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// Creates a service without tasks.
@@ -12,7 +12,7 @@ const CREATE: &[&str] =
 #[test]
 fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() {
     let lab = Lab::with_whoami(3);
-    let disks: Vec<Disk> = (1..=3).map(|node| Disk::give(&lab, node, 160)).collect();
+    let disks: Vec<Disk> = (1..=3).map(|node| Disk::attach(&lab, node, 160)).collect();
     lab.wait_until_ready();
     for name in ["one", "two", "three"] {
         lab.docker(1, &[CREATE, &[name, "whoami"]].concat());
@@ -32,7 +32,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     let mut output_text = String::new();
     lab.wait("writes are rejected", || {
         let created = create();
-        output_text = both(&created);
+        output_text = all_output(&created);
         if created.status.success() {
             lab.docker(1, &["service", "rm", "four"]);
         }
@@ -48,8 +48,8 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     });
     lab.start(leader);
     lab.wait_until_ready();
-    let listed = lab.docker(leader, &["service", "ls", "--format", "{{.Name}}"]);
-    assert_eq!(listed.trim(), "three");
+    let listing = lab.docker(leader, &["service", "ls", "--format", "{{.Name}}"]);
+    assert_eq!(listing.trim(), "three");
     let others = |daemons: Vec<Option<u32>>| {
         (1..=3).zip(daemons).filter(|(node, _)| *node != leader).collect::<Vec<_>>()
     };
@@ -59,7 +59,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     // a response.
     lab.wait("there is free space again", || {
         let created = create();
-        created.status.success() || both(&created).contains("already exists")
+        created.status.success() || all_output(&created).contains("already exists")
     });
     drop(lab);
 }

@@ -15,7 +15,7 @@ use bramble_simulation::Random;
 use bramble_tests::figures;
 use serde_json::{Value, json};
 
-use crate::{http::ask, lab::Lab, network_faults::with_busybox};
+use crate::{http::request, lab::Lab, network_faults::with_busybox};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Valid seed requests: path, body and follow-up requests on success.
@@ -48,7 +48,7 @@ struct Fuzzer {
     lab: Lab,
     random: Random,
     /// The internal server errors seen.
-    blamed: BTreeSet<String>,
+    server_errors: BTreeSet<String>,
 }
 
 #[test]
@@ -64,21 +64,21 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
     let uploads = uploads(&lab);
     let daemon = lab.daemon(1).expect("it runs");
     let open = || fs::read_dir(format!("/proc/{daemon}/fd")).expect("it runs").count();
-    let (before, mut taken) = (open(), 0);
-    let mut fuzzer = Fuzzer { lab, random: Random::new(seed), blamed: BTreeSet::new() };
+    let (before, mut accepted) = (open(), 0);
+    let mut fuzzer = Fuzzer { lab, random: Random::new(seed), server_errors: BTreeSet::new() };
     let rounds = figures::length("BRAMBLE_FUZZ_ROUNDS", 20);
     for _ in 0..rounds {
-        taken += requests
+        accepted += requests
             .iter()
-            .filter(|(path, body, next)| fuzzer.post(path, body.clone(), next))
+            .filter(|(path, body, follow_ups)| fuzzer.post(path, body.clone(), follow_ups))
             .count();
         uploads.iter().for_each(|(line, archive)| fuzzer.upload(line, archive.clone()));
-        fuzzer.converse();
+        fuzzer.fuzz_streams();
         assert_eq!(fuzzer.lab.daemon(1), Some(daemon), "the daemon has exited");
     }
-    println!("{taken} of {} bodies were taken", rounds * requests.len());
-    assert!(fuzzer.blamed.is_empty(), "{:#?}", fuzzer.blamed);
-    assert!(taken > rounds, "some requests pass validation");
+    println!("{accepted} of {} bodies were taken", rounds * requests.len());
+    assert!(fuzzer.server_errors.is_empty(), "{:#?}", fuzzer.server_errors);
+    assert!(accepted > rounds, "some requests pass validation");
     fuzzer.lab.docker(1, &["rm", "--force", "cat"]);
     fuzzer.lab.wait("all descriptors are closed", || open() <= before + 4);
     fuzzer.lab.docker(1, &["run", "--rm", "busybox", "hostname"]);
@@ -86,26 +86,27 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
 
 /// The upload endpoints, each with a valid archive.
 fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
-    let make = "mkdir -p files/a && cd files && printf 'FROM scratch\\nCOPY . /\\n' > Dockerfile && ln -s .. a/up && \
+    let script = "mkdir -p files/a && cd files && printf 'FROM scratch\\nCOPY . /\\n' > Dockerfile && ln -s .. a/up && \
                 ln Dockerfile a/$(printf %0120d 1) && tar -c -b 1 -f ../files.tar * && cat ../files.tar";
-    let files = Command::new("sh").args(["-c", make]).current_dir(lab.directory()).output();
+    let files = Command::new("sh").args(["-c", script]).current_dir(lab.directory()).output();
     let files = files.expect("a shell").stdout;
     lab.docker(
         1,
         &["import", lab.directory().join("files.tar").to_str().expect("a path"), "small"],
     );
-    let places = [
+    let endpoints = [
         "PUT /containers/cat/archive?path=/tmp",
         "POST /images/create?fromSrc=-&repo=small",
         "POST /build?t=small",
     ];
     let image = ("POST /images/load", lab.try_docker(1, &["save", "small"]).stdout);
-    places.into_iter().map(|place| (place, files.clone())).chain([image]).collect()
+    endpoints.into_iter().map(|target| (target, files.clone())).chain([image]).collect()
 }
 
 /// The JSON pointer of every value in a body.
-fn places(value: &Value, at: &str) -> Vec<String> {
-    let below = |(key, value): (String, &Value)| places(value, &format!("{at}/{key}"));
+fn json_pointers(value: &Value, position: &str) -> Vec<String> {
+    let descend =
+        |(key, value): (String, &Value)| json_pointers(value, &format!("{position}/{key}"));
     let fields =
         value.as_object().into_iter().flatten().map(|(key, value)| (key.replace('/', "~1"), value));
     let items = value
@@ -114,41 +115,51 @@ fn places(value: &Value, at: &str) -> Vec<String> {
         .flatten()
         .zip(0..)
         .map(|(value, index)| (format!("{index}"), value));
-    fields.chain(items).flat_map(below).chain([at.to_owned()]).collect()
+    fields.chain(items).flat_map(descend).chain([position.to_owned()]).collect()
 }
 
 impl Fuzzer {
     /// Sends a mutated body and returns whether it was accepted.
-    fn post(&mut self, path: &str, mut body: Value, next: &[String]) -> bool {
+    fn post(&mut self, path: &str, mut body: Value, follow_ups: &[String]) -> bool {
         for _ in 0..self.random.between(1, 2) {
-            let place = self.random.pick(&places(&body, ""));
-            let value = body.pointer_mut(&place).expect("it exists");
-            *value = self.odd(value);
+            let target = self.random.pick(&json_pointers(&body, ""));
+            let value = body.pointer_mut(&target).expect("it exists");
+            *value = self.mutate(value);
         }
         let socket = self.lab.socket(1);
-        let mut send = |method: &str, to: &str, sent| {
-            let answer = ask(&socket, method, to, sent, TIMEOUT);
-            let answer = answer.unwrap_or_else(|| panic!("{to}: no response after {path} {body}"));
+        let mut send = |method: &str, endpoint: &str, payload| {
+            let response = request(&socket, method, endpoint, payload, TIMEOUT);
+            let response =
+                response.unwrap_or_else(|| panic!("{endpoint}: no response after {path} {body}"));
             // Docker also returns 500 when a process cannot start.
-            if answer.status == 500 && !to.ends_with("/start") {
-                self.blamed.insert(format!("{to}: {}", answer.body));
+            if response.status == 500 && !endpoint.ends_with("/start") {
+                self.server_errors.insert(format!("{endpoint}: {}", response.body));
             }
-            assert!(answer.status < 400 || answer.body["message"].is_string(), "{to}: {answer:?}");
-            answer
+            assert!(
+                response.status < 400 || response.body["message"].is_string(),
+                "{endpoint}: {response:?}"
+            );
+            response
         };
-        let answer = send("POST", path, Some(&body));
-        let id =
-            answer.body["Id"].as_str().or_else(|| answer.body["ID"].as_str()).unwrap_or_default();
+        let response = send("POST", path, Some(&body));
+        let id = response.body["Id"]
+            .as_str()
+            .or_else(|| response.body["ID"].as_str())
+            .unwrap_or_default();
         let detached = json!({"Detach": true});
-        for (method, to) in
-            next.iter().filter_map(|it| it.split_once(' ')).filter(|_| answer.status < 300)
+        for (method, endpoint) in
+            follow_ups.iter().filter_map(|it| it.split_once(' ')).filter(|_| response.status < 300)
         {
-            send(method, &to.replace("{id}", id), (to == "/exec/{id}/start").then_some(&detached));
+            send(
+                method,
+                &endpoint.replace("{id}", id),
+                (endpoint == "/exec/{id}/start").then_some(&detached),
+            );
         }
-        answer.status < 300
+        response.status < 300
     }
 
-    fn odd(&mut self, value: &Value) -> Value {
+    fn mutate(&mut self, value: &Value) -> Value {
         let numbers: Vec<Value> = serde_json::from_str(NUMBERS).expect("JSON");
         match value {
             _ if self.random.percent(15) => self.random.pick(&[
@@ -160,30 +171,31 @@ impl Fuzzer {
                 json!(7),
             ]),
             Value::Null | Value::Number(_) => self.random.pick(&numbers),
-            Value::Bool(is) => json!(!is),
-            Value::String(text) => json!(self.odd_text(text)),
+            Value::Bool(flag) => json!(!flag),
+            Value::String(text) => json!(self.mutate_text(text)),
             Value::Array(items) => json!([&items[..], items].concat()),
             Value::Object(fields) => {
-                fields.iter().map(|(key, value)| (self.odd_text(key), value.clone())).collect()
+                fields.iter().map(|(key, value)| (self.mutate_text(key), value.clone())).collect()
             }
         }
     }
 
-    fn odd_text(&mut self, text: &str) -> String {
+    fn mutate_text(&mut self, text: &str) -> String {
         let (head, tail) =
             text.split_at(text.floor_char_boundary(self.random.index(text.len() + 1)));
-        let odd = self.random.pick(&TEXTS);
+        let fragment = self.random.pick(&TEXTS);
         match self.random.index(7) {
-            0 | 1 => odd.to_owned(),
-            2 | 3 => [head, odd].concat(),
-            4 | 5 => [head, odd, tail].concat(),
+            0 | 1 => fragment.to_owned(),
+            2 | 3 => [head, fragment].concat(),
+            4 | 5 => [head, fragment, tail].concat(),
             _ => text.chars().cycle().take(5_000).collect(),
         }
     }
 
     /// Sends a mutated archive, with valid header checksums so that parsing continues.
     fn upload(&mut self, line: &str, mut archive: Vec<u8>) {
-        let used: Vec<usize> = (0..archive.len()).filter(|at| archive[*at] != 0).collect();
+        let used: Vec<usize> =
+            (0..archive.len()).filter(|position| archive[*position] != 0).collect();
         for _ in 0..self.random.between(1, 4) {
             archive[self.random.pick(&used)] = self.random.pick(b"\0\x80\xff/.01257LxS");
         }
@@ -191,8 +203,8 @@ impl Fuzzer {
             archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar"))
         {
             header[148..156].fill(b' ');
-            let sum: u32 = header.iter().copied().map(u32::from).sum();
-            header[148..155].copy_from_slice(format!("{sum:06o}\0").as_bytes());
+            let checksum: u32 = header.iter().copied().map(u32::from).sum();
+            header[148..155].copy_from_slice(format!("{checksum:06o}\0").as_bytes());
         }
         if self.random.percent(20) {
             archive.truncate(self.random.index(archive.len()));
@@ -200,34 +212,35 @@ impl Fuzzer {
         let (status, mut rest) =
             self.open(line, "Connection: close\r\nContent-Type: application/x-tar", &archive);
         let mut output_text = Vec::new();
-        let ended = rest.read_to_end(&mut output_text);
+        let result = rest.read_to_end(&mut output_text);
         assert!(
-            !ended.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
+            !result.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
             "{line} never ends"
         );
         if status >= 500 {
             let output_text = String::from_utf8_lossy(&output_text);
-            self.blamed
+            self.server_errors
                 .insert(format!("{line}: {}", output_text.lines().last().unwrap_or_default()));
         }
     }
 
     /// Sends random input over each kind of process stream and disconnects at random.
-    fn converse(&mut self) {
+    fn fuzz_streams(&mut self) {
         let exec = json!({
             "Cmd": ["busybox", "timeout", "-s", "KILL", "1", "cat"], "AttachStdin": true, "AttachStdout": true, "Tty": self.random.percent(50),
         });
-        let made = ask(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), TIMEOUT);
+        let response =
+            request(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), TIMEOUT);
         let start = format!(
             "POST /exec/{}/start",
-            made.expect("a response").body["Id"].as_str().expect("an id")
+            response.expect("a response").body["Id"].as_str().expect("an id")
         );
         let plain = "Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json";
-        let web = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: YQ==\r\nSec-WebSocket-Version: 13";
+        let websocket = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: YQ==\r\nSec-WebSocket-Version: 13";
         for (line, headers, body) in [
             (&*start, plain, "{}"),
             ("POST /containers/cat/attach?stream=1&stdin=1&stdout=1", plain, ""),
-            ("GET /containers/cat/attach/ws?stream=1&stdin=1&stdout=1", web, ""),
+            ("GET /containers/cat/attach/ws?stream=1&stdin=1&stdout=1", websocket, ""),
         ] {
             let (status, mut stream) = self.open(line, headers, body.as_bytes());
             assert_eq!(status, 101, "{line}");
@@ -262,10 +275,10 @@ impl Fuzzer {
             body.len()
         );
         let mut first = [0; 12];
-        let asked = stream
+        let result = stream
             .write_all(&[head.as_bytes(), body].concat())
             .and_then(|()| stream.read_exact(&mut first));
-        asked.unwrap_or_else(|error| panic!("{line}: {error}"));
+        result.unwrap_or_else(|error| panic!("{line}: {error}"));
         (String::from_utf8_lossy(&first[9..]).parse().expect("a status"), stream)
     }
 }

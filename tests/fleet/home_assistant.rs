@@ -16,20 +16,20 @@ use serde_json::{Value, json};
 
 use crate::{
     lab::Lab,
-    telemetry::{Broker, reporting},
+    telemetry::{Broker, mqtt_lab},
 };
 
 /// Each entity's state and attributes, by ID.
 type Entities = Arc<Mutex<BTreeMap<String, (String, Value)>>>;
 
 /// A Home Assistant on node 3's network, beside the broker.
-struct Home {
+struct HomeAssistant {
     process: Child,
-    orders: ChildStdin,
+    stdin: ChildStdin,
     entities: Entities,
 }
 
-impl Home {
+impl HomeAssistant {
     fn start(lab: &Lab) -> Self {
         let python = env::var_os("BRAMBLE_HOME_ASSISTANT");
         let python = python.expect("BRAMBLE_HOME_ASSISTANT: use `tests/run home-assistant`");
@@ -45,7 +45,7 @@ impl Home {
             .spawn()
             .expect("it is installed");
         let entities = Entities::default();
-        let (reader, seen) = (process.stdout.take().expect("a pipe"), Arc::clone(&entities));
+        let (reader, states) = (process.stdout.take().expect("a pipe"), Arc::clone(&entities));
         std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
                 let line: Value = serde_json::from_str(&line).expect("it writes JSON");
@@ -54,21 +54,27 @@ impl Home {
                 if let Some(kind) = line["attributes"]["event_type"].as_str() {
                     id = format!("{id}/{kind}");
                 }
-                let mut seen = seen.lock().expect("no panic");
+                let mut states = states.lock().expect("no panic");
                 match line["state"].as_str() {
-                    Some(state) => seen.insert(id, (state.to_owned(), line["attributes"].clone())),
-                    None => seen.remove(&id),
+                    Some(state) => {
+                        states.insert(id, (state.to_owned(), line["attributes"].clone()))
+                    }
+                    None => states.remove(&id),
                 };
             }
         });
-        let orders = process.stdin.take().expect("a pipe");
-        let home = Self { process, orders, entities };
-        lab.wait("Home Assistant has started", || home.shows("home", "ready"));
+        let stdin = process.stdin.take().expect("a pipe");
+        let home = Self { process, stdin, entities };
+        lab.wait("Home Assistant has started", || home.has_state("home", "ready"));
         home
     }
 
-    fn shows(&self, entity: &str, state: &str) -> bool {
-        self.entities.lock().expect("no panic").get(entity).is_some_and(|(is, _)| is == state)
+    fn has_state(&self, entity: &str, state: &str) -> bool {
+        self.entities
+            .lock()
+            .expect("no panic")
+            .get(entity)
+            .is_some_and(|(actual, _)| actual == state)
     }
 
     /// The number of entities of the named device.
@@ -85,12 +91,12 @@ impl Home {
     /// Calls a service, as the user interface does.
     fn call(&mut self, domain: &str, service: &str, mut data: Value, entity: &str) {
         data["entity_id"] = entity.into();
-        let order = json!({"domain": domain, "service": service, "data": data});
-        writeln!(self.orders, "{order}").expect("it listens");
+        let request = json!({"domain": domain, "service": service, "data": data});
+        writeln!(self.stdin, "{request}").expect("it listens");
     }
 }
 
-impl Drop for Home {
+impl Drop for HomeAssistant {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -99,67 +105,67 @@ impl Drop for Home {
 
 #[test]
 fn home_assistant_shows_and_controls_nodes_and_services() {
-    let lab = reporting();
+    let lab = mqtt_lab();
     let _broker = Broker::start(&lab);
-    let mut home = Home::start(&lab);
+    let mut home = HomeAssistant::start(&lab);
     for node in 1..=3 {
         let name = format!("board{node}");
         lab.wait("each node is a device", || {
-            home.shows(&format!("sensor.{name}_state"), "ready")
-                && home.shows(&format!("binary_sensor.{name}_problems"), "off")
-                && home.shows(&format!("switch.{name}_takes_tasks"), "on")
+            home.has_state(&format!("sensor.{name}_state"), "ready")
+                && home.has_state(&format!("binary_sensor.{name}_problems"), "off")
+                && home.has_state(&format!("switch.{name}_takes_tasks"), "on")
         });
     }
-    lab.wait("the cluster is a device", || home.shows("sensor.bramble_boards", "3"));
+    lab.wait("the cluster is a device", || home.has_state("sensor.bramble_boards", "3"));
 
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "2", "whoami"];
     lab.docker(1, &create);
     lab.wait("the service is a device", || {
-        home.shows("sensor.web_state", "running") && home.shows("sensor.web_running", "2")
+        home.has_state("sensor.web_state", "running") && home.has_state("sensor.web_running", "2")
     });
     home.call("number", "set_value", json!({"value": 4}), "number.web_replicas");
-    lab.wait("it is scaled", || home.shows("sensor.web_running", "4"));
+    lab.wait("it is scaled", || home.has_state("sensor.web_running", "4"));
     assert_eq!(lab.running(1, "web").len(), 4);
     let forced =
         || lab.get(1, "/services/web").map(|it| it["Spec"]["TaskTemplate"]["ForceUpdate"].clone());
     home.call("button", "press", json!({}), "button.web_restart");
     lab.wait("its tasks are restarted", || {
-        forced() == Some(1.into()) && home.shows("sensor.web_state", "running")
+        forced() == Some(1.into()) && home.has_state("sensor.web_state", "running")
     });
-    lab.wait("no update is offered", || home.shows("update.web_image", "off"));
+    lab.wait("no update is offered", || home.has_state("update.web_image", "off"));
     lab.docker(1, &["create", "--name", "newer", "whoami"]);
     let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "whoami"]);
     lab.wait("a newer image is offered", || {
         // Home Assistant installs nothing while the restart is still being monitored.
         let is_idle =
             home.entities.lock().expect("no panic")["update.web_image"].1["in_progress"] == false;
-        is_idle && home.shows("update.web_image", "on")
+        is_idle && home.has_state("update.web_image", "on")
     });
     home.call("update", "install", json!({}), "update.web_image");
     lab.wait("it is installed", || {
-        home.shows("update.web_image", "off") && home.shows("sensor.web_state", "running")
+        home.has_state("update.web_image", "off") && home.has_state("sensor.web_state", "running")
     });
     assert!(lab.docker(1, &["service", "inspect", "web"]).contains(newer.trim()));
     home.call("switch", "turn_off", json!({}), "switch.board1_takes_tasks");
     lab.wait("the node is drained", || {
-        home.shows("sensor.board1_state", "drained") && !lab.running(2, "web").contains(&1)
+        home.has_state("sensor.board1_state", "drained") && !lab.running(2, "web").contains(&1)
     });
     home.call("switch", "turn_on", json!({}), "switch.board1_takes_tasks");
-    lab.wait("it takes tasks again", || home.shows("sensor.board1_state", "ready"));
+    lab.wait("it takes tasks again", || home.has_state("sensor.board1_state", "ready"));
 
     // A cut link does not even close connections. The broker is on node 3's network.
     let lost = lab.leader(3).filter(|leader| *leader != 3).unwrap_or(2);
     let name = format!("board{lost}");
     lab.cut(lost);
-    let noticed = lab.wait("a lost node is unavailable", || {
-        home.shows(&format!("binary_sensor.{name}_problems"), "unavailable")
+    let elapsed = lab.wait("a lost node is unavailable", || {
+        home.has_state(&format!("binary_sensor.{name}_problems"), "unavailable")
     });
-    figures::tell("home-assistant-offline", noticed.as_secs_f64(), "s");
+    figures::record("home-assistant-offline", elapsed.as_secs_f64(), "s");
     lab.wait("an event is fired", || {
         home.attribute("event.bramble_event/board_down", "board") == name.as_str()
     });
     lab.wait("the service keeps running", || {
-        home.shows("sensor.web_state", "running") && home.shows("sensor.web_running", "4")
+        home.has_state("sensor.web_state", "running") && home.has_state("sensor.web_running", "4")
     });
 
     lab.docker(3, &["service", "rm", "web"]);

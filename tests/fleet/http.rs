@@ -14,13 +14,13 @@ use serde_json::Value;
 pub struct Response {
     pub status: u16,
     /// Whether it is marked as possibly stale.
-    pub is_old: bool,
+    pub is_stale: bool,
     /// The JSON body; null if there is none.
     pub body: Value,
 }
 
 /// Sends a request; `None` if the response is incomplete and the outcome unknown.
-pub fn ask(
+pub fn request(
     socket: &Path,
     method: &str,
     path: &str,
@@ -37,15 +37,15 @@ pub fn ask(
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
     stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The server may reject a request without reading its body.
     if stream
-        .read_to_end(&mut answer)
+        .read_to_end(&mut response)
         .is_err_and(|error| error.kind() != ErrorKind::ConnectionReset)
     {
         return None;
     }
-    parse(&String::from_utf8(answer).ok()?)
+    parse(&String::from_utf8(response).ok()?)
 }
 
 /// The first line of a stream of JSON.
@@ -67,16 +67,16 @@ fn parse(text: &str) -> Option<Response> {
         false => body.to_owned(),
     };
     let body = if body.is_empty() { Value::Null } else { serde_json::from_str(&body).ok()? };
-    Some(Response { status, is_old: head.contains("\r\nbramble-state-age:"), body })
+    Some(Response { status, is_stale: head.contains("\r\nbramble-state-age:"), body })
 }
 
 fn unchunk(mut body: &str) -> String {
-    let mut whole = String::new();
+    let mut decoded = String::new();
     while let Some((length, rest)) = body.split_once("\r\n") {
         let Ok(length) = usize::from_str_radix(length.trim(), 16) else { break };
         let Some(chunk) = rest.get(..length) else { break };
-        whole.push_str(chunk);
+        decoded.push_str(chunk);
         body = rest.get(length + 2..).unwrap_or_default();
     }
-    whole
+    decoded
 }

@@ -7,7 +7,7 @@ use bramble_images::{FileContent, ImageBuilder};
 use crate::{
     dashboard::browse,
     ingress::fixture,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// Debian's `redis-check-rdb` is the server when it is started under that name.
@@ -42,7 +42,7 @@ fn write_image(archive: &Path) {
     let mut libraries = BTreeSet::new();
     for (path, program) in PROGRAMS {
         image = image.file(path, FileContent::Copy(program.into()), 0o755);
-        let linked = both(&Command::new("ldd").arg(program).output().expect("ldd starts"));
+        let linked = all_output(&Command::new("ldd").arg(program).output().expect("ldd starts"));
         let paths = linked.split_whitespace().filter(|word| word.starts_with('/'));
         libraries.extend(paths.map(str::to_owned));
     }

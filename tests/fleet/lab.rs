@@ -13,12 +13,12 @@ use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::figures;
 use serde_json::Value;
 
-use crate::http::ask;
+use crate::http::request;
 
 /// The timeout for any operation, long enough for a busy host.
 const TIMEOUT: Duration = Duration::from_secs(180);
 /// The poll interval, and a shorter one for measurements.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 static COUNTER: AtomicU32 = AtomicU32::new(0);
@@ -30,7 +30,7 @@ pub struct Lab {
     machine: Option<PathBuf>,
     pub nodes: u8,
     /// The output of `bramble lab up`.
-    pub said: String,
+    pub up_output: String,
 }
 
 impl Lab {
@@ -46,11 +46,11 @@ impl Lab {
     }
 
     /// Starts standalone nodes.
-    pub fn by_hand(nodes: u8) -> Self {
+    pub fn standalone(nodes: u8) -> Self {
         Self::new(nodes, None, &["--by-hand"])
     }
 
-    fn new(nodes: u8, machine: Option<PathBuf>, more: &[&str]) -> Self {
+    fn new(nodes: u8, machine: Option<PathBuf>, extra: &[&str]) -> Self {
         assert!(
             is_root(),
             "the fleet tests make network namespaces and containers: run them as root"
@@ -59,9 +59,10 @@ impl Lab {
         let directory =
             PathBuf::from(format!("/run/bramble-fleet-{}-{number}", std::process::id()));
         let isolated: &[&str] = if machine.is_none() { &["--isolated"] } else { &[] };
-        let mut lab = Self { directory, machine, nodes, said: String::new() };
+        let mut lab = Self { directory, machine, nodes, up_output: String::new() };
         let nodes = nodes.to_string();
-        lab.said = lab.bramble(&[&["lab", "up", "--boards", &nodes], isolated, more].concat());
+        lab.up_output =
+            lab.bramble(&[&["lab", "up", "--boards", &nodes], isolated, extra].concat());
         lab
     }
 
@@ -70,7 +71,7 @@ impl Lab {
         let lab = Self::up(nodes);
         let archive = lab.directory.join("whoami.tar");
         let archive = archive.to_str().expect("a path");
-        if figures::are_wanted() {
+        if figures::is_recording() {
             lab.bramble(&["image", "whoami", "--output", archive]);
         } else {
             write_small_whoami(archive);
@@ -86,7 +87,7 @@ impl Lab {
     /// Runs `bramble` against this lab, and panics if it fails.
     pub fn bramble(&self, arguments: &[&str]) -> String {
         let output = self.try_bramble(arguments);
-        assert!(output.status.success(), "bramble {arguments:?}: {}", both(&output));
+        assert!(output.status.success(), "bramble {arguments:?}: {}", all_output(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -110,7 +111,7 @@ impl Lab {
     /// Runs the Docker CLI against a node, and panics if it fails.
     pub fn docker(&self, node: u8, arguments: &[&str]) -> String {
         let output = self.try_docker(node, arguments);
-        assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
+        assert!(output.status.success(), "docker {arguments:?}: {}", all_output(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -176,8 +177,8 @@ impl Lab {
 
     /// Sends a GET request to a node. Returns `None` unless it succeeds with JSON.
     pub fn get(&self, node: u8, path: &str) -> Option<Value> {
-        let answer = ask(&self.socket(node), "GET", path, None, Duration::from_secs(5))?;
-        (answer.status == 200).then_some(answer.body)
+        let response = request(&self.socket(node), "GET", path, None, Duration::from_secs(5))?;
+        (response.status == 200).then_some(response.body)
     }
 
     /// The leader, as `node` sees it.
@@ -185,7 +186,7 @@ impl Lab {
         let nodes = self.get(node, "/nodes")?;
         let leader =
             nodes.as_array()?.iter().find(|node| node["ManagerStatus"]["Leader"] == true)?;
-        number_of(leader)
+        node_number(leader)
     }
 
     /// The node of each running task that is desired to run.
@@ -200,22 +201,22 @@ impl Lab {
         };
         let node_of = |task: &Value| {
             let node = nodes.as_array()?.iter().find(|node| node["ID"] == task["NodeID"])?;
-            number_of(node)
+            node_number(node)
         };
         tasks.as_array().into_iter().flatten().filter(is_running).filter_map(node_of).collect()
     }
 
     /// Waits for a condition and returns how long that took.
-    pub fn wait(&self, what: &str, mut holds: impl FnMut() -> bool) -> Duration {
+    pub fn wait(&self, description: &str, mut condition: impl FnMut() -> bool) -> Duration {
         let started = Instant::now();
-        let pause = if figures::are_wanted() { FAST_POLL_INTERVAL } else { PAUSE };
-        while !holds() {
+        let interval = if figures::is_recording() { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
+        while !condition() {
             assert!(
                 started.elapsed() < TIMEOUT,
-                "{what}: timed out after {TIMEOUT:?}\n{}",
+                "{description}: timed out after {TIMEOUT:?}\n{}",
                 self.diagnostics()
             );
-            std::thread::sleep(pause);
+            std::thread::sleep(interval);
         }
         started.elapsed()
     }
@@ -255,27 +256,27 @@ impl Lab {
     }
 
     /// The supervisor and the daemon of a node.
-    pub fn own_processes(&self, node: u8) -> Vec<u32> {
+    pub fn node_processes(&self, node: u8) -> Vec<u32> {
         std::iter::once(self.supervisor(node)).chain(self.daemon(node)).collect()
     }
 
     /// The init processes of a node's containers.
     pub fn container_processes(&self, node: u8) -> Vec<u32> {
-        let own = self.own_processes(node);
+        let own = self.node_processes(node);
         children(self.supervisor(node)).into_iter().filter(|pid| !own.contains(pid)).collect()
     }
 
     /// The nodes' logs, for failure messages.
     pub fn diagnostics(&self) -> String {
-        let mut story = String::new();
+        let mut diagnostics = String::new();
         for node in 1..=self.nodes {
             let log = std::fs::read_to_string(self.directory.join(node.to_string()).join("log"));
             let log = log.unwrap_or_default();
             let tail: Vec<&str> = log.lines().rev().take(25).collect();
-            story.push_str(&format!("-- board {node}\n"));
-            story.extend(tail.into_iter().rev().map(|line| format!("{line}\n")));
+            diagnostics.push_str(&format!("-- board {node}\n"));
+            diagnostics.extend(tail.into_iter().rev().map(|line| format!("{line}\n")));
         }
-        story
+        diagnostics
     }
 
     /// A node's API socket.
@@ -301,13 +302,13 @@ impl Drop for Lab {
             eprintln!("{}", panic.unwrap_or_default());
         } else {
             assert_eq!(panic, None);
-            assert!(output.status.success(), "bramble lab down: {}", both(&output));
+            assert!(output.status.success(), "bramble lab down: {}", all_output(&output));
             assert!(!self.directory.exists(), "the lab's directory is left behind");
         }
     }
 }
 
-pub fn both(output: &Output) -> String {
+pub fn all_output(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -330,7 +331,7 @@ pub(crate) fn write_small_whoami(archive: &str) {
     image.write_archive(&"whoami".parse().expect("a name"), file).expect("it is written");
 }
 
-fn number_of(node: &Value) -> Option<u8> {
+fn node_number(node: &Value) -> Option<u8> {
     node["Description"]["Hostname"].as_str()?.strip_prefix("board")?.parse().ok()
 }
 

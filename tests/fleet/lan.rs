@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     project::Project,
 };
 
@@ -74,13 +74,13 @@ impl Drop for Router {
 
 fn ip(lab: &Lab, node: u8, arguments: &str) -> String {
     let output = lab.on_node(node, "ip").args(arguments.split(' ')).output().unwrap();
-    assert!(output.status.success(), "ip {arguments}: {}", both(&output));
-    both(&output)
+    assert!(output.status.success(), "ip {arguments}: {}", all_output(&output));
+    all_output(&output)
 }
 
 /// Deploys a dnsmasq image that resolves `nas.lan` to `192.0.2.VERSION`.
 fn deploy_dnsmasq(project: &Project, version: u8) {
-    let linked = both(&Command::new("ldd").arg(DNSMASQ).output().unwrap());
+    let linked = all_output(&Command::new("ldd").arg(DNSMASQ).output().unwrap());
     let record = format!("--address=/nas.lan/192.0.2.{version}");
     let mut image = ImageBuilder::new()
         .file("/etc/passwd", FileContent::Bytes("nobody:x:65534:65534::/:/\n".into()), 0o644)
@@ -117,7 +117,7 @@ fn await_dns_and_dhcp(lab: &Lab, computer: &Computer, version: u8) {
         lab.wait(line, || {
             let output =
                 computer.command("timeout").args(["1", "busybox"]).args(line.split(' ')).output();
-            both(&output.unwrap()).contains(&expected)
+            all_output(&output.unwrap()).contains(&expected)
         });
     }
 }
@@ -126,7 +126,7 @@ fn await_dns_and_dhcp(lab: &Lab, computer: &Computer, version: u8) {
 fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
     const NODES: [u8; 3] = [1, 2, 3];
     let project = Project::new(3);
-    let (lab, computer) = (&project.lab, Computer::beside(&project.lab));
+    let (lab, computer) = (&project.lab, Computer::attach(&project.lab));
     let hosts = NODES.map(|node| format!("--dhcp-host=board{node},10.67.0.{node}"));
     let router =
         Router(computer.command(DNSMASQ).args(OPTIONS.split(' ')).args(hosts).spawn().unwrap());
@@ -172,7 +172,7 @@ fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
 #[test]
 fn a_macvlan_task_starts_on_a_node_that_has_no_lease() {
     let project = Project::new(1);
-    let (lab, computer) = (&project.lab, Computer::beside(&project.lab));
+    let (lab, computer) = (&project.lab, Computer::attach(&project.lab));
     ip(lab, 1, "-4 address flush dev eth0");
     deploy_dnsmasq(&project, 1);
     ip(lab, 1, "address add 169.254.7.7/16 dev eth0");

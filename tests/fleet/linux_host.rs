@@ -1,7 +1,7 @@
 //! A node beside dockerd, the host's firewall and systemd's network services. `tests/debian/` tests
 //! the package under systemd.
 
-use crate::{computer::Computer, dockerd::Dockerd, lab::both, project::Project};
+use crate::{computer::Computer, dockerd::Dockerd, lab::all_output, project::Project};
 
 const TRACE: &str = "bramble network trace web";
 const DROPS: &str = "the host firewall drops";
@@ -22,8 +22,8 @@ fn serve(nodes: u8) -> Project {
 #[track_caller]
 fn on_host(project: &Project, line: &str) -> String {
     let output = project.lab.on_node(1, "sh").args(["-ec", line]).output().unwrap();
-    assert!(output.status.success(), "{line}: {}", both(&output));
-    both(&output)
+    assert!(output.status.success(), "{line}: {}", all_output(&output));
+    all_output(&output)
 }
 
 fn is_served(client: &Computer, seconds: &str) -> bool {
@@ -46,10 +46,10 @@ fn follow_advice(project: &Project, client: &Computer) {
 #[test]
 fn ports_work_beside_dockerd_and_the_administrators_rules_apply() {
     let project = serve(2);
-    let client = Computer::beside(&project.lab);
+    let client = Computer::attach(&project.lab);
     // dockerd sets its policy only if forwarding is off.
     on_host(&project, "echo 0 >/proc/sys/net/ipv4/ip_forward");
-    let _dockerd = Dockerd::beside(&project.lab, 1);
+    let _dockerd = Dockerd::attach(&project.lab, 1);
     let rules = || on_host(&project, "iptables -S FORWARD");
     project.lab.wait("the exemption", || rules().contains("BRAMBLE-FORWARD"));
     assert!(rules().contains("-P FORWARD DROP"));
@@ -70,7 +70,7 @@ fn ports_work_beside_dockerd_and_the_administrators_rules_apply() {
 #[test]
 fn the_advice_opens_each_kind_of_firewall() {
     let project = serve(1);
-    let client = Computer::beside(&project.lab);
+    let client = Computer::attach(&project.lab);
     project.run("docker network create own && docker run -d --name peer --network own busybox");
     let iptables = |name: &str| {
         format!(
@@ -94,9 +94,9 @@ fn the_advice_opens_each_kind_of_firewall() {
         follow_advice(&project, &client);
         project.run("docker exec peer nslookup -type=a peer.");
     }
-    project
-        .lab
-        .wait("the warnings clear", || !both(&project.shell("bramble doctor")).contains(DROPS));
+    project.lab.wait("the warnings clear", || {
+        !all_output(&project.shell("bramble doctor")).contains(DROPS)
+    });
 }
 
 #[test]

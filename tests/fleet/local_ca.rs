@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use bramble_recovery::{ReadError, RecoveryKey, read_backup};
 
-use crate::{ingress::fixture::Home, lab::both};
+use crate::{ingress::fixture::Home, lab::all_output};
 
 const CA: &str = "bramble ingress ca";
 const VAULT: &str = "https://vault.local";
@@ -106,7 +106,7 @@ pub(crate) fn await_trusted(home: &Home, host: u8, url: &str) -> String {
 fn served(home: &Home, name: &str, port: u16) -> Option<String> {
     let mut client = home.computer.command("timeout");
     client.args(["10", "openssl", "s_client", "-servername", name, &format!("10.67.0.1:{port}")]);
-    let text = both(&client.output().unwrap());
+    let text = all_output(&client.output().unwrap());
     Some(text.split_once("BEGIN CERTIFICATE")?.1.split_once("END CERTIFICATE")?.0.to_owned())
 }
 

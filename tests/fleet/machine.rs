@@ -9,7 +9,7 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// The names of the host and its neighbours, and the neighbours' addresses.
 const MACHINE: &str = "machine";
@@ -30,23 +30,25 @@ impl Machine {
         fs::create_dir_all(&directory).expect("a namespace directory");
         let machine = Self { directory };
         machine.add(MACHINE);
-        machine.must(MACHINE, "echo 0 > /proc/sys/net/ipv4/ip_forward");
+        machine.run_checked(MACHINE, "echo 0 > /proc/sys/net/ipv4/ip_forward");
         for (number, (name, address)) in NEIGHBOURS.iter().enumerate() {
             machine.add(name);
-            let there = machine.network(name);
-            machine.must(
+            let namespace = machine.network(name);
+            machine.run_checked(
                 MACHINE,
                 &format!(
                     "ip link add eth{number} type veth peer name eth0 netns {}
                      ip address add {address}0/24 dev eth{number}
                      ip link set eth{number} up",
-                    there.display()
+                    namespace.display()
                 ),
             );
-            machine
-                .must(name, &format!("ip address add {address}/24 dev eth0; ip link set eth0 up"));
+            machine.run_checked(
+                name,
+                &format!("ip address add {address}/24 dev eth0; ip link set eth0 up"),
+            );
             // Give them a route through the host, as an attacker would have.
-            machine.must(name, &format!("ip route add default via {address}0"));
+            machine.run_checked(name, &format!("ip route add default via {address}0"));
         }
         machine
     }
@@ -66,16 +68,16 @@ impl Machine {
     }
 
     /// Runs a shell script in the network namespace of the host or a neighbour.
-    fn run(&self, name: &str, lines: &str) -> Output {
+    fn run(&self, name: &str, script: &str) -> Output {
         let mut shell = Command::new("nsenter");
-        shell.arg(format!("--net={}", self.network(name).display())).args(["sh", "-ec", lines]);
+        shell.arg(format!("--net={}", self.network(name).display())).args(["sh", "-ec", script]);
         shell.output().expect("nsenter starts")
     }
 
-    fn must(&self, name: &str, lines: &str) -> String {
-        let output = self.run(name, lines);
-        assert!(output.status.success(), "{name}: {lines}: {}", both(&output));
-        both(&output)
+    fn run_checked(&self, name: &str, script: &str) -> String {
+        let output = self.run(name, script);
+        assert!(output.status.success(), "{name}: {script}: {}", all_output(&output));
+        all_output(&output)
     }
 
     fn reaches(&self, name: &str, address: &str) -> bool {
@@ -88,7 +90,7 @@ impl Machine {
 
     /// All of the host's network state that a lab could change.
     fn state(&self) -> String {
-        self.must(
+        self.run_checked(
             MACHINE,
             "ip -4 address; ip -j link; ip -4 route show table all; ip rule; nft list ruleset
              grep -r . /proc/sys/net/ipv4/conf /proc/sys/net/ipv4/ip_forward",
@@ -105,7 +107,7 @@ impl Drop for Machine {
     }
 }
 
-fn is_out(lab: &Lab, address: &str) -> bool {
+fn has_egress(lab: &Lab, address: &str) -> bool {
     let ping = ["lab", "exec", "1", "--", "ping", "-q", "-c", "1", "-W", "1", address];
     lab.try_bramble(&ping).status.success()
 }
@@ -115,7 +117,7 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     let machine = Machine::new();
     let before = machine.state();
     let lab = machine.lab(2);
-    assert!(lab.said.contains("10.67.0.2"), "it prints the node addresses: {}", lab.said);
+    assert!(lab.up_output.contains("10.67.0.2"), "it prints the node addresses: {}", lab.up_output);
     lab.wait("the host reaches a dashboard", || {
         let page =
             "curl --silent --insecure --max-time 5 --output /dev/null https://10.67.0.2:7443";
@@ -123,20 +125,20 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     });
     for (name, address) in NEIGHBOURS {
         // With NAT, a neighbour needs no route to the nodes.
-        machine.must(name, "ip route add unreachable 10.67.0.0/16");
-        assert!(is_out(&lab, address), "a node reaches {name}");
-        machine.must(name, "ip route del unreachable 10.67.0.0/16");
+        machine.run_checked(name, "ip route add unreachable 10.67.0.0/16");
+        assert!(has_egress(&lab, address), "a node reaches {name}");
+        machine.run_checked(name, "ip route del unreachable 10.67.0.0/16");
     }
 
     let node = lab.directory().join("1/resolv.conf");
     fs::write(&node, "nameserver 192.0.2.53\n").expect("the node has resolvers of its own");
-    let seen = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.supervisor(1)));
-    assert_eq!(seen.expect("the node has the file"), "nameserver 192.0.2.53\n");
+    let content = fs::read_to_string(format!("/proc/{}/root/etc/resolv.conf", lab.supervisor(1)));
+    assert_eq!(content.expect("the node has the file"), "nameserver 192.0.2.53\n");
 
     assert!(machine.reaches("internet", "192.0.2.10"), "the neighbour reaches the host");
     assert!(!machine.reaches("internet", "10.67.0.1"), "a neighbour reaches a node");
     assert!(!machine.reaches("internet", "198.51.100.1"), "the host has become a router");
-    machine.must(MACHINE, "nft flush chain ip bramble-lab0 forward");
+    machine.run_checked(MACHINE, "nft flush chain ip bramble-lab0 forward");
     let is_reached = |address| machine.reaches("internet", address);
     assert!(is_reached("10.67.0.1") && is_reached("198.51.100.1"), "only the rules blocked it");
     drop(lab);
@@ -146,26 +148,31 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
 #[test]
 fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     let machine = Machine::new();
-    machine.must(
+    machine.run_checked(
         MACHINE,
         "nft add table ip filter
          nft 'add chain ip filter FORWARD { type filter hook forward priority 0; policy drop; }'",
     );
     let before = machine.state();
     let first = machine.lab(1);
-    assert!(!is_out(&first, "192.0.2.1"), "the host's own firewall is unchanged");
-    let advice = first.said.lines().map(str::trim).filter(|line| line.starts_with("nft insert"));
+    assert!(!has_egress(&first, "192.0.2.1"), "the host's own firewall is unchanged");
+    let advice =
+        first.up_output.lines().map(str::trim).filter(|line| line.starts_with("nft insert"));
     let advice: Vec<_> = advice.collect();
-    assert_eq!(advice.len(), 2, "it reports why egress is blocked: {}", first.said);
-    machine.must(MACHINE, &advice.join("\n"));
-    assert!(is_out(&first, "192.0.2.1"), "the advice helps");
+    assert_eq!(advice.len(), 2, "it reports why egress is blocked: {}", first.up_output);
+    machine.run_checked(MACHINE, &advice.join("\n"));
+    assert!(has_egress(&first, "192.0.2.1"), "the advice helps");
 
     let second = machine.lab(1);
-    assert!(second.said.contains("10.67.1.1"), "it has a network of its own: {}", second.said);
-    assert!(machine.reaches(MACHINE, "10.67.1.1") && !is_out(&first, "10.67.1.1"));
+    assert!(
+        second.up_output.contains("10.67.1.1"),
+        "it has a network of its own: {}",
+        second.up_output
+    );
+    assert!(machine.reaches(MACHINE, "10.67.1.1") && !has_egress(&first, "10.67.1.1"));
     drop(second);
-    assert!(is_out(&first, "192.0.2.1"), "the first lab still has egress");
+    assert!(has_egress(&first, "192.0.2.1"), "the first lab still has egress");
     drop(first);
-    machine.must(MACHINE, "nft flush chain ip filter FORWARD");
+    machine.run_checked(MACHINE, "nft flush chain ip filter FORWARD");
     assert_eq!(machine.state(), before);
 }

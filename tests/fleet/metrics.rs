@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// The metrics that "Node Exporter Full" queries on its first page and to discover nodes
 /// (rfmoz/grafana-dashboards, April 2026).
@@ -73,23 +73,30 @@ fn every_metric_that_popular_dashboards_query_is_exposed() {
     let service = ["service", "create", "--name", "web", "--mode", "global", "--container-label"];
     lab.docker(1, &[&service[..], &[stack, "whoami"]].concat());
     let text = read(&lab, "/metrics");
-    for wanted in NODE_EXPORTER_FULL.lines().chain(SWARMPROM.lines()).filter(|it| !it.is_empty()) {
-        assert!(text.lines().any(|line| is_of(line, wanted)), "{wanted} is missing:\n{text}");
+    for expected in NODE_EXPORTER_FULL.lines().chain(SWARMPROM.lines()).filter(|it| !it.is_empty())
+    {
+        assert!(
+            text.lines().any(|line| matches_metric(line, expected)),
+            "{expected} is missing:\n{text}"
+        );
     }
-    assert_eq!(complaints(&text), "");
+    assert_eq!(lint(&text), "");
     let all = read(&lab, "/metrics/cluster");
-    assert_eq!(complaints(&all), "");
+    assert_eq!(lint(&all), "");
     for node in ["board1", "board2"] {
-        let wanted = format!("node_uname_info{{instance=\"{node}\",nodename=\"{node}\"}}");
-        assert!(all.lines().any(|line| is_of(line, &wanted)), "{wanted} is missing:\n{all}");
+        let expected = format!("node_uname_info{{instance=\"{node}\",nodename=\"{node}\"}}");
+        assert!(
+            all.lines().any(|line| matches_metric(line, &expected)),
+            "{expected} is missing:\n{all}"
+        );
     }
     let targets = lab.get(2, "/metrics/targets").expect("the nodes");
     assert_eq!(targets.as_array().map(Vec::len), Some(2), "{targets}");
 }
 
 /// Whether a line is a sample of the wanted metric with all of its labels.
-fn is_of(line: &str, wanted: &str) -> bool {
-    let (name, labels) = wanted.split_once('{').unwrap_or((wanted, ""));
+fn matches_metric(line: &str, expected: &str) -> bool {
+    let (name, labels) = expected.split_once('{').unwrap_or((expected, ""));
     let rest = line.strip_prefix(name).filter(|rest| rest.starts_with(['{', ' ']));
     let labels = labels.trim_end_matches('}').split(',');
     rest.is_some_and(|rest| labels.clone().all(|label| rest.contains(label)))
@@ -98,22 +105,22 @@ fn is_of(line: &str, wanted: &str) -> bool {
 fn read(lab: &Lab, path: &str) -> String {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--show-error", "--fail", "--unix-socket"]).arg(lab.socket(1));
-    let answer = curl.arg(format!("http://board{path}")).output().expect("curl is installed");
-    assert!(answer.status.success(), "{}", both(&answer));
-    String::from_utf8(answer.stdout).expect("it is text")
+    let response = curl.arg(format!("http://board{path}")).output().expect("curl is installed");
+    assert!(response.status.success(), "{}", all_output(&response));
+    String::from_utf8(response.stdout).expect("it is text")
 }
 
 /// The findings of `promtool`, which also objects to node_exporter's own memory metric names.
-fn complaints(text: &str) -> String {
+fn lint(text: &str) -> String {
     let promtool = env::var_os("BRAMBLE_PROMTOOL");
     let promtool = promtool.expect("BRAMBLE_PROMTOOL: use `tests/run fleet`");
-    let mut judge = Command::new(Path::new(&promtool));
-    judge.args(["check", "metrics"]).stdin(Stdio::piped());
-    let mut judge = judge.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("promtool");
-    let mut input = judge.stdin.take().expect("a pipe");
+    let mut child = Command::new(Path::new(&promtool));
+    child.args(["check", "metrics"]).stdin(Stdio::piped());
+    let mut child = child.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("promtool");
+    let mut input = child.stdin.take().expect("a pipe");
     input.write_all(text.as_bytes()).expect("it is read");
     drop(input);
-    let output_text = both(&judge.wait_with_output().expect("it ends"));
-    let complaints = output_text.lines().filter(|line| !line.starts_with("node_memory_"));
-    complaints.collect::<Vec<_>>().join("\n")
+    let output_text = all_output(&child.wait_with_output().expect("it ends"));
+    let warnings = output_text.lines().filter(|line| !line.starts_with("node_memory_"));
+    warnings.collect::<Vec<_>>().join("\n")
 }

@@ -10,7 +10,7 @@ use bramble_tests::registry;
 
 use crate::{
     computer::{Computer, ip},
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 struct Nas {
@@ -20,7 +20,7 @@ struct Nas {
 
 impl Nas {
     fn start(lab: &Lab) -> Self {
-        let mut nas = Self { computer: Computer::beside(lab), servers: Vec::new() };
+        let mut nas = Self { computer: Computer::attach(lab), servers: Vec::new() };
         let directory = nas.computer.directory.clone();
         fs::create_dir_all(&directory).unwrap();
         for name in ["trusted", "unknown"] {
@@ -68,7 +68,7 @@ impl Nas {
         let mut shell = self.computer.command("sh");
         let output =
             shell.current_dir(&self.computer.directory).args(["-c", line]).output().unwrap();
-        println!("{}", both(&output));
+        println!("{}", all_output(&output));
         output.status.success()
     }
 
@@ -137,6 +137,10 @@ fn a_node_reaches_self_signed_servers_by_local_names() {
         ("nas.local:5001/large", "max_unpacked_size"),
     ] {
         let output = lab.try_docker(1, &["pull", image]);
-        assert!(!output.status.success() && both(&output).contains(reason), "{}", both(&output));
+        assert!(
+            !output.status.success() && all_output(&output).contains(reason),
+            "{}",
+            all_output(&output)
+        );
     }
 }

@@ -19,9 +19,9 @@ use bramble_tests::{
 
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
-    network_costs::server_beside,
-    networks::{PACE, nodes, port},
+    lab::{Lab, all_output},
+    network_costs::listen_in,
+    networks::{REQUEST_INTERVAL, nodes, port},
 };
 
 /// The programs that the containers call by name.
@@ -68,13 +68,13 @@ fn with_web() -> Lab {
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
     create(&lab, "web", &options, WEB);
-    lab.wait("the clients run", || (1..=lab.nodes).all(|node| asker(&lab, node).is_some()));
-    lab.wait("all tasks respond", || all_are_known_and_answer(&lab));
+    lab.wait("the clients run", || (1..=lab.nodes).all(|node| client_pid(&lab, node).is_some()));
+    lab.wait("all tasks respond", || all_tasks_respond(&lab));
     lab
 }
 
 /// The PID of a node's client container.
-fn asker(lab: &Lab, node: u8) -> Option<u32> {
+fn client_pid(lab: &Lab, node: u8) -> Option<u32> {
     lab.container_processes(node).into_iter().find(|pid| {
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"));
         line.is_ok_and(|line| line.starts_with("sleep"))
@@ -83,95 +83,99 @@ fn asker(lab: &Lab, node: u8) -> Option<u32> {
 
 /// A command in the network namespace of a node's client container.
 fn in_client(lab: &Lab, node: u8) -> Command {
-    let process = asker(lab, node).expect("the container runs");
+    let process = client_pid(lab, node).expect("the container runs");
     let mut command = Command::new("nsenter");
     command.args(["--target", &process.to_string(), "--net"]);
     command
 }
 
 fn network_of_client(lab: &Lab, node: u8) -> PathBuf {
-    format!("/proc/{}/ns/net", asker(lab, node).expect("the container runs")).into()
+    format!("/proc/{}/ns/net", client_pid(lab, node).expect("the container runs")).into()
 }
 
 /// Resolves a name with a container's resolver.
-fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
-    let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+fn resolve(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
+    let mut query = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
-        question.push(u8::try_from(label.len()).expect("a short name"));
-        question.extend(label.bytes());
+        query.push(u8::try_from(label.len()).expect("a short name"));
+        query.extend(label.bytes());
     }
-    question.extend([0, 0, 1, 0, 1]);
+    query.extend([0, 0, 1, 0, 1]);
     let socket = UdpSocket::bind("0.0.0.0:0")?;
     socket.set_read_timeout(Some(Duration::from_secs(10)))?;
-    socket.send_to(&question, "127.0.0.11:53")?;
-    let mut answer = [0; 512];
-    let length = socket.recv(&mut answer)?;
+    socket.send_to(&query, "127.0.0.11:53")?;
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response)?;
     let address = |record: &[u8]| match *record {
         [0, 1, 0, 1, _, _, _, _, 0, 4, a, b, c, d] => Some(Ipv4Addr::new(a, b, c, d)),
         _ => None,
     };
-    Ok(answer[question.len().min(length)..length].windows(14).filter_map(address).collect())
+    Ok(response[query.len().min(length)..length].windows(14).filter_map(address).collect())
 }
 
 fn addresses(lab: &Lab, node: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
-    let asked = on(&network_of_client(lab, node), move || look_up(name));
-    asked.join().expect("the request was sent").unwrap_or_default()
+    let request = on(&network_of_client(lab, node), move || resolve(name));
+    request.join().expect("the request was sent").unwrap_or_default()
 }
 
 /// Whether every node resolves the same four tasks and gets a response from each.
-fn all_are_known_and_answer(lab: &Lab) -> bool {
-    are_known_and_answer(lab, &(1..=lab.nodes).collect::<Vec<_>>())
+fn all_tasks_respond(lab: &Lab) -> bool {
+    tasks_respond_on(lab, &(1..=lab.nodes).collect::<Vec<_>>())
 }
 
-fn are_known_and_answer(lab: &Lab, nodes: &[u8]) -> bool {
-    let known = addresses(lab, nodes[0], "tasks.web");
-    known.len() == 4
+fn tasks_respond_on(lab: &Lab, nodes: &[u8]) -> bool {
+    let resolved = addresses(lab, nodes[0], "tasks.web");
+    resolved.len() == 4
         && nodes.iter().all(|node| {
-            let answers = |ip: &Ipv4Addr| {
+            let responds = |ip: &Ipv4Addr| {
                 let address = (*ip, 80).into();
-                let ask = move || fetch(address, Duration::from_secs(1)).is_ok();
-                on(&network_of_client(lab, *node), ask).join().expect("the request was sent")
+                let request = move || fetch(address, Duration::from_secs(1)).is_ok();
+                on(&network_of_client(lab, *node), request).join().expect("the request was sent")
             };
-            addresses(lab, *node, "tasks.web") == known && known.iter().all(answers)
+            addresses(lab, *node, "tasks.web") == resolved && resolved.iter().all(responds)
         })
 }
 
 /// A container on each node that resolves the others ten times a second.
-struct LookUps {
-    asking: Vec<Requester<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
+struct DnsMonitor {
+    requesters: Vec<Requester<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
     /// Addresses that must not resolve, with the nodes and the time range.
-    gone: Vec<(Vec<u8>, [Instant; 2], BTreeSet<Ipv4Addr>)>,
+    removed: Vec<(Vec<u8>, [Instant; 2], BTreeSet<Ipv4Addr>)>,
 }
 
-impl LookUps {
-    fn begin(lab: &Lab) -> Self {
-        let ask = || Ok([look_up("tasks.web")?, look_up("web")?]);
-        let begin =
-            |node| Requester::begin(&network_of_client(lab, node), Duration::from_millis(100), ask);
-        Self { asking: (1..=lab.nodes).map(begin).collect(), gone: Vec::new() }
+impl DnsMonitor {
+    fn start(lab: &Lab) -> Self {
+        let request = || Ok([resolve("tasks.web")?, resolve("web")?]);
+        let begin = |node| {
+            Requester::start(&network_of_client(lab, node), Duration::from_millis(100), request)
+        };
+        Self { requesters: (1..=lab.nodes).map(begin).collect(), removed: Vec::new() }
     }
 
     /// Records a short window in which these nodes must not resolve tasks removed since `before`.
     fn watch(&mut self, lab: &Lab, nodes: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
-        let (gone, from) = (before - &addresses(lab, nodes[0], "tasks.web"), Instant::now());
+        let (removed, from) = (before - &addresses(lab, nodes[0], "tasks.web"), Instant::now());
         sleep(Duration::from_millis(400));
-        self.gone.push((nodes, [from, Instant::now()], gone));
+        self.removed.push((nodes, [from, Instant::now()], removed));
     }
 
-    fn judge(self) {
-        assert!(self.gone.iter().any(|(_, _, gone)| !gone.is_empty()), "tasks were replaced");
-        for (node, asking) in (1..).zip(self.asking) {
-            let answers = asking.end();
-            println!("board {node} asked {} times", answers.len());
-            assert!(answers.len() > 10);
-            for (at, answer) in answers {
-                let [tasks, service] = answer.expect("the resolver responds");
+    fn verify(self) {
+        assert!(
+            self.removed.iter().any(|(_, _, removed)| !removed.is_empty()),
+            "tasks were replaced"
+        );
+        for (node, requesters) in (1..).zip(self.requesters) {
+            let responses = requesters.stop();
+            println!("board {node} asked {} times", responses.len());
+            assert!(responses.len() > 10);
+            for (at, response) in responses {
+                let [tasks, service] = response.expect("the resolver responds");
                 assert!(!tasks.is_empty() && !service.is_empty(), "a lookup failed on node {node}");
-                for (nodes, [from, to], gone) in &self.gone {
+                for (nodes, [from, to], removed) in &self.removed {
                     let is_due = nodes.contains(&node) && (*from..*to).contains(&at);
                     assert!(
-                        !is_due || tasks.is_disjoint(gone),
-                        "node {node}: {tasks:?}, gone: {gone:?}"
+                        !is_due || tasks.is_disjoint(removed),
+                        "node {node}: {tasks:?}, gone: {removed:?}"
                     );
                 }
             }
@@ -183,7 +187,7 @@ impl LookUps {
 #[test]
 fn no_dns_lookup_fails_during_or_after_a_link_outage() {
     let lab = with_web();
-    let mut look_ups = LookUps::begin(&lab);
+    let mut monitor = DnsMonitor::start(&lab);
     for flap in 0..figures::length("BRAMBLE_NETWORK_FLAPS", 2) {
         let mut running = Vec::new();
         lab.wait("all tasks run", || {
@@ -193,17 +197,15 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
         let (node, before) = (running[flap % 4], addresses(&lab, 1, "tasks.web"));
         let others: Vec<u8> = (1..=lab.nodes).filter(|other| *other != node).collect();
         lab.cut(node);
-        lab.wait("the others know the new tasks, and no other", || {
-            are_known_and_answer(&lab, &others)
-        });
-        look_ups.watch(&lab, others, &before);
+        lab.wait("the others know the new tasks, and no other", || tasks_respond_on(&lab, &others));
+        monitor.watch(&lab, others, &before);
         // Occasionally outlast every connection timeout between nodes.
         sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
         lab.heal(node);
         lab.wait_until_ready();
-        lab.wait("all nodes know all tasks, and no other", || all_are_known_and_answer(&lab));
+        lab.wait("all nodes know all tasks, and no other", || all_tasks_respond(&lab));
     }
-    look_ups.judge();
+    monitor.verify();
 }
 
 /// moby/moby#52236: names resolved to the addresses of removed tasks after rolling updates.
@@ -212,37 +214,37 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let lab = with_web();
     let before = addresses(&lab, 1, "web");
     let by_name = (*before.first().expect("the service has an address"), 80).into();
-    let fetching: Vec<_> = (1..=3)
+    let load: Vec<_> = (1..=3)
         .flat_map(|node| {
             [(lab.network(node % 3 + 1), port(node)), (network_of_client(&lab, node), by_name)]
         })
         .map(|(network, address)| {
-            let ask = move || fetch(address, Duration::from_secs(3));
-            Requester::begin(&network, Duration::from_millis(50), ask)
+            let request = move || fetch(address, Duration::from_secs(3));
+            Requester::start(&network, Duration::from_millis(50), request)
         })
         .collect();
-    let mut look_ups = LookUps::begin(&lab);
+    let mut monitor = DnsMonitor::start(&lab);
     for order in ["start-first", "stop-first"] {
         let old = addresses(&lab, 1, "tasks.web");
         let update = ["service", "update", "--detach", "--force", "--update-order", order];
         lab.docker(1, &[&update[..], &["--update-parallelism", "2", "web"]].concat());
         lab.wait("all nodes know the new tasks, and no other", || {
-            addresses(&lab, 1, "tasks.web").is_disjoint(&old) && all_are_known_and_answer(&lab)
+            addresses(&lab, 1, "tasks.web").is_disjoint(&old) && all_tasks_respond(&lab)
         });
-        look_ups.watch(&lab, (1..=lab.nodes).collect(), &old);
+        monitor.watch(&lab, (1..=lab.nodes).collect(), &old);
         assert_eq!(addresses(&lab, 3, "web"), before, "a service keeps its address");
     }
-    look_ups.judge();
-    for fetching in fetching {
-        let mut answered = BTreeSet::new();
-        for (_, page) in fetching.end() {
+    monitor.verify();
+    for load in load {
+        let mut responders = BTreeSet::new();
+        for (_, page) in load.stop() {
             match page {
-                Ok(name) => drop(answered.insert(name)),
+                Ok(name) => drop(responders.insert(name)),
                 // A container that has just started may not listen yet.
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused, "{error}"),
             }
         }
-        assert!(answered.len() > 4, "old and new ones answer: {answered:?}");
+        assert!(responders.len() > 4, "old and new ones answer: {responders:?}");
     }
 }
 
@@ -255,7 +257,7 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
             // The packets fill the tunnel's MTU exactly and must not be fragmented.
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
             let output = in_client(&lab, node).arg("ping").args(send).output();
-            let output_text = both(&output.expect("nsenter starts"));
+            let output_text = all_output(&output.expect("nsenter starts"));
             assert!(output_text.contains("100 received"), "node {node} to {ip}: {output_text}");
         }
     }
@@ -266,8 +268,8 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
 fn containers_adapt_to_a_smaller_lan_mtu() {
     let lab = with_busybox(2);
     for node in 1..=2 {
-        let narrow = lab.on_node(node, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
-        assert!(narrow.is_ok_and(|status| status.success()));
+        let result = lab.on_node(node, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
+        assert!(result.is_ok_and(|status| status.success()));
     }
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
@@ -275,7 +277,7 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
         ["--network", "back", "--publish", "8080:80", "--constraint", "node.hostname==board2"];
     create(&lab, "web", &options, "exec httpd -f -h /bin");
     lab.wait("all tasks run", || {
-        asker(&lab, 1).is_some() && addresses(&lab, 1, "tasks.web").len() == 1
+        client_pid(&lab, 1).is_some() && addresses(&lab, 1, "tasks.web").len() == 1
     });
     let by_name = addresses(&lab, 1, "web").pop_first().expect("an address");
     for (mut client, host) in
@@ -292,9 +294,9 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
         lab.wait("megabytes arrive", || client.output().is_ok_and(|it| it.status.success()));
     }
     let task = addresses(&lab, 1, "tasks.web").pop_first().expect("an address").to_string();
-    let ping = |cut: &str, size: &str| {
-        let send = ["ping", "-c", "5", "-i", "0.1", "-W", "2", "-M", cut, "-s", size, &task];
-        both(&in_client(&lab, 1).args(send).output().expect("nsenter starts"))
+    let ping = |pmtu_mode: &str, size: &str| {
+        let send = ["ping", "-c", "5", "-i", "0.1", "-W", "2", "-M", pmtu_mode, "-s", size, &task];
+        all_output(&in_client(&lab, 1).args(send).output().expect("nsenter starts"))
     };
     let too_large = ping("do", "1422");
     assert!(too_large.contains("mtu = 1330"), "the MTU is reported: {too_large}");
@@ -309,28 +311,28 @@ fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let lab = with_web();
     let containers =
         || (1..=lab.nodes).map(|node| lab.container_processes(node)).collect::<Vec<_>>();
-    let (before, moving) = (containers(), lab.leader(1).expect("there is a leader"));
-    let computer = Computer::beside(&lab);
-    let load = [moving % 3 + 1, moving + 50]
-        .map(|node| Requester::fetching(&computer.network, PACE, port(node)));
-    let moved = Instant::now();
-    for change in [format!("del 10.67.0.{moving}/24"), format!("add 10.67.0.{}/24", moving + 50)] {
-        let mut command = lab.on_node(moving, "ip");
+    let (before, leader) = (containers(), lab.leader(1).expect("there is a leader"));
+    let computer = Computer::attach(&lab);
+    let load = [leader % 3 + 1, leader + 50]
+        .map(|node| Requester::fetching(&computer.network, REQUEST_INTERVAL, port(node)));
+    let changed_at = Instant::now();
+    for change in [format!("del 10.67.0.{leader}/24"), format!("add 10.67.0.{}/24", leader + 50)] {
+        let mut command = lab.on_node(leader, "ip");
         command.arg("address").args(change.split(' ')).args(["dev", "eth0"]);
         assert!(command.status().is_ok_and(|status| status.success()), "{change}");
     }
-    lab.wait("containers reach each other", || all_are_known_and_answer(&lab));
-    let url = format!("http://10.67.0.{}:8080/", moving + 50);
+    lab.wait("containers reach each other", || all_tasks_respond(&lab));
+    let url = format!("http://10.67.0.{}:8080/", leader + 50);
     lab.wait("its port responds", || {
-        let mut command = lab.on_node(moving % 3 + 1, "curl");
-        let asked = command.args(["--silent", "--fail", "--max-time", "1", &url]);
-        asked.output().is_ok_and(|output| output.status.success())
+        let mut command = lab.on_node(leader % 3 + 1, "curl");
+        let request = command.args(["--silent", "--fail", "--max-time", "1", &url]);
+        request.output().is_ok_and(|output| output.status.success())
     });
-    let what = "address-change";
-    figures::tell(what, moved.elapsed().as_secs_f64(), "s");
+    let benchmark = "address-change";
+    figures::record(benchmark, changed_at.elapsed().as_secs_f64(), "s");
     sleep(Duration::from_secs(2));
-    for asker in load {
-        figures::tell(what, asker.outage(moved).0, "s");
+    for requester in load {
+        figures::record(benchmark, requester.outage(changed_at).0, "s");
     }
     assert_eq!(containers(), before);
 }
@@ -357,21 +359,21 @@ fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
     let rows = "[ -e /data/row ] || hostname > /data/row; exec httpd -f -h /data";
     create(&lab, "database", &options, rows);
     let both_networks = ["--network", "front", "--network", "back", "--replicas", "2"];
-    let behind = ["--env", "BEHIND=database", "--env", "AT=/row"];
-    create(&lab, "application", &[&both_networks[..], &behind].concat(), PAGE);
+    let upstream = ["--env", "BEHIND=database", "--env", "AT=/row"];
+    create(&lab, "application", &[&both_networks[..], &upstream].concat(), PAGE);
     let outside = ["--network", "front", "--publish", "8080:80"];
-    let behind = ["--env", "BEHIND=application", "--env", "AT=/cgi-bin/page"];
-    create(&lab, "proxy", &[&outside[..], &behind].concat(), PAGE);
+    let upstream = ["--env", "BEHIND=application", "--env", "AT=/cgi-bin/page"];
+    create(&lab, "proxy", &[&outside[..], &upstream].concat(), PAGE);
     let page = |node: u8| {
         let url = format!("http://10.67.0.{node}:8080/cgi-bin/page");
         let mut command = lab.on_node(node % 3 + 1, "curl");
-        both(&command.args(["--silent", "--max-time", "5", &url]).output().expect("curl"))
+        all_output(&command.args(["--silent", "--max-time", "5", &url]).output().expect("curl"))
     };
-    let is_whole = |text: &str| {
+    let is_complete = |text: &str| {
         let lines: Vec<&str> = text.lines().collect();
         lines.len() == 3 && lines[..2] == ["application", "database"]
     };
-    lab.wait("every node responds", || (1..=lab.nodes).all(|node| is_whole(&page(node))));
+    lab.wait("every node responds", || (1..=lab.nodes).all(|node| is_complete(&page(node))));
     let (before, containers) = (page(1), lab.container_processes(2));
     lab.docker(1, &["service", "update", "--detach", "--force", "database"]);
     lab.wait("the next database has the same rows", || {
@@ -385,7 +387,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     create(&lab, "asker", &["--network", "back", "--publish", "53:53/udp"], "exec sleep 9999");
-    lab.wait("it runs", || asker(&lab, 1).is_some());
+    lab.wait("it runs", || client_pid(&lab, 1).is_some());
     let bind = |network: PathBuf, address: &'static str| {
         on(&network, move || UdpSocket::bind(address))
             .join()
@@ -394,7 +396,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     };
     let server = bind(network_of_client(&lab, 1), "0.0.0.0:53");
     server.set_read_timeout(Some(Duration::from_millis(200))).expect("a valid timeout");
-    let computer = Computer::beside(&lab);
+    let computer = Computer::attach(&lab);
     let client = bind(computer.network.clone(), "10.67.0.200:0");
     lab.wait("it sees the client address", || {
         client.send_to(b"?", "10.67.0.1:53").expect("it is sent");
@@ -407,7 +409,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
         in_client(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
     );
     assert_eq!(addresses(&lab, 1, "asker").len(), 1);
-    let _of_the_node = server_beside(lab.daemon(1).expect("it runs"));
+    let _node_listener = listen_in(lab.daemon(1).expect("it runs"));
     let reached = on(&network_of_client(&lab, 1), || {
         [53, 9000].map(|port| {
             TcpStream::connect_timeout(&([127, 0, 0, 11], port).into(), Duration::from_secs(2))
@@ -422,8 +424,8 @@ fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     let lab = with_web();
     let reaches = |ip: [u8; 4], port| {
         let address = (ip, port).into();
-        let trying = move || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
-        on(&network_of_client(&lab, 1), trying).join().expect("it has tried")
+        let connect = move || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
+        on(&network_of_client(&lab, 1), connect).join().expect("it has tried")
     };
     let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
     lab.wait("it reaches nodes", || reaches(own, 8080) && reaches(other, 7443));

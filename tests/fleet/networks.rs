@@ -17,11 +17,11 @@ use bramble_tests::{
 
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// The interval between requests during a measurement.
-pub(crate) const PACE: Duration = Duration::from_millis(10);
+pub(crate) const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The number of nodes in the network tests.
 pub(crate) fn nodes() -> u8 {
@@ -46,16 +46,16 @@ fn with_web() -> Lab {
 }
 
 /// Sends requests from one node to another's published port, and returns the tasks that respond.
-fn answering_to(requests: usize, lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
-    let asking = on(&lab.network(from), move || {
-        let answers = (0..requests).map_while(|_| fetch(port(node), Duration::from_secs(2)).ok());
-        answers.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
+fn sample_responders(requests: usize, lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
+    let worker = on(&lab.network(from), move || {
+        let responses = (0..requests).map_while(|_| fetch(port(node), Duration::from_secs(2)).ok());
+        responses.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
     });
-    asking.join().expect("the request was sent")
+    worker.join().expect("the request was sent")
 }
 
-fn answering(lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
-    answering_to(60, lab, from, node)
+fn responders(lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
+    sample_responders(60, lab, from, node)
 }
 
 /// Runs a program in a container's network namespace on a node. Falls back to another node, because
@@ -66,7 +66,7 @@ fn in_container(lab: &Lab, node: u8, arguments: &[&str]) -> String {
     let process = process.expect("there is a container").to_string();
     let mut command = Command::new("nsenter");
     command.args(["--target", &process, "--net"]).args(arguments).stdin(Stdio::null());
-    both(&command.output().expect("nsenter starts"))
+    all_output(&command.output().expect("nsenter starts"))
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
     for node in 1..=lab.nodes {
         let from = node % 3 + 1;
         lab.wait("all five tasks respond round-robin", || {
-            (0..12).all(|_| answering_to(5, &lab, from, node).len() == 5)
+            (0..12).all(|_| sample_responders(5, &lab, from, node).len() == 5)
         });
     }
     // A node without any of the tasks also responds.
@@ -84,21 +84,21 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
         &["service", "update", "--quiet", "--constraint-add", "node.hostname==board2", "web"],
     );
     lab.wait("the five that moved respond everywhere", || {
-        lab.running(1, "web") == [2; 5] && (1..=3).all(|it| answering(&lab, it, it).len() == 5)
+        lab.running(1, "web") == [2; 5] && (1..=3).all(|it| responders(&lab, it, it).len() == 5)
     });
     lab.docker(1, &["service", "update", "--quiet", "--publish-rm", "8000", "web"]);
-    lab.wait("no task responds any more", || answering(&lab, 1, 3).is_empty());
+    lab.wait("no task responds any more", || responders(&lab, 1, 3).is_empty());
 }
 
 #[test]
 fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let lab = with_web();
-    lab.wait("all five tasks respond", || answering(&lab, 1, 1).len() == 5);
+    lab.wait("all five tasks respond", || responders(&lab, 1, 1).len() == 5);
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
-    let computer = Computer::beside(&lab);
-    let load = Requester::fetching(&computer.network, PACE, port(witness));
-    let its = lab.running(witness, "web").iter().filter(|node| **node == leader).count();
+    let computer = Computer::attach(&lab);
+    let load = Requester::fetching(&computer.network, REQUEST_INTERVAL, port(witness));
+    let lost_tasks = lab.running(witness, "web").iter().filter(|node| **node == leader).count();
     lab.cut(leader);
     let cut = Instant::now();
     sleep(Duration::from_secs(1));
@@ -106,44 +106,45 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
         let running = lab.running(witness, "web");
         running.len() == 5
             && !running.contains(&leader)
-            && answering(&lab, witness, witness).len() == 5
+            && responders(&lab, witness, witness).len() == 5
     });
     let (seconds, share) = load.outage(cut);
-    figures::tell("mesh-failover", seconds, "s");
-    println!("until then {:.0} % failed; it had {its} of 5 tasks", share * 100.0);
+    figures::record("mesh-failover", seconds, "s");
+    println!("until then {:.0} % failed; it had {lost_tasks} of 5 tasks", share * 100.0);
     lab.heal(leader);
     lab.wait_until_ready();
-    lab.wait("the recovered node responds too", || answering(&lab, witness, leader).len() == 5);
+    lab.wait("the recovered node responds too", || responders(&lab, witness, leader).len() == 5);
 }
 
 #[test]
 fn the_floating_ip_fails_over_when_its_node_is_lost() {
     let lab = with_web();
     lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
-    let has_it = |node: &u8| {
-        both(&lab.on_node(*node, "ip").arg("address").output().expect("ip")).contains("10.67.0.50/")
+    let has_address = |node: &u8| {
+        all_output(&lab.on_node(*node, "ip").arg("address").output().expect("ip"))
+            .contains("10.67.0.50/")
     };
-    lab.wait("it responds", || answering(&lab, 1, 50).len() == 5);
-    let holder = (1..=lab.nodes).find(has_it).expect("a node has it");
-    let computer = Computer::beside(&lab);
-    let load = Requester::fetching(&computer.network, PACE, port(50));
+    lab.wait("it responds", || responders(&lab, 1, 50).len() == 5);
+    let holder = (1..=lab.nodes).find(has_address).expect("a node has it");
+    let computer = Computer::attach(&lab);
+    let load = Requester::fetching(&computer.network, REQUEST_INTERVAL, port(50));
     sleep(Duration::from_millis(300));
     lab.cut(holder);
     let cut = Instant::now();
-    lab.wait("it responds again", || answering(&lab, holder % 3 + 1, 50).len() == 5);
-    figures::tell("floating-ip-failover", load.outage(cut).0, "s");
+    lab.wait("it responds again", || responders(&lab, holder % 3 + 1, 50).len() == 5);
+    figures::record("floating-ip-failover", load.outage(cut).0, "s");
 }
 
 #[test]
 fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     let lab = Lab::with_whoami(2);
     let create = ["service", "create", "--detach", "--name", "web", "--publish", "8080:9000"];
-    let place = ["--mode", "global", "--constraint", "node.hostname==board2", "whoami"];
-    lab.docker(1, &[&create[..], &place].concat());
+    let placement = ["--mode", "global", "--constraint", "node.hostname==board2", "whoami"];
+    lab.docker(1, &[&create[..], &placement].concat());
     lab.wait("the task runs", || lab.running(1, "web") == [2]);
     let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
     let listener = on(&container, || TcpListener::bind("0.0.0.0:9000")).join().expect("a thread");
-    let (computer, mut client) = (Computer::beside(&lab), None);
+    let (computer, mut client) = (Computer::attach(&lab), None);
     lab.wait("the port is routed", || {
         client =
             on(&computer.network, || TcpStream::connect(port(1)).ok()).join().expect("a thread");
@@ -164,21 +165,23 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
 #[test]
 fn containers_resolve_services_and_see_changes_immediately() {
     let lab = with_web();
-    let ask = |name: &str| in_container(&lab, 1, &["busybox", "nslookup", name, "127.0.0.11"]);
-    lab.wait("the service has an address", || ask("web").contains("Address: 10."));
-    lab.wait("each task resolves", || ask("tasks.web").matches("Address: 10.").count() == 5);
-    assert!(ask("WEB.back").contains("Address: 10."), "{}", ask("WEB.back"));
-    let web = ask("web");
+    let resolve = |name: &str| in_container(&lab, 1, &["busybox", "nslookup", name, "127.0.0.11"]);
+    lab.wait("the service has an address", || resolve("web").contains("Address: 10."));
+    lab.wait("each task resolves", || resolve("tasks.web").matches("Address: 10.").count() == 5);
+    assert!(resolve("WEB.back").contains("Address: 10."), "{}", resolve("WEB.back"));
+    let web = resolve("web");
     let address = web.lines().rev().find_map(|line| line.strip_prefix("Address: "));
     let url = format!("http://{}:8000/", address.expect("an address"));
-    let answer = in_container(&lab, 1, &["curl", "--silent", "--max-time", "5", &url]);
-    assert!(answer.contains("Hostname: "), "{answer}");
+    let response = in_container(&lab, 1, &["curl", "--silent", "--max-time", "5", &url]);
+    assert!(response.contains("Hostname: "), "{response}");
 
     lab.docker(1, &["service", "scale", "--detach", "web=3"]);
-    lab.wait("one is left on each node", || ask("tasks.web").matches("Address: 10.").count() == 3);
+    lab.wait("one is left on each node", || {
+        resolve("tasks.web").matches("Address: 10.").count() == 3
+    });
     // The restarted daemon responds, and container networks are unchanged.
     lab.crash(1);
-    lab.wait("names resolve again", || ask("web").contains("Address: 10."));
+    lab.wait("names resolve again", || resolve("web").contains("Address: 10."));
     lab.docker(1, &["service", "rm", "web"]);
     lab.wait("no container is left", || {
         (1..=lab.nodes).all(|it| lab.container_processes(it).is_empty())
@@ -188,8 +191,8 @@ fn containers_resolve_services_and_see_changes_immediately() {
 #[test]
 fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
     let lab = Lab::with_whoami(2);
-    let look = |node| {
-        let mut all = String::new();
+    let snapshot = |node| {
+        let mut state = String::new();
         for arguments in [
             &["ip", "-o", "link"][..],
             &["ip", "route"],
@@ -198,20 +201,20 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
         ] {
             let mut command = lab.on_node(node, arguments[0]);
             let output = command.args(&arguments[1..]).output().expect("it starts");
-            all.push_str(&both(&output));
+            state.push_str(&all_output(&output));
         }
         let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.supervisor(node)));
         let mounts = mounts.expect("the node has power");
-        all.extend(
+        state.extend(
             mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains("links/")),
         );
-        all
+        state
     };
-    lab.wait("the mesh is up", || (1..=2).all(|node| look(node).contains("chain members")));
+    lab.wait("the mesh is up", || (1..=2).all(|node| snapshot(node).contains("chain members")));
     // Wait until both nodes know each other.
-    lab.wait("the mesh is complete", || (1..=2).all(|node| look(node).contains("fwmark")));
+    lab.wait("the mesh is complete", || (1..=2).all(|node| snapshot(node).contains("fwmark")));
     sleep(Duration::from_secs(1));
-    let before = [look(1), look(2)];
+    let before = [snapshot(1), snapshot(2)];
     let create = ["service", "create", "--detach", "--name", "web", "--replicas", "6"];
     let rest = ["--network", "back", "--publish", "8080:8000", "whoami"];
     for round in 0..figures::length("BRAMBLE_NETWORK_KILLS", 2_u8) {
@@ -223,22 +226,22 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
         lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
         lab.docker(1, &[&create[..], &rest].concat());
         crash();
-        lab.wait("all tasks respond", || (1..=2).all(|node| answering(&lab, 1, node).len() == 6));
-        assert!([look(1), look(2)].concat().contains("nsfs"), "the search works");
+        lab.wait("all tasks respond", || (1..=2).all(|node| responders(&lab, 1, node).len() == 6));
+        assert!([snapshot(1), snapshot(2)].concat().contains("nsfs"), "the search works");
         lab.docker(1, &["service", "rm", "web"]);
         crash();
         lab.docker(1, &["network", "rm", "back"]);
-        let mut told = Vec::new();
+        let mut reported = Vec::new();
         lab.wait("no state is leaked", || {
-            let now = [look(1), look(2)];
-            let more = now
+            let now = [snapshot(1), snapshot(2)];
+            let leaked = now
                 .iter()
                 .zip(&before)
                 .flat_map(|(now, before)| now.lines().filter(|it| !before.contains(it)));
-            let more: Vec<String> = more.map(str::to_owned).collect();
-            if more != told {
-                println!("round {round}, still there: {more:?}");
-                told = more;
+            let leaked: Vec<String> = leaked.map(str::to_owned).collect();
+            if leaked != reported {
+                println!("round {round}, still there: {leaked:?}");
+                reported = leaked;
             }
             now == before
         });

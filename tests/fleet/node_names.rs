@@ -1,7 +1,7 @@
 //! Approving, naming, renaming and resetting nodes.
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -11,14 +11,18 @@ fn run(lab: &Lab, line: &str) -> String {
 
 fn assert_refused(lab: &Lab, line: &str, reason: &str) {
     let output = lab.try_bramble(&line.split_whitespace().collect::<Vec<_>>());
-    assert!(!output.status.success() && both(&output).contains(reason), "{}", both(&output));
+    assert!(
+        !output.status.success() && all_output(&output).contains(reason),
+        "{}",
+        all_output(&output)
+    );
 }
 
 fn wait_for_members(lab: &Lab, names: &[&str]) {
     let expected: Vec<_> = names.iter().map(|name| format!("{name} Ready")).collect();
     lab.wait(&format!("the members are {names:?}"), || {
-        let listed = lab.try_bramble(&["node", "ls", "--format={{.Hostname}} {{.Status}}"]);
-        both(&listed).lines().eq(expected.iter().map(String::as_str))
+        let listing = lab.try_bramble(&["node", "ls", "--format={{.Hostname}} {{.Status}}"]);
+        all_output(&listing).lines().eq(expected.iter().map(String::as_str))
     });
 }
 
@@ -89,21 +93,21 @@ fn a_renamed_node_keeps_its_data_constraints_and_backups() {
 mod extended {
     use std::fs;
 
-    use super::{Lab, assert_refused, both, run, wait_for_members};
+    use super::{Lab, all_output, assert_refused, run, wait_for_members};
 
     fn wait_for_list(lab: &Lab, command: &str, nodes: &[u8]) {
         let expected: Vec<_> = nodes.iter().map(|node| format!("10.67.0.{node}")).collect();
         lab.wait(&format!("`node {command}` lists {nodes:?}"), || {
-            let listed = both(&lab.try_bramble(&["node", command, "--format={{.Address}}"]));
-            let mut listed: Vec<_> = listed.lines().collect();
-            listed.sort_unstable();
-            listed == expected
+            let listing = all_output(&lab.try_bramble(&["node", command, "--format={{.Address}}"]));
+            let mut listing: Vec<_> = listing.lines().collect();
+            listing.sort_unstable();
+            listing == expected
         });
     }
 
     fn wait_for_three_managers(lab: &Lab) {
         lab.wait("three managers vote", || {
-            both(&lab.try_bramble(&["node", "ls"])).matches("Reachable").count() == 2
+            all_output(&lab.try_bramble(&["node", "ls"])).matches("Reachable").count() == 2
         });
     }
 
@@ -116,7 +120,7 @@ mod extended {
 
     #[test]
     fn identical_cards_are_rejected_approved_and_reset() {
-        let lab = Lab::by_hand(3);
+        let lab = Lab::standalone(3);
         for node in 1..=3 {
             write_identical_card(&lab, node, "ask = true");
             wait_for_members(&lab, &["pi"]);
@@ -165,14 +169,14 @@ mod extended {
 
     #[test]
     fn identical_cards_with_a_key_get_unique_names_and_their_leader_is_reset() {
-        let lab = Lab::by_hand(3);
+        let lab = Lab::standalone(3);
         for node in 1..=3 {
             write_identical_card(&lab, node, &format!("key = '{}'", "5a".repeat(32)));
         }
         wait_for_members(&lab, &["pi", "pi-2", "pi-3"]);
         wait_for_three_managers(&lab);
-        let listed = run(&lab, "node ls --format={{.ManagerStatus}}{{.ID}}");
-        let leader = listed.lines().find_map(|line| line.strip_prefix("Leader")).unwrap();
+        let listing = run(&lab, "node ls --format={{.ManagerStatus}}{{.ID}}");
+        let leader = listing.lines().find_map(|line| line.strip_prefix("Leader")).unwrap();
         run(&lab, &format!("node reset {leader} --yes"));
         lab.wait("its identity is gone", || {
             lab.get(1, "/nodes").is_some_and(|nodes| !nodes.to_string().contains(leader))
@@ -182,7 +186,7 @@ mod extended {
 
     #[test]
     fn a_node_is_rejected_approved_renamed_and_reset_on_the_dashboard() {
-        let lab = Lab::by_hand(3);
+        let lab = Lab::standalone(3);
         for node in 1..=3 {
             lab.request_approval(node);
             wait_for_members(&lab, &["board1"]);

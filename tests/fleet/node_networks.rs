@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -17,12 +17,12 @@ fn run(lab: &Lab, name: &str, options: &[&str], line: &str) {
 }
 
 /// Runs a shell command in a temporary container.
-fn ask(lab: &Lab, options: &[&str], line: &str) -> Output {
+fn run_once(lab: &Lab, options: &[&str], line: &str) -> Output {
     lab.try_docker(1, &[&["run", "--rm"], options, &["busybox", "sh", "-c", line]].concat())
 }
 
 /// A shell command that fetches a page. The image is too minimal for busybox's `wget`.
-fn get(host: &str, port: u16) -> String {
+fn fetch_command(host: &str, port: u16) -> String {
     let request = r"printf 'GET / HTTP/1.0\r\n\r\n'";
     format!("{request} | busybox nc -w 2 {host} {port} | busybox tail -n 1")
 }
@@ -42,19 +42,23 @@ fn a_volume_persists_data_and_cannot_be_removed_while_in_use() {
     lab.docker(1, &[&["volume", "create"], &options[..], &["memory"]].concat());
     let mounted = ["--volume", "films:/films", "--volume", "memory:/memory", "--volume", "/own"];
     run(&lab, "keeper", &mounted, "echo hello > /films/file; echo x > /memory/x; sleep 9999");
-    let read = || ask(&lab, &["--volume", "films:/here:ro"], "cat /here/file");
-    lab.wait("others read it", || both(&read()).contains("hello"));
+    let read = || run_once(&lab, &["--volume", "films:/here:ro"], "cat /here/file");
+    lab.wait("others read it", || all_output(&read()).contains("hello"));
     let refused = lab.try_docker(1, &["volume", "rm", "films"]);
-    assert!(both(&refused).contains("volume is in use - [keeper]"), "{}", both(&refused));
+    assert!(
+        all_output(&refused).contains("volume is in use - [keeper]"),
+        "{}",
+        all_output(&refused)
+    );
     let list = |filter: &str| lab.docker(1, &["volume", "ls", "--quiet", "--filter", filter]);
     assert_eq!(list("label=room=kitchen").trim(), "films");
     assert_eq!(list("dangling=true").trim(), "");
-    let own = lab.docker(1, &["volume", "ls", "--quiet"]);
-    assert!(own.lines().any(|name| name.len() == 64), "{own}");
+    let volumes = lab.docker(1, &["volume", "ls", "--quiet"]);
+    assert!(volumes.lines().any(|name| name.len() == 64), "{volumes}");
     lab.docker(1, &["rm", "--force", "--volumes", "keeper"]);
     assert_eq!(list("dangling=true").split_whitespace().collect::<Vec<_>>(), ["films", "memory"]);
-    let left = ask(&lab, &["--volume", "memory:/memory"], "cat /memory/x");
-    assert!(!left.status.success(), "an unused tmpfs is released");
+    let output = run_once(&lab, &["--volume", "memory:/memory"], "cat /memory/x");
+    assert!(!output.status.success(), "an unused tmpfs is released");
     let pruned = lab.docker(1, &["volume", "prune", "--all", "--force"]);
     assert!(pruned.contains("films") && pruned.contains("memory"), "{pruned}");
 }
@@ -67,20 +71,20 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     let ports = ["--publish", "8080:80", "--publish", "127.0.0.1:8081:80", "--publish", "80"];
     run(&lab, "web", &[&["--network", "front"], &ports[..]].concat(), WEB);
     run(&lab, "db", &["--network", "back", "--ip", "10.99.0.9", "--network-alias", "sql"], WEB);
-    let on = |network: &str, host: &str, port: u16| {
-        both(&ask(&lab, &["--network", network], &get(host, port)))
+    let fetch_from = |network: &str, host: &str, port: u16| {
+        all_output(&run_once(&lab, &["--network", network], &fetch_command(host, port)))
     };
-    let answers = |network: &str, host: &str, port: u16, name: &str| {
-        on(network, host, port).lines().any(|line| line == name)
+    let responds = |network: &str, host: &str, port: u16, name: &str| {
+        fetch_from(network, host, port).lines().any(|line| line == name)
     };
-    lab.wait("it responds by its name", || answers("front", "web", 80, "web"));
-    assert!(answers("back", "sql", 80, "db"));
-    assert!(on("back", "web", 80).contains("bad address"), "names are scoped to a network");
+    lab.wait("it responds by its name", || responds("front", "web", 80, "web"));
+    assert!(responds("back", "sql", 80, "db"));
+    assert!(fetch_from("back", "web", 80).contains("bad address"), "names are scoped to a network");
     let ip = lab.docker(
         1,
         &["inspect", "--format", "{{.NetworkSettings.Networks.front.IPAddress}}", "web"],
     );
-    assert!(on("back", ip.trim(), 80).contains("timed out"), "networks are isolated");
+    assert!(fetch_from("back", ip.trim(), 80).contains("timed out"), "networks are isolated");
 
     let random = lab.docker(1, &["port", "web", "80"]);
     let random = random.lines().filter_map(|line| line.strip_prefix("0.0.0.0:"));
@@ -90,29 +94,29 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
         assert_eq!(fetch(&lab, &format!("http://{at}/")).as_deref(), Some("web"), "{at}");
     }
     assert_eq!(fetch(&lab, "http://10.67.0.1:8081/"), None, "that port is local to the node");
-    assert!(answers("front", "10.67.0.1", 8080, "web"));
-    let taken = ask(&lab, &["--publish", "8080:80"], "true");
+    assert!(responds("front", "10.67.0.1", 8080, "web"));
+    let conflict = run_once(&lab, &["--publish", "8080:80"], "true");
     let message = "Bind for 0.0.0.0:8080 failed: port is already allocated";
-    assert!(both(&taken).contains(message), "{}", both(&taken));
+    assert!(all_output(&conflict).contains(message), "{}", all_output(&conflict));
 
     lab.docker(1, &["network", "connect", "--alias", "shop", "back", "web"]);
-    lab.wait("it is reachable at once", || answers("back", "shop", 80, "web"));
+    lab.wait("it is reachable at once", || responds("back", "shop", 80, "web"));
     let refused = lab.try_docker(1, &["network", "rm", "back"]);
-    assert!(both(&refused).contains("has active endpoints"), "{}", both(&refused));
+    assert!(all_output(&refused).contains("has active endpoints"), "{}", all_output(&refused));
     lab.docker(1, &["network", "disconnect", "back", "web"]);
-    assert!(on("back", "shop", 80).contains("bad address"));
+    assert!(fetch_from("back", "shop", 80).contains("bad address"));
     lab.docker(1, &["network", "disconnect", "front", "web"]);
     lab.docker(1, &["network", "connect", "front", "web"]);
-    lab.wait("it is back after it had no network", || answers("front", "web", 80, "web"));
+    lab.wait("it is back after it had no network", || responds("front", "web", 80, "web"));
 
     let mut flush = lab.on_node(1, "nft");
     assert!(flush.args(["flush", "ruleset"]).status().expect("nft").success());
     lab.wait("a flushed firewall is restored", || fetch(&lab, "http://10.67.0.1:8080/").is_some());
     // Container networking survives a daemon restart.
     lab.crash(1);
-    lab.wait("names resolve again", || answers("front", "web", 80, "web"));
+    lab.wait("names resolve again", || responds("front", "web", 80, "web"));
     lab.wait("its ports are still reserved", || {
-        both(&ask(&lab, &["--publish", "8080:80"], "true")).contains(message)
+        all_output(&run_once(&lab, &["--publish", "8080:80"], "true")).contains(message)
     });
     lab.docker(1, &["rm", "--force", "web", "db"]);
     assert_eq!(fetch(&lab, "http://10.67.0.1:8080/"), None);
@@ -148,14 +152,16 @@ fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
         let mut compose = Command::new(&program);
         compose.env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()));
         let output = compose.current_dir(&directory).args(arguments).output().expect("it starts");
-        assert!(output.status.success(), "{arguments:?}: {}", both(&output));
-        both(&output)
+        assert!(output.status.success(), "{arguments:?}: {}", all_output(&output));
+        all_output(&output)
     };
     let before = lab.docker(1, &["network", "ls", "--quiet"]);
     compose(&["up", "--detach"]);
     let page = || fetch(&lab, "http://10.67.0.1:8000/");
     lab.wait("the dashboard responds", || page().as_deref() == Some("page"));
-    let store = || both(&ask(&lab, &["--network", "shop_default"], &get("store", 6379)));
+    let store = || {
+        all_output(&run_once(&lab, &["--network", "shop_default"], &fetch_command("store", 6379)))
+    };
     lab.wait("the store's name resolves", || store().contains("kept"));
     assert!(compose(&["ps"]).contains("0.0.0.0:8000->80/tcp"));
     assert!(compose(&["logs", "web"]).contains("begun"));
@@ -175,10 +181,10 @@ fn a_container_sees_its_subnet_and_link_local_address() {
     lab.docker(1, &["network", "create", "--subnet", "10.99.0.0/24", "back"]);
     run(&lab, "web", &["--network", "back"], WEB);
     let options = ["--network", "back", "--ip", "10.99.0.9", "--link-local-ip", "169.254.8.8"];
-    let seen = both(&ask(&lab, &options, "busybox ip address; busybox ip route"));
+    let output = all_output(&run_once(&lab, &options, "busybox ip address; busybox ip route"));
     for expected in ["10.99.0.9/24", "10.99.0.0/24 dev eth0", "169.254.8.8/32"] {
-        assert!(seen.contains(expected), "{seen}");
+        assert!(output.contains(expected), "{output}");
     }
-    let page = || both(&ask(&lab, &options, &get("web", 80)));
+    let page = || all_output(&run_once(&lab, &options, &fetch_command("web", 80)));
     lab.wait("its neighbour responds by name", || page().lines().any(|line| line == "web"));
 }

@@ -2,10 +2,10 @@
 
 use std::{fs, io::Write, os::unix::net::UnixStream, process::Output};
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// Requests a node's dashboard from another node's network.
-fn ask(lab: &Lab, node: u8, path: &str, more: &[&str]) -> Output {
+fn request(lab: &Lab, node: u8, path: &str, extra: &[&str]) -> Output {
     let mut curl = lab.on_node(2, "curl");
     curl.args([
         "--silent",
@@ -15,7 +15,7 @@ fn ask(lab: &Lab, node: u8, path: &str, more: &[&str]) -> Output {
         "--write-out",
         "%{stderr}%{http_code}",
     ]);
-    curl.args(more).arg(format!("https://10.67.0.{node}:7443{path}"));
+    curl.args(extra).arg(format!("https://10.67.0.{node}:7443{path}"));
     curl.output().expect("curl is installed")
 }
 
@@ -26,20 +26,20 @@ fn status(output: &Output) -> String {
 #[test]
 fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let lab = Lab::up(3);
-    lab.wait("the dashboard responds", || status(&ask(&lab, 3, "/", &[])) == "200");
+    lab.wait("the dashboard responds", || status(&request(&lab, 3, "/", &[])) == "200");
     let choice = "password=open sesame&again=open sesame";
-    let chosen = ask(&lab, 3, "/password", &["--data", choice]);
-    assert_eq!(status(&chosen), "303", "{}", both(&chosen));
-    let late = ask(&lab, 1, "/password", &["--data", choice]);
+    let chosen = request(&lab, 3, "/password", &["--data", choice]);
+    assert_eq!(status(&chosen), "303", "{}", all_output(&chosen));
+    let late = request(&lab, 1, "/password", &["--data", choice]);
     assert_eq!(status(&late), "409", "the password is already set");
     for guess in ["sesame", "open barley"] {
         let data = format!("name=laptop&password={guess}");
-        assert_eq!(status(&ask(&lab, 1, "/access", &["--data", &data])), "403");
+        assert_eq!(status(&request(&lab, 1, "/access", &["--data", &data])), "403");
     }
     let archive = lab.directory().join("access.tar");
     let archive = archive.to_str().expect("a path");
-    let given = ["--output", archive, "--data", "name=laptop&password=open sesame"];
-    assert_eq!(status(&ask(&lab, 2, "/access", &given)), "200");
+    let arguments = ["--output", archive, "--data", "name=laptop&password=open sesame"];
+    assert_eq!(status(&request(&lab, 2, "/access", &arguments)), "200");
     let directory = lab.directory().to_str().expect("a path");
     let unpacked =
         std::process::Command::new("tar").args(["-xf", archive, "-C", directory]).status();
@@ -62,8 +62,8 @@ fn script(hash: &str) -> String {
     )
 }
 
-fn shows(lab: &Lab, node: u8, text: &str) {
-    lab.wait(text, || both(&ask(lab, node, "/", &[])).contains(text));
+fn await_text(lab: &Lab, node: u8, text: &str) {
+    lab.wait(text, || all_output(&request(lab, node, "/", &[])).contains(text));
 }
 
 #[test]
@@ -72,19 +72,19 @@ fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() 
     const FIRST: &str = "$y$jB5$F5Jx5fExrKuPp53xLKQ..1$T9roTrB7DrVb/zDuQbwEMfMEEHaMZb4tU.m.QaqziG.";
     const OTHER: &str = "$6$abc$Z78T.pYA9hQKEAtPOcSgvpvIBZM2/zYjrA5F.vlQ1CmN9gBhuVwiyQgn79CU/a436aTJ\
                          5IC8SWrwWUrmWDRAs.";
-    let (lab, cards) = (Lab::by_hand(3), [(1, FIRST), (2, OTHER), (3, OTHER)]);
+    let (lab, cards) = (Lab::standalone(3), [(1, FIRST), (2, OTHER), (3, OTHER)]);
     let file = |node: u8| lab.directory().join(format!("{node}/firstrun.sh"));
     for (node, hash) in cards {
         fs::write(file(node), script(hash)).unwrap();
         let key = format!("\n[cluster]\nkey = \"{}\"\n", "ab".repeat(32));
         lab.configure(node, |text| text.replace("[cluster]", "") + &key);
-        shows(&lab, node, "entered in Raspberry Pi Imager");
+        await_text(&lab, node, "entered in Raspberry Pi Imager");
     }
     lab.wait_until_ready();
     lab.wait("all three vote", || lab.docker(3, &["node", "ls"]).matches("Reachable").count() == 2);
     lab.kill(1);
     lab.wait("another node leads", || lab.leader(3).is_some_and(|leader| leader != 1));
-    let sign_in = |form| status(&ask(&lab, 3, "/sign-in", &["--data", form]));
+    let sign_in = |form| status(&request(&lab, 3, "/sign-in", &["--data", form]));
     assert_eq!(sign_in("password=open barley&again=open barley"), "409");
     assert_eq!(sign_in("password=pä"), "403");
     assert_eq!(fs::read_to_string(file(1)).unwrap(), script(FIRST));
@@ -117,19 +117,19 @@ fn open_connections_do_not_block_clients() {
 }
 
 mod extended {
-    use super::{Lab, ask, fs, script, shows, status};
+    use super::{Lab, await_text, fs, request, script, status};
 
     #[test]
     fn after_a_split_start_the_cluster_with_the_administrator_lists_the_other() {
-        let lab = Lab::by_hand(2);
+        let lab = Lab::standalone(2);
         for node in 1..=2 {
             lab.cut(node);
             lab.request_approval(node);
             lab.wait("it bootstraps alone", || lab.leader(node) == Some(node));
         }
-        shows(&lab, 2, "Welcome to Bramble");
+        await_text(&lab, 2, "Welcome to Bramble");
         let claim = ["--data", "password=open sesame&again=open sesame"];
-        assert_eq!(status(&ask(&lab, 2, "/password", &claim)), "303");
+        assert_eq!(status(&request(&lab, 2, "/password", &claim)), "303");
         (1..=2).for_each(|node| lab.heal(node));
         lab.wait("the older cluster is pending", || {
             lab.get(2, "/bramble/applicants").is_some_and(|it| it.to_string().contains("board1"))
@@ -138,14 +138,14 @@ mod extended {
 
     #[test]
     fn a_reset_node_drops_the_clusters_key_and_offers_no_visitor_its_data() {
-        let lab = Lab::by_hand(2);
+        let lab = Lab::standalone(2);
         lab.request_approval(1);
-        shows(&lab, 1, "Welcome to Bramble");
-        let certificate = || ask(&lab, 1, "/", &["-o", "/dev/null", "-w", "%{certs}"]).stdout;
+        await_text(&lab, 1, "Welcome to Bramble");
+        let certificate = || request(&lab, 1, "/", &["-o", "/dev/null", "-w", "%{certs}"]).stdout;
         let before = certificate();
         lab.docker(1, &["volume", "create", "photos"]);
         lab.bramble(&["node", "reset", "--force", "--yes", "board1"]);
-        shows(&lab, 1, "can set one only during");
+        await_text(&lab, 1, "can set one only during");
         assert_ne!(certificate(), before);
     }
 
@@ -159,7 +159,7 @@ mod extended {
         };
         fs::write(lab.directory().join("1/firstrun.sh"), script("$2b$10$abcdef")).unwrap();
         power_cycle();
-        shows(&lab, 1, "Welcome to Bramble");
+        await_text(&lab, 1, "Welcome to Bramble");
         lab.wait("the hash is reported", || {
             lab.docker(1, &["node", "inspect", "board1"]).contains("(bcrypt)")
         });
@@ -168,8 +168,8 @@ mod extended {
             &["secret", "create", "content", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")],
         );
         power_cycle();
-        shows(&lab, 1, "can set one only during");
+        await_text(&lab, 1, "can set one only during");
         let claim = ["--data", "password=open sesame&again=open sesame"];
-        assert_eq!(status(&ask(&lab, 1, "/password", &claim)), "409");
+        assert_eq!(status(&request(&lab, 1, "/password", &claim)), "409");
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fs};
 
 use crate::{
     images,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// The application writes a file after each commit, so a file proves that its row was committed.
@@ -110,8 +110,8 @@ fn every_committed_row_and_file_survives() {
 
 impl Shop {
     /// Waits until the stack processes new rows after an event, then checks all earlier ones once.
-    fn survive(&mut self, event: &str, act: impl FnOnce(&Self)) {
-        act(self);
+    fn survive(&mut self, event: &str, action: impl FnOnce(&Self)) {
+        action(self);
         let before = self.read("worker", "cat /uploads/*.done; true");
         let mut files = BTreeSet::new();
         self.lab.wait(&format!("new uploads after {event}"), || {
@@ -134,8 +134,8 @@ impl Shop {
         self.lab.wait(&format!("{service} runs `{line}`"), || {
             let node = self.node(service);
             let filter = format!("name=shop_{service}");
-            let listed = self.lab.try_docker(node, &["ps", "-q", "--filter", &filter]);
-            let id = String::from_utf8_lossy(&listed.stdout);
+            let listing = self.lab.try_docker(node, &["ps", "-q", "--filter", &filter]);
+            let id = String::from_utf8_lossy(&listing.stdout);
             let output = self.lab.try_docker(node, &["exec", id.trim(), "sh", "-c", line]);
             lines = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
             output.status.success()
@@ -166,7 +166,8 @@ impl Shop {
     }
 
     fn await_error(&self, text: &str) {
-        let tasks = || both(&self.lab.try_docker(1, &["service", "ps", "--no-trunc", "shop_db"]));
+        let tasks =
+            || all_output(&self.lab.try_docker(1, &["service", "ps", "--no-trunc", "shop_db"]));
         self.lab.wait(text, || tasks().contains(text));
     }
 }

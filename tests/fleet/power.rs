@@ -4,7 +4,7 @@ use crate::lab::Lab;
 
 #[test]
 fn a_node_responds_to_ping_only_with_power_and_a_cable() {
-    let lab = Lab::by_hand(2);
+    let lab = Lab::standalone(2);
     let responds = || {
         let output = lab.on_node(1, "ping").args(["-c1", "-W1", "10.67.0.2"]).output();
         output.expect("ping is installed").status.success()
@@ -12,8 +12,8 @@ fn a_node_responds_to_ping_only_with_power_and_a_cable() {
     assert!(responds());
     lab.kill(2);
     assert!(!responds(), "it has no power");
-    let listed = lab.bramble(&["lab", "ls", "--format", "json"]);
-    assert!(listed.contains(r#""has_power":false,"has_cable":true"#), "{listed}");
+    let listing = lab.bramble(&["lab", "ls", "--format", "json"]);
+    assert!(listing.contains(r#""has_power":false,"has_cable":true"#), "{listing}");
     lab.heal(2);
     assert!(!responds(), "a cable gives no power");
     lab.cut(2);

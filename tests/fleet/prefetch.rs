@@ -56,7 +56,7 @@ fn a_built_image_survives_pruning_and_the_loss_of_its_node() {
 fn an_update_keeps_the_old_task_until_it_has_the_image() {
     let project = Project::new(2);
     let lab = &project.lab;
-    let registry = Registry::beside(lab);
+    let registry = Registry::attach(lab);
     let [old, new] = ["old", "new"].map(|name| push(&registry, lab, name, 1_000));
     create_web(&project, &old);
     let tasks = || project.run("docker service ps -q --filter desired-state=running web");

@@ -40,7 +40,7 @@ fn a_lost_node_with_five_applications_is_one_problem() {
         for current in problems(&project).into_iter().flatten() {
             assert_eq!([&current["key"], &current["since"]], [&problem["key"], &problem["since"]]);
         }
-        lab.get(1, "/bramble/why").is_some_and(|why| why["is_fine"] == true)
+        lab.get(1, "/bramble/why").is_some_and(|reason| reason["is_fine"] == true)
     });
     project.await_output("bramble problems", "No problems.");
 }

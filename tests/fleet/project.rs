@@ -8,7 +8,7 @@ use std::{
 
 use bramble_images::{FileContent, ImageBuilder};
 
-use crate::lab::{Lab, binary, both};
+use crate::lab::{Lab, all_output, binary};
 
 pub(crate) struct Project {
     pub(crate) lab: Lab,
@@ -65,7 +65,7 @@ impl Project {
     #[track_caller]
     pub(crate) fn run(&self, line: &str) -> String {
         let output = self.shell(line);
-        assert!(output.status.success(), "{line}: {}", both(&output));
+        assert!(output.status.success(), "{line}: {}", all_output(&output));
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
@@ -74,18 +74,18 @@ impl Project {
     pub(crate) fn refused(&self, line: &str, message: &str) -> String {
         let output = self.shell(line);
         assert!(
-            !output.status.success() && both(&output).contains(message),
+            !output.status.success() && all_output(&output).contains(message),
             "{line}: {}",
-            both(&output)
+            all_output(&output)
         );
-        both(&output)
+        all_output(&output)
     }
 
     /// Waits until a command prints a text.
     pub(crate) fn await_output(&self, line: &str, text: &str) {
         let mut last = PrintOnPanic(String::new());
         self.lab.wait(&format!("`{line}` prints `{text}`"), || {
-            last.0 = both(&self.shell(line));
+            last.0 = all_output(&self.shell(line));
             last.0.contains(text)
         });
     }

@@ -40,7 +40,7 @@ fn install_update_and_restore(application: &str) {
     lab.wait_until_ready();
     prepare(&lab);
     // The script mounts a directory for its own Avahi, and its servers end with its PID namespace.
-    let mut script = Computer::beside(&lab).command("unshare");
+    let mut script = Computer::attach(&lab).command("unshare");
     script.args(["--pid", "--kill-child", "--mount-proc", "/usr/bin/python3", "-Bu"]);
     script.args([concat!(env!("CARGO_MANIFEST_DIR"), "/real_apps/main.py"), application]);
     script.current_dir(lab.directory()).env("DOCKER_HOST", lab.docker_host(1));

@@ -11,7 +11,7 @@ use std::{
 use bramble_tests::registry;
 
 use crate::{
-    lab::{Lab, both, write_small_whoami},
+    lab::{Lab, all_output, write_small_whoami},
     project::Project,
 };
 
@@ -53,23 +53,23 @@ impl Registry {
             copy.arg(format!("oci-archive:{}", archive.display())).arg(format!("docker://{name}"));
             let output = copy.output().expect("skopeo is installed (tests/run installs it)");
             if !output.status.success() {
-                println!("{}", both(&output));
+                println!("{}", all_output(&output));
             }
             output.status.success()
         });
     }
 
     /// The blobs served, one entry per request.
-    fn blobs_given(&self) -> Vec<String> {
+    fn served_blobs(&self) -> Vec<String> {
         let nodes = 1..=u8::try_from(self.servers.len()).expect("a small number");
         let logs = nodes.map(|node| fs::read_to_string(log(&self.directory, node)));
         let logs: String = logs.map(|log| log.expect("a log")).collect();
-        let asked = |line: &str| {
+        let blob_request = |line: &str| {
             let request = line.split('"').nth(1)?.strip_prefix("GET ")?.to_owned();
-            let is_given = line.contains("\" 200 ") && line.contains("bramble/");
-            (is_given && request.contains("/blobs/")).then_some(request)
+            let is_served = line.contains("\" 200 ") && line.contains("bramble/");
+            (is_served && request.contains("/blobs/")).then_some(request)
         };
-        logs.lines().filter_map(asked).collect()
+        logs.lines().filter_map(blob_request).collect()
     }
 }
 
@@ -93,43 +93,47 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     let registry = Registry::start(&lab);
     registry.fill(&lab, "127.0.0.1:5001/whoami:1");
     let private = lab.try_docker(1, &["pull", "localhost:5001/whoami:1"]);
-    assert!(both(&private).contains("may require 'docker login'"), "{}", both(&private));
+    assert!(
+        all_output(&private).contains("may require 'docker login'"),
+        "{}",
+        all_output(&private)
+    );
     // The client stores the credentials and sends them with the service.
     let client = registry.directory.join("client");
-    let known = ["--config", client.to_str().expect("a path")];
-    let as_me = |node, more: &[&str]| lab.try_docker(node, &[&known, more].concat());
+    let config = ["--config", client.to_str().expect("a path")];
+    let as_user = |node, extra: &[&str]| lab.try_docker(node, &[&config, extra].concat());
     let log_in = ["login", "--username", "me", "--password", "secret", "localhost:5001"];
-    let logged_in = as_me(2, &log_in);
-    assert!(logged_in.status.success(), "{}", both(&logged_in));
+    let logged_in = as_user(2, &log_in);
+    assert!(logged_in.status.success(), "{}", all_output(&logged_in));
     let create = ["service", "create", "--quiet", "--name", "web", "--mode", "global"];
     let image = ["--with-registry-auth", "localhost:5001/whoami:1"];
-    let created = as_me(2, &[&create[..], &image].concat());
-    assert!(created.status.success(), "{}", both(&created));
+    let created = as_user(2, &[&create[..], &image].concat());
+    assert!(created.status.success(), "{}", all_output(&created));
     lab.wait("it runs everywhere", || lab.running(1, "web").len() == 3);
-    let mut blobs = registry.blobs_given();
+    let mut blobs = registry.served_blobs();
     blobs.sort_unstable();
     let count = blobs.len();
     blobs.dedup();
     // The configuration is fetched once more to check the platform.
     assert!(count <= blobs.len() + 1 && blobs.len() == 2, "{count} requests for {blobs:?}");
 
-    let pulled = both(&as_me(3, &["pull", "localhost:5001/whoami:1"]));
+    let pulled = all_output(&as_user(3, &["pull", "localhost:5001/whoami:1"]));
     assert!(pulled.contains("Status: Image is up to date for localhost:5001/whoami:1"), "{pulled}");
-    let nothing = ["service", "create", "--with-registry-auth", "localhost:5001/nosuch"];
-    let missing = as_me(1, &nothing);
-    let told = both(&missing);
-    assert!(!missing.status.success() && told.contains("manifest unknown"), "{told}");
+    let create_missing = ["service", "create", "--with-registry-auth", "localhost:5001/nosuch"];
+    let missing = as_user(1, &create_missing);
+    let output = all_output(&missing);
+    assert!(!missing.status.success() && output.contains("manifest unknown"), "{output}");
 
     // Removal through any node applies to all.
-    let held = |node| {
-        let own = lab.get(node, &format!("/images/json?node=board{node}")).expect("its images");
-        own.as_array().expect("a list").len()
+    let image_count = |node| {
+        let images = lab.get(node, &format!("/images/json?node=board{node}")).expect("its images");
+        images.as_array().expect("a list").len()
     };
-    assert_eq!([1, 2, 3].map(held), [1; 3]);
+    assert_eq!([1, 2, 3].map(image_count), [1; 3]);
     lab.docker(1, &["service", "rm", "web"]);
     let remove = ["image", "rm", "localhost:5001/whoami:1"];
     lab.wait("no container uses it", || lab.try_docker(3, &remove).status.success());
-    assert_eq!([1, 2, 3].map(held), [0; 3]);
+    assert_eq!([1, 2, 3].map(image_count), [0; 3]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
 };
 
 /// Runs `skopeo` on the client computer with the named credentials.
@@ -19,7 +19,7 @@ fn skopeo(computer: &Computer, credential: &str, arguments: &[&str]) -> Result<S
     };
     command.arg(kind).arg(certificates).args(&arguments[1..]);
     let output = command.output().expect("skopeo is installed (tests/run installs it)");
-    let output_text = both(&output);
+    let output_text = all_output(&output);
     if output.status.success() { Ok(output_text) } else { Err(output_text) }
 }
 
@@ -31,9 +31,9 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     let pushed = lab.docker(1, &["push", "localhost:5000/team/web:1"]);
     assert!(pushed.contains("1: digest: sha256:"), "{pushed}");
     // Every node serves the same image, also under its own host name.
-    let listed =
+    let listing =
         lab.docker(2, &["image", "ls", "--quiet", "--no-trunc", "localhost:5000/team/web"]);
-    assert!(pushed.contains(listed.trim()), "{listed} {pushed}");
+    assert!(pushed.contains(listing.trim()), "{listing} {pushed}");
     let image = "board3:5000/team/web:1";
     lab.docker(
         2,
@@ -41,9 +41,9 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     );
     assert_eq!(lab.running(3, "web").len(), 3);
 
-    let computer = Computer::beside(&lab);
-    computer.gets(&lab, "laptop", &[]);
-    computer.gets(&lab, "guest", &["--read-only"]);
+    let computer = Computer::attach(&lab);
+    computer.issue_credential(&lab, "laptop", &[]);
+    computer.issue_credential(&lab, "guest", &["--read-only"]);
     let reach = || skopeo(&computer, "laptop", &["list-tags", "docker://10.67.0.3:5000/team/web"]);
     lab.wait("the registry has the credential", || {
         reach().is_ok_and(|tags| tags.contains("\"1\""))
@@ -69,11 +69,11 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     assert!(skopeo(&computer, "laptop", &["inspect", copy]).is_err());
 
     // The bearer token is the password. Anonymous access fails with and without TLS.
-    let status = |node: &str, more: &[&str]| {
+    let status = |node: &str, extra: &[&str]| {
         let mut curl = computer.command("curl");
         curl.args(["--silent", "--insecure", "--max-time", "5", "--write-out", "%{http_code}"]);
         let output =
-            curl.args(more).arg(format!("{node}/v2/")).output().expect("curl is installed");
+            curl.args(extra).arg(format!("{node}/v2/")).output().expect("curl is installed");
         String::from_utf8_lossy(&output.stdout).chars().rev().take(3).collect::<String>()
     };
     let token = fs::read_to_string(computer.bundle("guest").join("token")).expect("a token");

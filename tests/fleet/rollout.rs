@@ -18,16 +18,16 @@ fn a_killed_container_is_replaced() {
         // Let the task run long enough to reset the restart backoff.
         std::thread::sleep(std::time::Duration::from_secs(11));
         let before = lab.container_processes(1);
-        let killed = Instant::now();
+        let killed_at = Instant::now();
         kill(before[0], "KILL");
         lab.wait("its replacement runs", || {
             let now = lab.container_processes(1);
             now.len() == 1 && now != before && lab.running(1, "web").len() == 1
         });
-        worst = worst.max(killed.elapsed().as_secs_f64());
+        worst = worst.max(killed_at.elapsed().as_secs_f64());
     }
-    let what = "container-restart";
-    figures::tell(what, worst, "s");
+    let benchmark = "container-restart";
+    figures::record(benchmark, worst, "s");
     let tasks = lab.docker(
         1,
         &["service", "ps", "web", "--format", "{{.CurrentState}} {{.Error}}", "--no-trunc"],
@@ -40,23 +40,23 @@ fn fifty_replicas_run_on_one_node_and_are_updated_one_by_one() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
     let updates = ["--update-parallelism=1", "--update-delay=0s", "--update-monitor=0s"];
-    let asked = Instant::now();
+    let started = Instant::now();
     lab.docker(1, &[&create[..], &updates[..], &["whoami"]].concat());
     // Listing the tasks a hundred times a second would use a tenth of the CPU time.
-    let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
-    lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
-    let what = "start-50";
-    figures::tell(what, asked.elapsed().as_secs_f64(), "s");
+    let services = || lab.get(1, "/services?status=true").unwrap_or_default();
+    lab.wait("fifty tasks run", || services()[0]["ServiceStatus"]["RunningTasks"] == 50);
+    let benchmark = "start-50";
+    figures::record(benchmark, started.elapsed().as_secs_f64(), "s");
     assert_eq!(lab.container_processes(1).len(), 50, "one process per container, and no shim");
 
-    let asked = Instant::now();
+    let started = Instant::now();
     lab.docker(1, &["service", "update", "--detach", "--quiet", "--env-add", "CHANGED=1", "many"]);
     lab.wait("the update is complete", || {
         let service = lab.get(1, "/services/many").unwrap_or_default();
         service["UpdateStatus"]["State"] == "completed"
     });
-    let what = "update-50";
-    figures::tell(what, asked.elapsed().as_secs_f64(), "s");
+    let benchmark = "update-50";
+    figures::record(benchmark, started.elapsed().as_secs_f64(), "s");
     assert_eq!(lab.running(1, "many").len(), 50);
     let environments = lab
         .container_processes(1)

@@ -2,7 +2,7 @@
 
 use std::{env, fs, path::PathBuf, process::Command};
 
-use crate::{lab::both, network_faults::with_busybox};
+use crate::{lab::all_output, network_faults::with_busybox};
 
 #[test]
 fn dockers_python_sdks_are_compatible() {
@@ -32,6 +32,6 @@ fn dockers_python_sdks_are_compatible() {
     python.env("TESTCONTAINERS_CONNECTION_MODE", "docker_host");
     python.env("TESTCONTAINERS_HOST_OVERRIDE", "127.0.0.1");
     let output = python.output().expect("python3 starts");
-    println!("{}", both(&output));
+    println!("{}", all_output(&output));
     assert!(output.status.success());
 }

@@ -1,12 +1,12 @@
 //! The cluster's settings: the MQTT broker, the time zone and the check for OS updates.
 
-use crate::{lab::both, project::Project, telemetry::Broker};
+use crate::{lab::all_output, project::Project, telemetry::Broker};
 
 /// The node states that a broker has retained.
 fn reports(project: &Project, arguments: &str) -> String {
     let mut client = project.lab.on_node(1, "mosquitto_sub");
     client.args(["-W", "1", "-t", "bramble/board/+/state"]).args(arguments.split(' '));
-    both(&client.output().unwrap())
+    all_output(&client.output().unwrap())
 }
 
 fn await_reports(project: &Project, arguments: &str, nodes: &[u8]) {
@@ -41,9 +41,9 @@ fn all_nodes_follow_the_clusters_broker_unless_their_file_names_one() {
         "{states}"
     );
     lab.wait("the warning ends", || !has_warning());
-    let shown = project.run("bramble settings ls && docker info -f '{{json .}}'")
+    let output = project.run("bramble settings ls && docker info -f '{{json .}}'")
         + &lab.get(3, "/bramble/settings").unwrap().to_string();
-    assert!(!(shown + &lab.diagnostics()).contains("sesame42"));
+    assert!(!(output + &lab.diagnostics()).contains("sesame42"));
 
     project.run("bramble settings reset mqtt");
     let availability = format!("{login} -t bramble/board/+/availability");

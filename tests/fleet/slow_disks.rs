@@ -9,7 +9,7 @@ use std::{
 use bramble_tests::figures;
 use serde_json::json;
 
-use crate::{http::ask, lab::Lab};
+use crate::{http::request, lab::Lab};
 
 /// Delays each flush of one node's Raft log until it is dropped.
 struct SlowLog(Child);
@@ -65,8 +65,8 @@ fn roles(lab: &Lab) -> (u8, [u8; 2]) {
 /// Creates a config with a single request, which must succeed.
 fn write(lab: &Lab, node: u8, name: &str) {
     let (config, timeout) = (json!({"Name": name, "Data": "eA=="}), Duration::from_secs(60));
-    let answer = ask(&lab.socket(node), "POST", "/configs/create", Some(&config), timeout);
-    assert!(answer.as_ref().is_some_and(|it| it.status == 201), "{name}: {answer:?}");
+    let response = request(&lab.socket(node), "POST", "/configs/create", Some(&config), timeout);
+    assert!(response.as_ref().is_some_and(|it| it.status == 201), "{name}: {response:?}");
 }
 
 /// Disconnects the leader and returns the time until a write at `follower` has succeeded.
@@ -123,10 +123,10 @@ fn the_first_write_after_losing_the_leader_succeeds_with_half_second_flushes() {
     for run in 0..figures::rounds(10) {
         let (leader, [follower, _]) = roles(&lab);
         write(&lab, follower, &format!("before-{run}"));
-        let took = fail_over(&lab, leader, follower, &format!("after-{run}"));
-        println!("run {run}: first write after {took:.2?}");
-        worst = worst.max(took);
+        let elapsed = fail_over(&lab, leader, follower, &format!("after-{run}"));
+        println!("run {run}: first write after {elapsed:.2?}");
+        worst = worst.max(elapsed);
         lab.heal(leader);
     }
-    figures::tell("failover-slow-disks", worst.as_secs_f64(), "s");
+    figures::record("failover-slow-disks", worst.as_secs_f64(), "s");
 }

@@ -42,11 +42,11 @@ const MIB: f64 = 1_048_576.0;
 fn timed(host: &str, arguments: &[&str]) -> Duration {
     let mut client = Command::new("docker");
     client.env("DOCKER_HOST", host).args(arguments).stdout(Stdio::null());
-    let began = Instant::now();
+    let started = Instant::now();
     let status = client.status().expect("a docker client");
-    let took = began.elapsed();
+    let elapsed = started.elapsed();
     assert!(status.success(), "docker {arguments:?} at {host}");
-    took
+    elapsed
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
     }
     let exec = ["exec", "here", "busybox", "true"];
     let once = [&run[..], &["--rm", "busybox", "busybox", "true"]].concat();
-    for (what, arguments) in [("exec", &exec[..]), ("run", &once[..])] {
+    for (benchmark, arguments) in [("exec", &exec[..]), ("run", &once[..])] {
         let mut times = [Vec::new(), Vec::new()];
         // Alternate, so that background load affects both equally.
         for _ in 0..figures::rounds(50) {
@@ -75,14 +75,14 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
             }
         }
         let [ours, theirs] = times.map(median);
-        println!("{what}: {:.1} ms and {:.1} ms", ours * 1e3, theirs * 1e3);
-        figures::tell(what, ours / theirs, "times");
+        println!("{benchmark}: {:.1} ms and {:.1} ms", ours * 1e3, theirs * 1e3);
+        figures::record(benchmark, ours / theirs, "times");
     }
     timed(&hosts[1], &["rm", "--force", "here"]);
 }
 
 /// Sends a request and returns the connection.
-fn ask(lab: &Lab, node: u8, path: &str) -> UnixStream {
+fn request(lab: &Lab, node: u8, path: &str) -> UnixStream {
     let mut stream = UnixStream::connect(lab.socket(node)).expect("the node responds");
     let request = format!("GET {path} HTTP/1.1\r\nHost: board\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("the node listens");
@@ -108,52 +108,52 @@ fn two_hundred_services_are_listed_within_milliseconds() {
     });
     let leader = lab.leader(1).expect("a leader");
     let other = (1..=lab.nodes).find(|node| *node != leader).expect("another node");
-    for (what, node) in [("list-leader", leader), ("list-follower", other)] {
-        let mut answer = vec![0; RESPONSE_BYTES];
+    for (benchmark, node) in [("list-leader", leader), ("list-follower", other)] {
+        let mut response = vec![0; RESPONSE_BYTES];
         let mut times = Vec::new();
         for _ in 0..figures::rounds(50) {
-            let began = Instant::now();
-            let mut stream = ask(&lab, node, "/v1.41/services?status=true");
+            let started = Instant::now();
+            let mut stream = request(&lab, node, "/v1.41/services?status=true");
             let mut length = 0;
-            while let Ok(more @ 1..) = stream.read(&mut answer[length..]) {
-                length += more;
+            while let Ok(count @ 1..) = stream.read(&mut response[length..]) {
+                length += count;
             }
-            times.push(began.elapsed());
+            times.push(started.elapsed());
         }
-        let wanted = String::from_utf8_lossy(&answer).matches("\"DesiredTasks\":5").count();
-        assert_eq!(wanted, SERVICES, "each service is in the response");
-        figures::tell(what, median(times) * 1e3, "ms");
+        let expected = String::from_utf8_lossy(&response).matches("\"DesiredTasks\":5").count();
+        assert_eq!(expected, SERVICES, "each service is in the response");
+        figures::record(benchmark, median(times) * 1e3, "ms");
     }
 }
 
 #[test]
 fn two_hundred_log_followers_use_little_memory() {
     let lab = with_busybox(1);
-    let talk = ["busybox", "sh", "-c", "while true; do echo a line; sleep 1; done"];
-    lab.docker(1, &[&["run", "--detach", "--name", "talker"], &talk[..]].concat());
+    let command = ["busybox", "sh", "-c", "while true; do echo a line; sleep 1; done"];
+    lab.docker(1, &[&["run", "--detach", "--name", "talker"], &command[..]].concat());
     let create = ["service", "create", "--quiet", "--name", "talkers", "--replicas", "2"];
-    lab.docker(1, &[&create[..], &talk[..]].concat());
+    lab.docker(1, &[&create[..], &command[..]].concat());
     std::thread::sleep(Duration::from_secs(5));
     let before = resident(&lab, 1);
     let paths = ["/containers/talker/logs", "/services/talkers/logs"];
     let followers: Vec<UnixStream> = (0..FOLLOWERS)
         .map(|number| {
             let path = paths[number % paths.len()];
-            ask(&lab, 1, &format!("{path}?follow=1&stdout=1&stderr=1"))
+            request(&lab, 1, &format!("{path}?follow=1&stdout=1&stderr=1"))
         })
         .collect();
     for mut follower in &followers {
-        let (mut heard, mut buffer) = (Vec::new(), [0; 1_024]);
-        while !heard.windows(6).any(|window| window == b"a line") {
+        let (mut received, mut buffer) = (Vec::new(), [0; 1_024]);
+        while !received.windows(6).any(|window| window == b"a line") {
             let length = follower.read(&mut buffer).expect("the node responds");
-            assert_ne!(length, 0, "it continues: {}", String::from_utf8_lossy(&heard));
-            heard.extend_from_slice(&buffer[..length]);
+            assert_ne!(length, 0, "it continues: {}", String::from_utf8_lossy(&received));
+            received.extend_from_slice(&buffer[..length]);
         }
     }
     // Some clients stop reading.
     std::thread::sleep(Duration::from_secs(10));
-    let more = (resident(&lab, 1) - before) / MIB;
-    figures::tell("memory-log-followers", more, "MiB");
+    let growth = (resident(&lab, 1) - before) / MIB;
+    figures::record("memory-log-followers", growth, "MiB");
 }
 
 /// A process's CPU time in hundredths of a second.
@@ -169,8 +169,8 @@ fn twenty_open_dashboards_cost_a_node_little() {
         1,
         &["service", "create", "--quiet", "--replicas", "30", "busybox", "sleep", "9999"],
     );
-    let (computer, leader) = (Computer::beside(&lab), lab.leader(1).expect("a leader"));
-    computer.gets(&lab, "phone", &[]);
+    let (computer, leader) = (Computer::attach(&lab), lab.leader(1).expect("a leader"));
+    computer.issue_credential(&lab, "phone", &[]);
     let token = fs::read_to_string(computer.bundle("phone").join("token")).expect("a token");
     let daemon = lab.daemon(leader).expect("it runs");
     let cost = || {
@@ -178,7 +178,7 @@ fn twenty_open_dashboards_cost_a_node_little() {
         std::thread::sleep(Duration::from_secs(20));
         ((ticks(daemon) - before) / 20.0, resident(&lab, leader) / MIB)
     };
-    let alone = cost();
+    let baseline = cost();
     let url = format!("https://10.67.0.{leader}:7443/api/bramble/live");
     let open = |number: u8| {
         let mut curl = lab.on_node(number % 3 + 1, "curl");
@@ -194,11 +194,11 @@ fn twenty_open_dashboards_cost_a_node_little() {
         curl.stdout(Stdio::piped()).spawn().expect("curl starts")
     };
     let dashboards: Vec<_> = (0..20).map(open).collect();
-    let watched = cost();
+    let loaded = cost();
     for dashboard in dashboards {
-        let seen = dashboard.wait_with_output().expect("it ends").stdout;
-        assert!(String::from_utf8_lossy(&seen).lines().count() > 1, "each is kept up to date");
+        let output = dashboard.wait_with_output().expect("it ends").stdout;
+        assert!(String::from_utf8_lossy(&output).lines().count() > 1, "each is kept up to date");
     }
-    figures::tell("cpu-dashboards", watched.0 - alone.0, "%");
-    figures::tell("memory-dashboards", watched.1 - alone.1, "MiB");
+    figures::record("cpu-dashboards", loaded.0 - baseline.0, "%");
+    figures::record("memory-dashboards", loaded.1 - baseline.1, "MiB");
 }

@@ -13,7 +13,7 @@ use std::{
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::{ingress::fixture::Home, lab::both};
+use crate::{ingress::fixture::Home, lab::all_output};
 
 /// `httpd` takes only numeric addresses, so the shell resolves the names.
 const OWN_NAMES: &str = "x-app: &app
@@ -171,18 +171,18 @@ fn during_trial(home: &Home, checks: impl FnOnce()) -> String {
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let (project, is_over) = (&home.project, AtomicBool::new(false));
+    let (project, is_finished) = (&home.project, AtomicBool::new(false));
     // A fixed address is reachable on its node before the task is in any map.
-    let ask = "while :; do timeout 1 wget -qO- 172.30.0.5:8000 && echo; usleep 20000; done";
+    let request = "while :; do timeout 1 wget -qO- 172.30.0.5:8000 && echo; usleep 20000; done";
     project.lab.docker(
         2,
-        &["run", "-d", "--name", "eager", "--network", "shared", "busybox", "sh", "-c", ask],
+        &["run", "-d", "--name", "eager", "--network", "shared", "busybox", "sh", "-c", request],
     );
     project.await_output("docker logs eager", "old for");
     thread::scope(|scope| {
-        let _end = SetOnDrop(&is_over);
+        let _end = SetOnDrop(&is_finished);
         scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
+            while !is_finished.load(Ordering::Relaxed) {
                 for url in ["http://node:3000", "http://web.local"] {
                     assert!(!home.get(1, url, &["-m", "0.3"]).contains("new for"), "{url} leaks");
                     thread::sleep(Duration::from_millis(50));
@@ -205,8 +205,8 @@ fn await_trial(home: &Home) {
 }
 
 fn assert_ports_refuse(home: &Home, node: u8) {
-    let answer = home.get(node, "http://node:3000", &["-v"]);
-    assert!(answer.contains("Connection refused"), "{answer}");
+    let response = home.get(node, "http://node:3000", &["-v"]);
+    assert!(response.contains("Connection refused"), "{response}");
     let error = udp_client(home, node, 3000).recv(&mut [0; 8]).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
     assert!(!home.project.reaches(node, "127.0.0.1:3000"));
@@ -222,8 +222,11 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
         server = Some(udp_socket(&home.namespace(2, "new"), "0.0.0.0:53"));
         for node in [1, 2] {
             assert_ports_refuse(&home, node);
-            let answer = home.get(node, "http://web.local", &["-i"]);
-            assert!(answer.contains("Retry-After: 30") && answer.contains("[503]"), "{answer}");
+            let response = home.get(node, "http://web.local", &["-i"]);
+            assert!(
+                response.contains("Retry-After: 30") && response.contains("[503]"),
+                "{response}"
+            );
         }
         assert!(home.get(2, "http://node:3001", &["-v"]).contains("Connection refused"));
         for fetch in fetches() {
@@ -237,7 +240,7 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
             ("peer", "172.30.0.5", "new for"),
         ] {
             let fetch = format!("bramble exec app_{client} wget -qO- 'http://{address}:8000'");
-            assert_eq!(both(&project.shell(&fetch)).trim(), page, "{fetch}");
+            assert_eq!(all_output(&project.shell(&fetch)).trim(), page, "{fetch}");
         }
         project.lab.crash(2);
         project.await_output("bramble exec app_web wget -qO- web.second:8000", "new for");

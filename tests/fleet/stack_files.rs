@@ -10,7 +10,7 @@ use std::{
 use tempfile::TempDir;
 
 use crate::{
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
     network_faults::with_busybox,
 };
 
@@ -50,7 +50,7 @@ impl Checkout {
         command.args(["--mount", "sh", "-c", &script]).current_dir(self.0.path());
         command.env("BRAMBLE", binary()).env("DOCKER_HOST", lab.docker_host(1));
         let output = command.output().unwrap();
-        if output.status.success() { Ok(both(&output)) } else { Err(both(&output)) }
+        if output.status.success() { Ok(all_output(&output)) } else { Err(all_output(&output)) }
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -52,7 +52,7 @@ fn read(root: &Path, path: &str) -> String {
 }
 
 /// The files below a directory that contain `text`.
-fn with_text(directory: &Path, text: &str) -> String {
+fn files_containing(directory: &Path, text: &str) -> String {
     let mut grep = Command::new("grep");
     let output = grep.args(["-rlF", "--", text]).arg(directory).output().expect("grep starts");
     String::from_utf8_lossy(&output.stdout).into_owned()
@@ -61,8 +61,8 @@ fn with_text(directory: &Path, text: &str) -> String {
 /// Whether any process has `text` in its arguments or environment.
 fn is_in_any_process(text: &str) -> bool {
     let has_text = |file: PathBuf| {
-        let told = fs::read(file).unwrap_or_default();
-        told.windows(text.len()).any(|part| part == text.as_bytes())
+        let content = fs::read(file).unwrap_or_default();
+        content.windows(text.len()).any(|part| part == text.as_bytes())
     };
     let processes = fs::read_dir("/proc").expect("procfs is readable").flatten();
     let mut files =
@@ -74,9 +74,9 @@ fn is_in_any_process(text: &str) -> bool {
 fn ping(root: &Path) -> Option<String> {
     let mut stream = UnixStream::connect(root.join("var/run/docker.sock")).ok()?;
     write!(stream, "GET /_ping HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    Some(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).ok()?;
+    Some(response)
 }
 
 #[test]
@@ -99,13 +99,13 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         let mode = fs::metadata(root.join("etc/own/password")).expect("it exists").permissions();
         assert_eq!(mode.mode() & 0o7777, 0o440);
         assert!(fs::write(root.join("run/secrets/password"), "mine").is_err(), "it is read-only");
-        assert!(ping(root).is_some_and(|answer| answer.ends_with("OK")), "{:?}", ping(root));
+        assert!(ping(root).is_some_and(|response| response.ends_with("OK")), "{:?}", ping(root));
         fs::write(root.join("kept/here"), "1").expect("a missing bind source was created");
     }
     let sites: Vec<String> = containers.iter().map(|it| read(it, "etc/site.conf")).collect();
     assert_eq!(sites, ["server board1\n", "server board2\n"]);
 
-    for (arguments, words) in [
+    for (arguments, expected) in [
         (&["stack", "ls"][..], "shop"),
         (&["stack", "services", "shop"], "2/2"),
         (&["stack", "ps", "shop"], "shop_web.2"),
@@ -113,10 +113,10 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
         (&["config", "inspect", "--pretty", "shop_site"], "server {{.Node.Hostname}}"),
         (&["network", "ls", "--filter", "label=com.docker.stack.namespace=shop"], "shop_back"),
     ] {
-        let printed = lab.docker(1, arguments);
-        assert!(printed.contains(words), "{arguments:?} should print `{words}`:\n{printed}");
+        let output = lab.docker(1, arguments);
+        assert!(output.contains(expected), "{arguments:?} should print `{expected}`:\n{output}");
     }
-    let refused = both(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
+    let refused = all_output(&lab.try_docker(1, &["secret", "rm", "shop_password"]));
     assert!(refused.contains("in use by the following service: shop_web"), "{refused}");
 
     let version = || lab.docker(1, &["service", "inspect", "-f", "{{.Version.Index}}", "shop_web"]);
@@ -126,7 +126,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let diff = |lab: &Lab| {
         let path = path.to_str().expect("a path");
         let output = lab.try_bramble(&["stack", "diff", "--compose-file", path, "shop"]);
-        (output.status.code(), both(&output))
+        (output.status.code(), all_output(&output))
     };
     assert_eq!(diff(&lab).0, Some(0), "{}", diff(&lab).1);
 
@@ -144,9 +144,13 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     assert!(![FIRST, SECOND].into_iter().any(is_in_any_process), "a secret is in argv or environ");
     for node in 1..=2 {
         let directory = lab.directory().join(node.to_string());
-        assert_ne!(with_text(&directory, "hostname = "), "", "the search works");
+        assert_ne!(files_containing(&directory, "hostname = "), "", "the search works");
         for secret in [FIRST, SECOND] {
-            assert_eq!(with_text(&directory, secret), "", "node {node} stored a plain secret");
+            assert_eq!(
+                files_containing(&directory, secret),
+                "",
+                "node {node} stored a plain secret"
+            );
         }
     }
 
@@ -172,10 +176,10 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
         let rest = ["--label", &format!("bramble.reload={signal}"), "busybox", "sh", "-c", line];
         lab.try_docker(1, &[&create[..], &rest].concat())
     };
-    assert!(both(&create("SIGHOP")).contains("`SIGHOP` is not one of SIGHUP"));
+    assert!(all_output(&create("SIGHOP")).contains("`SIGHOP` is not one of SIGHUP"));
     assert!(create("SIGHUP").status.success());
     let has_read = |all: &[&str]| {
-        let logs = || both(&lab.try_docker(1, &["service", "logs", "--raw", "web"]));
+        let logs = || all_output(&lab.try_docker(1, &["service", "logs", "--raw", "web"]));
         lab.wait(&format!("it has read {all:?}"), || logs().lines().eq(all.iter().copied()));
     };
     has_read(&[FIRST]);
@@ -190,5 +194,5 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     assert_eq!(roots(&lab), containers, "it is the same container");
     lab.docker(1, &["service", "scale", "--detach", "web=2"]);
     has_read(&[FIRST, SECOND, "short", "short"]);
-    assert_eq!(with_text(&lab.directory().join("1"), SECOND), "");
+    assert_eq!(files_containing(&lab.directory().join("1"), SECOND), "");
 }

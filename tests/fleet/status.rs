@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{http::first_line, lab::both, project::Project, telemetry::Broker};
+use crate::{http::first_line, lab::all_output, project::Project, telemetry::Broker};
 
 #[test]
 fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
@@ -17,7 +17,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     lab.wait("the leader is the only manager", || {
         leader = lab.leader(1).unwrap_or_default();
         let managers = "docker node ls --format '{{if .ManagerStatus}}{{.Hostname}}{{end}}'";
-        leader != 2 && both(&project.shell(managers)).trim() == format!("board{leader}")
+        leader != 2 && all_output(&project.shell(managers)).trim() == format!("board{leader}")
     });
     let refused = if leader == 1 { 3 } else { 1 };
     for (node, rest) in
@@ -43,7 +43,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     project.refused("bramble volume backup data --now", "absent");
     let mqtt = || {
         let arguments = ["-h", "10.67.0.3", "-C", "1", "-W", "2", "-t", "bramble/cluster/+/state"];
-        both(&lab.on_node(3, "mosquitto_sub").args(arguments).output().unwrap())
+        all_output(&lab.on_node(3, "mosquitto_sub").args(arguments).output().unwrap())
     };
     let live = || {
         let line = first_line(&lab.socket(2), "/bramble/live", Duration::from_secs(5));
@@ -91,8 +91,8 @@ fn metrics_credentials_read_nothing_else() {
         let mut command = std::process::Command::new(crate::lab::binary());
         command.env("DOCKER_HOST", &host).args(["cluster", "access"]).args(arguments);
         let output = command.current_dir(lab.directory()).output().unwrap();
-        assert!(output.status.success(), "{}", both(&output));
-        both(&output)
+        assert!(output.status.success(), "{}", all_output(&output));
+        all_output(&output)
     };
     credential(&["add", "scraper", "--out", "scraper", "--metrics-only"]);
     assert!(credential(&["ls"]).contains("metrics"));
@@ -100,10 +100,10 @@ fn metrics_credentials_read_nothing_else() {
         let curl = "curl -sk -m 10 --noproxy '*' -o /dev/null -w '%{http_code}'";
         let line = format!("{curl} {credentials} https://10.67.0.1:{target}");
         let output = lab.on_node(1, "sh").args(["-c", &line]).current_dir(&directory).output();
-        both(&output.unwrap()).trim().to_owned()
+        all_output(&output.unwrap()).trim().to_owned()
     };
-    let ways = [("--cert cert.pem --key key.pem", "2376"), ("-u any:$(cat token)", "7443/api")];
-    for (credentials, base) in ways {
+    let methods = [("--cert cert.pem --key key.pem", "2376"), ("-u any:$(cat token)", "7443/api")];
+    for (credentials, base) in methods {
         let get = |path| status(credentials, &format!("{base}{path}"));
         lab.wait("the credentials are accepted", || get("/metrics") == "200");
         assert_eq!([get("/metrics/cluster"), get("/metrics/targets")], ["200"; 2]);
@@ -114,7 +114,7 @@ fn metrics_credentials_read_nothing_else() {
         assert_eq!(status(credentials, "5000/v2/_catalog"), "401");
     }
     credential(&["rm", "scraper"]);
-    for (credentials, base) in ways {
+    for (credentials, base) in methods {
         lab.wait("they are revoked", || status(credentials, &format!("{base}/metrics")) != "200");
     }
 }

@@ -7,7 +7,7 @@ use bramble_catalog::{Answers, Entry, Facts, Listing, Origin, install, read_inde
 use bramble_cluster::ImageName;
 use serde_json::json;
 
-use crate::{http::ask, lab::Lab};
+use crate::{http::request, lab::Lab};
 
 const REQUIRED_PERCENT: usize = 97;
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,8 +42,8 @@ fn survey(lab: &Lab, store: &Path, listing: &Listing) -> Result<Vec<&'static str
     let entry = Entry::read(&fs::read(store.join(&listing.compose_path))?)?;
     let (name, facts) =
         (listing.name(), Facts { devices: vec![entry.devices()], ..Facts::default() });
-    let questions = entry.questions(&facts);
-    let consents = questions.consents.iter().map(|it| it.id.clone()).collect();
+    let queries = entry.questions(&facts);
+    let consents = queries.consents.iter().map(|it| it.id.clone()).collect();
     let origin = Origin { id: listing.id.clone(), ..Origin::default() };
     let stack = install(
         &entry,
@@ -67,15 +67,15 @@ fn survey(lab: &Lab, store: &Path, listing: &Listing) -> Result<Vec<&'static str
         }
     }
     let path = format!("/bramble/stacks/{name}?dry-run=1");
-    let plan = ask(&lab.socket(1), "POST", &path, Some(&json!(sources)), TIMEOUT)
+    let plan = request(&lab.socket(1), "POST", &path, Some(&json!(sources)), TIMEOUT)
         .context("no response")?;
     ensure!(plan.status == 200 && plan.body["Changes"][0].is_object(), "dry run: {}", plan.body);
     let traits = [
         ("route", stack.url.is_some()),
-        ("generated passwords", questions.passwords.iter().any(|it| it.is_generated)),
-        ("fixed passwords", questions.passwords.iter().any(|it| !it.is_generated)),
-        ("locations", !questions.locations.is_empty()),
-        ("consent", questions.consents.iter().any(|it| !it.is_optional)),
+        ("generated passwords", queries.passwords.iter().any(|it| it.is_generated)),
+        ("fixed passwords", queries.passwords.iter().any(|it| !it.is_generated)),
+        ("locations", !queries.locations.is_empty()),
+        ("consent", queries.consents.iter().any(|it| !it.is_optional)),
     ];
     Ok(traits.into_iter().filter(|it| it.1).map(|it| it.0).collect())
 }

@@ -5,7 +5,7 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// Runs `docker swarm unlock` with a key on standard input.
 pub(crate) fn unlock(lab: &Lab, node: u8, key: &str) -> Output {
@@ -37,30 +37,30 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let before = lab.docker(2, &["swarm", "ca"]);
     assert!(before.starts_with("-----BEGIN CERTIFICATE-----"), "{before}");
     // One node is offline when the rotation starts.
-    let away = (1..=3).find(|node| lab.leader(1) != Some(*node)).expect("a follower");
-    lab.kill(away);
-    let asked = away % 3 + 1;
-    lab.wait("the others continue", || lab.leader(asked).is_some());
-    lab.docker(asked, &["swarm", "ca", "--rotate", "--detach"]);
-    let after = lab.docker(asked, &["swarm", "ca"]);
+    let offline = (1..=3).find(|node| lab.leader(1) != Some(*node)).expect("a follower");
+    lab.kill(offline);
+    let online = offline % 3 + 1;
+    lab.wait("the others continue", || lab.leader(online).is_some());
+    lab.docker(online, &["swarm", "ca", "--rotate", "--detach"]);
+    let after = lab.docker(online, &["swarm", "ca"]);
     assert_ne!(after, before);
     // The leader crashes during the rotation.
-    let leader = lab.leader(asked).expect("there is one");
+    let leader = lab.leader(online).expect("there is one");
     lab.crash(leader);
-    lab.start(away);
+    lab.start(offline);
     lab.wait_until_ready();
-    let is_over =
-        || lab.get(asked, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
-    lab.wait("every node has a certificate from the new CA", is_over);
+    let is_rotated =
+        || lab.get(online, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
+    lab.wait("every node has a certificate from the new CA", is_rotated);
     lab.wait_until_ready();
-    let again = lab.docker(away, &["swarm", "ca", "--rotate", "--quiet"]);
+    let again = lab.docker(offline, &["swarm", "ca", "--rotate", "--quiet"]);
     assert_eq!(again, "", "it waits for the rotation");
-    assert!(is_over());
-    assert_ne!(lab.docker(away, &["swarm", "ca"]), after);
+    assert!(is_rotated());
+    assert_ne!(lab.docker(offline, &["swarm", "ca"]), after);
     lab.wait("all tasks run", || lab.running(1, "web").len() == 3);
     let now = lab.docker(1, &["service", "ps", "--quiet", "web"]);
-    let kept = tasks.lines().filter(|task| now.contains(*task)).count();
-    assert!(kept >= 2, "only the node without power lost its task: {now}");
+    let surviving = tasks.lines().filter(|task| now.contains(*task)).count();
+    assert!(surviving >= 2, "only the node without power lost its task: {now}");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     lab.docker(1, &create);
     let output_text = lab.docker(1, &["swarm", "update", "--autolock=true"]);
     let key =
-        output_text.split_whitespace().find(|word| word.starts_with("SWMKEY-1-")).expect("a key");
+        output_text.split_whitespace().find(|text| text.starts_with("SWMKEY-1-")).expect("a key");
     assert_eq!(lab.docker(1, &["swarm", "unlock-key", "--quiet"]).trim(), key);
     let lock = lab.directory().join("1/data/consensus/lock");
     lab.wait("the log is locked", || lock.exists());
@@ -87,14 +87,14 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     lab.wait("the node responds", || lab.get(1, "/info").is_some());
     assert_eq!(state(&lab, 1), "locked");
     let refused = lab.try_docker(1, &["node", "ls"]);
-    let words = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
+    let expected = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \
                  \"docker swarm unlock\" to unlock it.";
-    assert!(both(&refused).contains(words), "{}", both(&refused));
-    let refused = both(&unlock(&lab, 1, key));
+    assert!(all_output(&refused).contains(expected), "{}", all_output(&refused));
+    let refused = all_output(&unlock(&lab, 1, key));
     assert!(refused.contains("swarm could not be unlocked: invalid key provided"), "{refused}");
     assert_eq!(lab.container_processes(1), containers);
     let opened = unlock(&lab, 1, rotated.trim());
-    assert!(opened.status.success(), "{}", both(&opened));
+    assert!(opened.status.success(), "{}", all_output(&opened));
     lab.wait_until_ready();
     assert_eq!(lab.running(1, "web"), [1]);
     assert_eq!(lab.container_processes(1), containers, "the containers are unchanged");
@@ -129,16 +129,17 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     };
     for attempt in 0..3 {
         let refused = create(removed, &format!("stolen-{attempt}"));
-        assert!(!refused.status.success(), "{}", both(&refused));
+        assert!(!refused.status.success(), "{}", all_output(&refused));
     }
 
     let key = lab.bramble(&["cluster", "key", "--rotate"]);
     assert_eq!(key.trim().len(), 64, "{key}");
-    let is_over = || lab.get(1, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
-    lab.wait("every node has a certificate from the new CA", is_over);
+    let is_rotated =
+        || lab.get(1, "/swarm").is_some_and(|it| it["RootRotationInProgress"] == false);
+    lab.wait("every node has a certificate from the new CA", is_rotated);
     for node in (1..=4).filter(|node| *node != removed) {
         let created = create(node, &format!("own-{node}"));
-        assert!(created.status.success(), "{}", both(&created));
+        assert!(created.status.success(), "{}", all_output(&created));
     }
     let services = lab.docker(worker, &["service", "ls", "--format", "{{.Name}}"]);
     assert_eq!(services.lines().filter(|name| name.starts_with("own")).count(), 3, "{services}");

@@ -8,7 +8,7 @@ use std::{
 };
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     project::Project,
 };
 
@@ -54,23 +54,23 @@ impl Listener {
             .spawn()
             .expect("mosquitto_sub is installed (tests/run installs it)");
         let lines = Arc::new(Mutex::new(Vec::new()));
-        let (reader, seen) = (process.stdout.take().expect("a pipe"), Arc::clone(&lines));
+        let (reader, received) = (process.stdout.take().expect("a pipe"), Arc::clone(&lines));
         std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
-                seen.lock().expect("no panic").push(line);
+                received.lock().expect("no panic").push(line);
             }
         });
         Self { process, lines }
     }
 
     /// The last matching line.
-    fn find(&self, holds: impl Fn(&str) -> bool) -> String {
+    fn find(&self, predicate: impl Fn(&str) -> bool) -> String {
         let lines = self.lines.lock().expect("no panic");
-        lines.iter().rfind(|line| holds(line)).expect("a matching line").clone()
+        lines.iter().rfind(|line| predicate(line)).expect("a matching line").clone()
     }
 
-    fn has(&self, holds: impl Fn(&str) -> bool) -> bool {
-        self.lines.lock().expect("no panic").iter().any(|line| holds(line))
+    fn has(&self, predicate: impl Fn(&str) -> bool) -> bool {
+        self.lines.lock().expect("no panic").iter().any(|line| predicate(line))
     }
 }
 
@@ -82,7 +82,7 @@ impl Drop for Listener {
 }
 
 /// Three nodes that report to [`Broker`] and accept commands from it.
-pub fn reporting() -> Lab {
+pub fn mqtt_lab() -> Lab {
     let lab = Lab::with_whoami(3);
     for node in 1..=3_u8 {
         lab.configure(node, |text| {
@@ -95,7 +95,7 @@ pub fn reporting() -> Lab {
 
 #[test]
 fn nodes_report_to_a_broker_across_its_restarts() {
-    let lab = reporting();
+    let lab = mqtt_lab();
     let broker = Broker::start(&lab);
     std::thread::sleep(std::time::Duration::from_millis(500));
     let listener = Listener::start(&lab);
@@ -117,19 +117,19 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     lab.wait("the service is reported", || {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":1"))
     });
-    let output_text = |lab: &Lab, topic: &str, payload: &str, more: &[&str]| {
-        let mut output_text = lab.on_node(3, "mosquitto_pub");
-        output_text.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(more);
-        assert!(output_text.status().expect("it is installed").success());
+    let publish = |lab: &Lab, topic: &str, payload: &str, extra: &[&str]| {
+        let mut publish = lab.on_node(3, "mosquitto_pub");
+        publish.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(extra);
+        assert!(publish.status().expect("it is installed").success());
     };
     let services = lab.get(1, "/services").expect("a list");
     let id = services[0]["ID"].as_str().expect("an id").to_owned();
     let state = listener.find(|line| line.contains(&id) && line.contains("/state"));
     let replicas = state.split_once("/state").expect("a topic").0.to_owned() + "/set/replicas";
     // The broker replays the retained message to the next leader, which must ignore it.
-    output_text(&lab, &replicas, "3", &["--retain"]);
-    output_text(&lab, &replicas, "two", &[]);
-    output_text(&lab, &replicas, "2", &[]);
+    publish(&lab, &replicas, "3", &["--retain"]);
+    publish(&lab, &replicas, "two", &[]);
+    publish(&lab, &replicas, "2", &[]);
     lab.wait("the service is scaled by a message", || {
         listener.has(|line| line.contains("\"name\":\"told\"") && line.contains("\"running\":2"))
     });
@@ -144,8 +144,8 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     });
     lab.start(lost);
     lab.wait_until_ready();
-    let told = lab.get(3, "/services/told").expect("it exists");
-    assert_eq!(told["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
+    let service = lab.get(3, "/services/told").expect("it exists");
+    assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
 
     // Everything is republished to a broker that lost its state.
     drop(listener);
@@ -182,15 +182,17 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
         .docker(1, &["service", "create", "--detach", "--name", "web", "--replicas", "0", "web"]);
     let mqtt = "\n[mqtt]\nbroker = 'builtin'\nusername = 'home'\npassword = 'open $esame'\ncommands = true\n";
     (1..=2).for_each(|node| lab.configure(node, |text| text + mqtt));
-    let client = |program, more: &[&str]| {
-        both(&lab.on_node(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program))
+    let client = |program, extra: &[&str]| {
+        all_output(
+            &lab.on_node(1, program).args(["-h", "10.67.0.2"]).args(extra).output().expect(program),
+        )
     };
     let login = ["-u", "home", "-P", "open $esame"];
-    let kept = |topic: &str| {
+    let retained = |topic: &str| {
         client("mosquitto_sub", &[&login[..], &["-v", "-W", "1", "-t", topic]].concat())
     };
     lab.wait("both nodes report", || {
-        kept("bramble/board/+/availability").matches("online").count() == 2
+        retained("bramble/board/+/availability").matches("online").count() == 2
     });
     assert!(client("mosquitto_sub", &["-W", "5", "-t", "#"]).contains("not authorised"));
     assert!(!lab.docker(1, &["service", "inspect", "mqtt_broker"]).contains("esame"));
@@ -198,13 +200,14 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     lab.docker(1, &["create", "--name", "newer", "web", "sh"]);
     let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "web"]);
     let state = format!("bramble/cluster/+/service/{}/state", id.trim());
-    let says = |which: &str| kept(&state).contains(&format!("\"{which}_version\":\"{newer:.19}"));
-    lab.wait("it is offered", || says("latest"));
-    assert!(!says("installed"));
+    let reports_version =
+        |field: &str| retained(&state).contains(&format!("\"{field}_version\":\"{newer:.19}"));
+    lab.wait("it is offered", || reports_version("latest"));
+    assert!(!reports_version("installed"));
     let cluster = lab.docker(1, &["info", "--format", "{{.Swarm.Cluster.ID}}"]);
     let install = state.replace('+', cluster.trim()).replace("/state", "/set/update");
     client("mosquitto_pub", &[&login[..], &["-t", &install, "-m", "press"]].concat());
-    lab.wait("it is installed", || says("installed"));
+    lab.wait("it is installed", || reports_version("installed"));
 }
 
 #[test]

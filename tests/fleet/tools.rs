@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::{lab::both, network_faults::with_busybox};
+use crate::{lab::all_output, network_faults::with_busybox};
 
 #[test]
 fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them() {
@@ -17,7 +17,7 @@ fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them(
     let replayed =
         Command::new("python3").arg(directory.join("replay.py")).arg(lab.socket(1)).output();
     let replayed = replayed.expect("python3 starts");
-    let ours = both(&replayed);
+    let ours = all_output(&replayed);
     assert!(replayed.status.success(), "{ours}");
     let [theirs, absent] = ["docker.txt", "absent.txt"]
         .map(|name| fs::read_to_string(directory.join(name)).expect(name));

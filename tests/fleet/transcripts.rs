@@ -20,7 +20,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// The timeout for a read-only command to print the expected output.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,46 +40,46 @@ struct Step {
 
 #[test]
 fn a_first_swarm_replaces_a_killed_container() {
-    retype("first-swarm.txt");
+    replay("first-swarm.txt");
 }
 
 #[test]
 fn three_tiers_run_as_separate_services_and_as_a_stack() {
-    retype("three-tiers.txt");
+    replay("three-tiers.txt");
 }
 
 #[test]
 fn managers_and_workers_join_leave_and_share_a_service() {
-    retype("managers-and-workers.txt");
+    replay("managers-and-workers.txt");
 }
 
 #[test]
 fn two_pis_route_to_each_other() {
-    retype("whoami-on-two-pis.txt");
+    replay("whoami-on-two-pis.txt");
 }
 
 #[test]
 fn an_image_built_on_one_node_runs_on_all() {
-    retype("high-availability.txt");
+    replay("high-availability.txt");
 }
 
 #[test]
 fn a_stack_grows_and_its_database_keeps_its_data() {
-    retype("a-stack-grows.txt");
+    replay("a-stack-grows.txt");
 }
 
 #[test]
 fn compose_builds_and_runs_an_application() {
-    retype("compose.txt");
+    replay("compose.txt");
 }
 
 #[test]
 fn a_blog_runs_with_compose_and_as_a_stack() {
-    retype("a-blog.txt");
+    replay("a-blog.txt");
 }
 
-fn retype(name: &str) {
-    let lab = Lab::by_hand(3);
+fn replay(name: &str) {
+    let lab = Lab::standalone(3);
     let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
     let mut directory = lab.directory().join("files");
     let copied =
@@ -88,13 +88,13 @@ fn retype(name: &str) {
     // Hide curl's progress meter, as on a terminal.
     fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n")
         .expect("a file");
-    let mut known = BTreeMap::new();
+    let mut substitutions = BTreeMap::new();
     for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
         if let Some(other) = step.command.strip_prefix("cd ") {
             directory.push(other);
-        } else if let Err(printed) = play(&lab, &directory, &step, &mut known) {
+        } else if let Err(output) = run_step(&lab, &directory, &step, &mut substitutions) {
             let (Step { line, command, .. }, expected) = (&step, step.output.join("\n"));
-            panic!("{name}:{line}: {command}\n-- expected\n{expected}\n-- printed\n{printed}");
+            panic!("{name}:{line}: {command}\n-- expected\n{expected}\n-- printed\n{output}");
         }
     }
 }
@@ -119,53 +119,58 @@ fn steps(text: &str) -> Vec<Step> {
     steps
 }
 
-/// Runs a step, retrying a read-only command until its output matches. `known` maps transcript
+/// Runs a step, retrying a read-only command until its output matches. `substitutions` maps transcript
 /// values to actual ones.
-fn play(
+fn run_step(
     lab: &Lab,
     directory: &Path,
     step: &Step,
-    known: &mut BTreeMap<String, String>,
+    substitutions: &mut BTreeMap<String, String>,
 ) -> Result<(), String> {
     let words = step.command.split(' ');
-    let words = words.map(|word| known.get(word).cloned().unwrap_or_else(|| word.to_owned()));
+    let words =
+        words.map(|word| substitutions.get(word).cloned().unwrap_or_else(|| word.to_owned()));
     let command = words.collect::<Vec<_>>().join(" ");
-    let only_looks = READ_ONLY_COMMANDS.iter().any(|word| command.contains(word));
+    let is_read_only = READ_ONLY_COMMANDS.iter().any(|word| command.contains(word));
     let started = Instant::now();
     loop {
         let mut shell = lab.on_node(step.node, "bash");
         shell.env("DOCKER_HOST", lab.docker_host(step.node)).env("CURL_HOME", lab.directory());
         shell.env("DOCKER_BUILDKIT", "0").current_dir(directory).args(["-c", &command]);
         let output = shell.output().expect("a shell");
-        let printed = both(&output);
-        match compare(&step.output, &printed).filter(|_| output.status.success()) {
+        let text = all_output(&output);
+        match compare(&step.output, &text).filter(|_| output.status.success()) {
             Some(found) => {
-                known.extend(found);
+                substitutions.extend(found);
                 return Ok(());
             }
-            None if only_looks && started.elapsed() < TIMEOUT => std::thread::sleep(POLL_INTERVAL),
-            None => return Err(printed),
+            None if is_read_only && started.elapsed() < TIMEOUT => {
+                std::thread::sleep(POLL_INTERVAL)
+            }
+            None => return Err(text),
         }
     }
 }
 
 /// Returns the substitutions if the output matches. List order is ignored.
-fn compare(expected: &[String], printed: &str) -> Option<BTreeMap<String, String>> {
-    let printed = printed.lines().filter(|line| !line.trim().is_empty());
-    let mut printed: Vec<Vec<String>> = printed.map(words).collect();
-    let is_whole = !expected.iter().any(|line| line.trim() == "...");
-    let mut known = BTreeMap::new();
+fn compare(expected: &[String], output: &str) -> Option<BTreeMap<String, String>> {
+    let output = output.lines().filter(|line| !line.trim().is_empty());
+    let mut output: Vec<Vec<String>> = output.map(words).collect();
+    let is_exhaustive = !expected.iter().any(|line| line.trim() == "...");
+    let mut substitutions = BTreeMap::new();
     for line in expected.iter().filter(|line| line.trim() != "...") {
         let line = words(line);
-        let says_the_same = |other: &Vec<String>| {
+        let line_matches = |other: &Vec<String>| {
             line.len() == other.len()
-                && line.iter().zip(other).all(|(one, other)| is_like(one, other))
+                && line.iter().zip(other).all(|(one, other)| word_matches(one, other))
         };
-        let found = printed.remove(printed.iter().position(says_the_same)?);
+        let found = output.remove(output.iter().position(line_matches)?);
         let pairs = line.iter().zip(&found).filter(|(one, other)| one != other);
-        known.extend(pairs.map(|(one, other)| (bare(one).to_owned(), bare(other).to_owned())));
+        substitutions.extend(pairs.map(|(one, other)| {
+            (strip_punctuation(one).to_owned(), strip_punctuation(other).to_owned())
+        }));
     }
-    (!is_whole || printed.is_empty()).then_some(known)
+    (!is_exhaustive || output.is_empty()).then_some(substitutions)
 }
 
 /// Splits a line into words, treating an elapsed time as one.
@@ -183,36 +188,44 @@ fn words(line: &str) -> Vec<String> {
     words
 }
 
-fn is_like(expected: &str, printed: &str) -> bool {
+fn word_matches(expected: &str, output: &str) -> bool {
     // One in fifty short IDs has no digit.
     let is_id = || {
-        printed.len() == expected.len() && bare(printed).bytes().all(|it| it.is_ascii_lowercase())
+        output.len() == expected.len()
+            && strip_punctuation(output).bytes().all(|it| it.is_ascii_lowercase())
     };
-    expected == "<any>" || kind(expected) == kind(printed) || (kind(expected) == "<id>" && is_id())
+    expected == "<any>"
+        || placeholder(expected) == placeholder(output)
+        || (placeholder(expected) == "<id>" && is_id())
 }
 
-fn bare(word: &str) -> &str {
+fn strip_punctuation(word: &str) -> &str {
     word.trim_matches(['(', ')', ',', '.', '*'])
 }
 
 /// The placeholder for a variable word, or else the word itself.
-fn kind(word: &str) -> &str {
-    let bare = bare(word);
-    let is_id = |bare: &str| {
-        let is_hex = bare.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let is_base36 = bare.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
-        let has_digit = bare.bytes().any(|byte| byte.is_ascii_digit());
+fn placeholder(word: &str) -> &str {
+    let stripped = strip_punctuation(word);
+    let is_id = |stripped: &str| {
+        let is_hex = stripped.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_base36 =
+            stripped.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
+        let has_digit = stripped.bytes().any(|byte| byte.is_ascii_digit());
         has_digit
-            && ((is_hex && [12, 64].contains(&bare.len()))
-                || (is_base36 && [12, 25].contains(&bare.len())))
+            && ((is_hex && [12, 64].contains(&stripped.len()))
+                || (is_base36 && [12, 25].contains(&stripped.len())))
     };
-    match bare {
-        _ if bare.starts_with("BRMTKN-1-") || bare.starts_with("SWMTKN-1-") => "<token>",
-        _ if bare.split(':').next().is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok()) => {
+    match stripped {
+        _ if stripped.starts_with("BRMTKN-1-") || stripped.starts_with("SWMTKN-1-") => "<token>",
+        _ if stripped
+            .split(':')
+            .next()
+            .is_some_and(|ip| ip.parse::<std::net::IpAddr>().is_ok()) =>
+        {
             "<address>"
         }
-        _ if is_id(bare) => "<id>",
-        _ if bare.rsplit_once('.').is_some_and(|(_, id)| is_id(id)) => "<container>",
+        _ if is_id(stripped) => "<id>",
+        _ if stripped.rsplit_once('.').is_some_and(|(_, id)| is_id(id)) => "<container>",
         _ => word,
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::{
     computer::Computer,
-    lab::{Lab, binary, both},
+    lab::{Lab, all_output, binary},
     project::Project,
 };
 
@@ -33,7 +33,7 @@ impl Witness {
         chown(home.path(), Some(NOBODY), Some(NOBODY)).unwrap();
         let token = project.run("docker swarm join-token -q manager");
         let manager = format!("10.67.0.{}", leader(&project.lab, 1));
-        Self { computer: Computer::beside(&project.lab), home, token, manager, process: None }
+        Self { computer: Computer::attach(&project.lab), home, token, manager, process: None }
     }
 
     /// Completes a `setpriv` command.
@@ -68,7 +68,7 @@ impl Witness {
     fn refused(&self, mut timeout: Command, arguments: &[&str], message: &str) {
         timeout.args(["30", "setpriv"]);
         let output = self.command(timeout).args(arguments).output().unwrap();
-        let text = both(&output);
+        let text = all_output(&output);
         assert!(!output.status.success() && text.contains(message), "{text}");
         assert!(!text.contains(&self.token));
     }
@@ -118,10 +118,10 @@ fn deploy(project: &Project) {
 fn await_takeover(project: &mut Project, survivor: u8) {
     project.node = survivor;
     let lab = &project.lab;
-    let took = lab.wait("the survivor leads and runs all tasks", || {
+    let elapsed = lab.wait("the survivor leads and runs all tasks", || {
         lab.leader(survivor) == Some(survivor) && lab.running(survivor, "web") == [survivor; 2]
     });
-    eprintln!("node {survivor} took over after {took:?}");
+    eprintln!("node {survivor} took over after {elapsed:?}");
 }
 
 #[test]
@@ -194,14 +194,15 @@ fn a_witness_lets_either_node_take_over() {
     await_three_voters(&project.lab);
 
     // The leader's packets still leave, but none reach it.
-    let deaf = leader(&project.lab, 1);
-    for mut ip in [witness.computer.command("ip"), project.lab.on_node(3 - deaf, "ip")] {
-        let line = format!("neighbour replace 10.67.0.{deaf} lladdr 02:00:00:00:99:99 dev eth0");
+    let isolated = leader(&project.lab, 1);
+    for mut ip in [witness.computer.command("ip"), project.lab.on_node(3 - isolated, "ip")] {
+        let line =
+            format!("neighbour replace 10.67.0.{isolated} lladdr 02:00:00:00:99:99 dev eth0");
         assert!(ip.args(line.split(' ')).status().unwrap().success());
     }
-    await_takeover(&mut project, 3 - deaf);
+    await_takeover(&mut project, 3 - isolated);
     project.run("echo x | docker secret create majority -");
-    project.node = deaf;
+    project.node = isolated;
     assert!(!project.shell("echo x | docker secret create minority -").status.success());
 }
 
@@ -229,7 +230,7 @@ fn a_witness_only_votes_and_can_be_wiped_and_removed() {
     project.refused("bramble node logs nas", "is a witness");
     assert!(!project.run("bramble os status && bramble volume ls 2>&1").contains(" nas "));
 
-    let doctor = both(&project.shell("bramble doctor"));
+    let doctor = all_output(&project.shell("bramble doctor"));
     assert!(doctor.contains("2 of 2 nodes") && !doctor.contains("node nas"), "{doctor}");
 
     let old = project.run("docker node inspect --format '{{.ID}}' nas");

@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::json;
 
 use crate::{
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     network_faults::with_busybox,
 };
 
@@ -25,7 +25,9 @@ fn create(lab: &Lab, name: &str, mount: &str) {
 
 fn await_text(lab: &Lab, line: &str, text: &str) {
     let words = Vec::from_iter(line.split(' '));
-    lab.wait(&format!("`{text}` in `{line}`"), || both(&lab.try_docker(1, &words)).contains(text));
+    lab.wait(&format!("`{text}` in `{line}`"), || {
+        all_output(&lab.try_docker(1, &words)).contains(text)
+    });
 }
 
 #[test]

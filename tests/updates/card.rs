@@ -26,13 +26,13 @@ const BOOT: (u64, u64) = (4 * MIB, 64 * MIB);
 pub(crate) const SLOTS: [u64; 2] = [68 * MIB, 72 * MIB];
 
 /// A directory with a card, keys, and update files.
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     directory: TempDir,
     keys: KeyPair,
     fresh: PathBuf,
 }
 
-impl Bench {
+impl Fixture {
     pub(crate) fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
@@ -110,7 +110,7 @@ pub(crate) fn running(slot: Slot, version: u64) -> RunningSystem {
 
 /// The content of a version's fake kernel.
 pub(crate) fn kernel(version: u64) -> Vec<u8> {
-    (0..2 * MIB / 8).flat_map(|at| (at * 31 + version).to_le_bytes()).collect()
+    (0..2 * MIB / 8).flat_map(|offset| (offset * 31 + version).to_le_bytes()).collect()
 }
 
 fn content(bytes: &[u8]) -> Content {
@@ -173,9 +173,9 @@ fn make_card(path: &Path) {
     let mut image = OpenOptions::new().write(true).open(path).expect("an image");
     image.seek(SeekFrom::Start(BOOT.0)).expect("an image");
     // Skip empty chunks, so that the file is sparse and quick to copy.
-    for (index, piece) in boot.into_inner().chunks(1 << 16).enumerate() {
-        if piece.iter().any(|byte| *byte != 0) {
-            image.write_all_at(piece, BOOT.0 + ((index as u64) << 16)).expect("room");
+    for (index, chunk) in boot.into_inner().chunks(1 << 16).enumerate() {
+        if chunk.iter().any(|byte| *byte != 0) {
+            image.write_all_at(chunk, BOOT.0 + ((index as u64) << 16)).expect("room");
         }
     }
 }

@@ -7,7 +7,7 @@ use bramble_host::{
 use bramble_tests::fake_firmware::Reset;
 
 use crate::{
-    card::Bench,
+    card::Fixture,
     medium::{Loss, Power},
     suite::{Backend, Machine},
 };
@@ -23,8 +23,8 @@ enum Step {
 }
 
 /// Runs a complete update from slot a to slot b.
-fn update(machine: &Machine, power: &Power, file: &[u8], bench: &Bench) -> Step {
-    if machine.install(power, Slot::A, file, bench).is_err() {
+fn update(machine: &Machine, power: &Power, file: &[u8], fixture: &Fixture) -> Step {
+    if machine.install(power, Slot::A, file, fixture).is_err() {
         return Step::Installing;
     }
     if machine.arm(power, Slot::B).is_err() {
@@ -59,27 +59,32 @@ fn settle(machine: &Machine) -> (Slot, u64) {
     panic!("the machine never stabilizes");
 }
 
-fn cut_everywhere(way: Backend) {
-    let bench = Bench::new();
-    let file = bench.update(2);
+fn cut_at_every_write(backend: Backend) {
+    let fixture = Fixture::new();
+    let file = fixture.update(2);
     let power = Power::steady();
-    let machine = Machine::new(&bench, "whole", way);
+    let machine = Machine::new(&fixture, "whole", backend);
     machine.boot(Reset::Power);
-    assert_eq!(update(&machine, &power, &file, &bench), Step::Done);
+    assert_eq!(update(&machine, &power, &file, &fixture), Step::Done);
     assert_eq!(settle(&machine), (Slot::B, 2));
     let writes = power.writes();
     assert!(writes >= 4, "{writes} writes");
     for cut in 0..writes {
         for loss in [Loss::All, Loss::Some, Loss::None] {
-            let machine = Machine::new(&bench, "cut", way);
+            let machine = Machine::new(&fixture, "cut", backend);
             machine.boot(Reset::Power);
             let power = Power::failing_after(cut, loss);
-            let step = update(&machine, &power, &file, &bench);
+            let step = update(&machine, &power, &file, &fixture);
             assert_ne!(step, Step::Done, "cut {cut} of {writes}");
-            let context = format!("{way:?}, cut {cut} of {writes} while {step:?}, {loss:?} lost");
+            let context =
+                format!("{backend:?}, cut {cut} of {writes} while {step:?}, {loss:?} lost");
             // Only the last write commits the update, so the old slot boots.
             assert_eq!(settle(&machine), (Slot::A, 1), "{context}");
-            assert_eq!(update(&machine, &Power::steady(), &file, &bench), Step::Done, "{context}");
+            assert_eq!(
+                update(&machine, &Power::steady(), &file, &fixture),
+                Step::Done,
+                "{context}"
+            );
             assert_eq!(settle(&machine), (Slot::B, 2), "{context}: the retry completes");
         }
     }
@@ -87,20 +92,20 @@ fn cut_everywhere(way: Backend) {
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_kernel_backend() {
-    cut_everywhere(Backend::Kernel);
+    cut_at_every_write(Backend::Kernel);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_mailbox_backend() {
-    cut_everywhere(Backend::Mailbox);
+    cut_at_every_write(Backend::Mailbox);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_emulator_backend() {
-    cut_everywhere(Backend::Emulator);
+    cut_at_every_write(Backend::Emulator);
 }
 
 #[test]
 fn a_power_cut_leaves_a_bootable_card_with_the_counted_backend() {
-    cut_everywhere(Backend::Counted);
+    cut_at_every_write(Backend::Counted);
 }

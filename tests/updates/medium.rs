@@ -27,7 +27,7 @@ pub(crate) struct Power(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    left: Option<usize>,
+    remaining: Option<usize>,
     writes: usize,
     loss: Loss,
 }
@@ -35,12 +35,12 @@ struct State {
 impl Power {
     /// Power never fails.
     pub(crate) fn steady() -> Self {
-        Self(Arc::new(Mutex::new(State { left: None, writes: 0, loss: Loss::All })))
+        Self(Arc::new(Mutex::new(State { remaining: None, writes: 0, loss: Loss::All })))
     }
 
     /// Power fails after `writes` writes.
     pub(crate) fn failing_after(writes: usize, loss: Loss) -> Self {
-        Self(Arc::new(Mutex::new(State { left: Some(writes), writes: 0, loss })))
+        Self(Arc::new(Mutex::new(State { remaining: Some(writes), writes: 0, loss })))
     }
 
     /// The number of writes so far.
@@ -64,7 +64,7 @@ impl Disk {
         Self { file, bytes, pending: Vec::new(), power: power.clone() }
     }
 
-    fn put(&mut self, keep: impl Fn(usize) -> bool) -> io::Result<()> {
+    fn flush_pending(&mut self, keep: impl Fn(usize) -> bool) -> io::Result<()> {
         for (index, (offset, bytes)) in self.pending.drain(..).enumerate() {
             if keep(index) {
                 self.file.write_all_at(&bytes, offset)?;
@@ -79,14 +79,14 @@ impl Medium for Disk {
         self.bytes
     }
 
-    fn read(&mut self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(into, offset)?;
-        let end = offset + into.len() as u64;
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.file.read_exact_at(buffer, offset)?;
+        let end = offset + buffer.len() as u64;
         for (start, bytes) in &self.pending {
             let (from, to) = (offset.max(*start), end.min(start + bytes.len() as u64));
             if from < to {
                 let length = (to - from) as usize;
-                into[(from - offset) as usize..][..length]
+                buffer[(from - offset) as usize..][..length]
                     .copy_from_slice(&bytes[(from - start) as usize..][..length]);
             }
         }
@@ -96,13 +96,13 @@ impl Medium for Disk {
     fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let (is_cut, loss) = {
             let mut state = self.power.0.lock().expect("a lock");
-            let is_cut = state.left == Some(0);
-            state.left = state.left.map(|left| left.saturating_sub(1));
+            let is_cut = state.remaining == Some(0);
+            state.remaining = state.remaining.map(|remaining| remaining.saturating_sub(1));
             state.writes += 1;
             (is_cut, state.loss)
         };
         if is_cut {
-            self.put(|index| match loss {
+            self.flush_pending(|index| match loss {
                 Loss::All => false,
                 Loss::Some => index % 2 == 1,
                 Loss::None => true,
@@ -114,6 +114,6 @@ impl Medium for Disk {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        self.put(|_| true)
+        self.flush_pending(|_| true)
     }
 }

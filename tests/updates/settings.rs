@@ -14,7 +14,7 @@ use bramble_tests::fake_firmware::Reset;
 use fatfs::{FileSystem, FsOptions};
 
 use crate::{
-    card::{Bench, SLOT_BYTES, SLOTS, slot_image},
+    card::{Fixture, SLOT_BYTES, SLOTS, slot_image},
     medium::{Loss, Power},
     suite::{Backend, Machine},
 };
@@ -30,16 +30,16 @@ fn pid_1(
     machine: &Machine,
     power: &Power,
     slot: Slot,
-    wanted: &BootSettings,
+    expected: &BootSettings,
 ) -> Option<SettingsState> {
     let mut card = machine.card(power);
     let applied = BootSettings::of_slot(&mut card, slot).expect("a slot that boots is readable");
-    let mut wanted = wanted.clone();
-    wanted.keep_edits_of(&applied);
-    let state = check_settings(&mut card, slot, &applied, &wanted).ok()?;
+    let mut expected = expected.clone();
+    expected.keep_edits_of(&applied);
+    let state = check_settings(&mut card, slot, &applied, &expected).ok()?;
     match state {
         SettingsState::Changed => {
-            begin_settings_trial(&mut card, slot, &wanted, &mut || {}).ok()?;
+            begin_settings_trial(&mut card, slot, &expected, &mut || {}).ok()?;
             machine.arm(power, slot.other()).ok()?;
         }
         SettingsState::OnTrial => commit_settings(&mut card, slot).ok()?,
@@ -48,14 +48,14 @@ fn pid_1(
     Some(state)
 }
 
-fn boot(machine: &Machine, reset: Reset, wanted: &BootSettings) -> SettingsState {
-    pid_1(machine, &Power::steady(), machine.boot(reset).slot, wanted).expect("steady power")
+fn boot(machine: &Machine, reset: Reset, expected: &BootSettings) -> SettingsState {
+    pid_1(machine, &Power::steady(), machine.boot(reset).slot, expected).expect("steady power")
 }
 
-fn apply(machine: &Machine, wanted: &BootSettings) {
-    assert_eq!(boot(machine, Reset::Power, wanted), SettingsState::Changed);
-    assert_eq!(boot(machine, Reset::Reboot, wanted), SettingsState::OnTrial);
-    assert_eq!(boot(machine, Reset::Power, wanted), SettingsState::Applied);
+fn apply(machine: &Machine, expected: &BootSettings) {
+    assert_eq!(boot(machine, Reset::Power, expected), SettingsState::Changed);
+    assert_eq!(boot(machine, Reset::Reboot, expected), SettingsState::OnTrial);
+    assert_eq!(boot(machine, Reset::Power, expected), SettingsState::Applied);
 }
 
 fn file(machine: &Machine, slot: Slot, path: &str) -> Option<Vec<u8>> {
@@ -79,8 +79,8 @@ fn overwrite(machine: &Machine, slot: Slot, bytes: &[u8]) {
 }
 
 /// A new card whose `config.txt` was edited on Windows.
-fn edited(bench: &Bench) -> Machine {
-    let (machine, mut bytes) = (Machine::new(bench, "card", Backend::Mailbox), slot_image(1));
+fn edited(fixture: &Fixture) -> Machine {
+    let (machine, mut bytes) = (Machine::new(fixture, "card", Backend::Mailbox), slot_image(1));
     {
         let file_system = FileSystem::new(Cursor::new(&mut bytes), FsOptions::new()).unwrap();
         let mut config = file_system.root_dir().open_file("config.txt").unwrap();
@@ -93,32 +93,32 @@ fn edited(bench: &Bench) -> Machine {
 
 #[test]
 fn a_manual_edit_survives_changed_settings_and_updates() {
-    let (bench, power, none) = (Bench::new(), Power::steady(), BootSettings::default());
-    let machine = edited(&bench);
+    let (fixture, power, none) = (Fixture::new(), Power::steady(), BootSettings::default());
+    let machine = edited(&fixture);
     let counts = |slot| {
         let config = text(&machine, slot, "config.txt");
         ["usb_max_current_enable=1", "temp_limit=70", "arm_freq=3000"]
             .map(|option| config.lines().filter(|line| *line == option).count())
     };
     assert_eq!(boot(&machine, Reset::Power, &none), SettingsState::Applied);
-    let mut wanted = none.clone();
-    wanted.add_option("temp_limit=70").unwrap();
-    apply(&machine, &wanted);
+    let mut expected = none.clone();
+    expected.add_option("temp_limit=70").unwrap();
+    apply(&machine, &expected);
     assert_eq!(counts(Slot::B), [1, 1, 1]);
 
-    machine.install(&power, Slot::B, &bench.update(2), &bench).expect("an update");
+    machine.install(&power, Slot::B, &fixture.update(2), &fixture).expect("an update");
     assert_eq!(counts(Slot::A), [1, 1, 0]);
     machine.card(&power).commit(Slot::A).unwrap();
-    assert_eq!(boot(&machine, Reset::Power, &wanted), SettingsState::Applied);
+    assert_eq!(boot(&machine, Reset::Power, &expected), SettingsState::Applied);
     apply(&machine, &none);
     assert_eq!(counts(Slot::B), [1, 0, 0]);
 }
 
 #[test]
 fn every_written_slot_names_itself() {
-    let (bench, power) = (Bench::new(), Power::steady());
-    let machine = Machine::new(&bench, "card", Backend::Mailbox);
-    machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
+    let (fixture, power) = (Fixture::new(), Power::steady());
+    let machine = Machine::new(&fixture, "card", Backend::Mailbox);
+    machine.install(&power, Slot::A, &fixture.update(2), &fixture).expect("an update");
     assert_eq!(text(&machine, Slot::B, "cmdline.txt"), "quiet version=2 bramble.slot=b\n");
     machine.card(&power).commit(Slot::B).unwrap();
     apply(&machine, &arguments("a"));
@@ -128,8 +128,8 @@ fn every_written_slot_names_itself() {
 
 #[test]
 fn an_update_from_an_earlier_installer_boots_in_either_slot_and_falls_back() {
-    let (bench, power, none) = (Bench::new(), Power::steady(), BootSettings::default());
-    let machine = edited(&bench);
+    let (fixture, power, none) = (Fixture::new(), Power::steady(), BootSettings::default());
+    let machine = edited(&fixture);
     for (slot, version, lost) in [(Slot::B, 2, "usb_max_current_enable=1"), (Slot::A, 3, "")] {
         overwrite(&machine, slot, &slot_image(version));
         machine.arm(&power, slot).expect("a trial");
@@ -144,21 +144,21 @@ fn an_update_from_an_earlier_installer_boots_in_either_slot_and_falls_back() {
 
 #[test]
 fn settings_survive_an_update_and_can_be_removed() {
-    let bench = Bench::new();
-    let (machine, power) = (Machine::new(&bench, "card", Backend::Mailbox), Power::steady());
-    fs::create_dir(bench.path("overlays")).unwrap();
-    fs::write(bench.path("overlays/hat.dtbo"), OVERLAY).unwrap();
+    let fixture = Fixture::new();
+    let (machine, power) = (Machine::new(&fixture, "card", Backend::Mailbox), Power::steady());
+    fs::create_dir(fixture.path("overlays")).unwrap();
+    fs::write(fixture.path("overlays/hat.dtbo"), OVERLAY).unwrap();
     let shipped = BootSettings::shipped_overlays(&mut machine.card(&power), Slot::A).unwrap();
-    let mut wanted = arguments("a=1  b");
-    wanted.add_overlay("w1-gpio", &bench.path(""), &shipped, true).unwrap();
-    wanted.add_overlay("hat.dtbo,addr=0x40", &bench.path(""), &shipped, true).unwrap();
-    apply(&machine, &wanted);
+    let mut expected = arguments("a=1  b");
+    expected.add_overlay("w1-gpio", &fixture.path(""), &shipped, true).unwrap();
+    expected.add_overlay("hat.dtbo,addr=0x40", &fixture.path(""), &shipped, true).unwrap();
+    apply(&machine, &expected);
     assert_eq!(machine.boot(Reset::Power).cmdline, "quiet version=1 a=1 b bramble.slot=b");
 
-    machine.install(&power, Slot::B, &bench.update(2), &bench).expect("an update");
+    machine.install(&power, Slot::B, &fixture.update(2), &fixture).expect("an update");
     machine.arm(&power, Slot::A).expect("a trial");
     assert_eq!(machine.boot(Reset::Reboot).cmdline, "quiet version=2 a=1 b bramble.slot=a");
-    assert_eq!(pid_1(&machine, &power, Slot::A, &wanted), Some(SettingsState::Applied));
+    assert_eq!(pid_1(&machine, &power, Slot::A, &expected), Some(SettingsState::Applied));
     let none = BootSettings::default();
     assert_eq!(pid_1(&machine, &power, Slot::A, &none), Some(SettingsState::Postponed));
     assert_eq!(machine.card(&power).default_slot().unwrap(), Slot::B, "the update is on trial");
@@ -177,8 +177,8 @@ fn settings_survive_an_update_and_can_be_removed() {
 
 #[test]
 fn bad_settings_are_rolled_back_and_tried_three_times() {
-    let bench = Bench::new();
-    let machine = Machine::new(&bench, "card", Backend::Mailbox);
+    let fixture = Fixture::new();
+    let machine = Machine::new(&fixture, "card", Backend::Mailbox);
     let (good, bad) = (arguments("good"), arguments("bad"));
     apply(&machine, &good);
     for (reset, will_retry) in
@@ -195,22 +195,22 @@ fn bad_settings_are_rolled_back_and_tried_three_times() {
 
 #[test]
 fn a_power_cut_at_any_write_leaves_a_card_that_boots_and_applies_the_settings() {
-    let bench = Bench::new();
-    let wanted = arguments("a=1");
+    let fixture = Fixture::new();
+    let expected = arguments("a=1");
     let change = |machine: &Machine, power: &Power| {
-        pid_1(machine, power, machine.boot(Reset::Power).slot, &wanted)?;
-        pid_1(machine, power, machine.boot(Reset::Reboot).slot, &wanted)
+        pid_1(machine, power, machine.boot(Reset::Power).slot, &expected)?;
+        pid_1(machine, power, machine.boot(Reset::Reboot).slot, &expected)
     };
     let steady = Power::steady();
-    let whole = change(&Machine::new(&bench, "whole", Backend::Mailbox), &steady);
+    let whole = change(&Machine::new(&fixture, "whole", Backend::Mailbox), &steady);
     assert_eq!(whole, Some(SettingsState::OnTrial));
     for cut in 0..steady.writes() {
         for loss in [Loss::All, Loss::Some, Loss::None] {
-            let machine = Machine::new(&bench, "cut", Backend::Mailbox);
+            let machine = Machine::new(&fixture, "cut", Backend::Mailbox);
             assert_eq!(change(&machine, &Power::failing_after(cut, loss)), None, "cut {cut}");
             assert_eq!(machine.version(&machine.boot(Reset::Power)), 1, "cut {cut}, {loss:?}");
             let states = [Reset::Power, Reset::Reboot, Reset::Reboot, Reset::Reboot]
-                .map(|reset| boot(&machine, reset, &wanted));
+                .map(|reset| boot(&machine, reset, &expected));
             assert_eq!(states[3], SettingsState::Applied, "cut {cut}, {loss:?}: {states:?}");
             assert!(machine.boot(Reset::Power).cmdline.contains(" a=1 "));
         }
@@ -219,17 +219,17 @@ fn a_power_cut_at_any_write_leaves_a_card_that_boots_and_applies_the_settings() 
 
 #[test]
 fn an_unusable_overlay_is_named_and_skipped() {
-    let bench = Bench::new();
-    fs::create_dir(bench.path("overlays")).unwrap();
-    fs::write(bench.path("overlays/source.dtbo"), "/dts-v1/;").unwrap();
-    fs::write(bench.path("overlays/huge.dtbo"), OVERLAY.repeat(20_000)).unwrap();
+    let fixture = Fixture::new();
+    fs::create_dir(fixture.path("overlays")).unwrap();
+    fs::write(fixture.path("overlays/source.dtbo"), "/dts-v1/;").unwrap();
+    fs::write(fixture.path("overlays/huge.dtbo"), OVERLAY.repeat(20_000)).unwrap();
     let mut settings = BootSettings::default();
     for (name, cause) in [
         ("typo", "built-in overlays: spi0"),
         ("source", "not a compiled overlay"),
         ("huge", "larger than 256 KiB"),
     ] {
-        let added = settings.add_overlay(name, &bench.path(""), &["spi0".to_owned()], false);
+        let added = settings.add_overlay(name, &fixture.path(""), &["spi0".to_owned()], false);
         let warning = added.unwrap_err();
         assert!(warning.contains(name) && warning.contains(cause), "{warning}");
     }

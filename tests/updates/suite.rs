@@ -13,7 +13,7 @@ use bramble_host::{
 use bramble_tests::fake_firmware::{Boot, FakeFirmware, Reset};
 
 use crate::{
-    card::{Bench, kernel, running},
+    card::{Fixture, kernel, running},
     medium::{Disk, Power},
 };
 
@@ -34,7 +34,7 @@ struct Mailbox(FakeFirmware);
 
 impl RebootFlag for Mailbox {
     fn set(&mut self, _: &mut Card) -> io::Result<()> {
-        self.0.try_once()
+        self.0.set_trial_flag()
     }
 }
 
@@ -43,15 +43,15 @@ pub(crate) struct Machine {
     pub(crate) image: PathBuf,
     pub(crate) firmware: FakeFirmware,
     directory: PathBuf,
-    way: Backend,
+    backend: Backend,
 }
 
 impl Machine {
-    pub(crate) fn new(bench: &Bench, name: &str, way: Backend) -> Self {
-        let image = bench.card(name);
+    pub(crate) fn new(fixture: &Fixture, name: &str, backend: Backend) -> Self {
+        let image = fixture.card(name);
         let firmware = FakeFirmware::new(&image);
-        let firmware = if way == Backend::Counted { firmware.without_flag() } else { firmware };
-        Self { image, firmware, directory: bench.path(&format!("{name}.boot")), way }
+        let firmware = if backend == Backend::Counted { firmware.without_flag() } else { firmware };
+        Self { image, firmware, directory: fixture.path(&format!("{name}.boot")), backend }
     }
 
     pub(crate) fn card(&self, power: &Power) -> Card {
@@ -73,27 +73,27 @@ impl Machine {
         power: &Power,
         from: Slot,
         file: &[u8],
-        bench: &Bench,
+        fixture: &Fixture,
     ) -> Result<Installed, InstallError> {
         let mut card = self.card(power);
-        let now = running(from, 1);
-        install(&mut { file }, &mut card, &now, &bench.trust(), &mut |_, _| {})
+        let current = running(from, 1);
+        install(&mut { file }, &mut card, &current, &fixture.trust(), &mut |_, _| {})
     }
 
     /// Requests a trial boot. `Ok` means that the kernel has rebooted.
     pub(crate) fn arm(&self, power: &Power, trial: Slot) -> Result<(), ArmError> {
         let mut card = self.card(power);
-        let mut way: Box<dyn TryBoot> = match self.way {
+        let mut backend: Box<dyn TryBoot> = match self.backend {
             Backend::Kernel => Box::new(KernelTryBoot),
             Backend::Mailbox => Box::new(FlagTryBoot(Mailbox(self.firmware.clone()))),
             Backend::Emulator => Box::new(FlagTryBoot(EmulatorFlag)),
             Backend::Counted => Box::new(CountedTryBoot),
         };
-        match way.arm(&mut card, trial)? {
+        match backend.arm(&mut card, trial)? {
             Reboot::Plain => {}
             Reboot::Argument(argument) => {
                 assert_eq!(argument, "0 tryboot");
-                self.firmware.try_once().expect("the firmware");
+                self.firmware.set_trial_flag().expect("the firmware");
             }
         }
         Ok(())
@@ -101,34 +101,36 @@ impl Machine {
 }
 
 /// A machine that has installed version 2 and rebooted into it.
-fn on_trial(bench: &Bench, way: Backend) -> (Machine, Boot) {
-    let (machine, power) = (Machine::new(bench, &format!("{way:?}"), way), Power::steady());
+fn on_trial(fixture: &Fixture, backend: Backend) -> (Machine, Boot) {
+    let (machine, power) =
+        (Machine::new(fixture, &format!("{backend:?}"), backend), Power::steady());
     let boot = machine.boot(Reset::Power);
     assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A));
-    let installed = machine.install(&power, Slot::A, &bench.update(2), bench).expect("an update");
+    let installed =
+        machine.install(&power, Slot::A, &fixture.update(2), fixture).expect("an update");
     assert_eq!(installed.slot, Slot::B);
     assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "installing alone changes nothing");
     machine.arm(&power, Slot::B).expect("a trial");
     let boot = machine.boot(Reset::Reboot);
-    assert_eq!((machine.version(&boot), boot.slot), (2, Slot::B), "{way:?}");
+    assert_eq!((machine.version(&boot), boot.slot), (2, Slot::B), "{backend:?}");
     assert!(boot.cmdline.ends_with("bramble.slot=b"), "{}", boot.cmdline);
     (machine, boot)
 }
 
 #[test]
 fn a_committed_trial_persists() {
-    let bench = Bench::new();
-    for way in BACKENDS {
-        let (machine, _) = on_trial(&bench, way);
+    let fixture = Fixture::new();
+    for backend in BACKENDS {
+        let (machine, _) = on_trial(&fixture, backend);
         let mut card = machine.card(&Power::steady());
         let verdict = at_boot(&mut card, Slot::B);
-        let is_counted = way == Backend::Counted;
+        let is_counted = backend == Backend::Counted;
         let expected = if is_counted { TrialState::Trial } else { TrialState::NoTrial };
         assert_eq!(verdict, expected);
         assert_eq!(card.default_slot().expect("a card"), Slot::A, "not committed yet");
         card.commit(Slot::B).expect("a commit");
         for reset in [Reset::Reboot, Reset::Power] {
-            assert_eq!(machine.boot(reset).slot, Slot::B, "{way:?} {reset:?}");
+            assert_eq!(machine.boot(reset).slot, Slot::B, "{backend:?} {reset:?}");
             assert_eq!(at_boot(&mut machine.card(&Power::steady()), Slot::B), TrialState::NoTrial);
         }
     }
@@ -136,17 +138,17 @@ fn a_committed_trial_persists() {
 
 #[test]
 fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
-    let bench = Bench::new();
-    for way in BACKENDS {
+    let fixture = Fixture::new();
+    for backend in BACKENDS {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
-            let (machine, _) = on_trial(&bench, way);
+            let (machine, _) = on_trial(&fixture, backend);
             let _ = at_boot(&mut machine.card(&Power::steady()), Slot::B);
             let boot = machine.boot(reset);
-            assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A), "{way:?} {reset:?}");
+            assert_eq!((machine.version(&boot), boot.slot), (1, Slot::A), "{backend:?} {reset:?}");
             let verdict = at_boot(&mut machine.card(&Power::steady()), Slot::A);
-            let is_counted = way == Backend::Counted;
+            let is_counted = backend == Backend::Counted;
             let expected = if is_counted { TrialState::RolledBack } else { TrialState::NoTrial };
-            assert_eq!(verdict, expected, "{way:?} {reset:?}");
+            assert_eq!(verdict, expected, "{backend:?} {reset:?}");
             assert_eq!(machine.boot(Reset::Power).slot, Slot::A);
         }
     }
@@ -155,14 +157,14 @@ fn an_uncommitted_trial_is_rolled_back_by_any_reset() {
 /// A kernel that panics or hangs before PID 1 runs.
 #[test]
 fn a_slot_that_never_reaches_pid_1_is_rolled_back() {
-    let bench = Bench::new();
-    for way in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
+    let fixture = Fixture::new();
+    for backend in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
         for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
-            let (machine, boot) = on_trial(&bench, way);
+            let (machine, boot) = on_trial(&fixture, backend);
             assert_eq!(boot.watchdog_seconds, Some(60));
-            assert_eq!(machine.boot(reset).slot, Slot::A, "{way:?} {reset:?}");
+            assert_eq!(machine.boot(reset).slot, Slot::A, "{backend:?} {reset:?}");
             let _ = at_boot(&mut machine.card(&Power::steady()), Slot::A);
-            assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{way:?} {reset:?}");
+            assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{backend:?} {reset:?}");
         }
     }
 }
@@ -171,8 +173,8 @@ fn a_slot_that_never_reaches_pid_1_is_rolled_back() {
 /// if it runs at all.
 #[test]
 fn a_counted_trial_that_starts_twice_is_rolled_back() {
-    let bench = Bench::new();
-    let (machine, _) = on_trial(&bench, Backend::Counted);
+    let fixture = Fixture::new();
+    let (machine, _) = on_trial(&fixture, Backend::Counted);
     let mut card = machine.card(&Power::steady());
     assert_eq!(at_boot(&mut card, Slot::B), TrialState::Trial);
     // The default was changed back, yet the firmware starts the trial's slot again.
@@ -183,14 +185,14 @@ fn a_counted_trial_that_starts_twice_is_rolled_back() {
 
 #[test]
 fn the_best_backend_is_selected() {
-    let bench = Bench::new();
-    let sources = Sources { proc: bench.path("no-proc"), sys: bench.path("no-sys") };
-    let machine = Machine::new(&bench, "emulated", Backend::Emulator);
+    let fixture = Fixture::new();
+    let sources = Sources { proc: fixture.path("no-proc"), sys: fixture.path("no-sys") };
+    let machine = Machine::new(&fixture, "emulated", Backend::Emulator);
     let mut card = machine.card(&Power::steady());
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted", "no flag is offered");
     machine.boot(Reset::Power);
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "firmware");
-    let old = Machine::new(&bench, "old", Backend::Counted);
+    let old = Machine::new(&fixture, "old", Backend::Counted);
     old.boot(Reset::Power);
     let mut card = old.card(&Power::steady());
     assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted");
@@ -200,7 +202,7 @@ fn the_best_backend_is_selected() {
 /// PID 1. A Raspberry Pi therefore uses the flag or refuses the trial.
 #[test]
 fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     for (model, filter) in [
         ("3-model-b", "pi3"),
         ("3-model-b-plus", "pi3"),
@@ -211,13 +213,13 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
         ("4-compute-module", "pi4"),
         ("5-model-b", "pi5"),
     ] {
-        let (root, power) = (bench.path(model), Power::steady());
+        let (root, power) = (fixture.path(model), Power::steady());
         fs::create_dir_all(root.join("device-tree")).expect("a directory");
         fs::write(root.join("device-tree/compatible"), format!("raspberrypi,{model}\0")).unwrap();
         let sources = Sources { proc: root.clone(), sys: root.clone() };
-        let mut machine = Machine::new(&bench, "pi", Backend::Mailbox);
+        let mut machine = Machine::new(&fixture, "pi", Backend::Mailbox);
         machine.firmware = machine.firmware.of_model(filter);
-        machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
+        machine.install(&power, Slot::A, &fixture.update(2), &fixture).expect("an update");
         let mut card = machine.card(&power);
 
         let refused = choose_try_boot(&mut card, &sources).arm(&mut card, Slot::B);
@@ -227,13 +229,13 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
         let module = root.join("kernel/bramble_firmware");
         fs::create_dir_all(&module).expect("a directory");
         fs::write(module.join("throttled"), "").unwrap();
-        let unanswered = choose_try_boot(&mut card, &sources);
-        assert!(!unanswered.is_available() && !unanswered.is_one_shot(), "{model}");
+        let unresponsive = choose_try_boot(&mut card, &sources);
+        assert!(!unresponsive.is_available() && !unresponsive.is_one_shot(), "{model}");
 
         fs::write(module.join("throttled"), "0\n").unwrap();
         choose_try_boot(&mut card, &sources).arm(&mut card, Slot::B).expect("a trial");
         assert_eq!(fs::read(module.join("reboot_flags")).unwrap(), b"1", "{model}");
-        machine.firmware.try_once().expect("the firmware");
+        machine.firmware.set_trial_flag().expect("the firmware");
         assert_eq!(machine.boot(Reset::Reboot).slot, Slot::B, "{model}");
         assert_eq!(machine.boot(Reset::Watchdog).slot, Slot::A, "{model}");
     }
@@ -241,13 +243,13 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
 
 #[test]
 fn a_power_cut_clears_a_trial_request() {
-    let bench = Bench::new();
-    for way in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
-        let (machine, power) = (Machine::new(&bench, "lost", way), Power::steady());
+    let fixture = Fixture::new();
+    for backend in [Backend::Kernel, Backend::Mailbox, Backend::Emulator] {
+        let (machine, power) = (Machine::new(&fixture, "lost", backend), Power::steady());
         machine.boot(Reset::Power);
-        machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
+        machine.install(&power, Slot::A, &fixture.update(2), &fixture).expect("an update");
         machine.arm(&power, Slot::B).expect("a trial");
-        assert_eq!(machine.boot(Reset::Power).slot, Slot::A, "{way:?}");
-        assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{way:?}");
+        assert_eq!(machine.boot(Reset::Power).slot, Slot::A, "{backend:?}");
+        assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{backend:?}");
     }
 }

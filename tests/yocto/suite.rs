@@ -135,8 +135,8 @@ fn shell_functions_span_multiple_lines() {
     for path in files() {
         for (index, line) in read(&path).lines().enumerate() {
             let is_opening = line.contains("() {") || line.contains("(){");
-            let is_whole = line.trim_end().ends_with('{');
-            assert!(!is_opening || is_whole, "{path}:{}: {line}", index + 1);
+            let is_complete = line.trim_end().ends_with('{');
+            assert!(!is_opening || is_complete, "{path}:{}: {line}", index + 1);
         }
     }
 }
@@ -171,9 +171,9 @@ fn the_local_files_of_every_recipe_exist() {
             .filter_map(|rest| rest.split([';', ' ', '"', '\n']).next())
         {
             let is_licence = name == "LICENSE" || name.starts_with('$');
-            let is_there = files().iter().any(|file| file.ends_with(&format!("files/{name}")));
+            let exists = files().iter().any(|file| file.ends_with(&format!("files/{name}")));
             let is_template = layer().join("../../firmware/config/src").join(name).is_file();
-            assert!(is_licence || is_there || is_template, "{path}: {name} is missing");
+            assert!(is_licence || exists || is_template, "{path}: {name} is missing");
         }
     }
 }

@@ -18,11 +18,11 @@ fn volume() -> Volume {
 #[test]
 fn another_reader_finds_every_file() {
     let volume = volume();
-    finds_every_file(&volume, volume.bytes().unwrap());
-    finds_every_file(&volume, volume.bytes_at_end().unwrap());
+    assert_files_readable(&volume, volume.bytes().unwrap());
+    assert_files_readable(&volume, volume.bytes_at_end().unwrap());
 }
 
-fn finds_every_file(volume: &Volume, bytes: Vec<u8>) {
+fn assert_files_readable(volume: &Volume, bytes: Vec<u8>) {
     assert_eq!(bytes.len(), 128 * MEBIBYTE);
     let read = fatfs::FileSystem::new(Cursor::new(bytes), fatfs::FsOptions::new()).unwrap();
     assert_eq!(read.fat_type(), fatfs::FatType::Fat32);
@@ -41,30 +41,30 @@ fn finds_every_file(volume: &Volume, bytes: Vec<u8>) {
 #[test]
 fn files_at_the_end_are_close_to_the_next_volume() {
     let kernel = [[0; 256], [1; 256]].concat();
-    let at =
+    let offset =
         |bytes: &[u8]| bytes.chunks(SECTOR).position(|sector| *sector == *kernel).unwrap() * SECTOR;
-    let near = 128 * MEBIBYTE - at(&volume().bytes_at_end().unwrap());
-    assert!(near < 4 * MEBIBYTE, "{near} bytes before the end, and the files have 3 MB");
-    assert!(at(&volume().bytes().unwrap()) < 4 * MEBIBYTE);
+    let distance = 128 * MEBIBYTE - offset(&volume().bytes_at_end().unwrap());
+    assert!(distance < 4 * MEBIBYTE, "{distance} bytes before the end, and the files have 3 MB");
+    assert!(offset(&volume().bytes().unwrap()) < 4 * MEBIBYTE);
 }
 
 #[test]
 fn another_writer_can_change_it() {
     for bytes in [volume().bytes().unwrap(), volume().bytes_at_end().unwrap()] {
-        changes(bytes);
+        assert_writable(bytes);
     }
 }
 
-fn changes(mut bytes: Vec<u8>) {
+fn assert_writable(mut bytes: Vec<u8>) {
     {
         let options = fatfs::FsOptions::new();
-        let system = fatfs::FileSystem::new(Cursor::new(&mut bytes), options).unwrap();
-        let mut file = system.root_dir().create_file("bramble.toml").unwrap();
+        let file_system = fatfs::FileSystem::new(Cursor::new(&mut bytes), options).unwrap();
+        let mut file = file_system.root_dir().create_file("bramble.toml").unwrap();
         std::io::Write::write_all(&mut file, b"[board]\n").unwrap();
     }
-    let system = fatfs::FileSystem::new(Cursor::new(bytes), fatfs::FsOptions::new()).unwrap();
+    let file_system = fatfs::FileSystem::new(Cursor::new(bytes), fatfs::FsOptions::new()).unwrap();
     let mut found = String::new();
-    system.root_dir().open_file("bramble.toml").unwrap().read_to_string(&mut found).unwrap();
+    file_system.root_dir().open_file("bramble.toml").unwrap().read_to_string(&mut found).unwrap();
     assert_eq!(found, "[board]\n");
 }
 

@@ -52,7 +52,7 @@ pub(super) fn add_to(tree: &mut Tree, lock: &Lock) -> Result<()> {
 /// Writes the arm64 files of the header package `package` to `directory`.
 fn extract(headers: &Tree, package: &str, directory: &Path) -> Result<()> {
     let prefix = format!("usr/src/{package}/");
-    for path in headers.below(&prefix) {
+    for path in headers.paths_under(&prefix) {
         let relative = &path[prefix.len()..];
         let is_needed = ["include/", "arch/arm64/", "Module.symvers"]
             .iter()

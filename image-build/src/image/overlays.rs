@@ -63,7 +63,7 @@ impl Overlays {
     pub(super) fn load(directory: &Path, packages: &Tree) -> Result<Self> {
         let dtc = Dtc::find()?;
         let Manifest { mut overlays } = parse(&directory.join("overlays.toml"))?;
-        let mut listed = BTreeSet::new();
+        let mut listing = BTreeSet::new();
         for (name, overlay) in &mut overlays {
             let (file, blob) = if let Some(packaged) = &overlay.packaged {
                 let file = format!("{packaged}.dtbo");
@@ -75,16 +75,16 @@ impl Overlays {
                 (file, blob)
             };
             overlay.blob = blob;
-            listed.insert(file);
+            listing.insert(file);
         }
-        let mut files: Vec<_> = packages.below(PACKAGED).map(Into::into).collect();
+        let mut files: Vec<_> = packages.paths_under(PACKAGED).map(Into::into).collect();
         for entry in fs::read_dir(directory)? {
             files.push(entry?.path());
         }
         for path in files {
             let file = super::file_name(&path);
             let is_overlay = path.extension().is_some_and(|kind| kind == "dtso" || kind == "dtbo");
-            ensure!(!is_overlay || listed.contains(&file), "{file} is missing from overlays.toml");
+            ensure!(!is_overlay || listing.contains(&file), "{file} is missing from overlays.toml");
         }
         let exemptions: BTreeMap<String, Exemption> =
             parse(&directory.join("unbound-devices.toml"))?;

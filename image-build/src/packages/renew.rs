@@ -15,22 +15,26 @@ use super::{Lock, Locked, file, mirrors};
 const KERNEL_SUITE: &str = "trixie-backports";
 
 /// A package to include in the lock file.
-struct Wanted {
+struct PackageSpec {
     /// The prefix and suffix around the kernel version, or the whole name and an empty suffix.
     name: (&'static str, &'static str),
     architecture: &'static str,
     suite: &'static str,
 }
 
-const fn kernel(part: &'static str, flavour: &'static str, architecture: &'static str) -> Wanted {
-    Wanted { name: (part, flavour), architecture, suite: KERNEL_SUITE }
+const fn kernel(
+    part: &'static str,
+    flavour: &'static str,
+    architecture: &'static str,
+) -> PackageSpec {
+    PackageSpec { name: (part, flavour), architecture, suite: KERNEL_SUITE }
 }
 
-const fn plain(name: &'static str, architecture: &'static str, suite: &'static str) -> Wanted {
-    Wanted { name: (name, ""), architecture, suite }
+const fn plain(name: &'static str, architecture: &'static str, suite: &'static str) -> PackageSpec {
+    PackageSpec { name: (name, ""), architecture, suite }
 }
 
-const WANTED: &[Wanted] = &[
+const PACKAGES: &[PackageSpec] = &[
     kernel("linux-base-", "+deb13-arm64", "arm64"),
     kernel("linux-binary-", "+deb13-arm64", "arm64"),
     kernel("linux-modules-", "+deb13-arm64", "arm64"),
@@ -96,7 +100,7 @@ const WANTED: &[Wanted] = &[
 const HEADER: &str =
     "# The Debian packages that images are made of. `cargo image lock` writes this file.\n";
 
-impl Wanted {
+impl PackageSpec {
     /// The rank of `name` among matching packages, higher for newer ones; `None` if it does not
     /// match.
     fn rank(&self, name: &str, series: &str) -> Option<u32> {
@@ -118,7 +122,7 @@ impl Wanted {
 }
 
 fn locked_series(lock: &Lock) -> Option<&str> {
-    lock.package.iter().find_map(|locked| Some(WANTED[0].kernel_version(&locked.name)?.0))
+    lock.package.iter().find_map(|locked| Some(PACKAGES[0].kernel_version(&locked.name)?.0))
 }
 
 /// A time at which the snapshot archive will have what the mirror has now. The archive imports
@@ -189,10 +193,10 @@ fn update(directory: &Path, mirror: &str) -> Result<()> {
     ];
     let mut apt = Command::new("apt-get");
     apt.args(options.iter().flat_map(|option| ["-o", option])).args(["--error-on=any", "update"]);
-    let ran =
+    let output =
         apt.output().context("cannot start apt-get: building images requires Debian or Ubuntu")?;
-    if !ran.status.success() {
-        bail!("apt-get update: {}", String::from_utf8_lossy(&ran.stderr).trim());
+    if !output.status.success() {
+        bail!("apt-get update: {}", String::from_utf8_lossy(&output.stderr).trim());
     }
     Ok(())
 }
@@ -208,21 +212,21 @@ fn newest(lists: &Path, series: &str, snapshot: &str) -> Result<Lock> {
             continue;
         }
         let text = fs::read_to_string(&path)?;
-        for (number, wanted) in WANTED.iter().enumerate() {
-            let is_from = name.contains(&format!("_dists_{}_", wanted.suite))
-                && name.contains(&format!("_binary-{}_", wanted.architecture));
-            if !is_from {
+        for (index, spec) in PACKAGES.iter().enumerate() {
+            let is_source_list = name.contains(&format!("_dists_{}_", spec.suite))
+                && name.contains(&format!("_binary-{}_", spec.architecture));
+            if !is_source_list {
                 continue;
             }
             for stanza in text.split("\n\n") {
                 let Some(name) = package_name(stanza) else { continue };
-                if wanted.name.0 == "linux-modules-" {
-                    available.extend(wanted.kernel_version(name).map(|(it, _)| it.to_owned()));
+                if spec.name.0 == "linux-modules-" {
+                    available.extend(spec.kernel_version(name).map(|(it, _)| it.to_owned()));
                 }
-                let Some(rank) = wanted.rank(name, series) else { continue };
-                let Some(locked) = entry_for(wanted, stanza, snapshot) else { continue };
-                if found.get(&number).is_none_or(|(known, _)| *known <= rank) {
-                    found.insert(number, (rank, locked));
+                let Some(rank) = spec.rank(name, series) else { continue };
+                let Some(locked) = entry_for(spec, stanza, snapshot) else { continue };
+                if found.get(&index).is_none_or(|(known, _)| *known <= rank) {
+                    found.insert(index, (rank, locked));
                 }
             }
         }
@@ -235,11 +239,11 @@ fn newest(lists: &Path, series: &str, snapshot: &str) -> Result<Lock> {
             if list.is_empty() { "none" } else { &list }
         );
     }
-    for (number, wanted) in WANTED.iter().enumerate() {
-        if !found.contains_key(&number) {
-            let (before, after) = wanted.name;
+    for (index, spec) in PACKAGES.iter().enumerate() {
+        if !found.contains_key(&index) {
+            let (before, after) = spec.name;
             let series = if after.is_empty() { "" } else { series };
-            bail!("{} has no {before}{series}{after} for {}", wanted.suite, wanted.architecture);
+            bail!("{} has no {before}{series}{after} for {}", spec.suite, spec.architecture);
         }
     }
     Ok(Lock { package: found.into_values().map(|(_, locked)| locked).collect() })
@@ -263,7 +267,7 @@ fn package_name(stanza: &str) -> Option<&str> {
 }
 
 /// The lock entry for `stanza` of a package list.
-fn entry_for(wanted: &Wanted, stanza: &str, snapshot: &str) -> Option<Locked> {
+fn entry_for(spec: &PackageSpec, stanza: &str, snapshot: &str) -> Option<Locked> {
     let field = |key: &str| {
         stanza
             .lines()
@@ -274,7 +278,7 @@ fn entry_for(wanted: &Wanted, stanza: &str, snapshot: &str) -> Option<Locked> {
         name: package_name(stanza)?.to_owned(),
         version: field("Version")?,
         architecture: field("Architecture")?,
-        suite: wanted.suite.to_owned(),
+        suite: spec.suite.to_owned(),
         path: field("Filename")?,
         sha256: field("SHA256")?,
         size: field("Size")?.parse().ok()?,
@@ -313,8 +317,8 @@ mod tests {
             ("sid", "arm64"),
         ] {
             let mut text = String::new();
-            for wanted in WANTED.iter().filter(|wanted| wanted.suite == suite) {
-                let (before, after) = wanted.name;
+            for spec in PACKAGES.iter().filter(|spec| spec.suite == suite) {
+                let (before, after) = spec.name;
                 if after.is_empty() {
                     text.push_str(&stanza(before));
                 } else {
@@ -333,12 +337,12 @@ mod tests {
     #[test]
     fn the_newest_kernel_of_the_series_is_taken() {
         let lock = newest(lists().path(), "7.2", NOW).unwrap();
-        assert_eq!(lock.package.len(), WANTED.len());
+        assert_eq!(lock.package.len(), PACKAGES.len());
         assert_eq!(lock.package[0].name, "linux-base-7.2.12+deb13-arm64");
         assert_eq!(lock.package[5].name, "linux-modules-7.2.12+deb13-cloud-amd64");
         assert_eq!(toml::from_str::<Lock>(&text(&lock)).unwrap(), lock);
         assert_eq!(changes(&lock, &lock), Vec::<String>::new());
-        assert_eq!(changes(&Lock::default(), &lock).len(), WANTED.len());
+        assert_eq!(changes(&Lock::default(), &lock).len(), PACKAGES.len());
     }
 
     #[test]
@@ -374,9 +378,9 @@ mod tests {
     fn the_lock_file_has_every_wanted_package() {
         let lock = Lock::read().unwrap();
         let series = locked_series(&lock).unwrap();
-        assert_eq!(lock.package.len(), WANTED.len());
-        for (wanted, locked) in WANTED.iter().zip(&lock.package) {
-            assert!(wanted.rank(&locked.name, series).is_some(), "{}", locked.name);
+        assert_eq!(lock.package.len(), PACKAGES.len());
+        for (spec, locked) in PACKAGES.iter().zip(&lock.package) {
+            assert!(spec.rank(&locked.name, series).is_some(), "{}", locked.name);
         }
     }
 }

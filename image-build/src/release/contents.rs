@@ -27,7 +27,7 @@ pub(super) struct Crate {
 
 /// `Cargo.lock`, which provides the checksums.
 #[derive(Debug, Deserialize)]
-struct Crates {
+struct CargoLock {
     package: Vec<LockedCrate>,
 }
 
@@ -39,13 +39,13 @@ struct LockedCrate {
 }
 
 /// Generates the SBOM.
-pub(super) fn describe(version: &str, made_at: Timestamp, boards: &[Kind]) -> Result<String> {
+pub(super) fn describe(version: &str, created_at: Timestamp, boards: &[Kind]) -> Result<String> {
     let lock = fs::read_to_string(crate::root().join("Cargo.lock")).context("no Cargo.lock")?;
-    let crates: Crates = toml::from_str(&lock).context("Cargo.lock is corrupt")?;
+    let crates: CargoLock = toml::from_str(&lock).context("Cargo.lock is corrupt")?;
     let packages = Lock::read()?;
     let cards = boards.iter().map(|board| Ok((*board, image::packages(*board, &packages)?)));
     let cards = cards.collect::<Result<Vec<_>>>()?;
-    let list = list(version, made_at, &linked()?, &crates, &cards);
+    let list = list(version, created_at, &linked()?, &crates, &cards);
     Ok(serde_json::to_string_pretty(&list)? + "\n")
 }
 
@@ -61,26 +61,26 @@ pub(super) fn linked_into(package: &str, targets: &[String]) -> Result<BTreeSet<
         let mut tree = cargo("tree");
         tree.args(["--package", package, "--edges", "normal,no-proc-macro", "--target", target]);
         tree.args(["--prefix", "none", "--no-dedupe", "--format", "{p}\t{l}"]);
-        let printed = tools::run(&mut tree)?;
-        linked.extend(String::from_utf8_lossy(&printed).lines().filter_map(parse));
+        let output = tools::run(&mut tree)?;
+        linked.extend(String::from_utf8_lossy(&output).lines().filter_map(parse));
     }
     Ok(linked)
 }
 
 /// Prepares a cargo command that queries the locked workspace.
-pub(super) fn cargo(verb: &str) -> Command {
+pub(super) fn cargo(subcommand: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args([verb, "--locked"]).current_dir(crate::root());
+    cargo.args([subcommand, "--locked"]).current_dir(crate::root());
     cargo
 }
 
 /// Parses `serde v1.0.1`, an optional source and the licence. Skips this repository's crates.
 fn parse(line: &str) -> Option<Crate> {
     let (package, licence) = line.split_once('\t')?;
-    let mut words = package.split(' ');
-    let (name, version) = (words.next()?, words.next()?.strip_prefix('v')?);
+    let mut fields = package.split(' ');
+    let (name, version) = (fields.next()?, fields.next()?.strip_prefix('v')?);
     // Only crates in this repository have a path.
-    if words.next().is_some_and(|place| place.starts_with("(/")) {
+    if fields.next().is_some_and(|path| path.starts_with("(/")) {
         return None;
     }
     // Convert the legacy `/` separator to SPDX.
@@ -90,9 +90,9 @@ fn parse(line: &str) -> Option<Crate> {
 
 fn list(
     version: &str,
-    made_at: Timestamp,
+    created_at: Timestamp,
     linked: &BTreeSet<Crate>,
-    crates: &Crates,
+    crates: &CargoLock,
     cards: &[(Kind, Vec<&Locked>)],
 ) -> Value {
     let mut components = vec![json!({
@@ -110,20 +110,22 @@ fn list(
             component["licenses"] = json!([{"expression": krate.licence}]);
         }
         let is_same = |it: &&LockedCrate| it.name == krate.name && it.version == krate.version;
-        if let Some(sum) = crates.package.iter().find(is_same).and_then(|it| it.checksum.as_ref()) {
-            component["hashes"] = json!([{"alg": "SHA-256", "content": sum}]);
+        if let Some(checksum) =
+            crates.package.iter().find(is_same).and_then(|it| it.checksum.as_ref())
+        {
+            component["hashes"] = json!([{"alg": "SHA-256", "content": checksum}]);
         }
         components.push(component);
         parts.push(reference);
     }
     let mut dependencies = vec![json!({"ref": PROGRAM, "dependsOn": parts})];
-    let mut listed = BTreeSet::new();
+    let mut listing = BTreeSet::new();
     for (board, packages) in cards {
         let card = format!("card-{board}");
         let mut parts = vec![PROGRAM.to_owned()];
         for package in packages {
             let reference = reference(package);
-            if listed.insert(reference.clone()) {
+            if listing.insert(reference.clone()) {
                 components.push(json!({
                     "type": "library", "bom-ref": reference, "purl": reference,
                     "name": package.name, "version": package.version,
@@ -142,7 +144,7 @@ fn list(
         "specVersion": "1.6",
         "version": 1,
         "metadata": {
-            "timestamp": made_at.to_string(),
+            "timestamp": created_at.to_string(),
             "component": {
                 "type": "application", "bom-ref": "release", "name": "bramble-release",
                 "version": version,
@@ -202,7 +204,7 @@ mod tests {
         let linked = BTreeSet::from([parse("log v0.4.1\tMIT").unwrap()]);
         let (name, version) = ("log".to_owned(), "0.4.1".to_owned());
         let checksum = Some("ab".to_owned());
-        let crates = Crates { package: vec![LockedCrate { name, version, checksum }] };
+        let crates = CargoLock { package: vec![LockedCrate { name, version, checksum }] };
         let list = list("1.2.3", Timestamp::UNIX_EPOCH, &linked, &crates, &cards);
         let texts = |list: &Value, key: &str| -> Vec<String> {
             let objects = list.as_array().unwrap().iter();

@@ -27,11 +27,11 @@ pub(crate) fn write(
     image: &Path,
     url: Option<&str>,
     version: &str,
-    made_at: Timestamp,
+    created_at: Timestamp,
 ) -> Result<[&'static str; 3]> {
     let directory = image.with_file_name(".").canonicalize()?;
     let local = format!("file://{}", percent_encode(directory.as_os_str().as_bytes(), ESCAPED));
-    let list = offer(image, url.unwrap_or(&local), version, made_at)?;
+    let list = os_list(image, url.unwrap_or(&local), version, created_at)?;
     let files = [(ICON_NAME, ICON), (MANIFEST, &list), ("os_list.json", &list)];
     for (name, text) in files {
         output::write(&directory.join(name), text)?;
@@ -40,11 +40,11 @@ pub(crate) fn write(
 }
 
 /// Generates a list with this one image. `url` is the base URL for downloads.
-fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<String> {
-    let cannot = || format!("cannot read {}", image.display());
-    let packed = sum(File::open(image).with_context(cannot)?).with_context(cannot)?;
-    let decoder = zstd::Decoder::new(File::open(image).with_context(cannot)?);
-    let whole = decoder.and_then(sum).with_context(cannot)?;
+fn os_list(image: &Path, url: &str, version: &str, created_at: Timestamp) -> Result<String> {
+    let context = || format!("cannot read {}", image.display());
+    let compressed = hash_stream(File::open(image).with_context(context)?).with_context(context)?;
+    let decoder = zstd::Decoder::new(File::open(image).with_context(context)?);
+    let extracted = decoder.and_then(hash_stream).with_context(context)?;
     let url = url.trim_end_matches('/');
     // Imager starts with a device selection, and cannot continue if there is no device.
     let boards = json!([{
@@ -58,11 +58,11 @@ fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<S
         "description": "Runs your containers on a cluster of Raspberry Pis",
         "icon": format!("{url}/{ICON_NAME}"),
         "url": format!("{url}/{}", file_name(image)),
-        "extract_size": whole.bytes,
-        "extract_sha256": whole.sha256,
-        "image_download_size": packed.bytes,
-        "image_download_sha256": packed.sha256,
-        "release_date": made_at.to_zoned(TimeZone::UTC).date().to_string(),
+        "extract_size": extracted.bytes,
+        "extract_sha256": extracted.sha256,
+        "image_download_size": compressed.bytes,
+        "image_download_sha256": compressed.sha256,
+        "release_date": created_at.to_zoned(TimeZone::UTC).date().to_string(),
         "devices": DEVICES,
         "architecture": "armv8",
         // Makes Imager ask for a hostname and Wi-Fi, and save them in a script that the node
@@ -72,21 +72,21 @@ fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) -> Result<S
     Ok(serde_json::to_string_pretty(&list)? + "\n")
 }
 
-struct Sum {
+struct FileDigest {
     bytes: u64,
     sha256: String,
 }
 
-fn sum(mut from: impl io::Read) -> io::Result<Sum> {
+fn hash_stream(mut from: impl io::Read) -> io::Result<FileDigest> {
     let mut context = digest::Context::new(&SHA256);
-    let (mut bytes, mut piece) = (0, vec![0; 1 << 20]);
+    let (mut bytes, mut chunk) = (0, vec![0; 1 << 20]);
     loop {
-        let length = from.read(&mut piece)?;
+        let length = from.read(&mut chunk)?;
         if length == 0 {
-            return Ok(Sum { bytes, sha256: hex::encode(context.finish()) });
+            return Ok(FileDigest { bytes, sha256: hex::encode(context.finish()) });
         }
         bytes += length as u64;
-        context.update(&piece[..length]);
+        context.update(&chunk[..length]);
     }
 }
 
@@ -115,18 +115,18 @@ mod tests {
     fn the_list_has_the_images_url_and_checksums() {
         let directory = tempfile::tempdir().unwrap();
         let image = directory.path().join("card.img.zst");
-        let packed = zstd::encode_all(&[7; 5_000][..], 1).unwrap();
-        fs::write(&image, &packed).unwrap();
-        let made_at = Timestamp::from_second(1_700_000_000).unwrap();
-        let list = offer(&image, "https://example.org/v1/", "1.2.3", made_at).unwrap();
+        let compressed = zstd::encode_all(&[7; 5_000][..], 1).unwrap();
+        fs::write(&image, &compressed).unwrap();
+        let created_at = Timestamp::from_second(1_700_000_000).unwrap();
+        let list = os_list(&image, "https://example.org/v1/", "1.2.3", created_at).unwrap();
         let list: Value = serde_json::from_str(&list).unwrap();
-        let offered = &list["os_list"][0];
-        assert_eq!(list["imager"]["devices"][0]["tags"], offered["devices"], "a board to choose");
-        assert_eq!(offered["url"], "https://example.org/v1/card.img.zst");
-        assert_eq!(offered["extract_size"], 5_000);
-        assert_eq!(offered["extract_sha256"], sha256(&[7; 5_000]));
-        assert_eq!(offered["image_download_size"], packed.len());
-        assert_eq!(offered["image_download_sha256"], sha256(&packed));
-        assert_eq!(offered["release_date"], "2023-11-14");
+        let entry = &list["os_list"][0];
+        assert_eq!(list["imager"]["devices"][0]["tags"], entry["devices"], "a board to choose");
+        assert_eq!(entry["url"], "https://example.org/v1/card.img.zst");
+        assert_eq!(entry["extract_size"], 5_000);
+        assert_eq!(entry["extract_sha256"], sha256(&[7; 5_000]));
+        assert_eq!(entry["image_download_size"], compressed.len());
+        assert_eq!(entry["image_download_sha256"], sha256(&compressed));
+        assert_eq!(entry["release_date"], "2023-11-14");
     }
 }

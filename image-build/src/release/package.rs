@@ -39,7 +39,7 @@ pub(super) struct Package<'a> {
     /// The Debian architecture.
     pub(super) architecture: &'a str,
     /// The modification time of the packaged files.
-    pub(super) made_at: Timestamp,
+    pub(super) created_at: Timestamp,
 }
 
 impl Package<'_> {
@@ -48,7 +48,7 @@ impl Package<'_> {
         let directory = tempfile::tempdir().context("cannot create a directory")?;
         // This directory becomes `/` on installation, so all users need access.
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o755))?;
-        let root = Root(directory.path());
+        let root = StagingDirectory(directory.path());
         root.put("usr/bin/bramble", 0o755, &read(self.binary)?)?;
         root.put("usr/lib/systemd/system/bramble.service", 0o644, service().as_bytes())?;
         root.put("usr/lib/systemd/network/05-bramble.network", 0o644, NETWORKD.as_bytes())?;
@@ -65,10 +65,10 @@ impl Package<'_> {
         for (name, script) in SCRIPTS {
             root.put(&format!("DEBIAN/{name}"), 0o755, script.as_bytes())?;
         }
-        let mut packer = Command::new(tools::find("dpkg-deb", "dpkg")?);
-        packer.args(["--root-owner-group", "-Zxz", "--build"]).arg(directory.path()).arg(out);
-        packer.env("SOURCE_DATE_EPOCH", self.made_at.as_second().to_string());
-        let status = packer.stdout(Stdio::null()).status().context("cannot start dpkg-deb")?;
+        let mut dpkg_deb = Command::new(tools::find("dpkg-deb", "dpkg")?);
+        dpkg_deb.args(["--root-owner-group", "-Zxz", "--build"]).arg(directory.path()).arg(out);
+        dpkg_deb.env("SOURCE_DATE_EPOCH", self.created_at.as_second().to_string());
+        let status = dpkg_deb.stdout(Stdio::null()).status().context("cannot start dpkg-deb")?;
         if !status.success() {
             bail!("failed to build {}: dpkg-deb failed with {status}", out.display());
         }
@@ -76,10 +76,10 @@ impl Package<'_> {
     }
 
     /// Installs the man pages and completions at their standard paths.
-    fn put_manual(&self, root: &Root<'_>) -> Result<()> {
-        let cannot = || format!("cannot read {}", self.manual.display());
-        for entry in fs::read_dir(self.manual).with_context(cannot)? {
-            let path = entry.with_context(cannot)?.path();
+    fn put_manual(&self, root: &StagingDirectory<'_>) -> Result<()> {
+        let context = || format!("cannot read {}", self.manual.display());
+        for entry in fs::read_dir(self.manual).with_context(context)? {
+            let path = entry.with_context(context)?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let bytes = read(&path)?;
             match name.as_str() {
@@ -90,8 +90,8 @@ impl Package<'_> {
                     root.put("usr/share/zsh/vendor-completions/_bramble", 0o644, &bytes)?;
                 }
                 "bramble.fish" => {
-                    let place = "usr/share/fish/vendor_completions.d/bramble.fish";
-                    root.put(place, 0o644, &bytes)?;
+                    let target = "usr/share/fish/vendor_completions.d/bramble.fish";
+                    root.put(target, 0o644, &bytes)?;
                 }
                 page if page.ends_with(".1") => {
                     root.put(&format!("usr/share/man/man1/{page}.gz"), 0o644, &gzip(&bytes)?)?;
@@ -102,7 +102,7 @@ impl Package<'_> {
         Ok(())
     }
 
-    fn control(&self, root: &Root<'_>) -> Result<String> {
+    fn control(&self, root: &StagingDirectory<'_>) -> Result<String> {
         Ok(format!(
             "Package: bramble\n\
              Version: {}\n\
@@ -126,9 +126,9 @@ impl Package<'_> {
 }
 
 /// The package's staging directory.
-struct Root<'a>(&'a Path);
+struct StagingDirectory<'a>(&'a Path);
 
-impl Root<'_> {
+impl StagingDirectory<'_> {
     fn put(&self, path: &str, mode: u32, content: &[u8]) -> Result<()> {
         let path = self.0.join(path);
         let write = || -> std::io::Result<()> {
@@ -181,10 +181,10 @@ mod tests {
         let binary = directory.path().join("bramble");
         fs::write(&binary, "a program").unwrap();
         let package = |out: &Path| {
-            let made_at = Timestamp::from_second(1_700_000_000).unwrap();
+            let created_at = Timestamp::from_second(1_700_000_000).unwrap();
             let (binary, manual) = (binary.as_path(), manual.as_path());
             let (version, architecture) = ("1.2.3-rc1", "arm64");
-            Package { binary, manual, notices: "MIT", version, architecture, made_at }
+            Package { binary, manual, notices: "MIT", version, architecture, created_at }
                 .write(out)
                 .unwrap();
             fs::read(out).unwrap()
@@ -213,9 +213,9 @@ mod tests {
         let service = String::from_utf8_lossy(service).into_owned();
         assert!(service.starts_with("[Unit]\n"), "{service}");
         assert!(service.contains("ExecStart=/usr/bin/bramble daemon --config /etc/bramble/"));
-        let told = Command::new("dpkg-deb").arg("--field").arg(&out).output().unwrap();
-        let told = String::from_utf8(told.stdout).unwrap();
-        assert!(told.contains("Version: 1.2.3~rc1\nArchitecture: arm64\n"), "{told}");
+        let output = Command::new("dpkg-deb").arg("--field").arg(&out).output().unwrap();
+        let output = String::from_utf8(output.stdout).unwrap();
+        assert!(output.contains("Version: 1.2.3~rc1\nArchitecture: arm64\n"), "{output}");
     }
 
     #[test]

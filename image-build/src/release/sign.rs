@@ -39,11 +39,12 @@ pub(super) fn sign(out: &Path, mut names: Vec<String>, key: &Path) -> Result<()>
     let mut obsolete = Vec::new();
     for name in &mut names {
         let path = out.join(&name);
-        if let Some(own) = name.strip_suffix(".slot") {
-            let board = Kind::value_variants().iter().find(|board| stem(VERSION, **board) == own);
+        if let Some(cargo_version) = name.strip_suffix(".slot") {
+            let board =
+                Kind::value_variants().iter().find(|board| stem(VERSION, **board) == cargo_version);
             let board = board.with_context(|| format!("{name} is not from version {VERSION}"))?;
             obsolete.extend([path.clone(), out.join(format!("{name}.sha256"))]);
-            *name = format!("{own}.bup");
+            *name = format!("{cargo_version}.bup");
             UpdateFile::of_slot(path, *board, VERSION, key.to_owned(), out.join(name))?.run()?;
         } else if name.contains(".img.") {
             output::sign(&path, &output::read(&path)?, Some(&secret))?;

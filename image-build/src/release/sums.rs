@@ -13,19 +13,23 @@ const NAME: &str = "SHA256SUMS";
 pub(super) fn write(out: &Path, mut names: Vec<String>, key: Option<&SecretKey>) -> Result<()> {
     names.sort();
     let line = |name: &String| Ok(format!("{}  {name}\n", sha256(&output::read(&out.join(name))?)));
-    let sums = names.iter().map(line).collect::<Result<String>>()?;
+    let checksums = names.iter().map(line).collect::<Result<String>>()?;
     let path = out.join(NAME);
-    output::write(&path, &sums)?;
-    output::sign(&path, sums.as_bytes(), key)?;
-    print!("{}:\n{sums}", path.display());
+    output::write(&path, &checksums)?;
+    output::sign(&path, checksums.as_bytes(), key)?;
+    print!("{}:\n{checksums}", path.display());
     Ok(())
 }
 
 /// Verifies the listed files and returns their names.
 pub(super) fn verify(out: &Path) -> Result<Vec<String>> {
     let verify = |line: &str| {
-        let (sum, name) = line.split_once("  ").with_context(|| format!("{NAME} is corrupt"))?;
-        ensure!(sha256(&output::read(&out.join(name))?) == sum, "{name} does not match {NAME}");
+        let (checksum, name) =
+            line.split_once("  ").with_context(|| format!("{NAME} is corrupt"))?;
+        ensure!(
+            sha256(&output::read(&out.join(name))?) == checksum,
+            "{name} does not match {NAME}"
+        );
         Ok(name.to_owned())
     };
     String::from_utf8_lossy(&output::read(&out.join(NAME))?).lines().map(verify).collect()

@@ -10,17 +10,17 @@ use std::{
 type FileSystem<'a> = fatfs::FileSystem<Cursor<&'a mut [u8]>>;
 
 /// Partition indexes.
-pub(crate) const START: usize = 0;
+pub(crate) const SETTINGS_PARTITION: usize = 0;
 pub(crate) const SLOT_A: usize = 1;
 pub(crate) const SLOT_B: usize = 2;
 
 /// A card and a slot.
-pub(crate) struct Built {
+pub(crate) struct BuiltImage {
     pub(crate) image: Vec<u8>,
     pub(crate) slot: Vec<u8>,
 }
 
-impl Built {
+impl BuiltImage {
     /// Builds both for `board`.
     pub(crate) fn new(board: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
@@ -35,8 +35,10 @@ impl Built {
         assert_eq!(self.image[440..444], [0xe0, 0xb1, 0xa4, 0xb4], "the disk's identity");
         assert_eq!(self.image[510..512], [0x55, 0xaa]);
         let entry = &self.image[446 + number * 16..][..16];
-        let word = |at: usize| u32::from_le_bytes(entry[at..at + 4].try_into().unwrap()) as usize;
-        &self.image[word(8) * 512..][..word(12) * 512]
+        let read_u32 = |offset: usize| {
+            u32::from_le_bytes(entry[offset..offset + 4].try_into().unwrap()) as usize
+        };
+        &self.image[read_u32(8) * 512..][..read_u32(12) * 512]
     }
 
     /// A file on a partition.
@@ -53,8 +55,8 @@ impl Built {
     /// Names of the files at the root of a partition.
     pub(crate) fn names(&self, partition: usize) -> Vec<String> {
         let mut bytes = self.partition(partition).to_vec();
-        let system = open(&mut bytes);
-        let entries = system.root_dir().iter().map(|entry| entry.unwrap());
+        let file_system = open(&mut bytes);
+        let entries = file_system.root_dir().iter().map(|entry| entry.unwrap());
         entries.filter(|entry| entry.is_file()).map(|entry| entry.file_name()).collect()
     }
 
@@ -93,9 +95,9 @@ fn open(bytes: &mut [u8]) -> FileSystem<'_> {
     fatfs::FileSystem::new(Cursor::new(bytes), fatfs::FsOptions::new()).unwrap()
 }
 
-fn read(system: &FileSystem<'_>, path: &str) -> Vec<u8> {
+fn read(file_system: &FileSystem<'_>, path: &str) -> Vec<u8> {
     let mut content = Vec::new();
-    let opened = system.root_dir().open_file(path);
+    let opened = file_system.root_dir().open_file(path);
     let mut file = opened.unwrap_or_else(|error| panic!("{path}: {error}"));
     file.read_to_end(&mut content).unwrap();
     content

@@ -8,7 +8,7 @@ pub(crate) struct Initramfs(BTreeMap<String, Vec<u8>>);
 /// A module as `modules.dep` lists it.
 pub(crate) struct Module {
     pub(crate) path: String,
-    pub(crate) needs: Vec<String>,
+    pub(crate) dependencies: Vec<String>,
 }
 
 impl Initramfs {
@@ -18,24 +18,25 @@ impl Initramfs {
             return Self::read(&zstd::decode_all(archive).unwrap());
         }
         let mut files = BTreeMap::new();
-        let mut at = 0;
+        let mut offset = 0;
         loop {
-            let header = &archive[at..at + 110];
+            let header = &archive[offset..offset + 110];
             assert_eq!(header[..6], *b"070701");
             let field = |number: usize| {
                 let digits = str::from_utf8(&header[6 + number * 8..][..8]).unwrap();
                 usize::from_str_radix(digits, 16).unwrap()
             };
             let (size, name_size) = (field(6), field(11));
-            let name = String::from_utf8(archive[at + 110..][..name_size - 1].to_vec()).unwrap();
-            let content = (at + 110 + name_size).next_multiple_of(4);
+            let name =
+                String::from_utf8(archive[offset + 110..][..name_size - 1].to_vec()).unwrap();
+            let content = (offset + 110 + name_size).next_multiple_of(4);
             if name == "TRAILER!!!" {
                 return Self(files);
             }
             let directory = name.rsplit_once('/').map(|(directory, _)| directory.to_owned());
             assert!(directory.is_none_or(|directory| files.contains_key(&directory)), "{name}");
             files.insert(name, archive[content..content + size].to_vec());
-            at = (content + size).next_multiple_of(4);
+            offset = (content + size).next_multiple_of(4);
         }
     }
 
@@ -49,10 +50,10 @@ impl Initramfs {
         let directory = self.directory();
         let index = self.text("modules.dep");
         let modules = index.lines().map(|line| {
-            let (path, needs) = line.split_once(':').unwrap();
+            let (path, dependencies) = line.split_once(':').unwrap();
             self.file(&format!("{directory}/{path}"));
-            let needs = needs.split_whitespace().map(str::to_owned).collect();
-            (name(path), Module { path: path.to_owned(), needs })
+            let dependencies = dependencies.split_whitespace().map(str::to_owned).collect();
+            (name(path), Module { path: path.to_owned(), dependencies })
         });
         modules.collect()
     }

@@ -13,16 +13,16 @@ mod tests {
     use std::{collections::BTreeSet, fs, io::Read};
 
     use crate::{
-        builder::{Built, SLOT_A, SLOT_B, START, repository},
+        builder::{BuiltImage, SETTINGS_PARTITION, SLOT_A, SLOT_B, repository},
         initramfs::Initramfs,
         overlays, radios,
     };
 
     #[test]
     fn a_card_for_every_pi_is_made_of_the_packages() {
-        let built = Built::new("rpi");
+        let built = BuiltImage::new("rpi");
         for file in ["bootcode.bin", "config.txt", "bramble.toml", "README.txt"] {
-            built.file(START, file);
+            built.file(SETTINGS_PARTITION, file);
         }
         for file in ["start.elf", "fixup.dat", "start4.elf", "fixup4.dat"] {
             built.file(SLOT_A, file);
@@ -39,29 +39,29 @@ mod tests {
         assert!(modules.contains_key("bramble_firmware") && modules.contains_key("cpufreq_dt"));
         radios::supplicant_is_included_with_its_licences(&built);
         radios::bluetooth_firmware_has_the_names_that_the_drivers_request(&built);
-        holds_what_boards_need(&built, "raspberry-pi-");
-        has_room_for_the_largest_firmware(&built);
-        slots_are_alike(&built);
+        assert_board_support(&built, "raspberry-pi-");
+        assert_fits_zstd_window(&built);
+        assert_slots_match(&built);
     }
 
     #[test]
     fn an_image_for_emulated_arm_is_made_of_the_packages() {
-        let built = Built::new("qemu-arm64");
-        holds_what_boards_need(&built, "qemu-arm64");
-        slots_are_alike(&built);
-        is_the_same_compressed(&built, "qemu-arm64");
+        let built = BuiltImage::new("qemu-arm64");
+        assert_board_support(&built, "qemu-arm64");
+        assert_slots_match(&built);
+        assert_compressed_matches(&built, "qemu-arm64");
     }
 
     #[test]
     fn an_image_for_an_emulated_pc_is_made_of_the_packages() {
-        let built = Built::new("qemu-x86_64");
-        holds_what_boards_need(&built, "qemu-x86_64");
-        slots_are_alike(&built);
+        let built = BuiltImage::new("qemu-x86_64");
+        assert_board_support(&built, "qemu-x86_64");
+        assert_slots_match(&built);
         assert_eq!(built.file(SLOT_A, "kernel8.img")[0x202..0x206], *b"HdrS");
     }
 
     /// The second slot is deduplicated only if the first fits zstd's window.
-    fn has_room_for_the_largest_firmware(built: &Built) {
+    fn assert_fits_zstd_window(built: &BuiltImage) {
         // A 24 MB binary compresses to less than half.
         const FIRMWARE_BYTES: usize = 12_000_000;
         let bytes: usize =
@@ -70,7 +70,7 @@ mod tests {
     }
 
     /// The compressed image matches the raw one and has a checksum file.
-    fn is_the_same_compressed(built: &Built, board: &str) {
+    fn assert_compressed_matches(built: &BuiltImage, board: &str) {
         let directory = tempfile::tempdir().unwrap();
         let out = directory.path().join("card.img.zst");
         crate::builder::build(board, &["--profile", "quick", "--out", out.to_str().unwrap()]);
@@ -78,14 +78,14 @@ mod tests {
         let mut decoder = zstd::Decoder::new(fs::File::open(&out).unwrap()).unwrap();
         decoder.read_to_end(&mut image).unwrap();
         assert!(image == built.image);
-        let sum = fs::read_to_string(directory.path().join("card.img.zst.sha256")).unwrap();
+        let checksum = fs::read_to_string(directory.path().join("card.img.zst.sha256")).unwrap();
         let digest = ring::digest::digest(&ring::digest::SHA256, &fs::read(&out).unwrap());
-        assert_eq!(sum, format!("{}  card.img.zst\n", hex::encode(digest)));
+        assert_eq!(checksum, format!("{}  card.img.zst\n", hex::encode(digest)));
     }
 
     /// The image has every module, device tree and firmware file in the profiles, and all module
     /// dependencies.
-    fn holds_what_boards_need(built: &Built, prefix: &str) {
+    fn assert_board_support(built: &BuiltImage, prefix: &str) {
         let initramfs = Initramfs::read(&built.file(SLOT_A, "bramble.cpio"));
         for path in ["init", "sbin/e2fsck", "etc/bramble/data.ext4.gz", "etc/bramble/boot.modules"]
         {
@@ -101,62 +101,65 @@ mod tests {
         assert_eq!(initramfs.file("etc/bramble/trust/current.pub"), b"a key\n");
         let modules = initramfs.modules();
         let builtin = initramfs.builtin();
-        let has = |name: &String| {
+        let has_module = |name: &String| {
             let name = name.replace('-', "_");
             modules.contains_key(&name) || builtin.contains(&name)
         };
         for (file, board) in boards(prefix) {
-            let named = |key: &str| -> Vec<String> {
+            let values_of = |key: &str| -> Vec<String> {
                 let values = board[key].as_array().unwrap();
                 values.iter().map(|value| value.as_str().unwrap().to_owned()).collect()
             };
-            for name in named("modules") {
-                assert!(has(&name), "{file}: module {name}");
+            for name in values_of("modules") {
+                assert!(has_module(&name), "{file}: module {name}");
             }
-            for name in named("firmware") {
+            for name in values_of("firmware") {
                 assert!(!initramfs.file(&format!("lib/firmware/{name}")).is_empty(), "{file}");
             }
-            for name in named("dtb") {
+            for name in values_of("dtb") {
                 let tree = built.file(SLOT_A, &format!("{name}.dtb"));
                 assert_eq!(tree[..4], [0xd0, 0x0d, 0xfe, 0xed], "{file}: {name}");
                 let is_in_tree =
                     |it: &String| String::from_utf8_lossy(&tree).contains(&format!("{it}\0"));
-                assert!(named("compatible").iter().any(is_in_tree), "{file} does not match {name}");
+                assert!(
+                    values_of("compatible").iter().any(is_in_tree),
+                    "{file} does not match {name}"
+                );
             }
         }
         let boot = String::from_utf8(initramfs.file("etc/bramble/boot.modules").to_vec()).unwrap();
-        assert!(boot.lines().all(|name| has(&name.to_owned())), "{boot}");
+        assert!(boot.lines().all(|name| has_module(&name.to_owned())), "{boot}");
         let paths: BTreeSet<&String> = modules.values().map(|module| &module.path).collect();
         for module in modules.values() {
-            for need in &module.needs {
-                assert!(paths.contains(need), "{} needs {need}", module.path);
+            for dependency in &module.dependencies {
+                assert!(paths.contains(dependency), "{} needs {dependency}", module.path);
             }
         }
     }
 
-    fn slots_are_alike(built: &Built) {
+    fn assert_slots_match(built: &BuiltImage) {
         let names = built.names(SLOT_A);
         assert_eq!(names, built.names(SLOT_B));
         // Earlier releases write an update to either slot unchanged, so it must name neither.
         let line = String::from_utf8(built.slot_file("cmdline.txt")).unwrap();
         assert!(!line.contains("bramble.slot"), "{line}");
-        for (slot, letter) in [(SLOT_A, 'a'), (SLOT_B, 'b')] {
-            let expected = format!("{} bramble.slot={letter}\n", line.trim());
+        for (slot, character) in [(SLOT_A, 'a'), (SLOT_B, 'b')] {
+            let expected = format!("{} bramble.slot={character}\n", line.trim());
             assert_eq!(built.file(slot, "cmdline.txt"), expected.as_bytes());
         }
         for name in names.into_iter().filter(|name| name != "cmdline.txt") {
             assert!(built.file(SLOT_A, &name) == built.file(SLOT_B, &name), "{name}");
             assert!(built.file(SLOT_A, &name) == built.slot_file(&name), "{name}");
         }
-        assert_eq!(built.label(START), "BRAMBLE");
+        assert_eq!(built.label(SETTINGS_PARTITION), "BRAMBLE");
         assert_eq!(built.label(SLOT_A), "BRAMBLE-A");
         assert_eq!(built.label(SLOT_B), "BRAMBLE-B");
-        assert_eq!(built.file(START, "autoboot.txt").len(), 512);
+        assert_eq!(built.file(SETTINGS_PARTITION, "autoboot.txt").len(), 512);
     }
 
     fn boards(prefix: &str) -> Vec<(String, toml::Table)> {
-        let listed = fs::read_dir(repository().join("hardware")).unwrap();
-        let paths = listed.map(|entry| entry.unwrap().path());
+        let listing = fs::read_dir(repository().join("hardware")).unwrap();
+        let paths = listing.map(|entry| entry.unwrap().path());
         let boards: Vec<_> = paths
             .filter(|path| path.extension().is_some_and(|kind| kind == "toml"))
             .map(|path| (path.file_stem().unwrap().to_string_lossy().into_owned(), path))

@@ -2,13 +2,13 @@
 
 use std::{fs, process::Command};
 
-use crate::builder::{Built, SLOT_A};
+use crate::builder::{BuiltImage, SLOT_A};
 
 /// The start of the panic log's memory.
 const RAMOOPS: usize = 0x0b00_0000;
 
 /// The Pi 5's tree with the D0 overlay equals the kernel's own D0 tree, except for names.
-pub(crate) fn d0_overlay_reproduces_the_d0_tree(built: &Built) {
+pub(crate) fn d0_overlay_reproduces_the_d0_tree(built: &BuiltImage) {
     let d0 = source(built, "bcm2712-d-rpi-5-b", &[]);
     assert!(d0.contains("brcm,bcm2712d0-pinctrl"), "{d0}");
     assert_ne!(source(built, "bcm2712-rpi-5-b", &[]), d0);
@@ -16,7 +16,7 @@ pub(crate) fn d0_overlay_reproduces_the_d0_tree(built: &Built) {
 }
 
 /// Each overlay in `config.txt` is on the card, and the PoE overlay has the firmware's name too.
-pub(crate) fn overlays_are_where_the_firmware_looks(built: &Built) {
+pub(crate) fn overlays_are_where_the_firmware_looks(built: &BuiltImage) {
     let config = String::from_utf8(built.file(SLOT_A, "config.txt")).unwrap();
     let names: Vec<_> = config.lines().filter_map(|line| line.strip_prefix("dtoverlay=")).collect();
     assert!(names.contains(&"pi5-board"), "{config}");
@@ -27,7 +27,7 @@ pub(crate) fn overlays_are_where_the_firmware_looks(built: &Built) {
 }
 
 /// The kernel and an initramfs loaded after it end below the panic log.
-pub(crate) fn booting_does_not_overwrite_the_panic_log(built: &Built) {
+pub(crate) fn booting_does_not_overwrite_the_panic_log(built: &BuiltImage) {
     let tree = source(built, "bcm2837-rpi-zero-2-w", &["ramoops-pi3"]);
     assert!(tree.contains(&format!("reg = <{RAMOOPS:#x} 0x10000>")), "{tree}");
     let compressed = built.file(SLOT_A, "kernel8.img");
@@ -41,12 +41,12 @@ pub(crate) fn booting_does_not_overwrite_the_panic_log(built: &Built) {
     assert!(end < RAMOOPS, "{end:#x}");
 }
 
-fn overlay(built: &Built, name: &str) -> Vec<u8> {
+fn overlay(built: &BuiltImage, name: &str) -> Vec<u8> {
     built.file(SLOT_A, &format!("overlays/{name}.dtbo"))
 }
 
 /// The sorted source of `tree` with `overlays` applied, without the names of the board and its GPIO lines.
-fn source(built: &Built, tree: &str, overlays: &[&str]) -> String {
+fn source(built: &BuiltImage, tree: &str, overlays: &[&str]) -> String {
     let directory = tempfile::tempdir().unwrap();
     let run = |program: &str, arguments: &[&str]| {
         let output =

@@ -1,11 +1,11 @@
 //! What Wi-Fi and Bluetooth need in a Raspberry Pi image.
 
 use crate::{
-    builder::{Built, SLOT_A},
+    builder::{BuiltImage, SLOT_A},
     initramfs::Initramfs,
 };
 
-pub(crate) fn supplicant_is_included_with_its_licences(built: &Built) {
+pub(crate) fn supplicant_is_included_with_its_licences(built: &BuiltImage) {
     let initramfs = Initramfs::read(&built.file(SLOT_A, "bramble.cpio"));
     let list = str::from_utf8(initramfs.file("etc/bramble/programs/wpa_supplicant")).unwrap();
     for name in ["/usr/sbin/wpa_supplicant", "/libcrypto.so.3", "/libzstd.so.1"] {
@@ -20,7 +20,7 @@ pub(crate) fn supplicant_is_included_with_its_licences(built: &Built) {
 }
 
 /// The drivers build each file name from a string that they contain.
-pub(crate) fn bluetooth_firmware_has_the_names_that_the_drivers_request(built: &Built) {
+pub(crate) fn bluetooth_firmware_has_the_names_that_the_drivers_request(built: &BuiltImage) {
     let initramfs = Initramfs::read(&built.file(SLOT_A, "bramble.cpio"));
     let broadcom = ["BCM43430A1", "BCM43430B0", "BCM4345C0", "BCM4345C5"]
         .map(|chip| ("btbcm", chip, format!("brcm/{chip}.hcd")));

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use crate::{
     card::Card,
-    command::{given, run, wait_at},
+    command::{run, test_input, wait_every},
     faulty_card::{Disk, FaultyCard},
     machine::Model,
     rng::fresh_seed,
@@ -60,7 +60,7 @@ impl Guest {
         fs::create_dir(root.join("test")).unwrap();
         for name in ["busybox", "replica"] {
             let variable = format!("BRAMBLE_{name}_{}", model.architecture()).to_uppercase();
-            fs::copy(given(&variable), root.join("test").join(name)).unwrap();
+            fs::copy(test_input(&variable), root.join("test").join(name)).unwrap();
         }
         fs::write(root.join("test/start"), INIT).unwrap();
         let script = "cd \"$0\" && chmod +x test/start && find test | busybox cpio -o -H newc >>initramfs \
@@ -109,7 +109,13 @@ impl Guest {
     /// Waits until the copy's status contains `text`.
     pub fn wait_for(&self, text: &str) {
         let holds = || self.run("replica status").contains(text);
-        wait_at(Duration::from_millis(500), text, TIMEOUT, || self.run("dmesg | tail -50"), holds);
+        wait_every(
+            Duration::from_millis(500),
+            text,
+            TIMEOUT,
+            || self.run("dmesg | tail -50"),
+            holds,
+        );
     }
 
     fn reply(&self) -> Result<String, String> {

@@ -17,21 +17,21 @@ fn main() -> io::Result<()> {
     });
     loop {
         let (stream, _) = listener.accept()?;
-        std::thread::spawn(move || answer(stream, name));
+        std::thread::spawn(move || respond(stream, name));
     }
 }
 
-fn answer(mut stream: TcpStream, name: &str) -> io::Result<()> {
+fn respond(mut stream: TcpStream, name: &str) -> io::Result<()> {
     stream.read(&mut [0; 512])?;
-    let more = match std::env::args().nth(1) {
+    let content = match std::env::args().nth(1) {
         None => String::new(),
         Some(file) if file.starts_with('/') => std::fs::read_to_string(file)?,
         Some(service) => {
-            let mut behind = TcpStream::connect((service, 80))?;
-            behind.write_all(b"?")?;
-            io::read_to_string(behind)?
+            let mut upstream = TcpStream::connect((service, 80))?;
+            upstream.write_all(b"?")?;
+            io::read_to_string(upstream)?
         }
     };
     let client = stream.peer_addr()?.ip();
-    stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{name} {client} {more}").as_bytes())
+    stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{name} {client} {content}").as_bytes())
 }

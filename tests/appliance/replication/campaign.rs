@@ -17,9 +17,9 @@ const ATTEMPTS: u32 = 5;
 #[test]
 fn no_acknowledged_row_is_lost() {
     let seed = figures::length("BRAMBLE_REPLICATION_SEED", fresh_seed());
-    let mut dice = Rng(seed);
+    let mut rng = Rng(seed);
     let faults = env::var("BRAMBLE_REPLICATION_FAULTS").unwrap_or_else(|_| DEFAULT.to_owned());
-    let faults = schedule(&faults, &mut dice);
+    let faults = schedule(&faults, &mut rng);
     println!("{} faults, BRAMBLE_REPLICATION_SEED={seed}", faults.len());
     let has_disk = faults.iter().any(|fault| fault.name.starts_with("unplug"));
     let mut cluster = Cluster::start_on_disks(seed, if has_disk { &[USB_NODE] } else { &[] });
@@ -27,7 +27,7 @@ fn no_acknowledged_row_is_lost() {
     cluster.settle();
     let mut missed = 0;
     for (number, fault) in (1..).zip(&faults) {
-        let seed = dice.below(u64::MAX);
+        let seed = rng.below(u64::MAX);
         let misses = (0..ATTEMPTS).position(|_| run(&mut cluster, number, fault, seed));
         missed += misses.unwrap_or_else(|| panic!("{} missed {ATTEMPTS} times", fault.name));
     }
@@ -50,18 +50,18 @@ fn expect_cheap_commit_after_sync(cluster: &Cluster) {
 
 fn run(cluster: &mut Cluster, number: u32, fault: &Fault, seed: u64) -> bool {
     println!("{:.0} round {number}: {}", jiff::Timestamp::now(), fault.name);
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.ledger.state().is_busy = true;
     let has_hit = (fault.inject)(&mut Round::new(cluster, seed));
     cluster.ledger.state().is_busy = false;
-    let lasted = began.elapsed();
+    let duration = started.elapsed();
     cluster.repair();
     let primary = cluster.settle();
-    let healthy = began.elapsed();
+    let healthy = started.elapsed();
     cluster.audit_copies();
     cluster.wait_for_voters();
     println!(
-        "  repaired after {lasted:.1?}, healthy after {healthy:.1?} on board{primary}, {} rows intact{}",
+        "  repaired after {duration:.1?}, healthy after {healthy:.1?} on board{primary}, {} rows intact{}",
         cluster.rows(),
         if has_hit { "" } else { "; not counted" }
     );
@@ -69,7 +69,7 @@ fn run(cluster: &mut Cluster, number: u32, fault: &Fault, seed: u64) -> bool {
 }
 
 /// The faults for a list of names or for a count. Every kind occurs before any is repeated.
-fn schedule(request: &str, dice: &mut Rng) -> Vec<&'static Fault> {
+fn schedule(request: &str, rng: &mut Rng) -> Vec<&'static Fault> {
     let Ok(count) = request.parse::<usize>() else {
         let names: Vec<_> = FAULTS.iter().map(|fault| fault.name).collect();
         let find = |name| {
@@ -81,7 +81,7 @@ fn schedule(request: &str, dice: &mut Rng) -> Vec<&'static Fault> {
     let repeats = FAULTS.iter().flat_map(|fault| iter::repeat_n(fault, fault.weight - 1));
     let decks: [Vec<_>; 2] = [FAULTS.iter().collect(), repeats.collect()];
     let shuffled = decks.into_iter().cycle().flat_map(|mut deck| {
-        deck.sort_by_cached_key(|_| dice.below(u64::MAX));
+        deck.sort_by_cached_key(|_| rng.below(u64::MAX));
         deck
     });
     shuffled.take(count).collect()

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use super::{ledger::Ledger, probe, witness::Witness};
 use crate::{
-    command::{both, given, run, wait_at},
+    command::{all_output, run, test_input, wait_every},
     computer::{ADMIN_CONFIG, Computer},
     dhcp,
     faulty_card::Disk,
@@ -32,7 +32,7 @@ pub const IMAGE: &str = "sqlite";
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// For requests that are repeated if they fail.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
-const PACE: Duration = Duration::from_millis(400);
+const POLL_INTERVAL: Duration = Duration::from_millis(400);
 /// The leader logs this whether the second node joined or merged a cluster of its own.
 const HAS_STANDBY: &str = "replicating the cluster state to a standby";
 const CRASHES: [&str; 4] = ["Internal error: Oops", "kernel BUG", "Kernel panic", "panicked at"];
@@ -87,7 +87,7 @@ impl Cluster {
         write_image(segment.directory());
         let boards = start_together([1, 2].map(|node| board(&segment, node, seed, &adjust)).into());
         let has_joined = || boards.iter().any(|board| board.console().has_printed(HAS_STANDBY));
-        wait_at(PACE, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
+        wait_every(POLL_INTERVAL, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
         let (computer, ledger) = (Computer::new(&segment), Ledger::listen(&segment));
         computer.log_in(&format!("https://{}", dhcp::address(1)));
         let boards = (1..).zip(boards).collect();
@@ -151,13 +151,13 @@ impl Cluster {
 
     /// Runs `bramble` once, and returns its output.
     pub fn try_bramble(&self, line: &str) -> Result<String, String> {
-        let program = given("BRAMBLE_BINARY").display().to_string();
+        let program = test_input("BRAMBLE_BINARY").display().to_string();
         self.client(&program, self.any_node(), &line.split(' ').collect::<Vec<_>>())
     }
 
     /// Starts `bramble`, connected to `node`. It prints to the test's output.
     pub fn spawn_bramble(&self, node: u8, arguments: &[&str]) -> Child {
-        let program = given("BRAMBLE_BINARY").display().to_string();
+        let program = test_input("BRAMBLE_BINARY").display().to_string();
         let host = format!("tcp://{}:2376", dhcp::address(node));
         self.computer.command(&program, &["-H", &host]).args(arguments).spawn().expect("it starts")
     }
@@ -211,12 +211,12 @@ impl Cluster {
     /// Polls for a value. Fails at once if data was lost or a node crashed.
     pub fn until<T>(&self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         let mut value = None;
-        wait_at(PACE, what, TIMEOUT, String::new, || {
-            let began = Instant::now();
+        wait_every(POLL_INTERVAL, what, TIMEOUT, String::new, || {
+            let started = Instant::now();
             value = poll();
             if value.is_none() {
                 // A slow poll means a busy node.
-                thread::sleep(began.elapsed().min(PACE * 4));
+                thread::sleep(started.elapsed().min(POLL_INTERVAL * 4));
             }
             self.assert_no_violation();
             value.is_some()
@@ -255,7 +255,7 @@ impl Cluster {
             if thread::panicking() { POLL_TIMEOUT } else { TIMEOUT }.as_secs().to_string();
         let output =
             self.computer.run("timeout", &[&[&seconds, program, "-H", &host], arguments].concat());
-        if output.status.success() { Ok(both(&output)) } else { Err(both(&output)) }
+        if output.status.success() { Ok(all_output(&output)) } else { Err(all_output(&output)) }
     }
 }
 
@@ -295,7 +295,7 @@ fn board(
     let mut settings = Settings {
         has_faulty_card: true,
         // Programs start about three times as fast under QEMU at fixed addresses.
-        words: "norandmaps".to_owned(),
+        cmdline: "norandmaps".to_owned(),
         seed: seed.rotate_left(node.into()),
         ..Settings::default()
     };
@@ -309,11 +309,11 @@ fn board(
 
 fn write_image(directory: &Path) {
     let root = tempfile::tempdir().expect("a directory");
-    let archive = given("BRAMBLE_SQLITE_ARM64").display().to_string();
+    let archive = test_input("BRAMBLE_SQLITE_ARM64").display().to_string();
     let files = run("tar", &["-xvf", &archive, "-C", &root.path().display().to_string()]);
     let mut image = ImageBuilder::new()
         .platform(Platform { os: "linux".to_owned(), architecture: "arm64".to_owned() })
-        .file("/bin/busybox", FileContent::Copy(given("BRAMBLE_BUSYBOX_ARM64")), 0o755)
+        .file("/bin/busybox", FileContent::Copy(test_input("BRAMBLE_BUSYBOX_ARM64")), 0o755)
         .symlink("/bin/sh", "busybox")
         .env("PATH=/bin");
     for path in files.lines() {

@@ -27,7 +27,7 @@ const OPEN: &str =
     CREATE TABLE IF NOT EXISTS DB.ledger (id INTEGER PRIMARY KEY, body TEXT UNIQUE);";
 /// The databases in the further volumes of a [`State::is_spread`] ledger.
 const ATTACHED: [&str; 2] = ["uploads", "conf"];
-const PACE: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Leaves an emulated CPU time for other work.
 const RELAXED_PACE: Duration = Duration::from_millis(400);
 
@@ -102,7 +102,7 @@ impl Ledger {
         loop {
             let mut state = self.state();
             let is_newest = state.tasks == task;
-            let pace = if state.is_busy { PACE } else { RELAXED_PACE };
+            let interval = if state.is_busy { POLL_INTERVAL } else { RELAXED_PACE };
             if is_newest && state.needs_audit {
                 let expected = state.acknowledged.keys().copied().collect();
                 drop(state);
@@ -127,7 +127,7 @@ impl Ledger {
             } else {
                 drop(state);
             }
-            thread::sleep(pace);
+            thread::sleep(interval);
         }
     }
 }

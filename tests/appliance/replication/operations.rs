@@ -14,7 +14,7 @@ use super::{
     ledger::MARKER,
     workload::{PLAIN, REPLICATED, VOLUME, service},
 };
-use crate::{qmp::End, rng::fresh_seed};
+use crate::{qmp::ExitReason, rng::fresh_seed};
 
 /// The volume of `./files` in the stack `site`.
 const DIRECTORY: &str = "site.files";
@@ -161,7 +161,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let (node, _) = list_files(cluster);
     println!("{}", cluster.bramble(&format!("node reboot {}", name(node))));
     let board = cluster.boards.get_mut(&node).expect("a node");
-    assert_eq!(board.wait_for_end(Duration::from_secs(180)), End::Reset);
+    assert_eq!(board.wait_for_exit(Duration::from_secs(180)), ExitReason::Reset);
     let (_, files) = list_files(cluster);
     assert!(files.contains("stopped cleanly"), "{files}");
     cluster.power_on(node);

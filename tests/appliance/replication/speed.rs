@@ -8,7 +8,7 @@ use super::{
     cluster::Cluster,
     workload::{PLAIN, VOLUME},
 };
-use crate::{facts::written, faulty_card::Disk, rng::fresh_seed};
+use crate::{faulty_card::Disk, inspect::written, rng::fresh_seed};
 
 /// Long enough for the volume's file system, and then the card's, to write back.
 const REST: Duration = Duration::from_secs(45);
@@ -23,8 +23,12 @@ fn the_costs_of_replication_and_failover() {
     let (plain, memory) = (bytes_per_row(&cluster), pinned_memory(&cluster));
     cluster.bramble(&format!("volume replicate {VOLUME} --size 32m"));
     cluster.settle();
-    figures::tell("replication-wear", bytes_per_row(&cluster) / plain, "times");
-    figures::tell("replication-memory", growth(&memory, &pinned_memory(&cluster)) / 1024.0, "MiB");
+    figures::record("replication-wear", bytes_per_row(&cluster) / plain, "times");
+    figures::record(
+        "replication-memory",
+        growth(&memory, &pinned_memory(&cluster)) / 1024.0,
+        "MiB",
+    );
 
     cluster.ledger.state().is_paused = true;
     cluster.audit();
@@ -32,14 +36,14 @@ fn the_costs_of_replication_and_failover() {
     thread::sleep(REST);
     let before = bytes_written(&cluster);
     thread::sleep(IDLE);
-    figures::tell("replication-idle-writes", growth(&before, &bytes_written(&cluster)), "bytes");
+    figures::record("replication-idle-writes", growth(&before, &bytes_written(&cluster)), "bytes");
     cluster.ledger.state().is_paused = false;
 
     for _ in 0..figures::rounds(3) {
         let primary = cluster.settle();
-        figures::tell("replication-failover", outage(&mut cluster, primary), "s");
+        figures::record("replication-failover", outage(&mut cluster, primary), "s");
         let secondary = cluster.other(cluster.settle());
-        figures::tell("replication-stall", outage(&mut cluster, secondary), "s");
+        figures::record("replication-stall", outage(&mut cluster, secondary), "s");
     }
 }
 
@@ -53,16 +57,16 @@ fn the_outages_of_three_volumes() {
     cluster.bramble("stack test-failover app");
     let primary = cluster.settle();
     let warm = outage(&mut cluster, primary);
-    figures::tell("replication-group-failover", warm, "s");
+    figures::record("replication-group-failover", warm, "s");
     let primary = cluster.settle();
-    figures::tell("replication-cold-survivor", outage(&mut cluster, primary) / warm, "times");
+    figures::record("replication-cold-survivor", outage(&mut cluster, primary) / warm, "times");
 
     let primary = cluster.settle();
     cluster.wait_for_voters();
     let first = cluster.rows() - 1;
     cluster.boards[&primary].set_disk(Disk::Hung);
     assert!(cluster.continues_on(cluster.other(primary)), "the surviving copy was stale");
-    figures::tell("replication-hung-disk", longest_gap(&cluster, first), "s");
+    figures::record("replication-hung-disk", longest_gap(&cluster, first), "s");
 }
 
 /// Cuts a node's power, and returns the longest time between two commits.

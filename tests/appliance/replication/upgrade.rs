@@ -13,7 +13,7 @@ use super::{
     probe,
 };
 use crate::{
-    command::{given, wait_for},
+    command::{test_input, wait_for},
     machine::{API_READY, BOOT},
     rng::fresh_seed,
 };
@@ -26,7 +26,7 @@ const BEFORE_COMMIT: Duration = Duration::from_secs(50);
 #[test]
 fn cards_of_db183701_update_and_fall_back_with_every_row() {
     let mut cluster = Cluster::start_with(fresh_seed(), |_, _, settings| {
-        settings.image = Some(given("BRAMBLE_DB183701_IMAGE"));
+        settings.image = Some(test_input("BRAMBLE_DB183701_IMAGE"));
     });
     cluster.deploy_group();
     let last = cluster.settle();
@@ -81,7 +81,7 @@ fn replicates_in_trial(cluster: &Cluster, node: u8) -> bool {
 
 /// Runs `bramble os update` for one node, and returns whether it succeeded.
 fn update(cluster: &mut Cluster, node: u8, during_trial: impl FnOnce(&mut Cluster)) -> bool {
-    let (file, host) = (given("BRAMBLE_UPDATE_QEMU_ARM64").display().to_string(), name(node));
+    let (file, host) = (test_input("BRAMBLE_UPDATE_QEMU_ARM64").display().to_string(), name(node));
     let arguments = ["os", "update", &file, "--board", &host];
     // Sent directly, because forwarding it would load both emulated nodes.
     let send = [&arguments[..], &["--send-only"]].concat();
@@ -94,8 +94,8 @@ fn update(cluster: &mut Cluster, node: u8, during_trial: impl FnOnce(&mut Cluste
     let mut client = cluster.spawn_bramble(cluster.other(node), &arguments);
     let mut has_exited = || client.try_wait().expect("a child process").is_some();
     let board = cluster.boards.get_mut(&node).expect("a node");
-    wait_for("the node reboots", TIMEOUT, String::new, || board.has_ended() || has_exited());
-    assert!(board.has_ended(), "the rollout ended without a reboot");
+    wait_for("the node reboots", TIMEOUT, String::new, || board.has_exited() || has_exited());
+    assert!(board.has_exited(), "the rollout ended without a reboot");
     board.follow_reboot().wait_for(API_READY, BOOT * 2);
     assert_eq!(board.slot(), Slot::B);
     during_trial(cluster);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    command::{given, in_namespace, run, try_run},
+    command::{in_namespace, run, test_input, try_run},
     dhcp,
     segment::Segment,
 };
@@ -27,7 +27,7 @@ impl Witness {
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &["10.77.0.3/24"]);
         let log = File::create(segment.directory().join("witness.log")).expect("a log");
-        let program = given("BRAMBLE_BINARY").display().to_string();
+        let program = test_input("BRAMBLE_BINARY").display().to_string();
         let mut command = in_namespace(&namespace, "KILL", &program);
         command
             .args(["witness", "--hostname", NAME, "--token", token, "--join"])

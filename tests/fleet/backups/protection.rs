@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink};
 use serde_json::Value;
 
 use super::{data, destroy, node_of, shell, try_volume, volume, with_one_manager};
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 const WEB: &str = "
 volumes: {data: {}}
@@ -44,7 +44,7 @@ fn rehearse(lab: &Lab, query: &str) -> Value {
 }
 
 fn is_warned(lab: &Lab) -> bool {
-    both(&lab.try_bramble(&["why"])).contains("volume shop_data is not protected")
+    all_output(&lab.try_bramble(&["why"])).contains("volume shop_data is not protected")
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_move_changes_the_verdict(lab: &Lab) {
     lab.wait("a health warning", || is_warned(lab));
     assert!(!volume(lab, "move shop_data board2").contains("warning"));
     assert_eq!(rehearse(lab, "lose=board2"), "board1/safe:shop");
-    assert!(both(&lab.try_bramble(&["why", "shop"])).contains("in board1/safe:shop"));
+    assert!(all_output(&lab.try_bramble(&["why", "shop"])).contains("in board1/safe:shop"));
     lab.wait("the warning clears", || !is_warned(lab));
 }
 
@@ -107,7 +107,9 @@ fn backups_outlive_their_stack(lab: &Lab) {
     fs::create_dir(copied.parent().unwrap()).unwrap();
     fs::write(&copied, "backup").unwrap();
     assert!(lab.docker(1, &["volume", "prune", "-af"]).contains("unused"));
-    assert!(both(&lab.try_docker(1, &["volume", "rm", "-f", "safe"])).contains("holds backups"));
+    assert!(
+        all_output(&lab.try_docker(1, &["volume", "rm", "-f", "safe"])).contains("holds backups")
+    );
     assert!(try_volume(lab, "rm copied").unwrap_err().contains("--delete-backups"));
     assert!(copied.exists() && volume(lab, "backups --quiet").contains("shop_data-"));
     assert_eq!(volume(lab, "ls").matches("(holds backups)").count(), 2);
@@ -156,6 +158,6 @@ fn a_node_without_its_disk_stores_nothing(lab: &Lab) {
     assert!(try_volume(lab, "create new").unwrap_err().contains("no usable data partition"));
     lab.docker(1, &["service", "create", "-d", "--name=late", "--mount=src=new,dst=/n", "busybox"]);
     lab.wait("the task waits", || {
-        both(&lab.try_bramble(&["why", "late"])).contains("cannot use the data partition")
+        all_output(&lab.try_bramble(&["why", "late"])).contains("cannot use the data partition")
     });
 }

@@ -18,7 +18,7 @@ fn entry(keys: &str) -> String {
 fn install(project: &Project, name: &str, body: &Value) -> u16 {
     let path = format!("/bramble/apps/test/org.example.{name}/install");
     let socket = project.lab.socket(project.node);
-    http::ask(&socket, "POST", &path, Some(body), Duration::from_secs(60)).unwrap().status
+    http::request(&socket, "POST", &path, Some(body), Duration::from_secs(60)).unwrap().status
 }
 
 #[test]
@@ -35,9 +35,9 @@ fn each_conversion_rule_yields_a_running_application() {
         store.publish(name, &entry(keys));
     }
     store.publish("notes", NOTES);
-    let shown = project.run("bramble app show data");
+    let output = project.run("bramble app show data");
     for text in ["2024-05-06", "Test Store", "All about data.", "/DATA/Media"] {
-        assert!(shown.contains(text), "{shown}");
+        assert!(output.contains(text), "{output}");
     }
 
     project.run(&format!("{INSTALL} data -d --protect --location /DATA/Media=./films"));
@@ -117,7 +117,7 @@ fn a_new_entry_keeps_edits_and_data_and_is_reverted_if_it_fails() {
     }
     assert_eq!(project.run("bramble app ls --format '{{.Version}}'"), "2.0");
 
-    home.computer.gets(&project.lab, "viewer", &["--read-only"]);
+    home.computer.issue_credential(&project.lab, "viewer", &["--read-only"]);
     for (arguments, is_allowed) in [
         ("search", true),
         ("passwords notes", false),
@@ -151,10 +151,10 @@ fn a_bad_entry_or_store_affects_only_itself() {
     store.publish("reader", &entry(&format!("env_file: ['{private}']")));
 
     let version = || project.lab.get(1, "/bramble/cluster").unwrap()["version"].as_u64().unwrap();
-    let listed = project.run("bramble app search 2>&1");
+    let listing = project.run("bramble app search 2>&1");
     assert!(
-        listed.contains("1 for other architectures, 1 invalid") && !listed.contains('\u{1b}'),
-        "{listed}"
+        listing.contains("1 for other architectures, 1 invalid") && !listing.contains('\u{1b}'),
+        "{listing}"
     );
     for (name, message) in [
         ("mainframe", "that the nodes can run"),

@@ -12,7 +12,7 @@ use std::{
 };
 
 /// Whether the machine code below matches the host's architecture.
-pub(super) const CAN_BE_SET: bool = cfg!(target_arch = "x86_64");
+pub(super) const IS_SUPPORTED: bool = cfg!(target_arch = "x86_64");
 
 /// Makes the `clock_gettime` system call. For `CLOCK_REALTIME`, adds the eight-byte offset stored
 /// after the code to the seconds.
@@ -24,8 +24,8 @@ const CODE: [u8; 24] = [
     0xc3, 0, 0, // ret
 ];
 
-/// Advances a process's clock by `ahead` seconds. Fails if the process has exited.
-pub(crate) fn set(process: u32, ahead: i64) -> io::Result<()> {
+/// Advances a process's clock by `skew` seconds. Fails if the process has exited.
+pub(crate) fn set(process: u32, skew: i64) -> io::Result<()> {
     let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"))?;
     let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
     let read = |range: &Range<u64>| {
@@ -37,14 +37,14 @@ pub(crate) fn set(process: u32, ahead: i64) -> io::Result<()> {
         .filter(|it| it.ends_with("[vdso]"))
         .find_map(range)
         .ok_or(io::ErrorKind::NotFound)?;
-    let (theirs, ours) = (vdso.start + place_of_function(&read(&vdso)?)?, vdso.end - 32);
-    memory.write_all_at(&[&CODE[..], &ahead.to_ne_bytes()].concat(), ours)?;
+    let (original, patched) = (vdso.start + clock_gettime_offset(&read(&vdso)?)?, vdso.end - 32);
+    memory.write_all_at(&[&CODE[..], &skew.to_ne_bytes()].concat(), patched)?;
     for data in
         maps.lines().filter(|it| it.contains(" rw-p ") && it.contains('/')).filter_map(range)
     {
-        for (word, at) in read(&data)?.chunks(8).zip(data.step_by(8)) {
-            if word == theirs.to_ne_bytes() {
-                memory.write_all_at(&ours.to_ne_bytes(), at)?;
+        for (pointer, address) in read(&data)?.chunks(8).zip(data.step_by(8)) {
+            if pointer == original.to_ne_bytes() {
+                memory.write_all_at(&patched.to_ne_bytes(), address)?;
             }
         }
     }
@@ -56,22 +56,22 @@ fn range(line: &str) -> Option<Range<u64>> {
     Some(numbers.next()?..numbers.next()?)
 }
 
-fn place_of_function(vdso: &[u8]) -> io::Result<u64> {
+fn clock_gettime_offset(vdso: &[u8]) -> io::Result<u64> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, vdso)?;
     let symbols = Command::new("nm").arg("--dynamic").arg(file.path()).output()?.stdout;
     let symbols = String::from_utf8_lossy(&symbols);
     let line = symbols.lines().find(|line| line.contains("__vdso_clock_gettime"));
-    let place = line.and_then(|line| u64::from_str_radix(line.get(..16)?, 16).ok());
-    Ok(place.expect("the vDSO has the function"))
+    let offset = line.and_then(|line| u64::from_str_radix(line.get(..16)?, 16).ok());
+    Ok(offset.expect("the vDSO has the function"))
 }
 
 #[cfg(target_arch = "x86_64")]
 #[test]
 fn a_node_reports_the_skewed_time() {
     let lab = crate::lab::Lab::up(1);
-    let year = |ahead| {
-        set(lab.daemon(1).expect("a daemon"), ahead).expect("its clock is set");
+    let year = |skew| {
+        set(lab.daemon(1).expect("a daemon"), skew).expect("its clock is set");
         lab.docker(1, &["info", "--format", "{{.SystemTime}}"])[..4].parse::<i64>().expect("a year")
     };
     assert_eq!(year(1_461 * 86_400) - year(0), 4);

@@ -26,7 +26,7 @@ enum Kind {
     /// Its daemon is suspended.
     Stop,
     /// It is partitioned from the next node.
-    Deafen,
+    Partition,
     /// Its disk fills up quickly.
     Fill,
     /// Its disk stalls repeatedly, each time for this long.
@@ -50,7 +50,7 @@ enum Victims {
 #[derive(Debug)]
 pub(super) struct FaultRound {
     faults: Vec<Fault>,
-    quiet: Duration,
+    pause: Duration,
 }
 
 #[derive(Debug)]
@@ -59,33 +59,33 @@ struct Fault {
     victims: Victims,
     /// All nodes; victims are taken from the front.
     order: Vec<u8>,
-    lasts: Duration,
+    duration: Duration,
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { kind, victims, lasts, .. } = self;
-        write!(formatter, "{kind:?} {victims:?} for {:.1} s", lasts.as_secs_f64())
+        let Self { kind, victims, duration, .. } = self;
+        write!(formatter, "{kind:?} {victims:?} for {:.1} s", duration.as_secs_f64())
     }
 }
 
 impl FaultRound {
-    pub(super) fn draw(random: &mut Random, nodes: u8) -> Self {
+    pub(super) fn generate(random: &mut Random, nodes: u8) -> Self {
         let count = random.pick(&[1, 1, 2]);
-        let faults = (0..count).map(|_| Fault::draw(random, nodes)).collect();
-        Self { faults, quiet: Duration::from_millis(random.between(0, 3_000)) }
+        let faults = (0..count).map(|_| Fault::generate(random, nodes)).collect();
+        Self { faults, pause: Duration::from_millis(random.between(0, 3_000)) }
     }
 
     /// Injects the faults and reverts them.
-    pub(super) fn strike(&self, lab: &Lab, disks: &[Disk]) {
+    pub(super) fn inject(&self, lab: &Lab, disks: &[Disk]) {
         thread::scope(|scope| {
             for fault in &self.faults {
                 let nodes = fault.nodes(lab);
                 println!("  {fault}: {nodes:?}");
-                scope.spawn(move || fault.strike(lab, disks, &nodes));
+                scope.spawn(move || fault.inject(lab, disks, &nodes));
             }
         });
-        sleep(self.quiet);
+        sleep(self.pause);
     }
 }
 
@@ -123,11 +123,11 @@ fn attempt(lab: &Lab, verb: &str, node: u8) {
 }
 
 impl Fault {
-    fn draw(random: &mut Random, nodes: u8) -> Self {
+    fn generate(random: &mut Random, nodes: u8) -> Self {
         let stall = Duration::from_millis(random.pick(&[300, 700, 1_000, 2_000]));
-        let (many, few) = (
+        let (common, rare) = (
             [Kind::Cut, Kind::Kill, Kind::Stop],
-            [Kind::Flap, Kind::Crash, Kind::Deafen, Kind::Fill, Kind::Slow(stall)],
+            [Kind::Flap, Kind::Crash, Kind::Partition, Kind::Fill, Kind::Slow(stall)],
         );
         let victims = match random.between(0, 99) {
             0..45 => Victims::One,
@@ -137,17 +137,17 @@ impl Fault {
             _ => Victims::All,
         };
         let kind = match random.percent(50) {
-            _ if clock::CAN_BE_SET && random.percent(15) => Kind::Clock(
+            _ if clock::IS_SUPPORTED && random.percent(15) => Kind::Clock(
                 random.pick(&[-1, 1]) * random.pick(&[5, 3_600, 40 * 86_400, 400 * 86_400]),
             ),
-            true => random.pick(&many),
-            false => random.pick(&few),
+            true => random.pick(&common),
+            false => random.pick(&rare),
         };
         let mut order: Vec<u8> = (1..=nodes).collect();
         for end in (1..order.len()).rev() {
             order.swap(end, random.index(end + 1));
         }
-        Self { kind, victims, order, lasts: Duration::from_millis(random.between(1_000, 8_000)) }
+        Self { kind, victims, order, duration: Duration::from_millis(random.between(1_000, 8_000)) }
     }
 
     fn nodes(&self, lab: &Lab) -> Vec<u8> {
@@ -170,44 +170,44 @@ impl Fault {
         }
     }
 
-    fn strike(&self, lab: &Lab, disks: &[Disk], nodes: &[u8]) {
+    fn inject(&self, lab: &Lab, disks: &[Disk], nodes: &[u8]) {
         let all = |verb| nodes.iter().for_each(|node| attempt(lab, verb, *node));
         let disks = || disks.iter().filter(|disk| nodes.contains(&disk.node()));
         let daemons: Vec<u32> = nodes.iter().filter_map(|it| lab.daemon(*it)).collect();
-        let began = Instant::now();
+        let started = Instant::now();
         match self.kind {
             Kind::Cut => {
                 all("cut");
-                sleep(self.lasts);
+                sleep(self.duration);
                 all("heal");
             }
             Kind::Flap => {
-                while began.elapsed() < self.lasts {
+                while started.elapsed() < self.duration {
                     all("cut");
-                    sleep(self.lasts / 12);
+                    sleep(self.duration / 12);
                     all("heal");
-                    sleep(self.lasts / 8);
+                    sleep(self.duration / 8);
                 }
             }
             Kind::Kill => {
                 all("kill");
-                sleep(self.lasts);
+                sleep(self.duration);
                 all("start");
             }
             Kind::Crash => all("crash"),
             Kind::Stop => {
                 signal("-STOP", &daemons);
-                sleep(self.lasts);
+                sleep(self.duration);
                 signal("-CONT", &daemons);
             }
-            Kind::Clock(ahead) => {
+            Kind::Clock(skew) => {
                 // Another fault may have killed the daemon.
-                let set = |ahead| daemons.iter().for_each(|it| drop(clock::set(*it, ahead)));
-                set(ahead);
-                sleep(self.lasts);
+                let set = |skew| daemons.iter().for_each(|it| drop(clock::set(*it, skew)));
+                set(skew);
+                sleep(self.duration);
                 set(0);
             }
-            Kind::Deafen => {
+            Kind::Partition => {
                 let route = |verb: &str| {
                     for node in nodes {
                         let other = format!("10.67.0.{}/32", node % lab.nodes + 1);
@@ -216,16 +216,16 @@ impl Fault {
                     }
                 };
                 route("add");
-                sleep(self.lasts);
+                sleep(self.duration);
                 route("del");
             }
             Kind::Fill => {
                 disks().for_each(|disk| disk.fill(0));
-                sleep(self.lasts);
+                sleep(self.duration);
                 disks().for_each(Disk::clear);
             }
             Kind::Slow(stall) => {
-                while began.elapsed() < self.lasts {
+                while started.elapsed() < self.duration {
                     disks().for_each(Disk::freeze);
                     sleep(stall);
                     disks().for_each(Disk::thaw);

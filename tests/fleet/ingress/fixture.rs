@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, process::Command};
 use super::caddy_image;
 use crate::{
     computer::Computer,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     project::Project,
 };
 
@@ -44,7 +44,7 @@ impl Home {
         project.write("routed/Dockerfile", APPLICATION);
         project.write("routed/index.cgi", PAGE);
         project.run("docker build -t app routed");
-        Self { computer: Computer::beside(&project.lab), project }
+        Self { computer: Computer::attach(&project.lab), project }
     }
 
     pub(crate) fn create(&self, name: &str, options: &str) {
@@ -69,7 +69,7 @@ impl Home {
     }
 
     pub(crate) fn get(&self, host: u8, url: &str, options: &[&str]) -> String {
-        both(&self.curl(host, url).args(options).output().unwrap())
+        all_output(&self.curl(host, url).args(options).output().unwrap())
     }
 
     pub(crate) fn await_page(&self, host: u8, url: &str, text: &str) {
@@ -82,7 +82,7 @@ impl Home {
         let lab = &self.project.lab;
         self.project.run(&format!("bramble cluster update --shared-address 10.67.0.{FLOATING}"));
         let holds = |node: &u8| {
-            let addresses = both(&lab.on_node(*node, "ip").arg("address").output().unwrap());
+            let addresses = all_output(&lab.on_node(*node, "ip").arg("address").output().unwrap());
             addresses.contains(&format!("10.67.0.{FLOATING}/"))
         };
         let mut holders = Vec::new();

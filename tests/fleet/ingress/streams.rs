@@ -10,7 +10,7 @@ use std::{
 use bramble_tests::traffic::on;
 
 use super::{fixture::Home, http::read_head};
-use crate::lab::both;
+use crate::lab::all_output;
 
 const MIB: usize = 1 << 20;
 const UPLOAD_MIB: usize = 2_049;
@@ -100,7 +100,7 @@ impl<'a> Backend<'a> {
         blocks(|block| expect(&mut server, block));
         sender.join().unwrap();
         server.get_mut().write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
-        assert_eq!(both(&client.wait_with_output().unwrap()), " [204]");
+        assert_eq!(all_output(&client.wait_with_output().unwrap()), " [204]");
         println!("the upload took {:?}", started.elapsed());
     }
 }

@@ -10,7 +10,7 @@ use super::{
     stack::Stack,
     world::{Effect, World, text},
 };
-use crate::http::ask;
+use crate::http::request;
 
 const ENDED: [&str; 5] = ["complete", "shutdown", "failed", "rejected", "orphaned"];
 
@@ -103,7 +103,8 @@ impl World {
     pub(super) fn running_operation(&self) -> Option<Value> {
         let socket = self.lab().socket(self.site.project.node);
         let response = self.until("the list of operations", || {
-            let response = ask(&socket, "GET", "/bramble/operations", None, Duration::from_secs(5));
+            let response =
+                request(&socket, "GET", "/bramble/operations", None, Duration::from_secs(5));
             // `--binary` can name a release without operations.
             response.filter(|response| matches!(response.status, 200 | 404))
         });

@@ -81,9 +81,9 @@ fn ten_elections_send_nothing_and_a_dead_channel_keeps_its_queue() {
     (0..10).for_each(|_| elect(&project));
     expect_nothing_more(&project, &inbox, &open);
 
-    let shown = project.run("bramble notify ls && cat ../?/log");
-    assert!(shown.contains("failed to notify dead: cannot reach the server"), "{shown}");
-    assert!(["hidden@", "sesame42", "/alerts"].iter().all(|secret| !shown.contains(secret)));
+    let output = project.run("bramble notify ls && cat ../?/log");
+    assert!(output.contains("failed to notify dead: cannot reach the server"), "{output}");
+    assert!(["hidden@", "sesame42", "/alerts"].iter().all(|secret| !output.contains(secret)));
     let missed = inbox.subjects(1025);
     inbox.start_mailpit(lab, 2025, None);
     lab.wait("the queue is delivered", || inbox.subjects(2025).len() >= 3);

@@ -23,7 +23,7 @@ pub(crate) struct Inbox {
 
 impl Inbox {
     pub(crate) fn start(lab: &Lab) -> Self {
-        let mut inbox = Self { computer: Computer::beside(lab), servers: Vec::new() };
+        let mut inbox = Self { computer: Computer::attach(lab), servers: Vec::new() };
         fs::create_dir_all(&inbox.computer.directory).unwrap();
         assert!(inbox.spawn("openssl", CERTIFICATE).wait().unwrap().success());
         fs::write(inbox.computer.directory.join("users"), "home:sesame42\n").unwrap();
@@ -77,8 +77,8 @@ impl Inbox {
 
     /// The subjects that a mail server has received, oldest first.
     pub(super) fn subjects(&self, port: u16) -> Vec<String> {
-        let listed = self.mailpit(port, "messages").unwrap();
-        let messages = listed["messages"].as_array().unwrap().iter().rev();
+        let listing = self.mailpit(port, "messages").unwrap();
+        let messages = listing["messages"].as_array().unwrap().iter().rev();
         messages.map(|it| it["Subject"].as_str().unwrap().to_owned()).collect()
     }
 

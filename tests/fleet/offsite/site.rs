@@ -47,7 +47,7 @@ impl Site {
             write_image(&project, disk);
         }
         project.run("docker load -i disk/restic.tar");
-        let computer = Computer::beside(&project.lab);
+        let computer = Computer::attach(&project.lab);
         let mut unshare = computer.command("unshare");
         unshare
             .args(["--mount", "--pid", "--kill-child", "sh", "-ec", SERVER])

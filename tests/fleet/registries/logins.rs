@@ -127,14 +127,14 @@ fn a_worker_pulls_and_builds_from_two_registries() {
     project.await_output("bramble exec app_db busybox cat /version", "db");
     assert!(!one.saw_wrong_password() && !two.saw_wrong_password());
 
-    let listed =
+    let listing =
         project.run("bramble registry ls --format '{{.Registry}} {{.Username}} {{.Services}}'");
-    assert_eq!(listed, "127.0.0.1:5001 me app_web\n127.0.0.1:5002 me app_db");
-    let shown = project.run(&format!(
+    assert_eq!(listing, "127.0.0.1:5001 me app_web\n127.0.0.1:5002 me app_db");
+    let output = project.run(&format!(
         "set -e; {CURL} localhost/bramble/registries; docker service inspect app_web app_db
          bramble doctor --output bundle.tar.gz || true; tar -xzOf bundle.tar.gz"
     )) + &project.lab.diagnostics();
-    assert!(!shown.contains(FIRST.0) && !shown.contains(SECOND.0));
+    assert!(!output.contains(FIRST.0) && !output.contains(SECOND.0));
     let internal = format!("{CURL} -d '\"127.0.0.1:5001\"' localhost/bramble/registry-credentials");
     project.refused(&internal, "only nodes");
     project.run("bramble registry logout http://127.0.0.1:5001/");

@@ -12,7 +12,7 @@ use super::{
     release::stopped_lab,
     workload::{journal, running_task},
 };
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 const REPORT: &str = "report.json";
 
@@ -75,7 +75,7 @@ impl Fixture {
             command.args([format!("{node}/bramble.toml"), format!("{node}/data")]);
         }
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{}", both(&output));
+        assert!(output.status.success(), "{}", all_output(&output));
     }
 
     /// Unpacks a committed fixture. The nodes are still powered off.
@@ -83,7 +83,7 @@ impl Fixture {
         let lab = stopped_lab(nodes);
         let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fixtures");
         let output = tar(&lab, &directory, name).arg("--extract").output().unwrap();
-        assert!(output.status.success(), "{}", both(&output));
+        assert!(output.status.success(), "{}", all_output(&output));
         let report =
             serde_json::from_slice(&fs::read(lab.directory().join(REPORT)).unwrap()).unwrap();
         Self { lab, report }

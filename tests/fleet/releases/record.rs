@@ -14,7 +14,7 @@ use super::{
         BUSYBOX, create, deploy_stack, docker, docker_on, journal, load_image, next_task, update,
     },
 };
-use crate::{http::ask, lab::Lab};
+use crate::{http::request, lab::Lab};
 
 /// Options that fill every nested type of a format 1 service spec.
 const MANY_OPTIONS: &str = "--label tier=front --container-label a=b --limit-memory 64M \
@@ -141,7 +141,7 @@ fn fill_log_until_snapshot(lab: &Lab) {
         if let Some(mut node) = lab.get(1, "/nodes/board1") {
             node["Spec"]["Labels"] = json!({ "room": (round % 2).to_string() });
             let path = format!("/nodes/board1/update?version={}", node["Version"]["Index"]);
-            ask(&lab.socket(1), "POST", &path, Some(&node["Spec"]), Duration::from_secs(30));
+            request(&lab.socket(1), "POST", &path, Some(&node["Spec"]), Duration::from_secs(30));
         }
         snapshot.exists()
     });

@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Command};
 
-use crate::lab::{Lab, binary, both};
+use crate::lab::{Lab, all_output, binary};
 
 /// The `bramble` binary of one release.
 pub(super) struct Release(PathBuf);
@@ -54,14 +54,14 @@ impl Release {
         let mut command = Command::new(&self.0);
         command.args(line.split_whitespace()).env("DOCKER_HOST", lab.docker_host(1));
         let output = command.output().unwrap();
-        assert!(output.status.success(), "bramble {line}: {}", both(&output));
+        assert!(output.status.success(), "bramble {line}: {}", all_output(&output));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 }
 
 /// An isolated lab whose nodes are powered off and have empty disks.
 pub(super) fn stopped_lab(nodes: u8) -> Lab {
-    let lab = Lab::by_hand(nodes);
+    let lab = Lab::standalone(nodes);
     (1..=nodes).for_each(|node| lab.wipe(node));
     lab
 }

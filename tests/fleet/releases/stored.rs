@@ -82,8 +82,8 @@ fn a_format_2_cluster_is_adopted_in_place() {
     fixture.assert_has_data("notes_app");
 
     let name = backup.file_name().unwrap().to_str().unwrap();
-    let listed = lab.bramble(&["volume", "backups", "db"]);
-    assert!(listed.contains(name), "{name} is not listed: {listed}");
+    let listing = lab.bramble(&["volume", "backups", "db"]);
+    assert!(listing.contains(name), "{name} is not listed: {listing}");
     assert_eq!(fs::read(&backup).unwrap(), archive);
     exec(lab, "db", "echo overwritten >/data/tasks");
     lab.bramble(&["volume", "restore", "--stop", "db", backup.to_str().unwrap()]);

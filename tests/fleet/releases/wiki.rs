@@ -9,7 +9,7 @@ use super::{
 use crate::{
     computer::Computer,
     ingress,
-    lab::{Lab, both},
+    lab::{Lab, all_output},
     offsite::site::{REPOSITORY, Site},
 };
 
@@ -96,9 +96,9 @@ fn its_nodes_keep_volumes_revisions_routes_and_backups() {
     assert_eq!(lab.bramble(&["stack", "export", "wiki"]).trim(), COMPOSE.trim());
 
     ingress::fixture::prepare(lab);
-    let mut curl = Computer::beside(lab).command("curl");
+    let mut curl = Computer::attach(lab).command("curl");
     curl.args(["-skLm5", "--noproxy", "*", "--connect-to", "::10.67.0.1:", "wiki.local/page"]);
-    lab.wait("the route serves the page", || both(&curl.output().unwrap()) == "newer\n");
+    lab.wait("the route serves the page", || all_output(&curl.output().unwrap()) == "newer\n");
 
     lab.bramble(&["stack", "rollback", "wiki"]);
     assert_eq!(exec(lab, "wiki_db", "echo $EDITION; cat /rows/table"), "1\nnewer\n");

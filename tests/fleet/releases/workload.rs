@@ -98,16 +98,16 @@ pub(super) fn update(lab: &Lab, service: &str, options: &str) {
 
 /// Runs a BusyBox command in a service's container, once one accepts it.
 pub(super) fn exec(lab: &Lab, service: &str, script: &str) -> String {
-    let mut printed = None;
+    let mut text = None;
     lab.wait(&format!("{service} runs `{script}`"), || {
-        printed = running_task(lab, service).and_then(|task| {
+        text = running_task(lab, service).and_then(|task| {
             let container = task["Status"]["ContainerStatus"]["ContainerID"].as_str()?;
             let output = lab.try_docker(1, &["exec", container, "/busybox", "sh", "-c", script]);
             output.status.success().then_some(output.stdout)
         });
-        printed.is_some()
+        text.is_some()
     });
-    String::from_utf8(printed.unwrap()).unwrap()
+    String::from_utf8(text.unwrap()).unwrap()
 }
 
 /// The journal that the service's running task sees, once it has added itself.

@@ -32,8 +32,8 @@ fn a_gigabyte_is_backed_up_about_as_fast_as_by_tar_and_zstd() {
         theirs.push(tar_and_zstd(&data, &lab.directory().join("reference.tar.zst")));
     }
     println!("bramble: {ours:?}; tar | zstd: {theirs:?}");
-    figures::tell("backup-time", median(ours) / median(theirs), "times");
-    figures::tell("backup-memory", (peak - idle) / 1_048_576.0, "MiB");
+    figures::record("backup-time", median(ours) / median(theirs), "times");
+    figures::record("backup-memory", (peak - idle) / 1_048_576.0, "MiB");
     fs::remove_dir_all(data.join("0")).expect("the files exist");
     lab.bramble(&["volume", "restore", "large", "--latest"]);
     assert_eq!(fs::read_dir(data.join("0")).expect("they are back").count(), 250);
@@ -47,7 +47,7 @@ fn ten_times_the_files_take_about_ten_times_as_long() {
         median((0..figures::rounds(3)).map(|_| back_up(&lab, name)).collect())
     });
     println!("10,000 files: {few:.2} s; 100,000 files: {many:.2} s");
-    figures::tell("backup-files", many / few, "times");
+    figures::record("backup-files", many / few, "times");
 }
 
 /// Creates a volume whose files are half random bytes and half table rows.

@@ -23,5 +23,5 @@ fn a_store_loads_in_linear_time() {
         };
         median((0..9).map(load).collect())
     });
-    figures::tell("catalog-load-ratio", large / small, "times");
+    figures::record("catalog-load-ratio", large / small, "times");
 }

@@ -48,13 +48,13 @@ fn loading_a_gzip_archive_is_compared_with_dockerd() {
         }
     }
     let [bramble, dockerd] = times.map(median);
-    figures::tell("load-gzip", bramble / dockerd, "times");
+    figures::record("load-gzip", bramble / dockerd, "times");
 }
 
 #[test]
 fn starting_fifty_replicas_is_compared_with_dockerd() {
     let lab = Lab::with_whoami(1);
-    let computer = Computer::beside(&lab);
+    let computer = Computer::attach(&lab);
     let dockerd = Dockerd::on(&computer);
     let archive = lab.directory().join("saved.tar");
     let archive = archive.to_str().expect("a path");
@@ -73,5 +73,5 @@ fn starting_fifty_replicas_is_compared_with_dockerd() {
     };
     let bramble = measure(&|arguments| lab.docker(1, arguments));
     let swarm = measure(&|arguments| dockerd.docker(arguments));
-    figures::tell("start-50-dockerd", bramble / swarm, "times");
+    figures::record("start-50-dockerd", bramble / swarm, "times");
 }

@@ -31,8 +31,8 @@ fn a_large_directory_shows_its_first_page_at_once() {
     };
     let ours = time(&format!("{CURL} '{FILES}?node=board2'"), "IMG_000199.jpg");
     let reference = time(&format!("ls -l {} | head -201", data.display()), "IMG_000199.jpg");
-    figures::tell("files-page", ours, "s");
-    figures::tell("files-page-ratio", ours / reference, "times");
+    figures::record("files-page", ours, "s");
+    figures::record("files-page-ratio", ours / reference, "times");
 }
 
 #[test]
@@ -61,5 +61,5 @@ fn two_gigabytes_are_transferred_in_little_memory() {
             thread::sleep(Duration::from_millis(100));
         }
     });
-    figures::tell("files-memory", (peak - idle) / 1_048_576.0, "MiB");
+    figures::record("files-memory", (peak - idle) / 1_048_576.0, "MiB");
 }

@@ -39,7 +39,7 @@ fn fifteen_idle_stacks_use_little_cpu() {
     lab.wait("all services run", all_run);
     // Let the last reports and network changes settle.
     sleep(Duration::from_secs(3));
-    let nodes = [1, 2, 3].map(|node| lab.own_processes(node));
+    let nodes = [1, 2, 3].map(|node| lab.node_processes(node));
     assert!(nodes.iter().all(|processes| processes.len() == 2), "a supervisor and a daemon");
     let used = || nodes.each_ref().map(|node| node.iter().copied().map(ticks).sum::<f64>());
     let (before, started) = (used(), Instant::now());
@@ -48,5 +48,5 @@ fn fifteen_idle_stacks_use_little_cpu() {
     let busiest =
         after.iter().zip(before).map(|(after, before)| after - before).fold(0.0, f64::max);
     assert!(all_run());
-    figures::tell("cpu-idle-stacks", busiest / seconds, "%");
+    figures::record("cpu-idle-stacks", busiest / seconds, "%");
 }

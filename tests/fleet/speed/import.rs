@@ -20,8 +20,8 @@ const SSH: &str = "ssh -F /dev/null -i client -o IdentitiesOnly=yes -o UserKnown
 #[test]
 fn an_import_keeps_up_with_tar_over_ssh() {
     let host = OldHost::new(COMPOSE);
-    let (lab, computer) = (&host.project.lab, Computer::beside(&host.project.lab));
-    computer.gets(lab, "old", &[]);
+    let (lab, computer) = (&host.project.lab, Computer::attach(&host.project.lab));
+    computer.issue_credential(lab, "old", &[]);
     host.run(CREATE);
     host.run(&format!("nsenter --net={} {SERVER}", lab.network(1).display()));
     host.await_output("cat log", "Server listening");
@@ -38,5 +38,5 @@ fn an_import_keeps_up_with_tar_over_ssh() {
         computer.bundle("old").display()
     ));
     host.run(&format!("diff -r data {}/1/data/volumes/shop.data/data", lab.directory().display()));
-    figures::tell("import-ratio", ours / reference, "times");
+    figures::record("import-ratio", ours / reference, "times");
 }

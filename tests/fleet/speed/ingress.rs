@@ -50,7 +50,7 @@ fn https_recovers_after_a_node_is_lost() {
             lab.heal(lost);
             outage
         });
-        figures::tell("ingress-failover", outages.max().unwrap().as_secs_f64(), "s");
+        figures::record("ingress-failover", outages.max().unwrap().as_secs_f64(), "s");
     }
 }
 
@@ -83,7 +83,7 @@ fn the_proxy_uses_memory_only_while_a_route_exists() {
     let resident = || memory(&lab.container_processes(1), "Rss:").abs() / MIB;
     home.create("photos", "-l bramble.ingress=photos.example.org:8000 --replicas 0");
     home.await_page(1, URL, "[503]");
-    figures::tell("ingress-memory", resident(), "MiB");
+    figures::record("ingress-memory", resident(), "MiB");
     home.project.run("docker service rm photos");
     home.await_page(1, "http://bramble.local", "[307]");
     lab.wait("the proxy exits", || lab.container_processes(1).is_empty());
@@ -107,7 +107,7 @@ fn a_route_is_compared_with_caddy_configured_by_hand() {
         println!("{clients} clients: {rounds:.2?}");
         rounds[rounds.len() / 2]
     });
-    figures::tell("ingress-request-time", ratios.into_iter().fold(0.0, f64::max), "times");
+    figures::record("ingress-request-time", ratios.into_iter().fold(0.0, f64::max), "times");
 }
 
 /// The seconds that a fixed number of requests take.

@@ -15,7 +15,7 @@ use crate::{
     computer::Computer,
     dockerd::Dockerd,
     lab::Lab,
-    network_costs::{measure, server_beside},
+    network_costs::{listen_in, measure},
     network_faults::with_busybox,
 };
 
@@ -32,36 +32,45 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
         lab.docker(1, &[&create[..], &rest].concat());
         lab.wait("its tasks run", || lab.running(1, &name).len() == 4);
     }
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let monitors = [1, 2, 3, 4, 5].map(|node| {
         let monitor = lab.on_node(node, "nft").arg("monitor").stdout(Stdio::piped()).spawn();
-        let (mut monitor, tell) = (monitor.expect("nft starts"), tell.clone());
+        let (mut monitor, sender) = (monitor.expect("nft starts"), sender.clone());
         let lines = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
         spawn(move || {
-            lines.map_while(Result::ok).try_for_each(|it| tell.send((node, Timestamp::now(), it)))
+            lines.map_while(Result::ok).try_for_each(|it| sender.send((node, Timestamp::now(), it)))
         });
         monitor
     });
     sleep(Duration::from_secs(3));
     let mut times = Vec::new();
     for number in (0..SERVICES).cycle().take(figures::rounds(100)) {
-        told.try_iter().for_each(drop);
+        receiver.try_iter().for_each(drop);
         let (started, ip) = replace_a_task(&lab, &format!("web{number}x"));
         let changes: Vec<_> =
-            told.try_iter().filter(|(_, _, line)| !line.starts_with('#')).collect();
-        let its_port = format!(" tcp-{} ", 8_000 + number);
+            receiver.try_iter().filter(|(_, _, line)| !line.starts_with('#')).collect();
+        let service_port = format!(" tcp-{} ", 8_000 + number);
         for (_, _, line) in &changes {
             assert!(
-                line.contains(" element ") && line.contains(" tcp-") == line.contains(&its_port),
+                line.contains(" element ")
+                    && line.contains(" tcp-") == line.contains(&service_port),
                 "{line}"
             );
         }
         let on_node = |node| {
-            let its = changes.iter().filter(move |(by, _, line)| {
-                *by == node && line.starts_with("add") && line.contains(" service-")
+            let updates = changes.iter().filter(move |(source, _, line)| {
+                *source == node && line.starts_with("add") && line.contains(" service-")
             });
-            assert_eq!(its.clone().count(), 30, "its 15 buckets are reassigned and then restored");
-            its.rev().find(|(_, _, line)| line.contains(&format!(" {ip} "))).expect("it connects").1
+            assert_eq!(
+                updates.clone().count(),
+                30,
+                "its 15 buckets are reassigned and then restored"
+            );
+            updates
+                .rev()
+                .find(|(_, _, line)| line.contains(&format!(" {ip} ")))
+                .expect("it connects")
+                .1
         };
         let last = (1..=5).map(on_node).max().expect("there are nodes");
         times.push(last.duration_since(started).as_secs_f64() * 1e3);
@@ -71,8 +80,8 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
     }
     times.sort_by(f64::total_cmp);
     println!("the median is {:.1} ms", times[times.len() / 2]);
-    let what = "mesh-propagation";
-    figures::tell(what, times[(times.len() * 99).div_ceil(100) - 1], "ms");
+    let benchmark = "mesh-propagation";
+    figures::record(benchmark, times[(times.len() * 99).div_ceil(100) - 1], "ms");
 }
 
 /// Kills a task, and returns the start time and address of its replacement.
@@ -105,7 +114,7 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
 #[test]
 fn a_published_port_handles_more_connections_with_less_cpu_than_dockers() {
     let lab = with_busybox(2);
-    let computer = Computer::beside(&lab);
+    let computer = Computer::attach(&lab);
     let dockerd = Dockerd::on(&computer);
     let archive = lab.directory().join("saved.tar");
     let archive = archive.to_str().expect("a path");
@@ -120,20 +129,22 @@ fn a_published_port_handles_more_connections_with_less_cpu_than_dockers() {
     lab.wait("the task runs", || lab.running(1, "web") == [2]);
     sleep(Duration::from_secs(1));
     let theirs = dockerd.docker(&["inspect", "--format", "{{.State.Pid}}", "web"]);
-    let servers = [lab.container_processes(2)[0], theirs.trim().parse().expect("a process")]
-        .map(server_beside);
-    for (way, both) in [
+    let servers =
+        [lab.container_processes(2)[0], theirs.trim().parse().expect("a process")].map(listen_in);
+    for (path, endpoints) in [
         ("iptables", [(lab.network(1), [10, 67, 0, 2]), (lab.network(1), [10, 67, 0, 200])]),
         ("proxy", [(lab.network(2), [127, 0, 0, 1]), (computer.network.clone(), [127, 0, 0, 1])]),
     ] {
-        let [ours, theirs] =
-            measure([0, 1].map(|it| (both[it].0.clone(), (both[it].1, 8080).into(), &servers[it])));
-        println!("ours {ours:.1?}, by {way} {theirs:.1?}");
-        let tell = |what, ratio| {
-            figures::tell(&format!("port-{what}-{way}"), ratio, "times");
+        let [ours, theirs] = measure(
+            [0, 1]
+                .map(|it| (endpoints[it].0.clone(), (endpoints[it].1, 8080).into(), &servers[it])),
+        );
+        println!("ours {ours:.1?}, by {path} {theirs:.1?}");
+        let record = |what, ratio| {
+            figures::record(&format!("port-{what}-{path}"), ratio, "times");
         };
-        tell("connect", ours.connection / theirs.connection);
-        tell("cpu", ours.piece / theirs.piece);
+        record("connect", ours.connection / theirs.connection);
+        record("cpu", ours.chunk / theirs.chunk);
     }
     dockerd.docker(&["rm", "--force", "web"]);
 }

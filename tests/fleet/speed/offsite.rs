@@ -38,7 +38,7 @@ fn many_files_are_saved_with_a_short_pause_and_restored_at_restic_s_speed() {
         pause
     });
     assert!(!pause.is_zero());
-    figures::tell("offsite-pause", pause.as_secs_f64(), "s");
+    figures::record("offsite-pause", pause.as_secs_f64(), "s");
 
     let files = directory(1, "files");
     let digest = format!("cd {files}; find . -type f | sort | xargs cat | sha1sum");
@@ -54,5 +54,5 @@ fn many_files_are_saved_with_a_short_pause_and_restored_at_restic_s_speed() {
         });
     println!("bramble: {ours:.1} s; restic: {theirs:.1} s");
     assert_eq!(project.run(&digest), expected);
-    figures::tell("offsite-restore", ours / theirs, "times");
+    figures::record("offsite-restore", ours / theirs, "times");
 }

@@ -20,7 +20,7 @@ fn answers(project: &Project, node: u8) -> bool {
 fn a_large_image_fails_over_without_its_registry() {
     let project = Project::new(3);
     let lab = &project.lab;
-    let registry = Registry::beside(lab);
+    let registry = Registry::attach(lab);
     create_web(&project, &push(&registry, lab, "large", 200_000_000));
     drop(registry);
     let lost = lab.running(1, "web")[0];
@@ -29,29 +29,29 @@ fn a_large_image_fails_over_without_its_registry() {
     let started = Instant::now();
     lab.cut(lost);
     lab.wait("the service responds again", || answers(&project, lost % 3 + 1));
-    figures::tell("failover-large-image", started.elapsed().as_secs_f64(), "s");
+    figures::record("failover-large-image", started.elapsed().as_secs_f64(), "s");
 }
 
 #[test]
 fn a_slow_download_does_not_lengthen_the_outage_of_an_update() {
     let project = Project::new(3);
     let lab = &project.lab;
-    let registry = Registry::beside(lab);
+    let registry = Registry::attach(lab);
     create_web(&project, &push(&registry, lab, "old", 1_000));
     let new = push(&registry, lab, "new", 20_000_000);
-    registry.narrow("10mbit");
+    registry.limit_bandwidth("10mbit");
 
     project.run(&format!("docker service update -d --image {new} web"));
-    let (mut answered_at, mut outage) = (Instant::now(), Duration::ZERO);
+    let (mut responded_at, mut outage) = (Instant::now(), Duration::ZERO);
     lab.wait("the new version responds", || {
         let service = lab.get(1, "/services/web");
         let is_updated = service.is_some_and(|it| it["UpdateStatus"]["State"] == "completed");
         let is_up = answers(&project, 1);
         if is_up {
-            outage = outage.max(answered_at.elapsed());
-            answered_at = Instant::now();
+            outage = outage.max(responded_at.elapsed());
+            responded_at = Instant::now();
         }
         is_updated && is_up
     });
-    figures::tell("update-outage", outage.as_secs_f64(), "s");
+    figures::record("update-outage", outage.as_secs_f64(), "s");
 }

@@ -17,7 +17,7 @@ fn write_stack(project: &Project, services: usize, settings: impl Fn(usize) -> S
 #[test]
 fn deploying_twenty_services_is_compared_with_swarm() {
     let project = Project::new(1);
-    let computer = Computer::beside(&project.lab);
+    let computer = Computer::attach(&project.lab);
     let dockerd = Dockerd::on(&computer);
     project.run(&format!("docker save busybox | docker -H {} load", dockerd.host()));
     dockerd.docker(&["swarm", "init", "--advertise-addr", "eth0"]);
@@ -33,7 +33,7 @@ fn deploying_twenty_services_is_compared_with_swarm() {
     };
     let bramble = measure(project.lab.docker_host(1), "bramble stack deploy");
     let swarm = measure(dockerd.host(), "docker stack deploy --resolve-image never");
-    figures::tell("stack-20-dockerd", bramble / swarm, "times");
+    figures::record("stack-20-dockerd", bramble / swarm, "times");
 }
 
 #[test]
@@ -52,5 +52,5 @@ fn planning_200_services_is_compared_with_20() {
         times.sort();
         times[2].as_secs_f64()
     });
-    figures::tell("stack-plan-200", many / few, "times");
+    figures::record("stack-plan-200", many / few, "times");
 }

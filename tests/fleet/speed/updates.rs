@@ -48,9 +48,9 @@ fn a_checkpoint_is_brief_and_a_crashing_update_is_soon_undone() {
     let (copied, stopped, sealed) =
         (end_of(&["staging"]), end_of(&["stopping"]), end_of(&["loading"]));
     project.lab.wait("the old version serves", || project.reaches(1, "10.67.0.1:8080"));
-    figures::tell("update-undone", copied.elapsed().as_secs_f64(), "s");
-    figures::tell("checkpoint-outage", (sealed - stopped).as_secs_f64(), "s");
-    figures::tell("checkpoint-memory", peak - idle, "MiB");
+    figures::record("update-undone", copied.elapsed().as_secs_f64(), "s");
+    figures::record("checkpoint-outage", (sealed - stopped).as_secs_f64(), "s");
+    figures::record("checkpoint-memory", peak - idle, "MiB");
     assert_eq!(
         project.run(
             "bramble exec shop_app sh -c 'cmp /data/x0000 /data/x0049 && cat /data/index.html'"

@@ -12,7 +12,7 @@ use std::{
 use bramble_tests::{figures, traffic::on};
 use serde_json::{Value, json};
 
-use super::ask;
+use super::request;
 use crate::lab::Lab;
 
 const UPDATE: &str = "/services/written/update?version=0";
@@ -41,9 +41,9 @@ impl<S: Read + Write> Writer<S> {
         let length = head
             .iter()
             .find_map(|it| it.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
-        let mut answer = vec![0; length.expect("a length")];
-        self.0.read_exact(&mut answer).expect("it responds");
-        answer
+        let mut response = vec![0; length.expect("a length")];
+        self.0.read_exact(&mut response).expect("it responds");
+        response
     }
 
     /// The mean latency of a hundred label updates.
@@ -52,11 +52,11 @@ impl<S: Read + Write> Writer<S> {
     }
 
     fn mean_latency(&mut self, path: &str, body: impl Fn(u32) -> Value) -> Duration {
-        let began = Instant::now();
+        let started = Instant::now();
         for value in 0..100 {
             self.post(path, &body(value));
         }
-        began.elapsed() / 100
+        started.elapsed() / 100
     }
 }
 
@@ -92,7 +92,7 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
         times[0].push(empty.write());
         times[1].push(full.write());
         times[2].push(Writer::at(&labs[0], leaders[0] % 3 + 1).write());
-        let streams: Vec<_> = (0..50).map(|_| ask(&labs[0], leaders[0], "/events")).collect();
+        let streams: Vec<_> = (0..50).map(|_| request(&labs[0], leaders[0], "/events")).collect();
         thread::scope(|scope| {
             for mut stream in &streams {
                 stream.read_exact(&mut [0]).expect("the stream begins");
@@ -104,11 +104,11 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
     }
     let leading = labs.each_ref().map(|lab| lab.leader(1));
     assert_eq!(leading, leaders.map(Some), "neither lists nor writes cause an election");
-    let [empty, full, follower, heard] = times.map(figures::median);
+    let [empty, full, follower, subscribed] = times.map(figures::median);
     println!("a write takes {:.2} ms", empty * 1e3);
-    figures::tell("write-large-state", full / empty, "times");
-    figures::tell("write-follower", follower / empty, "times");
-    figures::tell("write-subscribers", heard / empty, "times");
+    figures::record("write-large-state", full / empty, "times");
+    figures::record("write-follower", follower / empty, "times");
+    figures::record("write-subscribers", subscribed / empty, "times");
 }
 
 /// Debian's etcd, on the network and the disk of a node.
@@ -187,6 +187,6 @@ fn write_latency_is_comparable_to_etcd() {
     let [ours, plain, pinned, tls] = times.map(|times| figures::median(times) * 1e3);
     println!("Bramble: {ours:.2} ms, or {pinned:.2} ms with an image digest");
     println!("etcd: {plain:.2} ms, or {tls:.2} ms with TLS");
-    figures::tell("write-etcd", ours / plain, "times");
-    figures::tell("write-etcd-tls", ours / tls, "times");
+    figures::record("write-etcd", ours / plain, "times");
+    figures::record("write-etcd-tls", ours / tls, "times");
 }

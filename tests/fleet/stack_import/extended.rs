@@ -182,7 +182,7 @@ fn obstacles_and_a_failing_copy_leave_the_source_running() {
 fn data_that_does_not_fit_leaves_nothing_behind() {
     let _disk;
     let host = OldHost::new(SMALL);
-    _disk = Disk::give(&host.project.lab, 1, 400);
+    _disk = Disk::attach(&host.project.lab, 1, 400);
     host.project.lab.wait_until_ready();
     host.run("mkdir -p data/films; yes | head -c 450M > data/films/long; echo row > data/row; compose up -d --pull never");
     host.refused("$IMPORT -y", "not enough space");

@@ -23,7 +23,7 @@ impl OldHost {
     pub(crate) fn new(compose: &str) -> Self {
         let project = Project::new(1);
         let host = Self {
-            dockerd: Dockerd::beside(&project.lab, 1),
+            dockerd: Dockerd::attach(&project.lab, 1),
             project,
             disk: tempfile::tempdir().unwrap(),
         };

@@ -27,7 +27,7 @@ fn a_slow_migration_finishes_and_server_errors_are_undone() {
 fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone() {
     let (disk, project);
     project = Project::new(1);
-    disk = Disk::give(&project.lab, 1, 1_000);
+    disk = Disk::attach(&project.lab, 1, 1_000);
     project.lab.wait_until_ready();
     let journal = Journal::deploy(project);
     let project = &journal.project;
@@ -51,7 +51,7 @@ fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone(
 fn a_rollback_that_could_lose_something_asks_first() {
     let journal = Journal::deploy(Project::new(1));
     let project = &journal.project;
-    let answer = |verb: &str| {
+    let response = |verb: &str| {
         let id = journal.operation("it asks", |operation| operation["Question"].is_string())["ID"]
             .clone();
         project.await_output("bramble why", "needs a decision");
@@ -62,7 +62,7 @@ fn a_rollback_that_could_lose_something_asks_first() {
     journal.publish("renames");
     journal.write_during(|| {
         project.refused(&format!("{UPDATE} --exclude /media"), "film");
-        assert_eq!(answer("cancel"), "failed");
+        assert_eq!(response("cancel"), "failed");
     });
     assert_eq!(journal.audit(), 1);
     assert_eq!(project.run("bramble exec journal_app cat /media/renamed"), "scenes");
@@ -79,7 +79,7 @@ fn a_rollback_that_could_lose_something_asks_first() {
         "bramble stack update home -c home/compose.yml --yes",
         "clients cannot be kept out",
     );
-    assert_eq!(answer("accept"), "succeeded");
+    assert_eq!(response("accept"), "succeeded");
     assert_eq!(project.run("cat ../1/data/volumes/home.config/data/log"), "event");
 }
 

@@ -54,7 +54,7 @@ pub(super) struct Journal {
 impl Journal {
     /// Deploys version 1 with its data on the last node.
     pub(super) fn deploy(project: Project) -> Self {
-        let client = Computer::beside(&project.lab).network;
+        let client = Computer::attach(&project.lab).network;
         let (registries, versions, sent, acknowledged) = Default::default();
         let this = Self { project, client, registries, versions, sent, acknowledged };
         let (project, lab) = (&this.project, &this.project.lab);

@@ -8,7 +8,7 @@ use std::{env, fs, path::Path, process::Command};
 
 use tempfile::TempDir;
 
-use crate::lab::{Lab, binary, both};
+use crate::lab::{Lab, all_output, binary};
 
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const TIMEOUT: &str = "480s";
@@ -54,7 +54,7 @@ fn every_example_passes_a_dry_run() {
         fs::write(example.join("password.txt"), "example").unwrap();
         let example = example.to_str().unwrap();
         let output = lab.try_bramble(&["stack", "deploy", "--dry-run", "-c", example]);
-        assert!(output.status.success(), "{example}: {}", both(&output));
+        assert!(output.status.success(), "{example}: {}", all_output(&output));
         // The lab is isolated, so it cannot look up images in their registries. It has no Zigbee stick.
         for warning in String::from_utf8_lossy(&output.stderr).lines() {
             let expected = [
@@ -101,7 +101,12 @@ fn follow(guide: &str, variables: &[(&str, &str)]) {
     for (step, output) in steps.iter().zip(&outputs) {
         print!("# {}\n{output}", step.command);
     }
-    assert!(shell.status.success(), "the last command failed ({}) {}", shell.status, both(&shell));
+    assert!(
+        shell.status.success(),
+        "the last command failed ({}) {}",
+        shell.status,
+        all_output(&shell)
+    );
     assert_eq!(outputs.len(), steps.len(), "every command ran");
     for (step, output) in steps.iter().zip(&outputs) {
         for expected in &step.expected {

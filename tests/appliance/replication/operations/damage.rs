@@ -92,8 +92,8 @@ fn fail_takeover(cluster: &mut Cluster) {
 }
 
 fn hang(cluster: &mut Cluster) {
-    let (primary, began) = (settle(cluster), Instant::now());
+    let (primary, started) = (settle(cluster), Instant::now());
     cluster.boards[&primary].set_disk(Disk::Hung);
     assert!(cluster.continues_on(cluster.other(primary)));
-    println!("a hung card failed over after {:.1?}", began.elapsed());
+    println!("a hung card failed over after {:.1?}", started.elapsed());
 }

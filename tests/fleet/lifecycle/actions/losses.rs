@@ -118,16 +118,16 @@ fn predict(world: &mut World, node: u8) -> Vec<Loss> {
         let entry = entries.find(|entry| entry["name"] == name);
         assert_eq!(entry.is_some(), placed[volume].node == node, "the rehearsal misplaces {name}");
         let Some(entry) = entry else { continue };
-        let promised = text(&entry["backup"]).parse().ok().map(Timestamp::as_second);
+        let reported = text(&entry["backup"]).parse().ok().map(Timestamp::as_second);
         let second = |step: usize| world.step_starts.get(step).map(|start| start.as_second());
         if let Some(known) = &known[volume] {
-            assert!(promised >= second(*known.steps.start()), "the rehearsal overlooks {known:?}");
+            assert!(reported >= second(*known.steps.start()), "the rehearsal overlooks {known:?}");
         }
-        let backup = promised.map(|time| {
+        let backup = reported.map(|time| {
             let found = world.newest_backup(|backup| {
                 let end = second(backup.steps.end() + 1).unwrap_or(i64::MAX);
-                let is_then = (second(*backup.steps.start()).unwrap()..=end).contains(&time);
-                is_then && survives(backup) && backup.volumes.contains(&volume)
+                let is_in_range = (second(*backup.steps.start()).unwrap()..=end).contains(&time);
+                is_in_range && survives(backup) && backup.volumes.contains(&volume)
             });
             found.unwrap_or_else(|| panic!("the rehearsal counts a backup of {name} that is lost"))
         });

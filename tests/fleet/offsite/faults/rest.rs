@@ -89,7 +89,7 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
 fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
     let rest = RestSite::new();
     let (project, files) = (&rest.site.project, directory(1, "files"));
-    let _disk = Disk::give(&project.lab, 1, 400);
+    let _disk = Disk::attach(&project.lab, 1, 400);
     rest.set_resolver();
     project.lab.wait_until_ready();
     project.run(&format!("{SERVICE} busybox"));
@@ -123,7 +123,7 @@ fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
 fn changes_that_do_not_fit_the_disk_are_uploaded_during_the_pause() {
     let rest = RestSite::new();
     let project = &rest.site.project;
-    let disk = Disk::give(&project.lab, 1, 400);
+    let disk = Disk::attach(&project.lab, 1, 400);
     rest.set_resolver();
     project.lab.wait_until_ready();
     project.run(&format!("{SERVICE} busybox"));

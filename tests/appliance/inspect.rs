@@ -5,30 +5,30 @@ use std::time::Duration;
 use crate::observer::{Node, Observer};
 
 /// The log poll interval. Each poll makes several requests to a busy node.
-const PACE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The marker at the end of a command's output.
 const END: &str = "end of the facts";
 
 /// Runs a shell command in a container on `node` with extra options, and returns its output.
-pub fn ask_with(observer: &Observer, node: &Node, options: &[&str], line: &str) -> String {
+pub fn run_on_with(observer: &Observer, node: &Node, options: &[&str], line: &str) -> String {
     const NAME: &str = "facts";
-    let place = format!("node.id=={}", node.id);
-    let options = [&["--restart-condition", "none", "--constraint", &place], options].concat();
+    let constraint = format!("node.id=={}", node.id);
+    let options = [&["--restart-condition", "none", "--constraint", &constraint], options].concat();
     observer.serve(NAME, &options, &format!("{{ {line}\n}} 2>&1; echo {END}"));
-    let mut printed = String::new();
-    observer.wait_at(PACE, &format!("`{line}` is done on {}", node.hostname), || {
+    let mut text = String::new();
+    observer.wait_every(POLL_INTERVAL, &format!("`{line}` is done on {}", node.hostname), || {
         let output = observer.try_docker(&["service", "logs", "--raw", NAME]);
-        printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        printed.contains(END)
+        text = String::from_utf8_lossy(&output.stdout).into_owned();
+        text.contains(END)
     });
     observer.docker(&["service", "rm", NAME]);
     observer.wait("the service is removed", || observer.running(NAME).is_empty());
-    printed.replace(END, "").trim().to_owned()
+    text.replace(END, "").trim().to_owned()
 }
 
-/// As [`ask_with`], without extra options.
-pub fn ask(observer: &Observer, node: &Node, line: &str) -> String {
-    ask_with(observer, node, &[], line)
+/// As [`run_on_with`], without extra options.
+pub fn run_on(observer: &Observer, node: &Node, line: &str) -> String {
+    run_on_with(observer, node, &[], line)
 }
 
 /// A machine's memory usage in bytes, excluding reclaimable memory.

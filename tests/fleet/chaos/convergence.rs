@@ -6,9 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::ledger::{Services, services};
+use super::history::{Services, services};
 use crate::{
-    http::{ask, first_line},
+    http::{first_line, request},
     lab::Lab,
 };
 
@@ -24,42 +24,42 @@ const MOVE_MILLISECONDS: u64 = 2_000;
 ///
 /// Rebalancing briefly runs a second container per task. It must finish, but does not count towards
 /// the elapsed time.
-pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services), String> {
-    let began = Instant::now();
-    let mut well = None;
+pub(super) fn wait(lab: &Lab, timeout: Duration) -> Result<(Duration, Services), String> {
+    let started = Instant::now();
+    let mut converged_at = None;
     let mut last = String::new();
     loop {
-        match look(lab) {
-            Ok((_, Some(moving))) => {
-                well.get_or_insert_with(|| began.elapsed());
-                last = format!("{moving} moves a task for balance");
+        match check(lab) {
+            Ok((_, Some(rebalancing))) => {
+                converged_at.get_or_insert_with(|| started.elapsed());
+                last = format!("{rebalancing} moves a task for balance");
             }
             Ok((services, None)) => {
-                let since = *well.get_or_insert_with(|| began.elapsed());
-                if began.elapsed() > since + STABLE_FOR {
+                let since = *converged_at.get_or_insert_with(|| started.elapsed());
+                if started.elapsed() > since + STABLE_FOR {
                     println!("  at rest after {:.2} s; last: {last}", since.as_secs_f64());
                     return Ok((since, services));
                 }
             }
-            Err(wrong) => (well, last) = (None, wrong),
+            Err(error) => (converged_at, last) = (None, error),
         }
-        if began.elapsed() > longest {
-            return Err(format!("no rest within {longest:?}: {last}"));
+        if started.elapsed() > timeout {
+            return Err(format!("no rest within {timeout:?}: {last}"));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
 }
 
 /// Returns the services and any that is rebalancing, or the discrepancy.
-fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
+fn check(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let mut agreed = None;
     for node in 1..=lab.nodes {
         let get = |path| {
-            let answer = ask(&lab.socket(node), "GET", path, None, TIMEOUT);
-            let answer = answer.ok_or_else(|| format!("board {node} does not answer"))?;
-            match answer.status == 200 && !answer.is_old {
-                true => Ok(answer.body),
-                false => Err(format!("board {node} says {}, or is behind", answer.status)),
+            let response = request(&lab.socket(node), "GET", path, None, TIMEOUT);
+            let response = response.ok_or_else(|| format!("board {node} does not answer"))?;
+            match response.status == 200 && !response.is_stale {
+                true => Ok(response.body),
+                false => Err(format!("board {node} says {}, or is behind", response.status)),
             }
         };
         let nodes = get("/nodes")?;
@@ -75,30 +75,33 @@ fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     }
     let services = agreed.unwrap_or_default();
     let running = containers(lab);
-    let mut moving = None;
-    for (name, seen) in &services {
-        let count = running.get(&(name.clone(), seen.wanted.revision)).copied().unwrap_or(0);
-        if count == seen.wanted.replicas + 1 && moving.is_none() && is_balanced_last(lab, name) {
-            moving = Some(name.clone());
-        } else if count != seen.wanted.replicas {
-            return Err(format!("{name} has {count} containers of {}", seen.wanted.replicas));
+    let mut rebalancing = None;
+    for (name, observed) in &services {
+        let count = running.get(&(name.clone(), observed.desired.revision)).copied().unwrap_or(0);
+        if count == observed.desired.replicas + 1
+            && rebalancing.is_none()
+            && is_rebalancing(lab, name)
+        {
+            rebalancing = Some(name.clone());
+        } else if count != observed.desired.replicas {
+            return Err(format!("{name} has {count} containers of {}", observed.desired.replicas));
         }
     }
-    let wanted: u64 = services.values().map(|seen| seen.wanted.replicas).sum();
-    match running.values().sum::<u64>() - wanted - u64::from(moving.is_some()) {
-        0 => Ok((services, moving)),
-        more => Err(format!("{more} containers too many run")),
+    let desired: u64 = services.values().map(|observed| observed.desired.replicas).sum();
+    match running.values().sum::<u64>() - desired - u64::from(rebalancing.is_some()) {
+        0 => Ok((services, rebalancing)),
+        excess => Err(format!("{excess} containers too many run")),
     }
 }
 
 /// Whether a service's newest task was just created by rebalancing.
-fn is_balanced_last(lab: &Lab, service: &str) -> bool {
-    let picture = first_line(&lab.socket(1), "/bramble/live", TIMEOUT).unwrap_or_default();
-    let things = picture["put"].as_object().into_iter().flatten();
-    let tasks = things.filter(|(key, it)| key.starts_with("task ") && it["name"] == service);
+fn is_rebalancing(lab: &Lab, service: &str) -> bool {
+    let snapshot = first_line(&lab.socket(1), "/bramble/live", TIMEOUT).unwrap_or_default();
+    let objects = snapshot["put"].as_object().into_iter().flatten();
+    let tasks = objects.filter(|(key, it)| key.starts_with("task ") && it["name"] == service);
     tasks.map(|(_, task)| task).max_by_key(|task| task["created"].as_u64()).is_some_and(|task| {
         let until = task["created_at"].as_u64().map(|at| at + MOVE_MILLISECONDS);
-        task["cause"] == "balanced" && picture["at"].as_u64() < until
+        task["cause"] == "balanced" && snapshot["at"].as_u64() < until
     })
 }
 

@@ -1,12 +1,12 @@
 //! A cluster created with `docker swarm init` and `join`, as in the tutorials.
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// The sorted name, status and manager status from `docker node ls`.
 fn nodes(lab: &Lab, node: u8) -> Vec<String> {
     let format = "{{.Hostname}} {{.Status}} {{.ManagerStatus}}";
-    let listed = lab.docker(node, &["node", "ls", "--format", format]);
-    let mut nodes: Vec<String> = listed.lines().map(|line| line.trim().to_owned()).collect();
+    let listing = lab.docker(node, &["node", "ls", "--format", format]);
+    let mut nodes: Vec<String> = listing.lines().map(|line| line.trim().to_owned()).collect();
     nodes.sort();
     nodes
 }
@@ -15,13 +15,17 @@ fn nodes(lab: &Lab, node: u8) -> Vec<String> {
 fn join(lab: &Lab, node: u8, output_text: &str) -> String {
     let command =
         output_text.lines().map(str::trim).find(|line| line.starts_with("docker swarm join "));
-    let words: Vec<&str> = command.expect("a command to join").split(' ').skip(1).collect();
-    lab.docker(node, &words)
+    let arguments: Vec<&str> = command.expect("a command to join").split(' ').skip(1).collect();
+    lab.docker(node, &arguments)
 }
 
-fn refused(lab: &Lab, node: u8, arguments: &[&str], words: &str) {
+fn assert_rejected(lab: &Lab, node: u8, arguments: &[&str], expected: &str) {
     let output = lab.try_docker(node, arguments);
-    assert!(!output.status.success() && both(&output).contains(words), "{}", both(&output));
+    assert!(
+        !output.status.success() && all_output(&output).contains(expected),
+        "{}",
+        all_output(&output)
+    );
 }
 
 fn assert_join_commands_match(lab: &Lab) {
@@ -49,28 +53,28 @@ fn a_node_that_does_not_vote_prints_the_join_command() {
 
 #[test]
 fn standalone_nodes_join_and_leave_a_cluster_manually() {
-    let lab = Lab::by_hand(3);
+    let lab = Lab::standalone(3);
     assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"));
-    refused(
+    assert_rejected(
         &lab,
         2,
         &["node", "ls"],
         "This node is not a swarm manager. Use \"docker swarm init\"",
     );
-    refused(&lab, 2, &["swarm", "leave"], "This node is not part of a swarm");
+    assert_rejected(&lab, 2, &["swarm", "leave"], "This node is not part of a swarm");
     lab.docker(2, &["images"]);
 
-    let begun = lab.docker(1, &["swarm", "init", "--advertise-addr", "10.67.0.1"]);
-    assert!(begun.contains("is now a manager."), "{begun}");
+    let init_output = lab.docker(1, &["swarm", "init", "--advertise-addr", "10.67.0.1"]);
+    assert!(init_output.contains("is now a manager."), "{init_output}");
     assert_eq!(nodes(&lab, 1), ["board1 Ready Leader"]);
-    refused(&lab, 1, &["swarm", "init"], "This node is already part of a swarm");
-    assert_eq!(join(&lab, 2, &begun).trim(), "This node joined a swarm as a worker.");
+    assert_rejected(&lab, 1, &["swarm", "init"], "This node is already part of a swarm");
+    assert_eq!(join(&lab, 2, &init_output).trim(), "This node joined a swarm as a worker.");
     assert_join_commands_match(&lab);
     let token = lab.docker(1, &["swarm", "join-token", "--quiet", "manager"]);
     let command = ["swarm", "join", "--token", token.trim(), "10.67.0.1:2377"];
     assert_eq!(lab.docker(3, &command).trim(), "This node joined a swarm as a manager.");
     assert_eq!(nodes(&lab, 3), ["board1 Ready Leader", "board2 Ready", "board3 Ready Reachable"]);
-    refused(&lab, 3, &command, "This node is already part of a swarm");
+    assert_rejected(&lab, 3, &command, "This node is already part of a swarm");
 
     lab.docker(1, &["node", "promote", "board2"]);
     assert_eq!(nodes(&lab, 1)[1], "board2 Ready Reachable");
@@ -80,49 +84,55 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     assert_eq!(lab.docker(2, &["swarm", "leave"]).trim(), "Node left the swarm.");
     assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"), "it responds at once");
     assert_eq!(nodes(&lab, 1)[1], "board2 Down");
-    refused(
+    assert_rejected(
         &lab,
         2,
         &["swarm", "join", "--token", "SWMTKN-1-a-b", "10.67.0.1"],
         "invalid join token",
     );
-    refused(&lab, 2, &["swarm", "join", "--token", token.trim(), "10.67.0.9"], "failed to join");
+    assert_rejected(
+        &lab,
+        2,
+        &["swarm", "join", "--token", token.trim(), "10.67.0.9"],
+        "failed to join",
+    );
     let rotated = lab.docker(1, &["swarm", "join-token", "--rotate", "manager"]);
-    refused(&lab, 2, &command, "A valid join token is necessary to join this cluster");
+    assert_rejected(&lab, 2, &command, "A valid join token is necessary to join this cluster");
     assert_eq!(join(&lab, 2, &rotated).trim(), "This node joined a swarm as a manager.");
     assert_eq!(nodes(&lab, 2)[1..3], ["board2 Down", "board2 Ready Reachable"]);
     let ids = lab.docker(1, &["node", "ls", "--format", "{{.ID}} {{.Status}}"]);
-    let gone = ids.lines().find_map(|line| line.strip_suffix(" Down")).expect("one is down");
-    lab.docker(1, &["node", "rm", gone]);
+    let down_node = ids.lines().find_map(|line| line.strip_suffix(" Down")).expect("one is down");
+    lab.docker(1, &["node", "rm", down_node]);
 
-    refused(&lab, 1, &["swarm", "leave"], "Use `--force` to suppress this message.");
+    assert_rejected(&lab, 1, &["swarm", "leave"], "Use `--force` to suppress this message.");
     for node in 1..=3 {
-        let left = lab.docker(node, &["swarm", "leave", "--force"]);
-        assert_eq!(left.trim(), "Node left the swarm.", "node {node}");
+        let output = lab.docker(node, &["swarm", "leave", "--force"]);
+        assert_eq!(output.trim(), "Node left the swarm.", "node {node}");
     }
-    let begun = lab.docker(3, &["swarm", "init", "--task-history-limit", "2"]);
-    join(&lab, 1, &begun);
+    let init_output = lab.docker(3, &["swarm", "init", "--task-history-limit", "2"]);
+    join(&lab, 1, &init_output);
     assert_eq!(nodes(&lab, 3), ["board1 Ready", "board3 Ready Leader"]);
     let info = lab.docker(3, &["info"]);
-    for words in ["Task History Retention Limit: 2", "Managers: 1", "Nodes: 2"] {
-        assert!(info.contains(words), "docker info should print `{words}`:\n{info}");
+    for expected in ["Task History Retention Limit: 2", "Managers: 1", "Nodes: 2"] {
+        assert!(info.contains(expected), "docker info should print `{expected}`:\n{info}");
     }
 }
 
 #[test]
 fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
-    let lab = Lab::by_hand(3);
+    let lab = Lab::standalone(3);
     lab.request_approval(1);
     lab.wait("the first node bootstraps", || lab.leader(1) == Some(1));
     (2..=3).for_each(|node| lab.request_approval(node));
-    let waiting =
-        || both(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]));
+    let pending = || {
+        all_output(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]))
+    };
     let members =
-        || both(&lab.try_docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]));
-    lab.wait("two nodes are pending", || waiting().matches("board").count() == 2);
+        || all_output(&lab.try_docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]));
+    lab.wait("two nodes are pending", || pending().matches("board").count() == 2);
     assert_eq!(members(), "board1 Ready\n");
     assert!(
-        both(&lab.try_bramble(&["node", "admit", "board9"]))
+        all_output(&lab.try_bramble(&["node", "admit", "board9"]))
             .contains("no pending node named board9")
     );
     lab.bramble(&["node", "admit", "board2"]);
@@ -132,7 +142,7 @@ fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
         lab.kill(node);
         lab.start(node);
     }
-    lab.wait("the other waits", || waiting() == "board3 10.67.0.3\n");
+    lab.wait("the other waits", || pending() == "board3 10.67.0.3\n");
     lab.bramble(&["node", "admit", "10.67.0.3"]);
     lab.wait_until_ready();
 }

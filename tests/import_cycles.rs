@@ -20,7 +20,7 @@ type Files = BTreeMap<Name, BTreeSet<Name>>;
 
 #[test]
 fn no_import_cycle_exists_between_files() {
-    let mut circles = BTreeSet::new();
+    let mut cycles = BTreeSet::new();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ exists") {
         let directory = entry.expect("an entry").path();
         let files = read_files(&directory.join("src"), true);
@@ -29,12 +29,12 @@ fn no_import_cycle_exists_between_files() {
             (file.clone(), others.filter(|other| !file.starts_with(other)).collect())
         };
         let imports: Files = files.iter().map(imports).collect();
-        for circle in files.keys().filter_map(|file| shortest_cycle(&imports, file)) {
-            let circle: Vec<_> = circle.iter().map(|file| file.join("/")).collect();
-            circles.insert(format!("{}: {}", relative(&directory), circle.join(" -> ")));
+        for cycle in files.keys().filter_map(|file| shortest_cycle(&imports, file)) {
+            let cycle: Vec<_> = cycle.iter().map(|file| file.join("/")).collect();
+            cycles.insert(format!("{}: {}", relative(&directory), cycle.join(" -> ")));
         }
     }
-    assert!(circles.is_empty(), "these files import each other: {circles:#?}");
+    assert!(cycles.is_empty(), "these files import each other: {cycles:#?}");
 }
 
 /// Operations import the state in `context.rs`, so it must import none of them. Neither exemption applies.
@@ -69,15 +69,15 @@ fn cycle_through(files: &Files, start: &str) -> Option<Vec<Name>> {
 /// The shortest import cycle through a file, starting at its alphabetically first member.
 fn shortest_cycle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
     let mut seen = BTreeSet::new();
-    let mut ways = VecDeque::from([vec![start.clone()]]);
-    while let Some(way) = ways.pop_front() {
-        for next in &imports[way.last()?] {
+    let mut paths = VecDeque::from([vec![start.clone()]]);
+    while let Some(path) = paths.pop_front() {
+        for next in &imports[path.last()?] {
             if next == start {
-                let first = way.iter().enumerate().min_by_key(|(_, file)| *file)?.0;
-                return Some([&way[first..], &way[..=first]].concat());
+                let first = path.iter().enumerate().min_by_key(|(_, file)| *file)?.0;
+                return Some([&path[first..], &path[..=first]].concat());
             }
             if seen.insert(next) {
-                ways.push_back([way.as_slice(), std::slice::from_ref(next)].concat());
+                paths.push_back([path.as_slice(), std::slice::from_ref(next)].concat());
             }
         }
     }
@@ -85,12 +85,12 @@ fn shortest_cycle(imports: &Files, start: &Name) -> Option<Vec<Name>> {
 }
 
 /// The file that defines a name, following a limited number of re-exports.
-fn file_of(files: &Files, name: &[String], steps: usize) -> Name {
+fn file_of(files: &Files, name: &[String], depth: usize) -> Name {
     let length = (0..=name.len()).rev().find(|length| files.contains_key(&name[..*length]));
     let (file, rest) = name.split_at(length.unwrap_or(0));
-    let is_passed_on = |other: &&Name| other.last() == rest.first() && *other != name;
-    match files[file].iter().find(is_passed_on) {
-        Some(other) if !rest.is_empty() && steps < 8 => file_of(files, other, steps + 1),
+    let is_reexport = |other: &&Name| other.last() == rest.first() && *other != name;
+    match files[file].iter().find(is_reexport) {
+        Some(other) if !rest.is_empty() && depth < 8 => file_of(files, other, depth + 1),
         _ => file.to_vec(),
     }
 }
@@ -108,8 +108,8 @@ fn read_files(directory: &Path, allows_split_impls: bool) -> Files {
     let names = |(file, text): (&Name, &String)| {
         let mut names = BTreeSet::new();
         for (end, _) in text.match_indices("::") {
-            let is_word = |letter: char| letter.is_alphanumeric() || letter == '_';
-            let before = text[..end].trim_end_matches(is_word);
+            let is_identifier = |character: char| character.is_alphanumeric() || character == '_';
+            let before = text[..end].trim_end_matches(is_identifier);
             let first = &text[before.len()..end];
             let is_child = texts.contains_key(&[file.as_slice(), &[first.to_owned()]].concat());
             if !before.ends_with(':') && (is_child || ["crate", "self", "super"].contains(&first)) {
@@ -129,18 +129,18 @@ fn read_names<'text>(text: &'text str, from: &[String], names: &mut BTreeSet<Nam
         while !rest.is_empty() && !rest.starts_with('}') {
             let after = read_names(rest.trim_start(), from, names);
             // Skip `as` renames, which do not affect the origin.
-            rest = after.trim_start_matches(|letter| letter != ',' && letter != '}');
+            rest = after.trim_start_matches(|character| character != ',' && character != '}');
             rest = rest.trim_start_matches(',').trim_start();
         }
         return rest.get(1..).unwrap_or_default();
     }
-    let end = text.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
-    let (word, rest) = text.split_at(end.unwrap_or(text.len()));
-    let name = match word {
+    let end = text.find(|character: char| !character.is_alphanumeric() && character != '_');
+    let (identifier, rest) = text.split_at(end.unwrap_or(text.len()));
+    let name = match identifier {
         "crate" => Name::new(),
         "self" => from.to_vec(),
         "super" => from[..from.len().saturating_sub(1)].to_vec(),
-        _ => [from, &[word.to_owned()]].concat(),
+        _ => [from, &[identifier.to_owned()]].concat(),
     };
     if let Some(rest) = rest.strip_prefix("::") {
         return read_names(rest, &name, names);

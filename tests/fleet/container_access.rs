@@ -8,7 +8,7 @@ use std::{
 
 use bramble_images::{FileContent, ImageBuilder};
 
-use crate::lab::{Lab, both};
+use crate::lab::{Lab, all_output};
 
 /// Two nodes, and on the first a container `box` that has busybox and a volume.
 fn lab_with_box() -> Lab {
@@ -35,24 +35,21 @@ fn a_container_is_accessible_through_any_node() {
         let exec = |line: &str| {
             lab.try_docker(node, &["exec", "-w", "/tmp", "box", "busybox", "sh", "-c", line])
         };
-        let output_text = exec("busybox pwd; echo no >&2; exit 7");
-        assert_eq!(output_text.status.code(), Some(7), "{}", both(&output_text));
-        assert_eq!(
-            (&output_text.stdout[..], &output_text.stderr[..]),
-            (&b"/tmp\n"[..], &b"no\n"[..])
-        );
+        let output = exec("busybox pwd; echo no >&2; exit 7");
+        assert_eq!(output.status.code(), Some(7), "{}", all_output(&output));
+        assert_eq!((&output.stdout[..], &output.stderr[..]), (&b"/tmp\n"[..], &b"no\n"[..]));
         let missing = lab.try_docker(node, &["exec", "box", "no-such-program"]);
-        assert_eq!(missing.status.code(), Some(127), "{}", both(&missing));
-        assert_eq!(sent_through(&lab, node, 4 << 20), 4 << 20);
+        assert_eq!(missing.status.code(), Some(127), "{}", all_output(&missing));
+        assert_eq!(echoed_bytes(&lab, node, 4 << 20), 4 << 20);
         let terminal = "stty rows 33 cols 101; docker exec -it box busybox stty size";
-        let shown = Command::new("script")
+        let output = Command::new("script")
             .env("DOCKER_HOST", format!("unix://{}", lab.socket(node).display()))
             .args(["-qec", terminal, "/dev/null"])
             .stdin(Stdio::null())
             .output()
             .expect("these tests need `script`");
-        assert!(both(&shown).contains("33 101"), "{}", both(&shown));
-        files_go_both_ways(&lab, node);
+        assert!(all_output(&output).contains("33 101"), "{}", all_output(&output));
+        check_copy(&lab, node);
         assert!(lab.docker(node, &["top", "box", "-o", "pid,cmd"]).contains("sleep 1000"));
         let used = lab.docker(node, &["stats", "--no-stream", "--format", "{{.PIDs}}", "box"]);
         assert_eq!(used.trim(), "1");
@@ -60,7 +57,7 @@ fn a_container_is_accessible_through_any_node() {
         assert_eq!(lab.try_docker(node, &["exec", "nobody", "true"]).status.code(), Some(1));
     }
     lab.docker(2, &["stop", "box"]);
-    files_go_both_ways(&lab, 2);
+    check_copy(&lab, 2);
     assert_eq!(lab.try_docker(2, &["exec", "box", "busybox"]).status.code(), Some(1));
     lab.docker(2, &["commit", "box", "again:v1"]);
     let found = lab.docker(1, &["run", "--rm", "again:v1", "busybox", "cat", "/tmp/in"]);
@@ -68,7 +65,7 @@ fn a_container_is_accessible_through_any_node() {
 }
 
 /// Sends `bytes` bytes through the container, and returns the number echoed.
-fn sent_through(lab: &Lab, node: u8, bytes: usize) -> usize {
+fn echoed_bytes(lab: &Lab, node: u8, bytes: usize) -> usize {
     let mut client = Command::new("docker")
         .env("DOCKER_HOST", format!("unix://{}", lab.socket(node).display()))
         .args(["exec", "-i", "box", "busybox", "cat"])
@@ -77,22 +74,22 @@ fn sent_through(lab: &Lab, node: u8, bytes: usize) -> usize {
         .spawn()
         .expect("a docker client");
     let mut input = client.stdin.take().expect("a pipe");
-    let writing = std::thread::spawn(move || input.write_all(&vec![7; bytes]));
-    let output_text = client.wait_with_output().expect("it ends");
-    writing.join().expect("no panic").expect("it is read");
-    output_text.stdout.len()
+    let writer = std::thread::spawn(move || input.write_all(&vec![7; bytes]));
+    let output = client.wait_with_output().expect("it ends");
+    writer.join().expect("no panic").expect("it is read");
+    output.stdout.len()
 }
 
 /// Copies files to and from the container's root file system and a volume.
-fn files_go_both_ways(lab: &Lab, node: u8) {
-    let (there, back) = (lab.directory().join("in"), lab.directory().join("out"));
-    fs::write(&there, "text").expect("a file");
+fn check_copy(lab: &Lab, node: u8) {
+    let (source, copy) = (lab.directory().join("in"), lab.directory().join("out"));
+    fs::write(&source, "text").expect("a file");
     for directory in ["/tmp", "/data"] {
         let target = format!("box:{directory}/");
-        lab.docker(node, &["cp", there.to_str().expect("a path"), &target]);
-        lab.docker(node, &["cp", &format!("{target}in"), back.to_str().expect("a path")]);
-        assert_eq!(fs::read_to_string(&back).expect("it was copied"), "text");
-        fs::remove_file(&back).expect("it exists");
+        lab.docker(node, &["cp", source.to_str().expect("a path"), &target]);
+        lab.docker(node, &["cp", &format!("{target}in"), copy.to_str().expect("a path")]);
+        assert_eq!(fs::read_to_string(&copy).expect("it was copied"), "text");
+        fs::remove_file(&copy).expect("it exists");
     }
 }
 

@@ -52,8 +52,9 @@ mod tests {
     #[test]
     fn a_new_cards_settings_are_empty_and_padded() {
         let settings: toml::Table = toml::from_str(SETTINGS).unwrap();
-        let says = |section: &toml::Value| section.as_table().is_none_or(|table| !table.is_empty());
-        assert!(!settings.values().any(says), "{settings:?}");
+        let has_values =
+            |section: &toml::Value| section.as_table().is_none_or(|table| !table.is_empty());
+        assert!(!settings.values().any(has_values), "{settings:?}");
         assert!(SETTINGS.len() < SETTINGS_BYTES / 2);
     }
 }

@@ -6,40 +6,40 @@ use crate::{
     card::Card,
     command::wait_for,
     console::Console,
-    facts::ask,
+    inspect::run_on,
     machine::{API_READY, BOOT, Machine, Settings},
     observer::Observer,
     segment::Segment,
     three_boards::boot_together,
 };
 
-/// Waits for a health warning that contains one of `words`.
-fn wait_for_warning(console: &Console, words: &[&str]) {
-    let has_word = |line: &String| {
+/// Waits for a health warning that contains one of `keywords`.
+fn wait_for_warning(console: &Console, keywords: &[&str]) {
+    let has_keyword = |line: &String| {
         let line = line.to_lowercase();
-        words.iter().any(|word| line.contains(&word.to_lowercase()))
+        keywords.iter().any(|keyword| line.contains(&keyword.to_lowercase()))
     };
-    let what = format!("a problem with one of {words:?} is told");
-    let is_told = || console.problems().iter().any(has_word);
-    wait_for(&what, Duration::from_secs(60), || console.tail(), is_told);
+    let description = format!("a problem with one of {keywords:?} is told");
+    let is_reported = || console.problems().iter().any(has_keyword);
+    wait_for(&description, Duration::from_secs(60), || console.tail(), is_reported);
     for problem in console.problems() {
         println!("it says: {problem}");
     }
 }
 
 /// The message that a node logs on becoming leader.
-const LEADS: &str = "this node is now the leader";
+const BECAME_LEADER: &str = "this node is now the leader";
 
 /// Joins an observer, and checks that the node is Ready and can run a container.
-fn works(segment: &Segment, board: &Machine) -> Observer {
+fn assert_usable(segment: &Segment, board: &Machine) -> Observer {
     // Otherwise the observer might bootstrap the cluster, and a second node does not become a
     // manager.
-    board.console().wait_for(LEADS, BOOT);
+    board.console().wait_for(BECAME_LEADER, BOOT);
     let observer = Observer::join(segment, 1);
     observer.load_busybox();
     let nodes = observer.wait_for_machines(1);
     let node = nodes.first().expect("there is one");
-    assert_eq!(ask(&observer, node, "echo it works"), "it works");
+    assert_eq!(run_on(&observer, node, "echo it works"), "it works");
     observer
 }
 
@@ -53,17 +53,17 @@ fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
         segment.key()
     );
     board.card().configure(&settings);
-    segment.set_cable(1, false);
+    segment.set_link(1, false);
     let console = board.boot();
     wait_for_warning(&console, &["colour"]);
     wait_for_warning(&console, &["hostname"]);
     std::thread::sleep(Duration::from_secs(10));
-    segment.set_cable(1, true);
+    segment.set_link(1, true);
     // The valid settings still apply: it joins with its key.
-    let observer = works(&segment, &board);
+    let observer = assert_usable(&segment, &board);
     let nodes = observer.wait_for_machines(1);
     let node = nodes.first().expect("there is one");
-    let year: u32 = ask(&observer, node, "date +%Y").parse().expect("a year");
+    let year: u32 = run_on(&observer, node, "date +%Y").parse().expect("a year");
     assert!(year >= 2026, "the clock is behind the build date: {year}");
 }
 
@@ -75,7 +75,7 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let console = board.boot();
     wait_for_warning(&console, &["data"]);
     wait_for_warning(&console, &["dhcp", "link-local", "169.254"]);
-    let observer = works(&segment, &board);
+    let observer = assert_usable(&segment, &board);
     let nodes = observer.wait_for_machines(1);
     let address = &nodes.first().expect("there is one").address;
     assert!(address.starts_with("169.254."), "expected a link-local address: {address}");
@@ -99,26 +99,29 @@ fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
     let settings = Settings { card_bytes: Some(900 << 20), ..Settings::default() };
     let mut board = Machine::with(&segment, 1, settings);
     board.boot();
-    drop(works(&segment, &board));
+    drop(assert_usable(&segment, &board));
     board.cut_power();
 
     // Corruption beyond the superblock, which fsck can repair.
-    board.card().garble(crate::card::DATA, 1 << 20, 256 << 10);
+    board.card().overwrite(crate::card::DATA, 1 << 20, 256 << 10);
     let console = board.boot();
     println!("it says: {:#?}", console.problems());
     // An observer that gets no response from the busy node would bootstrap its own cluster.
     console.wait_for("session opened", crate::machine::BOOT);
-    drop(works(&segment, &board));
+    drop(assert_usable(&segment, &board));
     board.cut_power();
 
-    board.card().garble_file("/bramble/peering/identity");
+    board.card().overwrite_file("/bramble/peering/identity");
     let console = board.boot();
     wait_for_warning(&console, &["corrupt cluster state"]);
-    let observer = works(&segment, &board);
-    let greedy = "busybox fallocate -l 1G /all 2>/dev/null; stat -f -c '%a %f %b' /; rm /all";
-    let left = ask(&observer, &observer.wait_for_machines(1)[0], greedy);
-    let blocks: Vec<u64> = left.split(' ').map(|it| it.parse().expect(&left)).collect();
-    assert!(blocks[0] < 256 && blocks[1] > blocks[2] / 25, "a container takes all but 4 %: {left}");
+    let observer = assert_usable(&segment, &board);
+    let fill_disk = "busybox fallocate -l 1G /all 2>/dev/null; stat -f -c '%a %f %b' /; rm /all";
+    let output = run_on(&observer, &observer.wait_for_machines(1)[0], fill_disk);
+    let blocks: Vec<u64> = output.split(' ').map(|it| it.parse().expect(&output)).collect();
+    assert!(
+        blocks[0] < 256 && blocks[1] > blocks[2] / 25,
+        "a container takes all but 4 %: {output}"
+    );
     drop(observer);
     board.cut_power();
 
@@ -132,7 +135,7 @@ fn a_corrupt_data_partition() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     // The superblock, the group descriptors and more.
-    board.card().garble(crate::card::DATA, 0, 4 << 20);
+    board.card().overwrite(crate::card::DATA, 0, 4 << 20);
     let contents = |card: &Card| {
         let extent = card.extent(crate::card::DATA);
         (extent, card.read_bytes(extent.start, 64 << 20))
@@ -140,13 +143,13 @@ fn a_corrupt_data_partition() {
     let before = contents(board.card());
     let console = board.boot();
     wait_for_warning(&console, &["erase-data.txt"]);
-    drop(works(&segment, &board));
+    drop(assert_usable(&segment, &board));
     board.cut_power();
     assert!(contents(board.card()) == before, "the card was changed");
 
     board.card().write_file(crate::card::SETTINGS, "erase-data.txt", b"erase\r\n");
     wait_for_warning(&board.boot(), &["erased on request"]);
-    drop(works(&segment, &board));
+    drop(assert_usable(&segment, &board));
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()));
     let console = board.boot();
@@ -163,7 +166,7 @@ fn a_foreign_data_partition() {
     let mut board = Machine::new(&segment, 1);
     board.card().replace_data();
     board.boot();
-    works(&segment, &board);
+    assert_usable(&segment, &board);
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()));
 }
@@ -175,7 +178,7 @@ fn a_card_with_its_lock_switch_set() {
     let mut board = Machine::with(&segment, 1, settings);
     let console = board.boot();
     wait_for_warning(&console, &["read-only", "data"]);
-    works(&segment, &board);
+    assert_usable(&segment, &board);
 }
 
 #[test]
@@ -220,14 +223,14 @@ fn a_reset_file_is_checked_and_acts_once() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     board.boot().wait_for("session opened", BOOT);
-    for (word, outcome) in [(b"reset", "it is the only manager"), (b"force", RESET)] {
+    for (keyword, outcome) in [(b"reset", "it is the only manager"), (b"force", RESET)] {
         board.cut_power();
-        board.card().write_file(crate::card::SETTINGS, "reset.txt", word);
+        board.card().write_file(crate::card::SETTINGS, "reset.txt", keyword);
         board.boot().wait_for(outcome, BOOT * 2);
     }
     board.cut_power();
     let console = board.boot();
-    drop(works(&segment, &board));
+    drop(assert_usable(&segment, &board));
     assert!(!console.has_printed("resetting this node"), "{}", console.tail());
 }
 
