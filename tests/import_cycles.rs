@@ -98,7 +98,8 @@ fn file_of(files: &Files, name: &[String], depth: usize) -> Name {
 fn read_files(directory: &Path, allows_split_impls: bool) -> Files {
     let mut texts = BTreeMap::new();
     for_each_source(directory, &mut |path, text| {
-        let path = path.strip_prefix(directory).expect("it is inside").with_extension("");
+        let path =
+            path.strip_prefix(directory).expect("a path in the directory").with_extension("");
         let file: Name = path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
         let file = if file == ["lib"] || file == ["main"] { Name::new() } else { file };
         if !file.iter().any(|part| part == "tests") {

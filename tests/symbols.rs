@@ -49,7 +49,7 @@ fn a_panic_in_a_stripped_release_binary_is_symbolized() {
         let symbols = path.join(format!("{linker}/{target}/release/probe"));
         let stripped = path.join("stripped");
         run(Command::new("strip").arg("-o").args([&stripped, &symbols]));
-        let panicked = Command::new(&stripped).current_dir(path).output().expect("it starts");
+        let panicked = Command::new(&stripped).current_dir(path).output().expect("run the command");
         let addresses = String::from_utf8(panicked.stdout).expect("text");
         let mut addr2line = Command::new("addr2line");
         let names = run(addr2line.arg("-Cfe").arg(&symbols).args(addresses.split_whitespace()));

@@ -75,7 +75,7 @@ fn crates_import_only_what_the_architecture_allows() {
 
 /// The crates that each crate may import. A ring's name stands for all of its crates.
 fn import_table() -> BTreeMap<String, BTreeSet<String>> {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it exists");
+    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("read the file");
     let mut lines = text.lines().skip_while(|line| !line.contains("may import"));
     let from = lines.next().and_then(|header| header.find("may import")).expect("a table");
     let mut rows = Vec::new();
@@ -169,7 +169,7 @@ fn every_crate_opens_with_what_it_owns() {
         let path = [directory.join("lib.rs"), directory.join("main.rs")]
             .into_iter()
             .find(|path| path.exists());
-        let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
+        let text = fs::read_to_string(path.expect("a crate root")).expect("read the file");
         let doc_lines = text.lines().take_while(|line| line.starts_with("//!")).count();
         assert!(
             doc_lines >= 5,
@@ -188,7 +188,7 @@ fn unsafe_code_is_only_where_the_kernel_demands_it() {
         let path = [directory.join("lib.rs"), directory.join("main.rs")]
             .into_iter()
             .find(|path| path.exists());
-        let text = fs::read_to_string(path.expect("a crate root")).expect("it can be read");
+        let text = fs::read_to_string(path.expect("a crate root")).expect("read the file");
         assert!(text.contains("#![forbid(unsafe_code)]"), "{krate} does not forbid unsafe code");
     }
 }
@@ -231,14 +231,14 @@ fn the_lock_file_has_one_tls_provider() {
 /// A retry gives a randomized test a new seed, which hides the failure.
 #[test]
 fn no_test_is_retried() {
-    let config = fs::read_to_string(root().join(".config/nextest.toml")).expect("it exists");
+    let config = fs::read_to_string(root().join(".config/nextest.toml")).expect("read the file");
     let retries: Vec<_> = config.lines().filter(|line| line.starts_with("retries")).collect();
     assert_eq!(retries, ["retries = 0"]);
 }
 
 fn manifest(directory: &Path) -> toml::Value {
     let text = fs::read_to_string(directory.join("Cargo.toml")).expect("a manifest");
-    toml::from_str(&text).expect("it is TOML")
+    toml::from_str(&text).expect("valid TOML")
 }
 
 fn dependencies(manifest: &toml::Value) -> impl Iterator<Item = String> {
@@ -291,7 +291,7 @@ fn for_each_source(directory: &Path, check: &mut dyn FnMut(&Path, &str)) {
 }
 
 fn for_each_file(directory: &Path, kind: &str, check: &mut dyn FnMut(&Path, &str)) {
-    for entry in fs::read_dir(directory).expect("a directory") {
+    for entry in fs::read_dir(directory).expect("list the directory") {
         let path = entry.expect("an entry").path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if path.is_dir() {
@@ -299,7 +299,7 @@ fn for_each_file(directory: &Path, kind: &str, check: &mut dyn FnMut(&Path, &str
                 for_each_file(&path, kind, check);
             }
         } else if path.extension().is_some_and(|extension| extension == kind) {
-            check(&path, &fs::read_to_string(&path).expect("it is text"));
+            check(&path, &fs::read_to_string(&path).expect("UTF-8 text"));
         }
     }
 }

@@ -100,7 +100,7 @@ impl Requester<io::Result<String>> {
         let failed =
             results.iter().filter(|(at, page)| *at >= fault && page.as_ref().is_err_and(is_lost));
         for (at, page) in failed.clone() {
-            println!("asked {:?} after the fault: {page:?}", *at - fault);
+            println!("request sent {:?} after the fault: {page:?}", *at - fault);
         }
         let last = failed.clone().map(|(at, _)| *at).max().unwrap_or(fault);
         let total = results.iter().filter(|(at, _)| (fault..=last).contains(at)).count();

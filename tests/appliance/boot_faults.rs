@@ -19,11 +19,11 @@ fn wait_for_warning(console: &Console, keywords: &[&str]) {
         let line = line.to_lowercase();
         keywords.iter().any(|keyword| line.contains(&keyword.to_lowercase()))
     };
-    let description = format!("a problem with one of {keywords:?} is told");
+    let description = format!("a warning with one of {keywords:?} is printed");
     let is_reported = || console.problems().iter().any(has_keyword);
     wait_for(&description, Duration::from_secs(60), || console.tail(), is_reported);
     for problem in console.problems() {
-        println!("it says: {problem}");
+        println!("warning:{problem}");
     }
 }
 
@@ -38,7 +38,7 @@ fn assert_usable(segment: &Segment, board: &Machine) -> Observer {
     let observer = Observer::join(segment, 1);
     observer.load_busybox();
     let nodes = observer.wait_for_machines(1);
-    let node = nodes.first().expect("there is one");
+    let node = nodes.first().expect("a node");
     assert_eq!(run_on(&observer, node, "echo it works"), "it works");
     observer
 }
@@ -62,7 +62,7 @@ fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     // The valid settings still apply: it joins with its key.
     let observer = assert_usable(&segment, &board);
     let nodes = observer.wait_for_machines(1);
-    let node = nodes.first().expect("there is one");
+    let node = nodes.first().expect("a node");
     let year: u32 = run_on(&observer, node, "date +%Y").parse().expect("a year");
     assert!(year >= 2026, "the clock is behind the build date: {year}");
 }
@@ -77,13 +77,13 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     wait_for_warning(&console, &["dhcp", "link-local", "169.254"]);
     let observer = assert_usable(&segment, &board);
     let nodes = observer.wait_for_machines(1);
-    let address = &nodes.first().expect("there is one").address;
+    let address = &nodes.first().expect("a node").address;
     assert!(address.starts_with("169.254."), "expected a link-local address: {address}");
 
     console.wait_for("updated status.txt", BOOT);
     board.cut_power();
     let status = board.card().read_file(1, "status.txt").expect("the file exists");
-    let status = String::from_utf8(status).expect("it is text");
+    let status = String::from_utf8(status).expect("UTF-8 text");
     println!("{}", status.trim_end());
     for expected in ["no DHCP server responded", "169.254.", "Kernel warnings:"] {
         assert!(status.contains(expected), "{expected} is missing");
@@ -105,7 +105,7 @@ fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
     // Corruption beyond the superblock, which fsck can repair.
     board.card().overwrite(crate::card::DATA, 1 << 20, 256 << 10);
     let console = board.boot();
-    println!("it says: {:#?}", console.problems());
+    println!("warning:{:#?}", console.problems());
     // An observer that gets no response from the busy node would bootstrap its own cluster.
     console.wait_for("session opened", crate::machine::BOOT);
     drop(assert_usable(&segment, &board));
@@ -243,7 +243,7 @@ fn a_card_that_was_cloned() {
     let options = ["--replicas", "3", "--constraint", "node.platform.arch==aarch64"];
     observer.serve("web", &options, "exec sleep 100000");
     observer.wait("three tasks run", || observer.running("web").len() == 3);
-    let mut original = boards.pop().expect("there are three");
+    let mut original = boards.pop().expect("three machines");
     original.cut_power();
     let mut clone = Machine::new(&segment, 4);
     let path = clone.card().path().to_owned();

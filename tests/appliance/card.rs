@@ -38,7 +38,7 @@ impl Card {
         run("cp", &["--sparse=always", "--reflink=auto", text(image), text(path)]);
         let file = File::options().write(true).open(path).expect("the copy can be written");
         if let Some(size) = size {
-            let length = file.metadata().expect("a file").len();
+            let length = file.metadata().expect("stat the file").len();
             assert!(length <= size, "{}: {length} bytes exceed {size}", image.display());
             file.set_len(size).expect("the copy can grow");
         }
@@ -76,9 +76,9 @@ impl Card {
     /// Writes a file to a FAT partition, as a user would with a card reader.
     pub fn write_file(&self, partition: u8, name: &str, contents: &[u8]) {
         let source = self.path.with_extension("file");
-        fs::write(&source, contents).expect("a file");
+        fs::write(&source, contents).expect("write the file");
         run("mcopy", &["-o", "-i", &self.fat(partition), text(&source), &format!("::{name}")]);
-        fs::remove_file(source).expect("a file");
+        fs::remove_file(source).expect("remove the file");
     }
 
     /// Writes `bramble.toml`.
@@ -123,7 +123,7 @@ impl Card {
     pub fn fill_data(&self) {
         self.change_data(|data| {
             let filler = self.path.with_extension("filler");
-            fs::write(&filler, vec![0x5a; 1 << 20]).expect("a file");
+            fs::write(&filler, vec![0x5a; 1 << 20]).expect("write the file");
             for number in 0.. {
                 let command = format!("write {} filler{number}", filler.display());
                 let written = all_output(&try_run("debugfs", &["-w", "-R", &command, text(data)]));
@@ -132,7 +132,7 @@ impl Card {
                 }
                 assert!(number < 4096, "the data partition is too big to be filled");
             }
-            fs::remove_file(filler).expect("a file");
+            fs::remove_file(filler).expect("remove the file");
         });
     }
 
@@ -140,12 +140,12 @@ impl Card {
     pub fn overwrite_file(&self, path: &str) {
         self.change_data(|data| {
             let noise = self.path.with_extension("noise");
-            fs::write(&noise, [0xa5; 300]).expect("a file");
+            fs::write(&noise, [0xa5; 300]).expect("write the file");
             for command in [format!("rm {path}"), format!("write {} {path}", noise.display())] {
                 let output = try_run("debugfs", &["-w", "-R", &command, text(data)]);
                 assert!(output.status.success(), "{command}: {}", all_output(&output));
             }
-            fs::remove_file(noise).expect("a file");
+            fs::remove_file(noise).expect("remove the file");
         });
     }
 
@@ -158,7 +158,7 @@ impl Card {
         change(&data);
         let seek = format!("seek={}", self.extent(DATA).start / MIB);
         self.dd(&data, &self.path, &[&seek, "conv=notrunc"]);
-        fs::remove_file(data).expect("a file");
+        fs::remove_file(data).expect("remove the file");
     }
 
     /// Checks the data partition's file system after replaying its journal.
@@ -166,7 +166,7 @@ impl Card {
         let data = self.extract_data();
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         let checked = try_run("e2fsck", &["-f", "-n", text(&data)]);
-        fs::remove_file(data).expect("a file");
+        fs::remove_file(data).expect("remove the file");
         // Status 1 means that the journal was replayed or a counter was corrected.
         let is_replayed = replayed.status.code().is_some_and(|code| code <= 1);
         if is_replayed && checked.status.success() {

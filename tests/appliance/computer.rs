@@ -33,12 +33,12 @@ impl Computer {
     pub fn new(segment: &Segment) -> Self {
         let namespace = format!("{}-computer", segment.namespace());
         let directory = segment.directory().join("computer");
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("create the directory");
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &[&format!("{ADDRESS}/24")]);
         let settings = directory.join("avahi.conf");
         let text = "[server]\nenable-dbus=no\n[publish]\ndisable-publishing=yes\n";
-        fs::write(&settings, text).expect("its settings are written");
+        fs::write(&settings, text).expect("write the settings");
         // Avahi's socket path is fixed, so the computer needs a private mount under /run.
         let start = format!(
             "mkdir -p /run/avahi-daemon && mount -t tmpfs none /run/avahi-daemon && \

@@ -39,7 +39,7 @@ impl Console {
     pub fn read(name: &str, output: impl Read + Send + 'static, copy: &Path) -> Self {
         let console =
             Self { name: name.to_owned(), power_on: Instant::now(), shared: Arc::default() };
-        let mut copy = File::options().create(true).append(true).open(copy).expect("a file");
+        let mut copy = File::options().create(true).append(true).open(copy).expect("open the file");
         let reader = console.clone();
         thread::spawn(move || {
             let mut output = output;
@@ -173,12 +173,12 @@ mod tests {
 
     #[test]
     fn partial_lines_are_joined_and_numbers_are_parsed() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create a directory");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let console = Console::read("board", reader, &directory.path().join("console"));
-        writer.write_all(b"bramble: PID 1 sta").expect("it is read");
+        writer.write_all(b"bramble: PID 1 sta").expect("write the input");
         console.wait_for("PID 1", Duration::from_secs(5));
-        writer.write_all(b"rted after 812 ms\r\n$ ").expect("it is read");
+        writer.write_all(b"rted after 812 ms\r\n$ ").expect("write the input");
         console.wait_for("$", Duration::from_secs(5));
         assert_eq!(console.number("PID 1 started after"), Some(812.0));
         assert_eq!(console.mark(), 2);

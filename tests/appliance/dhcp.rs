@@ -45,12 +45,12 @@ impl Dhcp {
         }
         let settings = directory.join("udhcpd.conf");
         fs::write(&settings, lines.join("\n") + "\n").expect("the settings are written");
-        let log = fs::File::create(directory.join("dhcp.log")).expect("a log");
+        let log = fs::File::create(directory.join("dhcp.log")).expect("create the file");
         let server = in_namespace(namespace, "KILL", "busybox")
             .args(["udhcpd", "-f"])
             .arg(&settings)
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("clone the handle"))
             .stderr(log)
             .spawn()
             .expect("busybox is installed (tests/run installs it)");

@@ -104,7 +104,7 @@ fn disks_are_known_by_their_uuid_and_may_be_unplugged() {
     let [photos, films] = [("photos", 100), ("films", 200)]
         .map(|(name, size)| UsbDisk::blank(segment.directory(), name, size));
     let (image, film) = (films.image.display().to_string(), segment.directory().join("film"));
-    fs::write(&film, "a film").expect("a file");
+    fs::write(&film, "a film").expect("write the file");
     run("mkntfs", &["--quiet", "--fast", "--force", &image]);
     run("ntfscp", &[&image, &film.display().to_string(), "Amélie.mkv"]);
     let mut home = Home::start(segment, vec![photos, films]);
@@ -202,7 +202,7 @@ fn shares_are_tested_and_stand_behind_a_path() {
     let segment = Segment::new();
     let nas = Nas::new(&segment);
     let home = Home::start(segment, Vec::new());
-    fs::write(nas.share().join("known"), "what was there").expect("a file");
+    fs::write(nas.share().join("known"), "what was there").expect("write the file");
     let smb = |password: &str| {
         format!(
             "echo {password} | bramble disk add-share smb smb://{NAME}/share -u {USER} --password-stdin"
@@ -234,7 +234,7 @@ fn shares_are_tested_and_stand_behind_a_path() {
             .directory()
             .join("station/share/backups")
             .read_dir()
-            .expect("a directory")
+            .expect("list the directory")
             .count()
             > 2
     );

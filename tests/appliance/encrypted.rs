@@ -62,5 +62,5 @@ fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     observer.wait_for_machines(2);
     observer.wait("the task is back", || observer.running("web").contains(&machines[0].id));
     let before = response_count();
-    observer.wait("they reach each other with the new key", || response_count() > before);
+    observer.wait("the containers reach each other with the new key", || response_count() > before);
 }

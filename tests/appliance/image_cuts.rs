@@ -100,7 +100,7 @@ fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
         let image = image.expect("the image has arrived");
         client.check(&image);
         client.docker_with_retry(&["rmi", &image]);
-        fs::remove_file(archive).expect("it was written");
+        fs::remove_file(archive).expect("remove the file");
     }
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
@@ -136,18 +136,18 @@ impl Client {
             .file("/sum", FileContent::Bytes(checksum.into_bytes()), 0o644)
             .command(["/busybox", "md5sum", "-c", "/sum"]);
         let archive = self.computer.directory.join(format!("{name}.tar"));
-        let file = BufWriter::new(File::create(&archive).expect("a file"));
+        let file = BufWriter::new(File::create(&archive).expect("create the file"));
         let reference = format!("{name}:1").parse().expect("a name");
         image.write_archive(&reference, file).expect("the archive is written");
-        fs::remove_file(data).expect("it was written");
+        fs::remove_file(data).expect("remove the file");
         archive
     }
 
     fn random(&self, name: &str) -> PathBuf {
         let path = self.computer.directory.join(format!("{name}.data"));
-        let mut random = File::open("/dev/urandom").expect("it exists").take(CONTENT_BYTES);
-        let mut file = File::create(&path).expect("a file");
-        std::io::copy(&mut random, &mut file).expect("there is space");
+        let mut random = File::open("/dev/urandom").expect("open the file").take(CONTENT_BYTES);
+        let mut file = File::create(&path).expect("create the file");
+        std::io::copy(&mut random, &mut file).expect("copy the data");
         path
     }
 
@@ -172,13 +172,13 @@ impl Client {
             }
             Transfer::Build => {
                 let directory = self.computer.directory.join(name);
-                fs::create_dir_all(&directory).expect("a directory");
+                fs::create_dir_all(&directory).expect("create the directory");
                 if !directory.join("data").exists() {
-                    fs::rename(self.random(name), directory.join("data")).expect("a file");
+                    fs::rename(self.random(name), directory.join("data")).expect("rename the file");
                     let steps = "COPY data /data\nRUN [\"/busybox\", \"sh\", \"-c\", \
                                  \"/busybox md5sum /data > /sum\"]\n";
                     let dockerfile = format!("FROM {REGISTRY}/base:1\n{steps}");
-                    fs::write(directory.join("Dockerfile"), dockerfile).expect("a file");
+                    fs::write(directory.join("Dockerfile"), dockerfile).expect("write the file");
                 }
                 let build = ["env", "DOCKER_BUILDKIT=0", "docker", "-H", &host, "build", "-t"];
                 let rest = [name, text(&directory)];
@@ -199,14 +199,14 @@ impl Client {
         let output = self.docker_with_retry(&["run", "--rm", "--network", "none", image]);
         assert!(output.contains("/data: OK"), "{image}: {output}");
         let directory = self.computer.directory.join("saved");
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("create the directory");
         let archive = directory.join("image.tar");
         self.docker_with_retry(&["save", "--output", text(&archive), image]);
         run("tar", &["-xf", text(&archive), "-C", text(&directory)]);
         let script = "cd \"$0\"/blobs/sha256 && for blob in *; do echo \"$blob  $blob\"; done | sha256sum --check --quiet";
         let checked = try_run("sh", &["-c", script, text(&directory)]);
         assert!(checked.status.success(), "{image}: {}", all_output(&checked));
-        fs::remove_dir_all(directory).expect("it was written");
+        fs::remove_dir_all(directory).expect("remove the directory");
     }
 }
 

@@ -48,7 +48,7 @@ fn assert_boots(settings: Settings, architecture: &str, partition: &str) {
     console.wait_for(API_READY, BOOT);
     console.wait_for(BOOTSTRAPPING, BOOT);
     for line in console.problems() {
-        println!("it says: {line}");
+        println!("warning:{line}");
     }
     let ready = console.number("API ready after").expect("the API start time");
     println!("process 1 started -> API ready, QEMU {model:?}: {:.3} s", ready / 1e3);

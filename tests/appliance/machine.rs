@@ -213,7 +213,7 @@ impl Machine {
     /// The Unix time in the RTC of a running [`Model::Virt`].
     pub fn read_clock(&mut self) -> u32 {
         const PL031_DATA_REGISTER: u32 = 0x0901_0000;
-        let file = tempfile::NamedTempFile::new_in(&self.directory).expect("a file");
+        let file = tempfile::NamedTempFile::new_in(&self.directory).expect("create the file");
         let request = json!({"val": PL031_DATA_REGISTER, "size": 4, "filename": file.path()});
         self.running.as_mut().expect("the machine has power").qmp.execute("pmemsave", &request);
         let read = || <[u8; 4]>::try_from(std::fs::read(file.path()).ok()?).ok();
@@ -275,14 +275,14 @@ impl Machine {
             .create(true)
             .append(true)
             .open(self.directory.join(format!("{name}.qemu")))
-            .expect("a log");
+            .expect("open the file");
         let mut qemu = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)
             .spawn()
             .expect("nsenter is installed");
-        let output = qemu.stdout.take().expect("its output is a pipe");
+        let output = qemu.stdout.take().expect("piped stdout");
         let console = Console::read(&name, output, &self.directory.join(format!("{name}.console")));
         self.running = Some(Emulator { qemu, qmp: Qmp::connect(&socket), drives });
         self.last_console = Some(console.clone());
@@ -389,7 +389,7 @@ impl Machine {
 
     fn slot_directory(&self) -> PathBuf {
         let directory = self.directory.join(format!("slot{}", self.number));
-        std::fs::create_dir_all(&directory).expect("a directory");
+        std::fs::create_dir_all(&directory).expect("create the directory");
         directory
     }
 

@@ -45,7 +45,7 @@ fn responses(computer: &Computer, request: RequestFn, server: SocketAddr) -> BTr
         let responses = (0..5).map_while(|_| run_on(server, TIMEOUT).ok());
         responses.filter(|response| response.split(' ').nth(1) == Some(ADDRESS)).collect()
     });
-    worker.join().expect("the request was sent")
+    worker.join().expect("join the thread")
 }
 
 fn load_server(observer: &Observer, directory: &Path) {

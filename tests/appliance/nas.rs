@@ -34,7 +34,7 @@ impl Nas {
         let namespace = format!("{}-station", segment.namespace());
         let directory = segment.directory().join("station");
         for part in ["share", "state"] {
-            fs::create_dir_all(directory.join(part)).expect("a directory");
+            fs::create_dir_all(directory.join(part)).expect("create the directory");
         }
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &[&format!("{ADDRESS}/24")]);
@@ -60,7 +60,7 @@ impl Nas {
              EXPORT {{ Export_Id = 1; Path = {directory}/share; Pseudo = /share; Access_Type = RW;\n\
              Squash = No_Root_Squash; SecType = sys; Protocols = 4; FSAL {{ Name = VFS; }} }}\n"
         );
-        fs::write(&settings, text).expect("its settings are written");
+        fs::write(&settings, text).expect("write the settings");
         let (log, pid) = (self.directory.join("nfs.log"), self.directory.join("nfs.pid"));
         let arguments = [Path::new("-F"), "-f".as_ref(), &settings, "-L".as_ref(), &log];
         self.start("ganesha.nfsd", &[&arguments[..], &["-p".as_ref(), &pid]].concat());
@@ -77,7 +77,7 @@ impl Nas {
              passdb backend = smbpasswd:{directory}/state/passwd\ndisable netbios = yes\nsmb ports = 445\n\
              load printers = no\n[share]\npath = {directory}/share\nread only = no\n"
         );
-        fs::write(&settings, text).expect("its settings are written");
+        fs::write(&settings, text).expect("write the settings");
         let mut smbpasswd = Command::new("smbpasswd")
             .arg("-c")
             .arg(&settings)
@@ -88,9 +88,9 @@ impl Nas {
             .spawn()
             .expect("samba is installed: `tests/run shares` does it");
         let mut stdin = smbpasswd.stdin.take().expect("a pipe");
-        write!(stdin, "{PASSWORD}\n{PASSWORD}\n").expect("it reads its input");
+        write!(stdin, "{PASSWORD}\n{PASSWORD}\n").expect("write to stdin");
         drop(stdin);
-        assert!(smbpasswd.wait().expect("it ends").success(), "the user is created");
+        assert!(smbpasswd.wait().expect("wait for exit").success(), "the user is created");
         let arguments = ["-F".as_ref(), "-s".as_ref(), &*settings];
         self.start("smbd", &arguments);
     }
@@ -114,11 +114,12 @@ impl Nas {
     }
 
     fn start(&mut self, program: &str, arguments: &[&Path]) {
-        let log = File::create(self.directory.join(format!("{program}.out"))).expect("a log");
+        let log =
+            File::create(self.directory.join(format!("{program}.out"))).expect("create the file");
         let server = in_namespace(&self.namespace, "TERM", program)
             .args(arguments)
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("clone the handle"))
             .stderr(log)
             .spawn()
             .expect("nsenter is installed");

@@ -59,15 +59,15 @@ impl Observer {
         let directory = segment.directory().join(NAME);
         // An earlier observer's state may belong to a cluster that no longer exists.
         let _ = fs::remove_dir_all(&directory);
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("create the directory");
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &["10.77.0.2/24", "169.254.77.2/16"]);
         let settings = format!(
             "[board]\nhostname = \"{NAME}\"\ninterfaces = [\"eth0\"]\n[cluster]\nkey = \"{}\"\n",
             segment.key()
         );
-        fs::write(directory.join("bramble.toml"), settings).expect("its settings are written");
-        let log = File::create(directory.join("log")).expect("a log");
+        fs::write(directory.join("bramble.toml"), settings).expect("write the settings");
+        let log = File::create(directory.join("log")).expect("create the file");
         let supervisor = in_namespace(&namespace, "TERM", text(&test_input("BRAMBLE_BINARY")))
             .arg("daemon")
             .arg("--config")
@@ -78,7 +78,7 @@ impl Observer {
             .arg(directory.join("run"))
             .args(["--cgroup", &format!("/{namespace}")])
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("clone the handle"))
             .stderr(log)
             .spawn()
             .expect("nsenter is installed");
@@ -97,7 +97,7 @@ impl Observer {
             own_node = observer.nodes().into_iter().find(is_own);
             own_node.is_some() && observer.ready_machines().len() == machines
         });
-        let own_node = own_node.expect("it is a member").id;
+        let own_node = own_node.expect("the observer's node").id;
         // A promotion between the client's read and write causes a version conflict.
         for change in [["update", "--availability=drain"].as_slice(), &["demote"]] {
             let arguments = [["node"].as_slice(), change, &[own_node.as_str()]].concat();
@@ -310,7 +310,7 @@ impl Observer {
         let client = client.expect("the docker client is installed (tests/run installs it)");
         let running = || self.client.lock().unwrap_or_else(PoisonError::into_inner);
         *running() = Some(client.id());
-        let output = client.wait_with_output().expect("its output can be read");
+        let output = client.wait_with_output().expect("read the output");
         *running() = None;
         output
     }

@@ -29,7 +29,7 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let command =
         |program| in_namespace(&format!("{}-{NAME}", segment.namespace()), "KILL", program);
     fs::write(directory.join("broker"), "listener 1883\nallow_anonymous true\nuser root\n")
-        .expect("a file");
+        .expect("write the file");
     let servers = [("mosquitto", ["-c", "broker"]), ("busybox", ["httpd", "-f"])].map(
         |(program, arguments)| {
             command(program).args(arguments).current_dir(directory).spawn().expect(program)
@@ -45,16 +45,17 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let node = observer.machine_at(&board.address()).id;
     let topic = format!("bramble/cluster/{}/board/{node}/set/update", cluster.trim());
 
-    observer.wait("it is offered", || is_published("\"latest_version\":\"9."));
+    observer.wait("the update isoffered", || is_published("\"latest_version\":\"9."));
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
-    observer.wait("it is refused", || is_published("not signed by a key that this node trusts"));
+    observer
+        .wait("the update isrefused", || is_published("not signed by a key that this node trusts"));
     publish(trusted_key());
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
-    observer.wait("it is being installed", || is_published("\"in_progress\":true"));
+    observer.wait("the update isbeing installed", || is_published("\"in_progress\":true"));
     assert_eq!(board.wait_for_exit(BOOT * 3), ExitReason::Reset);
     board.boot();
     assert_eq!(board.slot(), Slot::B);
     for mut server in servers {
-        server.kill().and_then(|()| server.wait()).expect("it ends");
+        server.kill().and_then(|()| server.wait()).expect("wait for exit");
     }
 }

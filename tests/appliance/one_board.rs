@@ -46,7 +46,7 @@ fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     println!("kernel -> PID 1: {:.3} s", kernel / 1e3);
     let ready = console.number("API ready after").expect("the API start time");
     figures::record("boot", ready / 1e3, "s");
-    assert!(ready <= 4000.0, "it took {ready} ms");
+    assert!(ready <= 4000.0, "the boot took {ready} ms");
     let observer = Observer::join(&segment, 1);
     let node = observer.machine_at(&board.address());
     assert!(node.is_leader, "the node bootstrapped its cluster: {node:?}");

@@ -58,5 +58,5 @@ fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     assert_eq!(board.wait_for_exit(PANIC), ExitReason::Reset);
     let console = board.boot();
     is_same_member();
-    println!("after the panic it says: {:?}", console.problems());
+    println!("warnings after the panic:{:?}", console.problems());
 }

@@ -94,14 +94,14 @@ fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
         board.boot();
         // Show progress during long runs.
         let (seconds, writes) = (started.elapsed().as_secs(), history.counter);
-        println!("cut {done}, after {seconds} s: nothing lost so far, {writes} writes asked for");
+        println!("cut {done}, after {seconds} s: nothing lost so far, {writes} writes requested");
     }
     observer.wait_for_machines(1);
     history.check(&observer, cuts);
     board.cut_power();
     assert_eq!(board.card().check_data(), Ok(()), "the file system is intact");
     println!(
-        "power cuts at random moments: {cuts}, {while_booting} of them while booting; writes asked for: {}, acknowledged writes lost: 0",
+        "power cuts at random moments: {cuts}, {while_booting} of them while booting; writes requested: {}, acknowledged writes lost: 0",
         history.counter
     );
 }

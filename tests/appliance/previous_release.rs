@@ -28,7 +28,7 @@ fn the_previous_release_updates_with_the_tryboot_flag() {
 
 #[test]
 fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create a directory");
     let old =
         Card::copy(&test_input("BRAMBLE_PREVIOUS_IMAGE"), &directory.path().join("old"), None);
     let new = Card::copy(&Model::Pi3.image(), &directory.path().join("new"), None);

@@ -21,7 +21,7 @@ impl Rng {
     }
 
     pub fn within(&mut self, bound: Duration) -> Duration {
-        let milliseconds = u64::try_from(bound.as_millis()).expect("some seconds");
+        let milliseconds = u64::try_from(bound.as_millis()).expect("a short duration");
         Duration::from_millis(self.below(milliseconds))
     }
 }

@@ -32,7 +32,7 @@ fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     observer.load_busybox();
     let secret = random_hex(24);
     let file = segment.directory().join("secret");
-    fs::write(&file, &secret).expect("a file");
+    fs::write(&file, &secret).expect("write the file");
     observer.docker_with_retry(&["secret", "create", "key", file.to_str().expect("a path")]);
     let line = format!("test $(wc -c < /run/secrets/key) = {} && exec sleep 100000", secret.len());
     observer.serve("user", &["--secret", "key", "--stop-signal", "KILL"], &line);

@@ -42,7 +42,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
     ] {
         let line =
             format!("mkdir -p /data/{kind}; cat /data/known > /data/{kind}/file; sleep 100000");
-        fs::write(nas.share().join("known"), "what was there").expect("a file");
+        fs::write(nas.share().join("known"), "what was there").expect("write the file");
         serve(&observer, kind, kind, &options, &line);
         let file = nas.share().join(kind).join("file");
         observer

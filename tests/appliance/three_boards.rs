@@ -58,7 +58,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
         });
         let nodes = observer.wait_for_machine_leader(3);
         let victim = nodes.iter().find(|node| node.is_leader == lost_is_leader);
-        let victim = victim.expect("both exist").clone();
+        let victim = victim.expect("a matching node").clone();
         let content = format!("written before {} was lost", victim.hostname);
         let write = format!("echo {content} > /data/words; sync");
         run_on_with(&observer, &victim, &VOLUME, &write);
@@ -80,7 +80,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
         };
         assert_eq!(ids(&before), ids(&after), "the same members");
         let read = run_on_with(&observer, &victim, &VOLUME, "cat /data/words");
-        assert_eq!(read, content, "its volume is unchanged");
+        assert_eq!(read, content, "the volume is unchanged");
     }
 }
 
@@ -136,7 +136,7 @@ fn nodes_rejoin_their_cluster_after_a_year_without_power() {
                 "node",
                 "update",
                 "--label-add",
-                &format!("knowing={clocks_set}"),
+                &format!("clocks_set={clocks_set}"),
                 id,
             ]);
         }

@@ -27,7 +27,7 @@ pub fn write_with_header(path: &Path, key: &SecretKey, change: impl FnOnce(&mut 
     let mut file = File::open(valid_update()).expect("the valid update exists");
     let mut header = peek_head(&mut file).expect("an update");
     change(&mut header);
-    let mut out = BufWriter::new(File::create(path).expect("a file"));
+    let mut out = BufWriter::new(File::create(path).expect("create the file"));
     write_head(&mut out, &header, |bytes| sign(key, bytes)).expect("the file is written");
     io::copy(&mut file, &mut out).expect("the file is written");
     out.flush().expect("the file is written");
@@ -42,7 +42,7 @@ pub fn write_with_cmdline(path: &Path, arguments: &str) {
     let header = peek_head(&mut File::open(valid_update()).expect("the valid update exists"));
     let header = header.expect("an update");
     let header = Header { slot: content(&slot), body: content(&body), ..header };
-    let mut out = BufWriter::new(File::create(path).expect("a file"));
+    let mut out = BufWriter::new(File::create(path).expect("create the file"));
     write_head(&mut out, &header, |bytes| sign(&trusted_key(), bytes))
         .expect("the file is written");
     out.write_all(&body).and_then(|()| out.flush()).expect("the file is written");
@@ -67,7 +67,7 @@ fn slot_with(path: &Path, arguments: &str) -> Vec<u8> {
     card.write_file(Slot::A.partition(), "cmdline.txt", format!("{arguments}\n").as_bytes());
     let extent = card.extent(Slot::A.partition());
     let slot = card.read_bytes(extent.start, extent.length);
-    fs::remove_file(image).expect("a file");
+    fs::remove_file(image).expect("remove the file");
     slot
 }
 

@@ -87,7 +87,7 @@ impl Fixture {
                 if started.elapsed() > ROLLOUT_TIMEOUT {
                     observer.interrupt();
                     let output_text = client.join().expect("the client runs");
-                    panic!("the roll-out does not end: {}", all_output(&output_text));
+                    panic!("the rollout timed out: {}", all_output(&output_text));
                 }
                 if board.has_exited() {
                     assert_eq!(board.wait_for_exit(BOOT), ExitReason::Reset);
@@ -128,7 +128,7 @@ impl Fixture {
 }
 
 fn default_slot(card: &Card) -> Slot {
-    let bytes = card.read_file(SETTINGS, "autoboot.txt").expect("there is an autoboot.txt");
+    let bytes = card.read_file(SETTINGS, "autoboot.txt").expect("read autoboot.txt");
     Autoboot::parse(&bytes).expect("autoboot.txt is intact").default
 }
 
@@ -171,7 +171,7 @@ fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones
     let status = fixture.assert_committed(Slot::B);
     assert_eq!((&status["staged"], &status["failure"]), (&Value::Null, &Value::Null), "{status}");
     assert_eq!(status["backend"], "firmware");
-    fixture.observer.wait("its task is back", || fixture.observer.running(SERVICE).len() == 1);
+    fixture.observer.wait("the task restarts", || fixture.observer.running(SERVICE).len() == 1);
     let listing = all_output(&fixture.observer.try_bramble(&["os", "status"]));
     println!("{listing}");
     let board = listing.lines().find(|line| line.contains(&fixture.node.hostname));
@@ -261,7 +261,7 @@ fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
     fixture.board.cut_power();
     // Overwrite the slot, so that the update has to write every chunk.
     let extent = fixture.board.card().extent(Slot::B.partition());
-    let length = usize::try_from(extent.length).expect("it fits into memory");
+    let length = usize::try_from(extent.length).expect("a length within usize");
     fixture.board.card().overwrite(Slot::B.partition(), 0, length);
     fixture.board.boot();
     fixture.assert_committed(Slot::A);
@@ -322,7 +322,7 @@ fn cut_while_arming(fixture: &mut Fixture) {
             is_cut = true;
             board.cut_power();
             board.start();
-            println!("cut while arming: slot {} came", board.slot());
+            println!("cut while arming: slot {} booted", board.slot());
         }
         is_cut && cut_on_trial(board)
     });

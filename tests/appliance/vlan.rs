@@ -13,7 +13,7 @@ const VLAN: u16 = 5;
 fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> = (1..=3).map(|number| Machine::new(&segment, number)).collect();
-    let (untagged, tagged) = boards.split_last_mut().expect("there are three");
+    let (untagged, tagged) = boards.split_last_mut().expect("three machines");
     for (number, board) in tagged.iter_mut().enumerate() {
         board.card().configure(&format!(
             "[cluster]\nkey = \"{}\"\n[network]\nmethod = \"static\"\naddress = \"10.78.0.1{number}/24\"\nvlan = {VLAN}\n",

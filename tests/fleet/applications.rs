@@ -47,7 +47,7 @@ fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
             &format!("  {name}:\n    image: busybox\n    labels: {{service: {name}}}\n"),
         )
     });
-    fs::write(&file, labelled).expect("it is written");
+    fs::write(&file, labelled).expect("write the file");
     let file = file.to_str().expect("a path");
     lab.bramble(&["stack", "deploy", "-c", file, "shop"]);
     let (web, database) = (start_time(&lab, "web"), start_time(&lab, "db"));
@@ -81,11 +81,11 @@ fn check_watch(lab: &Lab, file: &str) {
     let mut watcher = Command::new(binary())
         .args(["stack", "deploy", "--watch", "-c", file, "shop"])
         .env("DOCKER_HOST", lab.docker_host(1))
-        .stderr(fs::File::create(&output_text).expect("it is created"))
+        .stderr(fs::File::create(&output_text).expect("create the file"))
         .spawn()
         .expect("bramble starts");
-    let before = fs::read_to_string(file).expect("it exists");
-    let write = |text: String| fs::write(file, text).expect("it is written");
+    let before = fs::read_to_string(file).expect("read the file");
+    let write = |text: String| fs::write(file, text).expect("write the file");
     let runs_as = |user: &str| {
         // The two edits cause consecutive service updates.
         let text = before.replace("content: first", &format!("content: 'for {user}'"));
@@ -105,6 +105,6 @@ fn check_watch(lab: &Lab, file: &str) {
     let process = watcher.id().to_string();
     let status = Command::new("kill").args(["-INT", &process]).status().expect("kill starts");
     assert!(status.success());
-    let exit_status = watcher.wait().expect("it ends");
+    let exit_status = watcher.wait().expect("wait for exit");
     assert!(exit_status.success(), "Ctrl-C is a clean exit: {exit_status}");
 }

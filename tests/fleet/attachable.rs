@@ -51,7 +51,7 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
         for (name, page) in
             [("web", "web"), ("pages", "web"), ("other", "other"), ("store", "kept")]
         {
-            lab.wait("they reach each other", || can_fetch(&lab, node, name, page));
+            lab.wait("containers reach each other", || can_fetch(&lab, node, name, page));
         }
     }
     let all = endpoints(&lab, 2);
@@ -59,20 +59,22 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
     assert_eq!((all.len(), addresses.len()), (3, 3), "{all:?}");
     let mut curl = lab.on_node(1, "curl");
     let page = curl.args(["--silent", "--max-time", "5", "http://10.67.0.1:8080/"]).output();
-    assert_eq!(all_output(&page.expect("curl")).trim(), "web", "its published port is reachable");
+    assert_eq!(all_output(&page.expect("curl")).trim(), "web", "the published port is reachable");
 
     let refused = lab.try_docker(2, &["run", "--rm", "--network", "closed", "busybox", "true"]);
     let expected = "Could not attach to network closed: rpc error: code = PermissionDenied desc = \
                  network closed not manually attachable";
     assert!(all_output(&refused).contains(expected), "{}", all_output(&refused));
     let refused = lab.try_docker(1, &["network", "rm", "shop"]);
-    assert!(!refused.status.success(), "it is in use");
+    assert!(!refused.status.success(), "the network is in use");
 
     run(&lab, 1, "late", &[]);
     lab.docker(1, &["network", "connect", "--alias", "shelf", "shop", "late"]);
-    lab.wait("it is reachable at once", || can_fetch(&lab, 2, "shelf", "late"));
+    lab.wait("the alias resolves", || can_fetch(&lab, 2, "shelf", "late"));
     lab.docker(1, &["network", "disconnect", "shop", "late"]);
-    lab.wait("it is removed", || !endpoints(&lab, 2).iter().any(|(name, _)| name == "late"));
+    lab.wait("the endpoint is removed", || {
+        !endpoints(&lab, 2).iter().any(|(name, _)| name == "late")
+    });
 
     // Attachments survive a daemon restart, and containers restart after a power loss.
     lab.crash(1);

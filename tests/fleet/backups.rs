@@ -39,7 +39,7 @@ fn create_service(lab: &Lab, name: &str, options: &str, more: &[&str]) -> u8 {
 fn node_of(lab: &Lab, service: &str, lost: &[u8]) -> u8 {
     let find = || lab.running(1, service).into_iter().find(|node| !lost.contains(node));
     lab.wait("the service runs", || find().is_some());
-    find().expect("it runs")
+    find().expect("a container")
 }
 
 /// Runs a shell command in a service's container.
@@ -77,11 +77,11 @@ fn destroy(lab: &Lab, node: u8) {
 fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     let lab = with_one_manager(3);
     // Not in the lab's directory: /run is a system path.
-    let uploads = tempfile::tempdir().expect("a directory");
+    let uploads = tempfile::tempdir().expect("create a directory");
     let bind = uploads.path().display();
     // All nodes of a lab see the host's files, so the bind gets a directory for each.
     let source = format!("{bind}/{{{{.Node.Hostname}}}}");
-    fs::create_dir_all(format!("{bind}/board3")).expect("a directory");
+    fs::create_dir_all(format!("{bind}/board3")).expect("create the directory");
     volume(&lab, "create db --node board3 --label room=attic");
     let options = format!(
         "{SCHEDULE} --label=com.docker.stack.namespace=shop --mount=src=db,dst=/db \
@@ -115,7 +115,7 @@ fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     volume(&lab, "restore db --latest");
     volume(&lab, &format!("restore {source} --latest"));
     assert_eq!(shell(&lab, 1, "app", "cat /db/row /up/file"), "new\nphoto");
-    assert_eq!(lab.get(1, "/volumes/db").expect("it exists")["Labels"]["room"], "attic");
+    assert_eq!(lab.get(1, "/volumes/db").expect("a response")["Labels"]["room"], "attic");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     volume(&lab, &format!("backup web --to {archive}"));
     let [whole, files] = [&dump, &archive].map(|file| fs::read(file).expect("a backup"));
     for bad in [&[][..], &whole[..whole.len() - 1], &files, b"not\nfound\n"] {
-        fs::write(&dump, bad).expect("a file");
+        fs::write(&dump, bad).expect("write the file");
         let refused = try_volume(&lab, &format!("restore db {dump}")).expect_err("bad input");
         assert!(refused.contains("invalid dump"), "{refused}");
     }
@@ -163,11 +163,11 @@ fn bad_archives_change_nothing_and_create_nothing() {
     let lab = Lab::up(1);
     lab.docker(1, &["volume", "create", "db"]);
     let (row, file) = (data(&lab, 1, "db").join("row"), lab.directory().join("db.tar"));
-    fs::write(&row, "one").expect("a file");
+    fs::write(&row, "one").expect("write the file");
     volume(&lab, &format!("backup db --to {}", file.display()));
     let whole = fs::read(&file).expect("a backup");
     for bad in [&[][..], &whole[..512], &whole[..1_025], &[0; 10_240], &b"text".repeat(1 << 20)] {
-        fs::write(&file, bad).expect("a file");
+        fs::write(&file, bad).expect("write the file");
         for name in ["db", "new"] {
             let refused = try_volume(&lab, &format!("restore {name} {}", file.display()));
             let refused = refused.expect_err("bad input");
@@ -175,11 +175,13 @@ fn bad_archives_change_nothing_and_create_nothing() {
         }
         assert_eq!(fs::read(&row).expect("it is untouched"), b"one");
         assert_eq!(
-            fs::read_dir(lab.directory().join("1/data/volumes")).expect("it exists").count(),
+            fs::read_dir(lab.directory().join("1/data/volumes"))
+                .expect("list the directory")
+                .count(),
             1
         );
     }
-    fs::write(&file, whole).expect("a file");
+    fs::write(&file, whole).expect("write the file");
     assert!(
         volume(&lab, &format!("restore new {}", file.display())).contains("created new volume")
     );
@@ -190,7 +192,7 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
     let lab = with_busybox(1);
     let [directory, disk] =
         ["adopted", "disk"].map(|it| lab.directory().join(it).display().to_string());
-    fs::create_dir(&directory).expect("a directory");
+    fs::create_dir(&directory).expect("create the directory");
     volume(&lab, &format!("create db --opt type=none --opt o=bind --opt device={directory}"));
     let options = format!(
         "--mount=src=db,dst=/db --label=bramble.backup=@yearly --label=bramble.backup.keep=1 \
@@ -207,7 +209,7 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
     assert_eq!(metric("bramble_backup_failed")[0]["value"], 1.0);
     lab.wait("a health warning", is_warned);
 
-    fs::create_dir(&disk).expect("a directory");
+    fs::create_dir(&disk).expect("create the directory");
     let legacy = "db-20261222T0300Z.tar.gz";
     shell(&lab, 1, "app", "echo legacy > /db/row");
     volume(&lab, &format!("backup db --to {disk}/{legacy}"));
@@ -222,15 +224,18 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
     for (input, row) in [(&*format!("--backup {legacy}"), "legacy"), ("--latest", "new")] {
         volume(&lab, &format!("restore db --stop {input}"));
         assert_eq!(shell(&lab, 1, "app", "cat /db/row"), row);
-        assert_eq!(fs::read_to_string(format!("{directory}/row")).expect("a file").trim(), row);
+        assert_eq!(
+            fs::read_to_string(format!("{directory}/row")).expect("read the file").trim(),
+            row
+        );
     }
 }
 
 #[test]
 fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
-    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("a directory"));
+    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("create a directory"));
     let photos = disk.path().join("photos").display().to_string();
-    fs::create_dir(&photos).expect("a directory");
+    fs::create_dir(&photos).expect("create the directory");
     let mount = format!("--mount=type=bind,src={photos},dst=/photos");
     create_service(&lab, "app", &format!("{SCHEDULE} {mount} --label=bramble.backup.keep=1"), &[]);
     let back_up = |text: &str| {
@@ -241,7 +246,7 @@ fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
     let lost = lab.bramble(&["volume", "backups", "--quiet"]);
 
     fs::rename(&photos, disk.path().join("unmounted")).expect("the disk is gone");
-    fs::create_dir(&photos).expect("its mount point");
+    fs::create_dir(&photos).expect("the mount point");
     lab.docker(1, &["service", "update", "--detach", "--force", "app"]);
     lab.wait("the bind is missing", || volume(&lab, "ls").contains("missing"));
     volume(&lab, &format!("discard {photos}"));
@@ -258,9 +263,9 @@ fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
 
 #[test]
 fn restoring_a_bind_restarts_the_containers_below_it_and_the_writers_above_it() {
-    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("a directory"));
+    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("create a directory"));
     let (root, media) = (disk.path().display(), disk.path().join("media").display().to_string());
-    fs::create_dir_all(format!("{media}/films")).expect("a directory");
+    fs::create_dir_all(format!("{media}/films")).expect("create the directory");
     std::os::unix::fs::symlink("media/films", format!("{root}/link")).expect("a link");
     create_service(&lab, "app", &format!("{SCHEDULE} --mount=type=bind,src={media},dst=/m"), &[]);
     let mounts = [
@@ -291,7 +296,7 @@ fn a_stalled_download_does_not_keep_the_application_paused() {
     let lab = with_busybox(1);
     let ticks = "while true; do echo >> /db/ticks; sleep 0.1; done";
     lab.docker(1, &["run", "--detach", "--volume=db:/db", "busybox", "sh", "-c", ticks]);
-    fs::write(data(&lab, 1, "db").join("large"), vec![7; 32 << 20]).expect("a file");
+    fs::write(data(&lab, 1, "db").join("large"), vec![7; 32 << 20]).expect("write the file");
     let mut command = Command::new(binary());
     command.env("DOCKER_HOST", lab.docker_host(1)).args(["volume", "backup", "db", "--to", "-"]);
     let mut download = command.stdout(Stdio::piped()).spawn().expect("bramble starts");
@@ -299,6 +304,6 @@ fn a_stalled_download_does_not_keep_the_application_paused() {
     let ticks = || fs::metadata(data(&lab, 1, "db").join("ticks")).map_or(0, |it| it.len());
     let before = ticks();
     lab.wait("the application resumes", || ticks() > before + 1);
-    let output = download.wait_with_output().expect("it ends");
+    let output = download.wait_with_output().expect("wait for exit");
     assert!(output.status.success() && output.stdout.len() > 32 << 20);
 }

@@ -84,7 +84,7 @@ fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
     assert_eq!(output_text.trim().lines().count(), 1, "{output_text}");
     // The task runs as soon as a node satisfies its constraint.
     lab.docker(1, &["node", "update", "--label-add", "room=kitchen", "board2"]);
-    lab.wait("it runs in the kitchen", || lab.running(1, "picky") == [2]);
+    lab.wait("the task runs on the labelled node", || lab.running(1, "picky") == [2]);
 }
 
 #[test]
@@ -100,14 +100,14 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
         fs::write(&path, content).expect("the file is written");
         let output = lab.try_bramble(&["image", "load", path.to_str().expect("a path")]);
         assert!(!output.status.success(), "{content:?}: {}", all_output(&output));
-        assert!(!output.stderr.is_empty(), "it reports the cause");
+        assert!(!output.stderr.is_empty(), "the cause is reported");
     }
     assert_eq!(lab.docker(1, &["images", "--quiet"]).trim(), "");
 }
 
 #[test]
 fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create a directory");
     let config = directory.path().join("bramble.toml");
     for (text, word) in
         [("[cluster]\nkeey = 1\n", "keey"), ("[cluster]\nkey = \"abc\"\n", "64 hexadecimal digits")]

@@ -17,10 +17,10 @@ fn context(lab: &Lab, name: &str, files: &[(&str, &str)]) -> PathBuf {
     let directory = lab.directory().join("contexts").join(name);
     for (path, content) in files {
         let path = directory.join(path);
-        fs::create_dir_all(path.parent().expect("a directory")).expect("a directory");
-        fs::write(&path, content).expect("a file");
+        fs::create_dir_all(path.parent().expect("a directory")).expect("create the directory");
+        fs::write(&path, content).expect("write the file");
         let mode = if content.starts_with("#!") { 0o755 } else { 0o644 };
-        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("a file");
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("set the mode");
     }
     directory
 }
@@ -108,7 +108,7 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
     let endless = context(&lab, "endless", &[("Dockerfile", file)]);
     let mut client = client(&lab, &[], &endless).stdout(Stdio::null()).spawn().expect("a client");
     lab.wait("the command runs", || !lab.container_processes(1).is_empty());
-    client.kill().and_then(|()| client.wait()).expect("it ends");
+    client.kill().and_then(|()| client.wait()).expect("wait for exit");
     lab.wait("the command exits too", || lab.container_processes(1).is_empty());
     let mounts = format!("/proc/{}/mounts", lab.supervisor(1));
     lab.wait("nothing stays mounted", || {

@@ -88,7 +88,7 @@ fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let seed = figures::length("BRAMBLE_CHAOS_SEED", now);
     let duration =
         Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));
-    println!("to have the same faults again: --seed {seed}");
+    println!("to replay these faults: --seed {seed}");
     let lab = with_busybox(figures::length("BRAMBLE_CHAOS_BOARDS", 5));
     let disks: Vec<Disk> = (1..=lab.nodes).map(|it| Disk::attach(&lab, it, MEBIBYTES)).collect();
     let clients = Clients::new(&lab);
@@ -158,8 +158,8 @@ fn run_rounds(
         drop(write_pause);
         let [acknowledged, refused, unknown] = clients.history().outcome_counts;
         println!(
-            "{:.0} s: {rounds} blows; changes: {acknowledged} acknowledged, {refused} refused, {unknown} \
-             open; {} reads; {} faults found",
+            "{:.0} s: {rounds} rounds; changes: {acknowledged} acknowledged, {refused} refused, {unknown} \
+             unknown; {} reads; {} violations",
             started.elapsed().as_secs_f64(),
             clients.reads.load(Ordering::Relaxed),
             clients.violations().len()
@@ -167,11 +167,11 @@ fn run_rounds(
     }
     recovery_times.sort_by(f64::total_cmp);
     println!(
-        "at rest {} times, the median after {:.2} s",
+        "converged {} times, median {:.2} s",
         recovery_times.len(),
         recovery_times[recovery_times.len() / 2]
     );
-    println!("without a service, after the first blows and in the end: {usage:?}");
+    println!("idle usage after the first and the last round: {usage:?}");
     clients.report(Usage::drift(usage[0], usage[usage.len() - 1]));
     let benchmark = "chaos-recovery";
     figures::record(benchmark, recovery_times.last().copied().unwrap_or_default(), "s");
@@ -182,7 +182,7 @@ fn find_panic(lab: &Lab, node: u8) -> Option<String> {
     let log = fs::read(lab.directory().join(node.to_string()).join("log")).unwrap_or_default();
     let log = String::from_utf8_lossy(&log);
     let is_panic = |line: &&str| line.contains("panicked at") || line.contains("stack overflow");
-    log.lines().find(is_panic).map(|line| format!("board {node}: {line}"))
+    log.lines().find(is_panic).map(|line| format!("node {node}: {line}"))
 }
 
 fn save_logs(lab: &Lab, seed: u64) -> String {
@@ -193,5 +193,6 @@ fn save_logs(lab: &Lab, seed: u64) -> String {
         fs::copy(lab.directory().join(&node).join("log"), Path::new(&directory).join(node + ".log"))
     };
     let copied: Result<Vec<u64>, _> = (1..=lab.nodes).map(copy).collect();
-    copied.map_or_else(|error| format!("no folder: {error}"), |_| directory.display().to_string())
+    copied
+        .map_or_else(|error| format!("no directory: {error}"), |_| directory.display().to_string())
 }

@@ -25,7 +25,10 @@ fn write_image(lab: &Lab, seconds: &str) -> String {
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
         .directory("tmp", 0o1777)
         .command(["/bin/busybox", "sleep", seconds])
-        .write_archive(&"box".parse().expect("a name"), File::create(&archive).expect("a file"))
+        .write_archive(
+            &"box".parse().expect("a name"),
+            File::create(&archive).expect("create the file"),
+        )
         .expect("these tests need the package busybox-static");
     archive.display().to_string()
 }
@@ -116,7 +119,7 @@ fn a_pulled_tag_follows_its_registry_and_an_assigned_tag_does_not() {
     const IMAGE: &str = "127.0.0.1:5001/box:latest";
     let lab = Lab::up(2);
     let directory = lab.directory().join("registry");
-    fs::create_dir(&directory).expect("a directory");
+    fs::create_dir(&directory).expect("create the directory");
     let config = registry::configure(&directory, "127.0.0.1:5001", "");
     let servers = [1, 2].map(|node| {
         let mut server = lab.on_node(node, "docker-registry");

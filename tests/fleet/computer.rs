@@ -46,7 +46,7 @@ impl Computer {
 
     /// Issues client credentials for it.
     pub fn issue_credential(&self, lab: &Lab, name: &str, extra: &[&str]) -> String {
-        fs::create_dir_all(&self.directory).expect("it has a directory");
+        fs::create_dir_all(&self.directory).expect("create the directory");
         let directory = self.bundle(name);
         let directory = directory.to_str().expect("a path");
         let add = ["cluster", "access", "add", name, "--out", directory];
@@ -90,7 +90,7 @@ impl Computer {
 
     /// Opens idle connections to a node's public ports, round-robin.
     pub fn open_connections(&self, node: u8, count: usize) -> Vec<TcpStream> {
-        let network = fs::File::open(&self.network).expect("it has a network");
+        let network = fs::File::open(&self.network).expect("open the namespace");
         let connect = move || {
             let kind = Some(LinkNameSpaceType::Network);
             move_into_link_name_space(network.as_fd(), kind).expect("the thread is on its network");
@@ -98,7 +98,7 @@ impl Computer {
             let connect = |port| TcpStream::connect((format!("10.67.0.{node}"), port));
             ports.map(|port| connect(port).expect("the node listens")).collect()
         };
-        std::thread::spawn(connect).join().expect("it has connected")
+        std::thread::spawn(connect).join().expect("join the thread")
     }
 
     /// Whether a node accepts this client certificate. The server's is not verified.

@@ -18,7 +18,10 @@ fn lab_with_box() -> Lab {
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
         .directory("tmp", 0o1777)
         .command(["/bin/busybox", "sleep", "1000"])
-        .write_archive(&"box".parse().expect("a name"), File::create(&archive).expect("a file"))
+        .write_archive(
+            &"box".parse().expect("a name"),
+            File::create(&archive).expect("create the file"),
+        )
         .expect("these tests need the package busybox-static");
     lab.docker(1, &["load", "-i", archive.to_str().expect("a path")]);
     lab.docker(
@@ -75,21 +78,21 @@ fn echoed_bytes(lab: &Lab, node: u8, bytes: usize) -> usize {
         .expect("a docker client");
     let mut input = client.stdin.take().expect("a pipe");
     let writer = std::thread::spawn(move || input.write_all(&vec![7; bytes]));
-    let output = client.wait_with_output().expect("it ends");
-    writer.join().expect("no panic").expect("it is read");
+    let output = client.wait_with_output().expect("wait for exit");
+    writer.join().expect("join the thread").expect("write the input");
     output.stdout.len()
 }
 
 /// Copies files to and from the container's root file system and a volume.
 fn check_copy(lab: &Lab, node: u8) {
     let (source, copy) = (lab.directory().join("in"), lab.directory().join("out"));
-    fs::write(&source, "text").expect("a file");
+    fs::write(&source, "text").expect("write the file");
     for directory in ["/tmp", "/data"] {
         let target = format!("box:{directory}/");
         lab.docker(node, &["cp", source.to_str().expect("a path"), &target]);
         lab.docker(node, &["cp", &format!("{target}in"), copy.to_str().expect("a path")]);
-        assert_eq!(fs::read_to_string(&copy).expect("it was copied"), "text");
-        fs::remove_file(&copy).expect("it exists");
+        assert_eq!(fs::read_to_string(&copy).expect("read the file"), "text");
+        fs::remove_file(&copy).expect("remove the file");
     }
 }
 
@@ -104,6 +107,6 @@ fn a_missing_bind_source_is_created_on_the_data_partition() {
     let copied = lab.directory().join("copied");
     lab.docker(1, &["cp", "box:/data/file", copied.to_str().expect("a path")]);
     for file in [stored, copied] {
-        assert_eq!(fs::read_to_string(file).expect("it exists"), "text\n");
+        assert_eq!(fs::read_to_string(file).expect("read the file"), "text\n");
     }
 }

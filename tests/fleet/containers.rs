@@ -22,7 +22,7 @@ fn lab_with_shell() -> Lab {
         image = image.symlink(&format!("bin/{applet}"), "busybox");
     }
     let archive = lab.directory().join("shell.tar");
-    let file = File::create(&archive).expect("a file");
+    let file = File::create(&archive).expect("create the file");
     image
         .write_archive(&"shell".parse().expect("a name"), file)
         .expect("these tests need the package busybox-static");
@@ -41,9 +41,9 @@ fn run_with_input(lab: &Lab, arguments: &[&str], input: &str) -> Output {
         .spawn()
         .expect("a docker client");
     let mut stdin = client.stdin.take().expect("a pipe");
-    stdin.write_all(input.as_bytes()).expect("it reads its input");
+    stdin.write_all(input.as_bytes()).expect("write to stdin");
     drop(stdin);
-    client.wait_with_output().expect("it ends")
+    client.wait_with_output().expect("wait for exit")
 }
 
 fn inspect(lab: &Lab, name: &str, format: &str) -> String {
@@ -59,13 +59,13 @@ fn check_detach_keys(lab: &Lab) {
         .stdout(Stdio::null())
         .spawn()
         .expect("these tests need `script`");
-    lab.wait("it runs", || lab.docker(1, &["ps", "--quiet"]).lines().count() == 1);
+    lab.wait("the container runs", || lab.docker(1, &["ps", "--quiet"]).lines().count() == 1);
     // The terminal swallows Ctrl-Q until the client enables raw mode.
-    lab.wait("it leaves", || {
+    lab.wait("the client detaches", || {
         let result = client.stdin.as_mut().expect("a pipe").write_all(b"\x10\x11");
         result.is_err() || client.try_wait().expect("a client").is_some()
     });
-    client.wait().expect("it has detached");
+    client.wait().expect("wait for exit");
     assert_eq!(inspect(lab, "left", "{{.State.Status}}"), "running");
     lab.docker(1, &["rm", "--force", "left"]);
 }
@@ -100,7 +100,7 @@ fn a_container_persists_until_it_is_removed() {
         &["run", "-d", "--name", "one", "--stop-timeout", "0", "shell", "sh", "-c", line],
     );
     assert_eq!(id.trim().len(), 64);
-    lab.wait("it logs output", || lab.docker(1, &["logs", "one"]) == "run\n");
+    lab.wait("the container logs output", || lab.docker(1, &["logs", "one"]) == "run\n");
     let conflict = lab.try_docker(1, &["create", "--name", "one", "shell"]);
     assert!(
         all_output(&conflict).contains("is already in use by container"),
@@ -112,7 +112,7 @@ fn a_container_persists_until_it_is_removed() {
     assert_eq!(lab.docker(1, &["ps", "--quiet"]), "");
     lab.docker(1, &["start", "one"]);
     // Its files and logs persist.
-    lab.wait("it logs again", || lab.docker(1, &["logs", "one"]) == "run\nrun\nrun\n");
+    lab.wait("the container logs again", || lab.docker(1, &["logs", "one"]) == "run\nrun\nrun\n");
     lab.docker(1, &["pause", "one"]);
     assert!(lab.docker(1, &["ps", "--format", "{{.Status}}"]).contains("(Paused)"));
     lab.docker(1, &["unpause", "one"]);
@@ -126,7 +126,7 @@ fn a_container_persists_until_it_is_removed() {
     lab.wait("the next daemon responds", || status(&lab).stdout == b"other\n");
     assert_eq!(inspect(&lab, "other", "{{.State.Pid}} {{.State.StartedAt}}"), before);
     lab.docker(1, &["kill", "other"]);
-    lab.wait("its exit is recorded", || inspect(&lab, "other", "{{.State.ExitCode}}") == "137");
+    lab.wait("the exit is recorded", || inspect(&lab, "other", "{{.State.ExitCode}}") == "137");
     lab.docker(1, &["rm", &id.trim()[..12]]);
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
 }
@@ -143,7 +143,7 @@ fn restart_policies_apply_after_an_exit_and_a_node_restart() {
     run("always", "lasting", "exec sleep 1000");
     run("unless-stopped", "stopped", "exec sleep 1000");
     run("no", "single", "exec sleep 1000");
-    lab.wait("it has failed often enough", || {
+    lab.wait("the restart limit is reached", || {
         let state = "{{.State.Status}} {{.RestartCount}} {{.State.ExitCode}}";
         inspect(&lab, "failing", state) == "exited 2 3"
     });

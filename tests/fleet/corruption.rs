@@ -59,7 +59,7 @@ fn each_truncated_file_is_survived_and_reported() {
 fn all_state_files_emptied_at_once_are_survived() {
     let node = Node::populate();
     for file in node.state_files() {
-        fs::write(node.data.join(file), "").expect("a file");
+        fs::write(node.data.join(file), "").expect("write the file");
     }
     assert!(!node.start_and_check().is_empty());
     for file in ["damaged/peering/identity", "damaged/images/index", "networks.json.corrupt"] {
@@ -104,10 +104,10 @@ fn a_corrupt_autolock_file_is_not_mistaken_for_a_wrong_key() {
     let key = lab.docker(1, &["swarm", "unlock-key", "--quiet"]);
     let path = lab.directory().join("1/data").join(LOCK);
     lab.wait("the log is locked", || path.exists());
-    let intact = fs::read(&path).expect("a file");
+    let intact = fs::read(&path).expect("read the file");
     let restart_with = |bytes: &[u8]| {
         lab.kill(1);
-        fs::write(&path, bytes).expect("a file");
+        fs::write(&path, bytes).expect("write the file");
         start(&lab);
         lab.wait("the API responds", || lab.get(1, "/info").is_some());
         warnings(&lab)
@@ -184,12 +184,12 @@ impl Node {
                 swarm["RootRotationInProgress"] == false
                     && data.join("peering/cluster-key").exists()
             });
-            fs::write(data.join("peering/clock"), SAVED_CLOCK).expect("a file");
-            fs::write(data.join("volumes/album/delivery.json"), "{}").expect("a file");
+            fs::write(data.join("peering/clock"), SAVED_CLOCK).expect("write the file");
+            fs::write(data.join("volumes/album/delivery.json"), "{}").expect("write the file");
         });
         // What a kill during a write leaves behind.
         let membership = node.intact.join("peering/membership");
-        fs::copy(&membership, membership.with_extension("new")).expect("a file");
+        fs::copy(&membership, membership.with_extension("new")).expect("copy the data");
         for file in EXPECTED {
             assert!(node.intact.join(file).is_file(), "{file} is missing");
         }
@@ -230,9 +230,9 @@ impl Node {
     fn corrupt(&self, file: &Path, corrupt: fn(&[u8]) -> Vec<u8>) -> (Vec<u8>, Vec<u8>) {
         fs::remove_dir_all(&self.data).expect("the node is stopped");
         copy(&self.intact, &self.data);
-        let before = fs::read(self.data.join(file)).expect("a file");
+        let before = fs::read(self.data.join(file)).expect("read the file");
         let after = corrupt(&before);
-        fs::write(self.data.join(file), &after).expect("a file");
+        fs::write(self.data.join(file), &after).expect("write the file");
         (before, after)
     }
 
@@ -306,7 +306,7 @@ fn push_artifact(lab: &Lab) {
 /// The regular files below a directory, relative to it.
 fn files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(directory).expect("a directory") {
+    for entry in fs::read_dir(directory).expect("list the directory") {
         let entry = entry.expect("an entry");
         let (name, kind) = (PathBuf::from(entry.file_name()), entry.file_type().expect("a type"));
         if kind.is_dir() {

@@ -41,7 +41,7 @@ fn extract_identity(lab: &Lab, node: u8, directory: &Path) -> (PathBuf, PathBuf)
     let (certificate_path, key_path) = (directory.join("node.pem"), directory.join("node-key.pem"));
     let raw = directory.join("raw");
     let convert = |kind: &str, bytes: &[u8], to: &Path| {
-        fs::write(&raw, bytes).expect("it is written");
+        fs::write(&raw, bytes).expect("write the file");
         let (from, to) = (raw.to_str().expect("a path"), to.to_str().expect("a path"));
         openssl(&[kind, "-inform", "DER", "-in", from, "-out", to]);
     };
@@ -86,7 +86,7 @@ fn check_top(lab: &Lab, computer: &Computer) {
         let result = child.stdin.as_mut().expect("a pipe").write_all(b"q");
         result.is_err() || child.try_wait().expect("a child").is_some()
     });
-    let output = child.wait_with_output().expect("it has exited");
+    let output = child.wait_with_output().expect("wait for exit");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("board4") && text.contains("web"), "{text}");
 }
@@ -143,7 +143,7 @@ fn client_credentials_work_until_they_are_revoked() {
     let create = ["service", "create", "--name", "web", "--network", "host", "whoami"];
     let created = computer.try_docker(2, "laptop", &create);
     assert!(created.status.success(), "{}", all_output(&created));
-    lab.wait("its log is read remotely", || {
+    lab.wait("the log is read remotely", || {
         let logs = computer.try_docker(4, "laptop", &["service", "logs", "web"]);
         all_output(&logs).contains("listening on 0.0.0.0:8000")
     });

@@ -35,31 +35,33 @@ type Fault = fn(&Fixture);
 
 /// The faults, in the order that CI injects them.
 const KINDS: &[(&str, Fault)] = &[
-    ("its volume moves to another board", |fixture| {
+    ("volume migration", |fixture| {
         let (_, to) = fixture.pick_nodes();
         fixture.bramble(to, &["volume", "move", "db", &format!("board{to}")]);
-        fixture.lab.wait("it runs on the target node", || fixture.current_node() == Some(to));
+        fixture
+            .lab
+            .wait("the database runs on the target node", || fixture.current_node() == Some(to));
     }),
-    ("its board loses power", |fixture| {
+    ("power cut", |fixture| {
         let (node, _) = fixture.pick_nodes();
         fixture.lab.kill(node);
         fixture.lab.start(node);
     }),
-    ("the daemon crashes while the volume leaves", |fixture| {
+    ("daemon crash on the migration source", |fixture| {
         let (from, to) = fixture.pick_nodes();
         let migration = fixture.spawn(to, &["volume", "move", "db", &format!("board{to}")]);
         thread::sleep(Duration::from_millis(fixture.random_below(600)));
         fixture.lab.crash(from);
         drop(migration.wait_with_output());
     }),
-    ("it is drained", |fixture| {
+    ("node drain", |fixture| {
         let (node, witness) = fixture.pick_nodes();
         let (name, set) = (format!("board{node}"), ["node", "update", "--availability"]);
         fixture.bramble(witness, &[&set[..], &["drain", &name]].concat());
-        fixture.lab.wait("it has stopped", || fixture.servers().is_empty());
+        fixture.lab.wait("the database stops", || fixture.servers().is_empty());
         fixture.bramble(witness, &[&set[..], &["active", &name]].concat());
     }),
-    ("the board that the volume goes to loses power", |fixture| {
+    ("power cut on the migration destination", |fixture| {
         let (from, to) = fixture.pick_nodes();
         let migration = fixture.spawn(from, &["volume", "move", "db", &format!("board{to}")]);
         thread::sleep(Duration::from_millis(fixture.random_below(600)));
@@ -67,13 +69,13 @@ const KINDS: &[(&str, Fault)] = &[
         fixture.lab.start(to);
         drop(migration.wait_with_output());
     }),
-    ("the cable of its board is pulled", |fixture| {
+    ("link outage", |fixture| {
         let (node, _) = fixture.pick_nodes();
         fixture.lab.cut(node);
         thread::sleep(Duration::from_millis(1_000 + fixture.random_below(3_000)));
         fixture.lab.heal(node);
     }),
-    ("it is backed up, killed, and restored", |fixture| {
+    ("backup, kill and restore", |fixture| {
         let (_, witness) = fixture.pick_nodes();
         let file = fixture.lab.directory().join("db.tar.zst");
         let file = file.to_str().expect("a path");
@@ -85,7 +87,7 @@ const KINDS: &[(&str, Fault)] = &[
             fixture.bramble(witness, &["volume", "restore", "--stop", "db", file]);
         });
     }),
-    ("its service is updated", |fixture| {
+    ("service update", |fixture| {
         let (_, witness) = fixture.pick_nodes();
         // Wait for the update, or the old task's rows would count for the new one.
         let update = ["service", "update", "--update-monitor=1s", "--force", "--quiet", "db"];
@@ -101,9 +103,9 @@ const KINDS: &[(&str, Fault)] = &[
         }
         drop(migration.wait_with_output());
     }),
-    ("the daemon of its board crashes", |fixture| fixture.lab.crash(fixture.pick_nodes().0)),
-    ("its process is killed", Fixture::kill_server),
-    ("it is scaled to nothing and back", |fixture| {
+    ("daemon crash", |fixture| fixture.lab.crash(fixture.pick_nodes().0)),
+    ("process kill", Fixture::kill_server),
+    ("scale to zero and back", |fixture| {
         let (_, witness) = fixture.pick_nodes();
         for replicas in ["db=0", "db=1"] {
             fixture.lab.docker(witness, &["service", "scale", "--detach", replicas]);
@@ -148,12 +150,12 @@ fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
         );
     }
     let rows = fixture.load.stop();
-    let mut database = Database::connect(&fixture.sockets()).expect("it exists");
+    let mut database = Database::connect(&fixture.sockets()).expect("connect");
     for row in 0..rows {
         let value = database.query(&["GET", &format!("row:{row}")]);
         assert_eq!(value.as_deref(), Some(row.to_string().as_str()), "row {row} of {rows} is lost");
     }
-    println!("{rows} rows, all there");
+    println!("{rows} rows verified");
 }
 
 impl Fixture {
@@ -188,8 +190,8 @@ impl Fixture {
 
     /// The node that runs the database, and one that does not.
     fn pick_nodes(&self) -> (u8, u8) {
-        self.lab.wait("it runs", || self.current_node().is_some());
-        let current = self.current_node().expect("it runs");
+        self.lab.wait("the database runs", || self.current_node().is_some());
+        let current = self.current_node().expect("a running task");
         let others: Vec<u8> = (1..=self.lab.nodes).filter(|node| *node != current).collect();
         let other =
             usize::try_from(self.random_below(others.len() as u64)).expect("a small number");
@@ -272,7 +274,7 @@ fn sockets(lab: &Lab) -> Vec<PathBuf> {
 /// The PIDs of all database servers in a lab, on any node and volume.
 fn servers(lab: &Path) -> BTreeSet<u32> {
     let lab = lab.file_name().and_then(|name| name.to_str()).expect("a name");
-    let processes = fs::read_dir("/proc").expect("it exists").flatten();
+    let processes = fs::read_dir("/proc").expect("list the directory").flatten();
     let processes = processes.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
     let is_server = |process: &u32| {
         let read = |file: &str| fs::read(format!("/proc/{process}/{file}")).unwrap_or_default();
@@ -359,7 +361,7 @@ impl Load {
     fn stop(&self) -> u64 {
         self.shared.should_stop.store(true, Ordering::SeqCst);
         let _guard = self.shared.write_lock.lock().expect("a lock");
-        self.check("in the end");
+        self.check("final check");
         self.acknowledged()
     }
 }

@@ -50,7 +50,7 @@ fn plant_in_log(lab: &Lab, node: u8, text: &str) {
 
 /// Runs `bramble doctor` and returns its output and the unpacked bundle, by path below its root.
 fn doctor(lab: &Lab) -> (String, BTreeMap<String, String>) {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create a directory");
     let bundle = directory.path().join("bundle.tar.gz");
     let arguments = ["doctor", "--output", bundle.to_str().expect("a path")];
     let output = lab.bramble(&arguments);
@@ -117,7 +117,7 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
 
     let followed = lab.directory().join("followed");
     let mut follow = remote("admin", "node logs --follow --tail 1 board2");
-    follow.stdout(fs::File::create(&followed).expect("a file")).stderr(Stdio::null());
+    follow.stdout(fs::File::create(&followed).expect("create the file")).stderr(Stdio::null());
     let mut follower = follow.spawn().expect("bramble starts");
     let output = || fs::read_to_string(&followed).expect("text");
     lab.wait("the last line arrives", || !output().is_empty());
@@ -182,7 +182,7 @@ fn the_bundle_contains_no_planted_secret() {
     lab.wait_until_ready();
     let file = lab.directory().join("document");
     for (kind, content) in [("secret", "canary-secret-data"), ("config", "a: canary-config-data")] {
-        fs::write(&file, content).expect("it is written");
+        fs::write(&file, content).expect("write the file");
         let line = format!("{kind} create --label a=canary-{kind}-label one {}", file.display());
         lab.docker(1, &words(&line));
     }
@@ -248,7 +248,7 @@ fn serve_older_release(socket: &Path) {
 
 #[test]
 fn an_older_release_is_named_as_the_cause() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("create a directory");
     let socket = directory.path().join("old.sock");
     serve_older_release(&socket);
     for line in ["node logs pi-2", "doctor"] {
@@ -257,5 +257,9 @@ fn an_older_release_is_named_as_the_cause() {
         let message = failure(&bramble.output().expect("bramble starts"));
         assert!(message.contains("the connected node runs an older release"), "{message}");
     }
-    assert_eq!(fs::read_dir(&directory).expect("a directory").count(), 1, "no bundle is written");
+    assert_eq!(
+        fs::read_dir(&directory).expect("list the directory").count(),
+        1,
+        "no bundle is written"
+    );
 }

@@ -51,7 +51,7 @@ impl Disk {
         let filler = filler.expect("a file");
         let mut step = self.free().saturating_sub(remaining);
         while step >= BLOCK {
-            let end = filler.metadata().expect("it exists").len();
+            let end = filler.metadata().expect("stat the file").len();
             let free = self.free().saturating_sub(remaining);
             if free < step || fallocate(&filler, FallocateFlags::empty(), end, step).is_err() {
                 step /= 2;
@@ -80,13 +80,13 @@ impl Disk {
     }
 
     pub fn free(&self) -> u64 {
-        let disk = statvfs(&self.directory).expect("it is mounted");
+        let disk = statvfs(&self.directory).expect("a mounted disk");
         disk.f_bavail * disk.f_frsize
     }
 
     /// Erases the node's data, to simulate a new SD card. The node must be powered off.
     pub fn wipe(&self) {
-        for entry in fs::read_dir(&self.directory).expect("it is mounted").flatten() {
+        for entry in fs::read_dir(&self.directory).expect("a mounted disk").flatten() {
             run("rm", &["-rf"], &[&entry.path()]);
         }
     }

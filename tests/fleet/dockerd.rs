@@ -47,9 +47,9 @@ impl Dockerd {
 
     fn spawn(command: &mut Command) -> Self {
         let directory = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("create the directory");
         let path = |name: &str| directory.join(name).display().to_string();
-        let log = File::create(directory.join("log")).expect("a file");
+        let log = File::create(directory.join("log")).expect("create the file");
         let daemon = command
             .args(["--data-root", &path("data"), "--exec-root", &path("exec")])
             .args(["--pidfile", &path("pid"), "--host", &format!("unix://{}", path("sock"))])

@@ -31,7 +31,7 @@ pub(crate) struct Registry {
 impl Registry {
     pub(crate) fn attach(lab: &Lab) -> Self {
         let computer = Computer::attach(lab);
-        fs::create_dir_all(&computer.directory).expect("a directory");
+        fs::create_dir_all(&computer.directory).expect("create the directory");
         let config = registry::configure(&computer.directory, REGISTRY, "");
         let mut server = computer.command("docker-registry");
         server.arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null());
@@ -41,7 +41,7 @@ impl Registry {
             let path = lab.directory().join(node.to_string()).join("bramble.toml");
             let config = fs::read_to_string(&path).expect("the node has a configuration");
             let extra = format!("\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n");
-            fs::write(&path, config + &extra).expect("it can be written");
+            fs::write(&path, config + &extra).expect("write the file");
             lab.kill(node);
             lab.start(node);
         }
@@ -62,12 +62,12 @@ impl Registry {
     pub(crate) fn push(&self, lab: &Lab, name: &str, image: ImageBuilder, bytes: u64) {
         let (archive, data) =
             (self.computer.directory.join(name), self.computer.directory.join("data"));
-        let mut random = File::open("/dev/urandom").expect("it exists").take(bytes);
-        let mut file = File::create(&data).expect("a file");
-        std::io::copy(&mut random, &mut file).expect("there is space");
+        let mut random = File::open("/dev/urandom").expect("open the file").take(bytes);
+        let mut file = File::create(&data).expect("create the file");
+        std::io::copy(&mut random, &mut file).expect("copy the data");
         let image = image.file("/data", FileContent::Copy(data), 0o644);
-        let file = File::create(&archive).expect("a file");
-        image.write_archive(&name.parse().expect("a name"), file).expect("there is space");
+        let file = File::create(&archive).expect("create the file");
+        image.write_archive(&name.parse().expect("a name"), file).expect("write the archive");
         lab.wait("the registry accepts an image", || {
             let mut copy = self.computer.command("skopeo");
             copy.args([
@@ -84,7 +84,7 @@ impl Registry {
             }
             output.status.success()
         });
-        fs::remove_file(archive).expect("it was written");
+        fs::remove_file(archive).expect("remove the file");
     }
 
     /// Limits the bandwidth to the nodes.
@@ -125,15 +125,15 @@ fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
         let create =
             ["service", "create", "--detach", "--quiet", "--network", "host", "--name", name];
         lab.docker(1, &[&create[..], extra, &[&image]].concat());
-        lab.wait("it runs", || lab.running(1, name).len() == count).as_secs_f64()
+        lab.wait("the service runs", || lab.running(1, name).len() == count).as_secs_f64()
     };
     let one = took("one", &["--constraint", "node.hostname==board2"], 1);
     lab.docker(1, &["service", "rm", "one"]);
     let before = registry.sent();
     let all = took("all", &["--mode", "global"], 5);
     let sent = registry.sent() - before;
-    println!("one board: {one:.1} s, five: {all:.1} s");
-    let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("it exists").len() as f64;
+    println!("one node: {one:.1} s, five: {all:.1} s");
+    let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("stat the file").len() as f64;
     let benchmark = "pull-traffic";
     figures::record(benchmark, sent / size, "times");
     let benchmark = "pull-five-nodes";
@@ -150,7 +150,7 @@ fn pulling_a_large_image_uses_little_memory() {
     let pids = lab.node_processes(1);
     let resident = || {
         let usage_of = |pid: &u32| {
-            let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("it is running");
+            let text = fs::read_to_string(format!("/proc/{pid}/status")).expect("read the file");
             let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
             let number = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
             number.expect("procfs is readable") / 1024.0

@@ -19,7 +19,10 @@ fn lab_with_image() -> Lab {
     ImageBuilder::new()
         .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
         .entrypoint(["/bin/busybox", "false"])
-        .write_archive(&"base".parse().expect("a name"), File::create(&archive).expect("a file"))
+        .write_archive(
+            &"base".parse().expect("a name"),
+            File::create(&archive).expect("create the file"),
+        )
         .expect("these tests need the package busybox-static");
     lab.docker(1, &["load", "-i", archive.to_str().expect("a path")]);
     lab.docker(1, &["create", "--name", "base", "base"]);

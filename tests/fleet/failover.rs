@@ -20,7 +20,7 @@ fn measure_failover(choose: impl Fn(u8, u8) -> bool, benchmark: &str) {
             let nodes = lab.running(1, "web");
             nodes.len() == 6 && (1..=3).all(|node| nodes.contains(&node))
         });
-        let leader = lab.leader(1).expect("there is a leader");
+        let leader = lab.leader(1).expect("a leader");
         let victim = (1..=3).find(|node| choose(*node, leader)).expect("a node to cut");
         let witness = (1..=3).find(|node| *node != victim).expect("a node that stays");
         let cut = Instant::now();
@@ -56,7 +56,7 @@ fn replicas_of_a_lost_leader_run_elsewhere() {
 fn a_brief_outage_restarts_nothing_and_the_heartbeat_period_delays_failover() {
     // Of two nodes only one is a manager, so no election interferes.
     let mut project = Project::new(2);
-    project.node = project.lab.leader(1).expect("there is a leader");
+    project.node = project.lab.leader(1).expect("a leader");
     let (lab, manager, worker) = (&project.lab, project.node, 3 - project.node);
     let create = "docker service create --detach --name";
     // The replacement of `pinned` finds no node, and that of `slow` never becomes healthy.
@@ -135,7 +135,8 @@ fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let lab = busy_node();
     let before = lab.container_processes(1);
     let own = lab.node_processes(1);
-    let daemon = own.iter().find(|pid| **pid != lab.supervisor(1)).expect("it runs").to_string();
+    let daemon =
+        own.iter().find(|pid| **pid != lab.supervisor(1)).expect("a container").to_string();
     let stopped = Command::new("kill").args(["-STOP", &daemon]).status();
     assert!(stopped.expect("kill is installed").success());
     lab.wait("another daemon responds", || {

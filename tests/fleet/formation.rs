@@ -28,7 +28,7 @@ fn five_nodes_started_within_a_second_form_one_cluster_each_time() {
     for time in 1..=times {
         // `lab up` returns only when every node reports all five as Ready.
         drop(Lab::up(5));
-        println!("cluster {time} of {times} was one");
+        println!("cluster {time} of {times} formed");
     }
 }
 

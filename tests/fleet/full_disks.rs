@@ -40,7 +40,7 @@ fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() 
     });
     assert!(output_text.contains("disk") && output_text.contains("full"), "{output_text}");
     lab.docker(2, &["service", "rm", "one"]);
-    let leader = lab.leader(1).expect("there is a leader");
+    let leader = lab.leader(1).expect("a leader");
     let witness = leader % 3 + 1;
     lab.kill(leader);
     lab.wait("a new leader accepts a removal", || {

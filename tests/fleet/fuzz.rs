@@ -62,8 +62,8 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
     lab.docker(1, &["run", "--detach", "--interactive", "--name", "cat", "busybox", "cat"]);
     let requests: Vec<(String, Value, Vec<String>)> = serde_json::from_str(REQUESTS).expect("JSON");
     let uploads = uploads(&lab);
-    let daemon = lab.daemon(1).expect("it runs");
-    let open = || fs::read_dir(format!("/proc/{daemon}/fd")).expect("it runs").count();
+    let daemon = lab.daemon(1).expect("a running daemon");
+    let open = || fs::read_dir(format!("/proc/{daemon}/fd")).expect("list the directory").count();
     let (before, mut accepted) = (open(), 0);
     let mut fuzzer = Fuzzer { lab, random: Random::new(seed), server_errors: BTreeSet::new() };
     let rounds = figures::length("BRAMBLE_FUZZ_ROUNDS", 20);
@@ -76,7 +76,7 @@ fn no_malformed_body_archive_or_stream_harms_a_node() {
         fuzzer.fuzz_streams();
         assert_eq!(fuzzer.lab.daemon(1), Some(daemon), "the daemon has exited");
     }
-    println!("{accepted} of {} bodies were taken", rounds * requests.len());
+    println!("{accepted} of {} bodies were accepted", rounds * requests.len());
     assert!(fuzzer.server_errors.is_empty(), "{:#?}", fuzzer.server_errors);
     assert!(accepted > rounds, "some requests pass validation");
     fuzzer.lab.docker(1, &["rm", "--force", "cat"]);
@@ -123,7 +123,7 @@ impl Fuzzer {
     fn post(&mut self, path: &str, mut body: Value, follow_ups: &[String]) -> bool {
         for _ in 0..self.random.between(1, 2) {
             let target = self.random.pick(&json_pointers(&body, ""));
-            let value = body.pointer_mut(&target).expect("it exists");
+            let value = body.pointer_mut(&target).expect("a valid pointer");
             *value = self.mutate(value);
         }
         let socket = self.lab.socket(1);

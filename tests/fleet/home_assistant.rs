@@ -34,7 +34,7 @@ impl HomeAssistant {
         let python = env::var_os("BRAMBLE_HOME_ASSISTANT");
         let python = python.expect("BRAMBLE_HOME_ASSISTANT: use `tests/run home-assistant`");
         let directory = lab.directory().join("home-assistant");
-        fs::create_dir(&directory).expect("a directory");
+        fs::create_dir(&directory).expect("create the directory");
         let mut process = lab
             .on_node(3, &python.to_string_lossy())
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/home_assistant/home.py"))
@@ -43,18 +43,18 @@ impl HomeAssistant {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .expect("it is installed");
+            .expect("run the program");
         let entities = Entities::default();
         let (reader, states) = (process.stdout.take().expect("a pipe"), Arc::clone(&entities));
         std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
-                let line: Value = serde_json::from_str(&line).expect("it writes JSON");
+                let line: Value = serde_json::from_str(&line).expect("valid JSON");
                 let mut id = line["entity"].as_str().expect("an id").to_owned();
                 // Store events by type, because one may immediately follow another.
                 if let Some(kind) = line["attributes"]["event_type"].as_str() {
                     id = format!("{id}/{kind}");
                 }
-                let mut states = states.lock().expect("no panic");
+                let mut states = states.lock().expect("lock the mutex");
                 match line["state"].as_str() {
                     Some(state) => {
                         states.insert(id, (state.to_owned(), line["attributes"].clone()))
@@ -72,19 +72,19 @@ impl HomeAssistant {
     fn has_state(&self, entity: &str, state: &str) -> bool {
         self.entities
             .lock()
-            .expect("no panic")
+            .expect("lock the mutex")
             .get(entity)
             .is_some_and(|(actual, _)| actual == state)
     }
 
     /// The number of entities of the named device.
     fn count(&self, device: &str) -> usize {
-        let entities = self.entities.lock().expect("no panic");
+        let entities = self.entities.lock().expect("lock the mutex");
         entities.keys().filter(|id| id.contains(&format!(".{device}_"))).count()
     }
 
     fn attribute(&self, entity: &str, name: &str) -> Value {
-        let entities = self.entities.lock().expect("no panic");
+        let entities = self.entities.lock().expect("lock the mutex");
         entities.get(entity).map(|(_, attributes)| attributes[name].clone()).unwrap_or_default()
     }
 
@@ -92,7 +92,7 @@ impl HomeAssistant {
     fn call(&mut self, domain: &str, service: &str, mut data: Value, entity: &str) {
         data["entity_id"] = entity.into();
         let request = json!({"domain": domain, "service": service, "data": data});
-        writeln!(self.stdin, "{request}").expect("it listens");
+        writeln!(self.stdin, "{request}").expect("write to stdin");
     }
 }
 
@@ -124,12 +124,12 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
         home.has_state("sensor.web_state", "running") && home.has_state("sensor.web_running", "2")
     });
     home.call("number", "set_value", json!({"value": 4}), "number.web_replicas");
-    lab.wait("it is scaled", || home.has_state("sensor.web_running", "4"));
+    lab.wait("the service is scaled", || home.has_state("sensor.web_running", "4"));
     assert_eq!(lab.running(1, "web").len(), 4);
     let forced =
         || lab.get(1, "/services/web").map(|it| it["Spec"]["TaskTemplate"]["ForceUpdate"].clone());
     home.call("button", "press", json!({}), "button.web_restart");
-    lab.wait("its tasks are restarted", || {
+    lab.wait("the tasks are restarted", || {
         forced() == Some(1.into()) && home.has_state("sensor.web_state", "running")
     });
     lab.wait("no update is offered", || home.has_state("update.web_image", "off"));
@@ -138,11 +138,11 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
     lab.wait("a newer image is offered", || {
         // Home Assistant installs nothing while the restart is still being monitored.
         let is_idle =
-            home.entities.lock().expect("no panic")["update.web_image"].1["in_progress"] == false;
+            home.entities.lock().expect("lock the mutex")["update.web_image"].1["in_progress"] == false;
         is_idle && home.has_state("update.web_image", "on")
     });
     home.call("update", "install", json!({}), "update.web_image");
-    lab.wait("it is installed", || {
+    lab.wait("the update is installed", || {
         home.has_state("update.web_image", "off") && home.has_state("sensor.web_state", "running")
     });
     assert!(lab.docker(1, &["service", "inspect", "web"]).contains(newer.trim()));
@@ -151,7 +151,7 @@ fn home_assistant_shows_and_controls_nodes_and_services() {
         home.has_state("sensor.board1_state", "drained") && !lab.running(2, "web").contains(&1)
     });
     home.call("switch", "turn_on", json!({}), "switch.board1_takes_tasks");
-    lab.wait("it takes tasks again", || home.has_state("sensor.board1_state", "ready"));
+    lab.wait("the node is active", || home.has_state("sensor.board1_state", "ready"));
 
     // A cut link does not even close connections. The broker is on node 3's network.
     let lost = lab.leader(3).filter(|leader| *leader != 3).unwrap_or(2);

@@ -161,7 +161,7 @@ impl Lab {
     pub fn configure(&self, node: u8, change: impl FnOnce(String) -> String) {
         let file = self.directory.join(node.to_string()).join("bramble.toml");
         let text = std::fs::read_to_string(&file).expect("the node has a configuration");
-        std::fs::write(file, change(text)).expect("it is written");
+        std::fs::write(file, change(text)).expect("write the file");
         self.kill(node);
         self.start(node);
     }
@@ -327,8 +327,8 @@ pub(crate) fn write_small_whoami(archive: &str) {
     let program = FileContent::Copy(env!("CARGO_BIN_EXE_small-whoami").into());
     let mut image = ImageBuilder::new().file("/bramble", program, 0o755).expose("8000/tcp");
     image = image.entrypoint(["/bramble"]).command(["whoami"]);
-    let file = BufWriter::new(File::create(archive).expect("a file"));
-    image.write_archive(&"whoami".parse().expect("a name"), file).expect("it is written");
+    let file = BufWriter::new(File::create(archive).expect("create the file"));
+    image.write_archive(&"whoami".parse().expect("a name"), file).expect("write the archive");
 }
 
 fn node_number(node: &Value) -> Option<u8> {

@@ -117,7 +117,7 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     let machine = Machine::new();
     let before = machine.state();
     let lab = machine.lab(2);
-    assert!(lab.up_output.contains("10.67.0.2"), "it prints the node addresses: {}", lab.up_output);
+    assert!(lab.up_output.contains("10.67.0.2"), "no node address: {}", lab.up_output);
     lab.wait("the host reaches a dashboard", || {
         let page =
             "curl --silent --insecure --max-time 5 --output /dev/null https://10.67.0.2:7443";
@@ -159,14 +159,14 @@ fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     let advice =
         first.up_output.lines().map(str::trim).filter(|line| line.starts_with("nft insert"));
     let advice: Vec<_> = advice.collect();
-    assert_eq!(advice.len(), 2, "it reports why egress is blocked: {}", first.up_output);
+    assert_eq!(advice.len(), 2, "no firewall advice: {}", first.up_output);
     machine.run_checked(MACHINE, &advice.join("\n"));
     assert!(has_egress(&first, "192.0.2.1"), "the advice helps");
 
     let second = machine.lab(1);
     assert!(
         second.up_output.contains("10.67.1.1"),
-        "it has a network of its own: {}",
+        "expected another subnet: {}",
         second.up_output
     );
     assert!(machine.reaches(MACHINE, "10.67.1.1") && !has_egress(&first, "10.67.1.1"));

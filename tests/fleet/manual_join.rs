@@ -82,7 +82,7 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     assert_eq!(nodes(&lab, 1)[1], "board2 Ready");
 
     assert_eq!(lab.docker(2, &["swarm", "leave"]).trim(), "Node left the swarm.");
-    assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"), "it responds at once");
+    assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"), "the node has left");
     assert_eq!(nodes(&lab, 1)[1], "board2 Down");
     assert_rejected(
         &lab,

@@ -107,7 +107,7 @@ fn read(lab: &Lab, path: &str) -> String {
     curl.args(["--silent", "--show-error", "--fail", "--unix-socket"]).arg(lab.socket(1));
     let response = curl.arg(format!("http://board{path}")).output().expect("curl is installed");
     assert!(response.status.success(), "{}", all_output(&response));
-    String::from_utf8(response.stdout).expect("it is text")
+    String::from_utf8(response.stdout).expect("UTF-8 text")
 }
 
 /// The findings of `promtool`, which also objects to node_exporter's own memory metric names.
@@ -118,9 +118,9 @@ fn lint(text: &str) -> String {
     child.args(["check", "metrics"]).stdin(Stdio::piped());
     let mut child = child.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("promtool");
     let mut input = child.stdin.take().expect("a pipe");
-    input.write_all(text.as_bytes()).expect("it is read");
+    input.write_all(text.as_bytes()).expect("write the input");
     drop(input);
-    let output_text = all_output(&child.wait_with_output().expect("it ends"));
+    let output_text = all_output(&child.wait_with_output().expect("wait for exit"));
     let warnings = output_text.lines().filter(|line| !line.starts_with("node_memory_"));
     warnings.collect::<Vec<_>>().join("\n")
 }

@@ -15,7 +15,7 @@ fn tasks_containers_and_docker_cp_use_the_innermost_mount() {
     let lab = with_busybox(1);
     let docker = |parts: &[&[&str]]| lab.docker(1, &parts.concat());
     let file = lab.directory().join("copied");
-    fs::write(&file, "text").expect("a file");
+    fs::write(&file, "text").expect("write the file");
     let file = file.to_str().expect("a path");
     docker(&[&["secret", "create", "key", file]]);
     docker(&[&["config", "create", "settings", file]]);

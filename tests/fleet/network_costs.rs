@@ -35,7 +35,7 @@ pub(crate) struct Cost {
 pub(crate) fn listen_in(process: u32) -> TcpListener {
     let network = PathBuf::from(format!("/proc/{process}/ns/net"));
     let listener = on(&network, || TcpListener::bind(("0.0.0.0", PORT)));
-    let server = listener.join().expect("a thread").expect("the port is free");
+    let server = listener.join().expect("join the thread").expect("the port is free");
     // Override the host's congestion control: BBR's pacing delays are not CPU time.
     socket2::SockRef::from(&server).set_tcp_congestion(b"reno").expect("every kernel has it");
     server
@@ -47,17 +47,16 @@ pub(crate) fn measure<const N: usize>(paths: [NetworkPath<'_>; N]) -> [Cost; N] 
     let connect = |(network, address, server): &NetworkPath<'_>| {
         enter_netns(network);
         let started = Instant::now();
-        let client =
-            TcpStream::connect_timeout(address, Duration::from_secs(5)).expect("it connects");
-        (server.accept().expect("it is accepted").0, client, started)
+        let client = TcpStream::connect_timeout(address, Duration::from_secs(5)).expect("connect");
+        (server.accept().expect("accept the connection").0, client, started)
     };
     let rounds = || {
         let (connections, mut bytes) = (paths.each_ref().map(connect), vec![0; CHUNK_BYTES]);
         let mut transfer = |mut from: &TcpStream, mut to: &TcpStream, length| {
-            from.set_nodelay(true).expect("it is open");
+            from.set_nodelay(true).expect("an open socket");
             let started = Instant::now();
-            from.write_all(&bytes[..length]).expect("it is sent");
-            to.read_exact(&mut bytes[..length]).expect("it arrives");
+            from.write_all(&bytes[..length]).expect("send the data");
+            to.read_exact(&mut bytes[..length]).expect("receive the data");
             started.elapsed()
         };
         let schedule = || (0..N).cycle().take(N * figures::rounds(4_000));
@@ -72,13 +71,13 @@ pub(crate) fn measure<const N: usize>(paths: [NetworkPath<'_>; N]) -> [Cost; N] 
         for path in schedule() {
             let (server, mut client, started) = connect(&paths[path]);
             drop(server);
-            assert_eq!(client.read(&mut [0]).expect("it closes"), 0);
+            assert_eq!(client.read(&mut [0]).expect("read to the end"), 0);
             drop(client);
             times[path][2].push(started.elapsed());
         }
         times
     };
-    let times = std::thread::scope(|scope| scope.spawn(rounds).join().expect("it was measured"));
+    let times = std::thread::scope(|scope| scope.spawn(rounds).join().expect("join the thread"));
     times.map(|times| {
         let [chunk, round_trip, connection] = times.map(|it| figures::median(it) * 1e6);
         Cost { chunk, round_trip, connection }
@@ -109,7 +108,7 @@ fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
     let first = lab.container_processes(2)[0];
     lab.docker(2, &["run", "--detach", "--network", "back", "whoami"]);
     let neighbour =
-        lab.container_processes(2).into_iter().find(|it| *it != first).expect("it runs");
+        lab.container_processes(2).into_iter().find(|it| *it != first).expect("a container");
     let neighbour = PathBuf::from(format!("/proc/{neighbour}/ns/net"));
     let task = listen_in(first);
     let node = |number, port| SocketAddr::from(([10, 67, 0, number], port));
@@ -146,13 +145,13 @@ fn a_container_gets_its_network_within_milliseconds() {
                 let attachments = vec![attachment(1, number), attachment(2, number)];
                 let container = LinkedContainer { attachments, ..LinkedContainer::default() };
                 let (id, started) = (ContainerId::from_random(number.into()), Instant::now());
-                links.link(id, container).await.expect("it is linked");
+                links.link(id, container).await.expect("attach the container");
                 times.push(started.elapsed());
                 links.unlink(id).await.expect("remove the link");
             }
             figures::median(times)
         })
     });
-    let median = worker.join().expect("it was measured");
+    let median = worker.join().expect("join the thread");
     figures::record("network-setup", median * 1000.0, "ms");
 }

@@ -115,7 +115,7 @@ fn resolve(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
 
 fn addresses(lab: &Lab, node: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
     let request = on(&network_of_client(lab, node), move || resolve(name));
-    request.join().expect("the request was sent").unwrap_or_default()
+    request.join().expect("join the thread").unwrap_or_default()
 }
 
 /// Whether every node resolves the same four tasks and gets a response from each.
@@ -130,7 +130,7 @@ fn tasks_respond_on(lab: &Lab, nodes: &[u8]) -> bool {
             let responds = |ip: &Ipv4Addr| {
                 let address = (*ip, 80).into();
                 let request = move || fetch(address, Duration::from_secs(1)).is_ok();
-                on(&network_of_client(lab, *node), request).join().expect("the request was sent")
+                on(&network_of_client(lab, *node), request).join().expect("join the thread")
             };
             addresses(lab, *node, "tasks.web") == resolved && resolved.iter().all(responds)
         })
@@ -166,7 +166,7 @@ impl DnsMonitor {
         );
         for (node, requesters) in (1..).zip(self.requesters) {
             let responses = requesters.stop();
-            println!("board {node} asked {} times", responses.len());
+            println!("node {node} sent {} queries", responses.len());
             assert!(responses.len() > 10);
             for (at, response) in responses {
                 let [tasks, service] = response.expect("the resolver responds");
@@ -244,7 +244,7 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused, "{error}"),
             }
         }
-        assert!(responders.len() > 4, "old and new ones answer: {responders:?}");
+        assert!(responders.len() > 4, "old and new tasks respond: {responders:?}");
     }
 }
 
@@ -311,7 +311,7 @@ fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let lab = with_web();
     let containers =
         || (1..=lab.nodes).map(|node| lab.container_processes(node)).collect::<Vec<_>>();
-    let (before, leader) = (containers(), lab.leader(1).expect("there is a leader"));
+    let (before, leader) = (containers(), lab.leader(1).expect("a leader"));
     let computer = Computer::attach(&lab);
     let load = [leader % 3 + 1, leader + 50]
         .map(|node| Requester::fetching(&computer.network, REQUEST_INTERVAL, port(node)));
@@ -323,7 +323,7 @@ fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     }
     lab.wait("containers reach each other", || all_tasks_respond(&lab));
     let url = format!("http://10.67.0.{}:8080/", leader + 50);
-    lab.wait("its port responds", || {
+    lab.wait("the port responds", || {
         let mut command = lab.on_node(leader % 3 + 1, "curl");
         let request = command.args(["--silent", "--fail", "--max-time", "1", &url]);
         request.output().is_ok_and(|output| output.status.success())
@@ -387,19 +387,19 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     create(&lab, "asker", &["--network", "back", "--publish", "53:53/udp"], "exec sleep 9999");
-    lab.wait("it runs", || client_pid(&lab, 1).is_some());
+    lab.wait("the client runs", || client_pid(&lab, 1).is_some());
     let bind = |network: PathBuf, address: &'static str| {
         on(&network, move || UdpSocket::bind(address))
             .join()
-            .expect("a thread")
-            .expect("it is free")
+            .expect("join the thread")
+            .expect("bind the port")
     };
     let server = bind(network_of_client(&lab, 1), "0.0.0.0:53");
     server.set_read_timeout(Some(Duration::from_millis(200))).expect("a valid timeout");
     let computer = Computer::attach(&lab);
     let client = bind(computer.network.clone(), "10.67.0.200:0");
-    lab.wait("it sees the client address", || {
-        client.send_to(b"?", "10.67.0.1:53").expect("it is sent");
+    lab.wait("the server sees the client address", || {
+        client.send_to(b"?", "10.67.0.1:53").expect("send the data");
         server
             .recv_from(&mut [0])
             .is_ok_and(|(_, from)| client.local_addr().is_ok_and(|it| it == from))
@@ -409,14 +409,14 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
         in_client(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
     );
     assert_eq!(addresses(&lab, 1, "asker").len(), 1);
-    let _node_listener = listen_in(lab.daemon(1).expect("it runs"));
+    let _node_listener = listen_in(lab.daemon(1).expect("a running daemon"));
     let reached = on(&network_of_client(&lab, 1), || {
         [53, 9000].map(|port| {
             TcpStream::connect_timeout(&([127, 0, 0, 11], port).into(), Duration::from_secs(2))
                 .is_ok()
         })
     });
-    assert_eq!(reached.join().expect("a thread"), [true, false], "only DNS is reachable");
+    assert_eq!(reached.join().expect("join the thread"), [true, false], "only DNS is reachable");
 }
 
 #[test]
@@ -425,10 +425,10 @@ fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     let reaches = |ip: [u8; 4], port| {
         let address = (ip, port).into();
         let connect = move || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
-        on(&network_of_client(&lab, 1), connect).join().expect("it has tried")
+        on(&network_of_client(&lab, 1), connect).join().expect("join the thread")
     };
     let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
-    lab.wait("it reaches nodes", || reaches(own, 8080) && reaches(other, 7443));
+    lab.wait("the container reaches nodes", || reaches(own, 8080) && reaches(other, 7443));
     for (ip, port) in [(own, 7420), (own, 2376), (own, 7443), (gateway, 7420), (other, 7420)] {
         assert!(!reaches(ip, port), "{ip:?} at {port}");
     }

@@ -51,7 +51,7 @@ fn sample_responders(requests: usize, lab: &Lab, from: u8, node: u8) -> BTreeSet
         let responses = (0..requests).map_while(|_| fetch(port(node), Duration::from_secs(2)).ok());
         responses.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
     });
-    worker.join().expect("the request was sent")
+    worker.join().expect("join the thread")
 }
 
 fn responders(lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
@@ -63,7 +63,7 @@ fn responders(lab: &Lab, from: u8, node: u8) -> BTreeSet<String> {
 fn in_container(lab: &Lab, node: u8, arguments: &[&str]) -> String {
     let nodes = [node].into_iter().chain(1..=lab.nodes);
     let process = nodes.flat_map(|node| lab.container_processes(node)).next();
-    let process = process.expect("there is a container").to_string();
+    let process = process.expect("a container").to_string();
     let mut command = Command::new("nsenter");
     command.args(["--target", &process, "--net"]).args(arguments).stdin(Stdio::null());
     all_output(&command.output().expect("nsenter starts"))
@@ -94,7 +94,7 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
 fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let lab = with_web();
     lab.wait("all five tasks respond", || responders(&lab, 1, 1).len() == 5);
-    let leader = lab.leader(1).expect("there is a leader");
+    let leader = lab.leader(1).expect("a leader");
     let witness = leader % 3 + 1;
     let computer = Computer::attach(&lab);
     let load = Requester::fetching(&computer.network, REQUEST_INTERVAL, port(witness));
@@ -102,7 +102,7 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     lab.cut(leader);
     let cut = Instant::now();
     sleep(Duration::from_secs(1));
-    lab.wait("its tasks are rescheduled, and all tasks respond", || {
+    lab.wait("the tasks are rescheduled, and all tasks respond", || {
         let running = lab.running(witness, "web");
         running.len() == 5
             && !running.contains(&leader)
@@ -124,14 +124,14 @@ fn the_floating_ip_fails_over_when_its_node_is_lost() {
         all_output(&lab.on_node(*node, "ip").arg("address").output().expect("ip"))
             .contains("10.67.0.50/")
     };
-    lab.wait("it responds", || responders(&lab, 1, 50).len() == 5);
+    lab.wait("the floating IP responds", || responders(&lab, 1, 50).len() == 5);
     let holder = (1..=lab.nodes).find(has_address).expect("a node has it");
     let computer = Computer::attach(&lab);
     let load = Requester::fetching(&computer.network, REQUEST_INTERVAL, port(50));
     sleep(Duration::from_millis(300));
     lab.cut(holder);
     let cut = Instant::now();
-    lab.wait("it responds again", || responders(&lab, holder % 3 + 1, 50).len() == 5);
+    lab.wait("the floating IP responds again", || responders(&lab, holder % 3 + 1, 50).len() == 5);
     figures::record("floating-ip-failover", load.outage(cut).0, "s");
 }
 
@@ -143,21 +143,25 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     lab.docker(1, &[&create[..], &placement].concat());
     lab.wait("the task runs", || lab.running(1, "web") == [2]);
     let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
-    let listener = on(&container, || TcpListener::bind("0.0.0.0:9000")).join().expect("a thread");
+    let listener =
+        on(&container, || TcpListener::bind("0.0.0.0:9000")).join().expect("join the thread");
     let (computer, mut client) = (Computer::attach(&lab), None);
     lab.wait("the port is routed", || {
-        client =
-            on(&computer.network, || TcpStream::connect(port(1)).ok()).join().expect("a thread");
+        client = on(&computer.network, || TcpStream::connect(port(1)).ok())
+            .join()
+            .expect("join the thread");
         client.is_some()
     });
     let (server, _) = listener.and_then(|it| it.accept()).expect("the client connects");
-    let client = client.expect("it is connected");
+    let client = client.expect("a connection");
     for node in 1..=2 {
         lab.crash(node);
         lab.wait_until_ready();
         for (mut from, mut to) in [(&client, &server), (&server, &client)] {
             to.set_read_timeout(Some(Duration::from_secs(30))).expect("a valid timeout");
-            from.write_all(b"!").and_then(|()| to.read_exact(&mut [0])).expect("it continues");
+            from.write_all(b"!")
+                .and_then(|()| to.read_exact(&mut [0]))
+                .expect("the connection survives");
         }
     }
 }
@@ -200,7 +204,7 @@ fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
             &["nft", "list", "ruleset"],
         ] {
             let mut command = lab.on_node(node, arguments[0]);
-            let output = command.args(&arguments[1..]).output().expect("it starts");
+            let output = command.args(&arguments[1..]).output().expect("run the command");
             state.push_str(&all_output(&output));
         }
         let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.supervisor(node)));

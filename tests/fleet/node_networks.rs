@@ -77,7 +77,7 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     let responds = |network: &str, host: &str, port: u16, name: &str| {
         fetch_from(network, host, port).lines().any(|line| line == name)
     };
-    lab.wait("it responds by its name", || responds("front", "web", 80, "web"));
+    lab.wait("the name resolves", || responds("front", "web", 80, "web"));
     assert!(responds("back", "sql", 80, "db"));
     assert!(fetch_from("back", "web", 80).contains("bad address"), "names are scoped to a network");
     let ip = lab.docker(
@@ -100,14 +100,14 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     assert!(all_output(&conflict).contains(message), "{}", all_output(&conflict));
 
     lab.docker(1, &["network", "connect", "--alias", "shop", "back", "web"]);
-    lab.wait("it is reachable at once", || responds("back", "shop", 80, "web"));
+    lab.wait("the alias resolves", || responds("back", "shop", 80, "web"));
     let refused = lab.try_docker(1, &["network", "rm", "back"]);
     assert!(all_output(&refused).contains("has active endpoints"), "{}", all_output(&refused));
     lab.docker(1, &["network", "disconnect", "back", "web"]);
     assert!(fetch_from("back", "shop", 80).contains("bad address"));
     lab.docker(1, &["network", "disconnect", "front", "web"]);
     lab.docker(1, &["network", "connect", "front", "web"]);
-    lab.wait("it is back after it had no network", || responds("front", "web", 80, "web"));
+    lab.wait("the container reconnects", || responds("front", "web", 80, "web"));
 
     let mut flush = lab.on_node(1, "nft");
     assert!(flush.args(["flush", "ruleset"]).status().expect("nft").success());
@@ -115,7 +115,7 @@ fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     // Container networking survives a daemon restart.
     lab.crash(1);
     lab.wait("names resolve again", || responds("front", "web", 80, "web"));
-    lab.wait("its ports are still reserved", || {
+    lab.wait("the ports are still reserved", || {
         all_output(&run_once(&lab, &["--publish", "8080:80"], "true")).contains(message)
     });
     lab.docker(1, &["rm", "--force", "web", "db"]);
@@ -144,14 +144,15 @@ volumes:
 fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let lab = with_busybox(1);
     let directory = lab.directory().join("shop");
-    std::fs::create_dir(&directory).expect("a directory");
-    std::fs::write(directory.join("compose.yaml"), APPLICATION).expect("a file");
+    std::fs::create_dir(&directory).expect("create the directory");
+    std::fs::write(directory.join("compose.yaml"), APPLICATION).expect("write the file");
     let program = std::env::var_os("BRAMBLE_DOCKER_COMPOSE")
         .expect("BRAMBLE_DOCKER_COMPOSE names the program: use `tests/run fleet`");
     let compose = |arguments: &[&str]| {
         let mut compose = Command::new(&program);
         compose.env("DOCKER_HOST", format!("unix://{}", lab.socket(1).display()));
-        let output = compose.current_dir(&directory).args(arguments).output().expect("it starts");
+        let output =
+            compose.current_dir(&directory).args(arguments).output().expect("run the command");
         assert!(output.status.success(), "{arguments:?}: {}", all_output(&output));
         all_output(&output)
     };
@@ -168,7 +169,7 @@ fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     compose(&["stop", "--timeout", "0"]);
     assert_eq!(page(), None);
     compose(&["start"]);
-    lab.wait("it continues", || page().is_some());
+    lab.wait("the project restarts", || page().is_some());
     compose(&["down", "--volumes", "--timeout", "0"]);
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
     assert_eq!(lab.docker(1, &["volume", "ls", "--quiet"]), "");
@@ -186,5 +187,5 @@ fn a_container_sees_its_subnet_and_link_local_address() {
         assert!(output.contains(expected), "{output}");
     }
     let page = || all_output(&run_once(&lab, &options, &fetch_command("web", 80)));
-    lab.wait("its neighbour responds by name", || page().lines().any(|line| line == "web"));
+    lab.wait("the neighbour responds by name", || page().lines().any(|line| line == "web"));
 }

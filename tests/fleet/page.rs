@@ -125,7 +125,7 @@ mod extended {
         for node in 1..=2 {
             lab.cut(node);
             lab.request_approval(node);
-            lab.wait("it bootstraps alone", || lab.leader(node) == Some(node));
+            lab.wait("the node bootstraps alone", || lab.leader(node) == Some(node));
         }
         await_text(&lab, 2, "Welcome to Bramble");
         let claim = ["--data", "password=open sesame&again=open sesame"];

@@ -11,17 +11,17 @@ fn a_node_responds_to_ping_only_with_power_and_a_cable() {
     };
     assert!(responds());
     lab.kill(2);
-    assert!(!responds(), "it has no power");
+    assert!(!responds(), "the node has no power");
     let listing = lab.bramble(&["lab", "ls", "--format", "json"]);
     assert!(listing.contains(r#""has_power":false,"has_cable":true"#), "{listing}");
     lab.heal(2);
     assert!(!responds(), "a cable gives no power");
     lab.cut(2);
     lab.start(2);
-    assert!(!responds(), "its cable is still unplugged");
+    assert!(!responds(), "the cable is still unplugged");
     lab.heal(2);
-    lab.wait("it responds after `heal`", responds);
+    lab.wait("the node responds after `heal`", responds);
     lab.kill(2);
     lab.start(2);
-    lab.wait("it responds after `start`", responds);
+    lab.wait("the node responds after `start`", responds);
 }

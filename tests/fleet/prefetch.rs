@@ -43,13 +43,13 @@ fn a_built_image_survives_pruning_and_the_loss_of_its_node() {
     let lab = &project.lab;
     project.run("for n in 2 3; do docker node update --availability pause board$n; done");
     project.run("docker service create -d --name mine busybox");
-    lab.wait("it runs where it was built", || lab.running(1, "mine") == [1]);
+    lab.wait("the task runs where it was built", || lab.running(1, "mine") == [1]);
     project.run("docker node update --availability active board3");
     await_spare(&project, 1);
     project.run("docker node update --availability active board2 && docker image prune -af");
 
     lab.kill(1);
-    lab.wait("it runs on the node with the copy", || lab.running(2, "mine") == [3]);
+    lab.wait("the task runs on the node with the copy", || lab.running(2, "mine") == [3]);
 }
 
 #[test]

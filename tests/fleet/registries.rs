@@ -27,13 +27,13 @@ struct Registry {
 impl Registry {
     fn start(lab: &Lab) -> Self {
         let directory = lab.directory().with_extension("registry");
-        fs::create_dir_all(&directory).expect("a directory");
+        fs::create_dir_all(&directory).expect("create the directory");
         let users = directory.join("users");
-        fs::write(&users, USERS).expect("a file");
+        fs::write(&users, USERS).expect("write the file");
         let log_in = format!("auth:\n  htpasswd:\n    realm: lab\n    path: {}\n", users.display());
         let config = registry::configure(&directory, "127.0.0.1:5001", &log_in);
         let serve = |node| {
-            let log = File::create(log(&directory, node)).expect("a log");
+            let log = File::create(log(&directory, node)).expect("create the file");
             let mut server = lab.on_node(node, "docker-registry");
             server.arg("serve").arg(&config).stdout(log).stderr(Stdio::null());
             server.spawn().expect("docker-registry is installed (tests/run installs it)")
@@ -109,7 +109,7 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     let image = ["--with-registry-auth", "localhost:5001/whoami:1"];
     let created = as_user(2, &[&create[..], &image].concat());
     assert!(created.status.success(), "{}", all_output(&created));
-    lab.wait("it runs everywhere", || lab.running(1, "web").len() == 3);
+    lab.wait("the service runs everywhere", || lab.running(1, "web").len() == 3);
     let mut blobs = registry.served_blobs();
     blobs.sort_unstable();
     let count = blobs.len();
@@ -126,7 +126,8 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
 
     // Removal through any node applies to all.
     let image_count = |node| {
-        let images = lab.get(node, &format!("/images/json?node=board{node}")).expect("its images");
+        let images =
+            lab.get(node, &format!("/images/json?node=board{node}")).expect("list the images");
         images.as_array().expect("a list").len()
     };
     assert_eq!([1, 2, 3].map(image_count), [1; 3]);

@@ -51,21 +51,21 @@ fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     let copy = format!("oci-archive:{}/web.tar", computer.directory.display());
     for (credential, from) in [("laptop", "10.67.0.2:7500"), ("guest", "10.67.0.3:5000")] {
         let from = format!("docker://{from}/team/web:1");
-        skopeo(&computer, credential, &["copy", &from, &copy]).expect("it may pull");
+        skopeo(&computer, credential, &["copy", &from, &copy]).expect("pull the image");
         if credential == "laptop" {
             let to = "docker://10.67.0.2:5000/team/copy:2";
-            skopeo(&computer, credential, &["copy", &copy, to]).expect("it may push");
+            skopeo(&computer, credential, &["copy", &copy, to]).expect("push the image");
             lab.docker(3, &["service", "update", "--image", "localhost:5000/team/copy:2", "web"]);
-            fs::remove_file(computer.directory.join("web.tar")).expect("it was written");
+            fs::remove_file(computer.directory.join("web.tar")).expect("remove the file");
         } else {
             let to = "docker://10.67.0.1:5000/team/copy:3";
             let refused =
-                skopeo(&computer, credential, &["copy", &copy, to]).expect_err("it may not");
+                skopeo(&computer, credential, &["copy", &copy, to]).expect_err("a denied push");
             assert!(refused.contains("denied"), "{refused}");
         }
     }
     let copy = "docker://10.67.0.1:5000/team/copy:2";
-    skopeo(&computer, "laptop", &["delete", copy]).expect("it may delete");
+    skopeo(&computer, "laptop", &["delete", copy]).expect("delete the image");
     assert!(skopeo(&computer, "laptop", &["inspect", copy]).is_err());
 
     // The bearer token is the password. Anonymous access fails with and without TLS.

@@ -20,7 +20,7 @@ fn a_killed_container_is_replaced() {
         let before = lab.container_processes(1);
         let killed_at = Instant::now();
         kill(before[0], "KILL");
-        lab.wait("its replacement runs", || {
+        lab.wait("the replacement runs", || {
             let now = lab.container_processes(1);
             now.len() == 1 && now != before && lab.running(1, "web").len() == 1
         });
@@ -151,7 +151,7 @@ fn a_node_without_the_image_fetches_it_from_one_that_has_it() {
             "whoami",
         ],
     );
-    lab.wait("it runs on node 2", || lab.running(1, "far") == [2]);
+    lab.wait("the task runs on node 2", || lab.running(1, "far") == [2]);
     let images = lab.docker(2, &["images", "--format", "{{.Repository}}"]);
     assert!(images.contains("whoami"), "node 2 has it now: {images}");
 }

@@ -18,7 +18,8 @@ fn dockers_python_sdks_are_compatible() {
         assert!(copied.is_ok_and(|status| status.success()));
     };
     copy(packages.join("tests"));
-    fs::rename(directory.join("conftest.py"), directory.join("theirs.py")).expect("it exists");
+    fs::rename(directory.join("conftest.py"), directory.join("theirs.py"))
+        .expect("rename the file");
     copy(concat!(env!("CARGO_MANIFEST_DIR"), "/sdks").into());
     // Use the node's network namespace, where the ports are published on 127.0.0.1.
     let mut python = lab.on_node(1, "python3");

@@ -100,7 +100,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
         stack.write_str(&service).expect("an in-memory write");
     }
     let file = lab.directory().join("stack.yml");
-    fs::write(&file, stack).expect("a file");
+    fs::write(&file, stack).expect("write the file");
     let file = file.to_str().expect("a path");
     lab.docker(1, &["stack", "deploy", "--detach", "--compose-file", file, "many"]);
     lab.wait("all tasks are planned", || {
@@ -146,7 +146,7 @@ fn two_hundred_log_followers_use_little_memory() {
         let (mut received, mut buffer) = (Vec::new(), [0; 1_024]);
         while !received.windows(6).any(|window| window == b"a line") {
             let length = follower.read(&mut buffer).expect("the node responds");
-            assert_ne!(length, 0, "it continues: {}", String::from_utf8_lossy(&received));
+            assert_ne!(length, 0, "unexpected end: {}", String::from_utf8_lossy(&received));
             received.extend_from_slice(&buffer[..length]);
         }
     }
@@ -172,7 +172,7 @@ fn twenty_open_dashboards_cost_a_node_little() {
     let (computer, leader) = (Computer::attach(&lab), lab.leader(1).expect("a leader"));
     computer.issue_credential(&lab, "phone", &[]);
     let token = fs::read_to_string(computer.bundle("phone").join("token")).expect("a token");
-    let daemon = lab.daemon(leader).expect("it runs");
+    let daemon = lab.daemon(leader).expect("a running daemon");
     let cost = || {
         let before = ticks(daemon);
         std::thread::sleep(Duration::from_secs(20));
@@ -196,7 +196,7 @@ fn twenty_open_dashboards_cost_a_node_little() {
     let dashboards: Vec<_> = (0..20).map(open).collect();
     let loaded = cost();
     for dashboard in dashboards {
-        let output = dashboard.wait_with_output().expect("it ends").stdout;
+        let output = dashboard.wait_with_output().expect("wait for exit").stdout;
         assert!(String::from_utf8_lossy(&output).lines().count() > 1, "each is kept up to date");
     }
     figures::record("cpu-dashboards", loaded.0 - baseline.0, "%");

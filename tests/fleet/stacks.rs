@@ -82,8 +82,9 @@ fn ping(root: &Path) -> Option<String> {
 #[test]
 fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let lab = Lab::with_whoami(2);
-    let file =
-        |name: &str, text: &str| fs::write(lab.directory().join(name), text).expect("written");
+    let file = |name: &str, text: &str| {
+        fs::write(lab.directory().join(name), text).expect("write the file")
+    };
     file("stack.yaml", STACK);
     file("password.txt", FIRST);
     file("site.conf", "server {{.Node.Hostname}}\n");
@@ -96,9 +97,13 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     for root in &containers {
         assert_eq!(read(root, "run/secrets/password"), FIRST);
         assert_eq!(read(root, "etc/own/password"), FIRST);
-        let mode = fs::metadata(root.join("etc/own/password")).expect("it exists").permissions();
+        let mode =
+            fs::metadata(root.join("etc/own/password")).expect("stat the file").permissions();
         assert_eq!(mode.mode() & 0o7777, 0o440);
-        assert!(fs::write(root.join("run/secrets/password"), "mine").is_err(), "it is read-only");
+        assert!(
+            fs::write(root.join("run/secrets/password"), "mine").is_err(),
+            "the secret is read-only"
+        );
         assert!(ping(root).is_some_and(|response| response.ends_with("OK")), "{:?}", ping(root));
         fs::write(root.join("kept/here"), "1").expect("a missing bind source was created");
     }
@@ -166,7 +171,7 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     let lab = with_busybox(1);
     let file = lab.directory().join("password.txt");
     let secret = |verb: &str, content: &str| {
-        fs::write(&file, content).expect("written");
+        fs::write(&file, content).expect("write the file");
         lab.bramble(&["secret", verb, "password", file.to_str().expect("a path")]);
     };
     secret("create", FIRST);
@@ -180,7 +185,7 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     assert!(create("SIGHUP").status.success());
     let has_read = |all: &[&str]| {
         let logs = || all_output(&lab.try_docker(1, &["service", "logs", "--raw", "web"]));
-        lab.wait(&format!("it has read {all:?}"), || logs().lines().eq(all.iter().copied()));
+        lab.wait(&format!("the service logs {all:?}"), || logs().lines().eq(all.iter().copied()));
     };
     has_read(&[FIRST]);
     let containers = roots(&lab);
@@ -191,7 +196,7 @@ fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     lab.wait_until_ready();
     secret("update", "short");
     has_read(&[FIRST, SECOND, "short"]);
-    assert_eq!(roots(&lab), containers, "it is the same container");
+    assert_eq!(roots(&lab), containers, "the container is unchanged");
     lab.docker(1, &["service", "scale", "--detach", "web=2"]);
     has_read(&[FIRST, SECOND, "short", "short"]);
     assert_eq!(files_containing(&lab.directory().join("1"), SECOND), "");

@@ -18,9 +18,9 @@ pub(crate) fn unlock(lab: &Lab, node: u8, key: &str) -> Output {
         .spawn()
         .expect("the docker client is installed");
     let mut stdin = docker.stdin.take().expect("a pipe");
-    writeln!(stdin, "{key}").expect("it reads its input");
+    writeln!(stdin, "{key}").expect("write to stdin");
     drop(stdin);
-    docker.wait_with_output().expect("it ends")
+    docker.wait_with_output().expect("wait for exit")
 }
 
 /// A node's swarm state from `docker info`.
@@ -45,7 +45,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     let after = lab.docker(online, &["swarm", "ca"]);
     assert_ne!(after, before);
     // The leader crashes during the rotation.
-    let leader = lab.leader(online).expect("there is one");
+    let leader = lab.leader(online).expect("a leader");
     lab.crash(leader);
     lab.start(offline);
     lab.wait_until_ready();
@@ -54,7 +54,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     lab.wait("every node has a certificate from the new CA", is_rotated);
     lab.wait_until_ready();
     let again = lab.docker(offline, &["swarm", "ca", "--rotate", "--quiet"]);
-    assert_eq!(again, "", "it waits for the rotation");
+    assert_eq!(again, "", "the command waits for the rotation");
     assert!(is_rotated());
     assert_ne!(lab.docker(offline, &["swarm", "ca"]), after);
     lab.wait("all tasks run", || lab.running(1, "web").len() == 3);
@@ -118,7 +118,7 @@ fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     let removed = (1..=4).find(is_follower).expect("a follower");
     let name = format!("board{removed}");
     lab.docker(1, &["node", "update", "--role", "worker", &name]);
-    lab.wait("it is no longer a voter", || {
+    lab.wait("the node is no longer a voter", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);
         nodes.lines().any(|line| line == format!("{name} "))
     });

@@ -57,7 +57,7 @@ impl Listener {
         let (reader, received) = (process.stdout.take().expect("a pipe"), Arc::clone(&lines));
         std::thread::spawn(move || {
             for line in BufReader::new(reader).lines().map_while(Result::ok) {
-                received.lock().expect("no panic").push(line);
+                received.lock().expect("lock the mutex").push(line);
             }
         });
         Self { process, lines }
@@ -65,12 +65,12 @@ impl Listener {
 
     /// The last matching line.
     fn find(&self, predicate: impl Fn(&str) -> bool) -> String {
-        let lines = self.lines.lock().expect("no panic");
+        let lines = self.lines.lock().expect("lock the mutex");
         lines.iter().rfind(|line| predicate(line)).expect("a matching line").clone()
     }
 
     fn has(&self, predicate: impl Fn(&str) -> bool) -> bool {
-        self.lines.lock().expect("no panic").iter().any(|line| predicate(line))
+        self.lines.lock().expect("lock the mutex").iter().any(|line| predicate(line))
     }
 }
 
@@ -106,7 +106,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
         });
     }
     let online = || {
-        let lines = listener.lines.lock().expect("no panic");
+        let lines = listener.lines.lock().expect("lock the mutex");
         lines.iter().filter(|line| line.ends_with("/availability online")).count()
     };
     lab.wait("all nodes are online", || online() >= 3);
@@ -120,7 +120,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     let publish = |lab: &Lab, topic: &str, payload: &str, extra: &[&str]| {
         let mut publish = lab.on_node(3, "mosquitto_pub");
         publish.args(["-h", "10.67.0.3", "-t", topic, "-m", payload]).args(extra);
-        assert!(publish.status().expect("it is installed").success());
+        assert!(publish.status().expect("run the program").success());
     };
     let services = lab.get(1, "/services").expect("a list");
     let id = services[0]["ID"].as_str().expect("an id").to_owned();
@@ -144,7 +144,7 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     });
     lab.start(lost);
     lab.wait_until_ready();
-    let service = lab.get(3, "/services/told").expect("it exists");
+    let service = lab.get(3, "/services/told").expect("a response");
     assert_eq!(service["Spec"]["Mode"]["Replicated"]["Replicas"], 2);
 
     // Everything is republished to a broker that lost its state.
@@ -202,12 +202,12 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let state = format!("bramble/cluster/+/service/{}/state", id.trim());
     let reports_version =
         |field: &str| retained(&state).contains(&format!("\"{field}_version\":\"{newer:.19}"));
-    lab.wait("it is offered", || reports_version("latest"));
+    lab.wait("the update is offered", || reports_version("latest"));
     assert!(!reports_version("installed"));
     let cluster = lab.docker(1, &["info", "--format", "{{.Swarm.Cluster.ID}}"]);
     let install = state.replace('+', cluster.trim()).replace("/state", "/set/update");
     client("mosquitto_pub", &[&login[..], &["-t", &install, "-m", "press"]].concat());
-    lab.wait("it is installed", || reports_version("installed"));
+    lab.wait("the update is installed", || reports_version("installed"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them(
     lab.docker(1, &["rm", "made"]);
     let stack = directory.join("stack.yml");
     lab.docker(1, &["stack", "deploy", "--detach", "-c", stack.to_str().expect("a path"), "shop"]);
-    lab.wait("it runs", || lab.running(1, "shop_web") == [1]);
+    lab.wait("the service runs", || lab.running(1, "shop_web") == [1]);
     let replayed =
         Command::new("python3").arg(directory.join("replay.py")).arg(lab.socket(1)).output();
     let replayed = replayed.expect("python3 starts");

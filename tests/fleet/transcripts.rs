@@ -87,7 +87,7 @@ fn replay(name: &str) {
     assert!(copied.is_ok_and(|status| status.success()));
     // Hide curl's progress meter, as on a terminal.
     fs::write(lab.directory().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n")
-        .expect("a file");
+        .expect("write the file");
     let mut substitutions = BTreeMap::new();
     for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
         if let Some(other) = step.command.strip_prefix("cd ") {

@@ -34,10 +34,10 @@ pub(crate) struct Fixture {
 
 impl Fixture {
     pub(crate) fn new() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("create a directory");
         let keys = KeyPair::generate_unencrypted_keypair().expect("keys");
         let trust = directory.path().join("trust");
-        fs::create_dir(&trust).expect("a directory");
+        fs::create_dir(&trust).expect("create the directory");
         let public = keys.pk.to_box().expect("a key").into_string();
         fs::write(trust.join("current.pub"), public).expect("a key");
         let fresh = directory.path().join("fresh.img");
@@ -70,8 +70,8 @@ impl Fixture {
     pub(crate) fn update_with(&self, version: u64, change: impl FnOnce(&mut Header)) -> Vec<u8> {
         let slot = slot_image(version);
         let mut body = GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        body.write_all(&slot).expect("memory");
-        let body = body.finish().expect("memory");
+        body.write_all(&slot).expect("an in-memory write");
+        let body = body.finish().expect("an in-memory write");
         let mut header = Header {
             board: "qemu-arm64".to_owned(),
             version: Version::new(version, 0, 0),
@@ -82,7 +82,8 @@ impl Fixture {
         };
         change(&mut header);
         let mut file = Vec::new();
-        write_head(&mut file, &header, |bytes| sign(&self.keys, bytes)).expect("memory");
+        write_head(&mut file, &header, |bytes| sign(&self.keys, bytes))
+            .expect("an in-memory write");
         file.extend(body);
         file
     }
@@ -126,7 +127,7 @@ pub(crate) fn slot_image(version: u64) -> Vec<u8> {
         .expect("a file system");
     let config = include_str!("../../hardware/config.txt");
     let file_system = FileSystem::new(&mut bytes, FsOptions::new()).expect("a file system");
-    file_system.root_dir().create_dir("overlays").expect("a directory");
+    file_system.root_dir().create_dir("overlays").expect("create the directory");
     for (name, content) in [
         ("config.txt", config.as_bytes()),
         ("cmdline.txt", format!("quiet version={version}\n").as_bytes()),
@@ -135,8 +136,8 @@ pub(crate) fn slot_image(version: u64) -> Vec<u8> {
         ("kernel8.img", &kernel(version)),
         ("bramble.cpio", format!("initramfs {version}").as_bytes()),
     ] {
-        let mut file = file_system.root_dir().create_file(name).expect("a file");
-        file.write_all(content).expect("room");
+        let mut file = file_system.root_dir().create_file(name).expect("create the file");
+        file.write_all(content).expect("write the data");
     }
     drop(file_system);
     bytes.into_inner()
@@ -144,7 +145,7 @@ pub(crate) fn slot_image(version: u64) -> Vec<u8> {
 
 fn make_card(path: &Path) {
     let image = File::create(path).expect("an image");
-    image.set_len(77 * MIB).expect("room");
+    image.set_len(77 * MIB).expect("resize the file");
     let mut table = [0; 512];
     let extents = [BOOT, (SLOTS[0], SLOT_BYTES), (SLOTS[1], SLOT_BYTES), (76 * MIB, MIB)];
     for (index, (start, bytes)) in extents.into_iter().enumerate() {
@@ -154,9 +155,9 @@ fn make_card(path: &Path) {
         entry[12..].copy_from_slice(&((bytes / 512) as u32).to_le_bytes());
     }
     table[510..].copy_from_slice(&[0x55, 0xaa]);
-    image.write_all_at(&table, 0).expect("room");
-    image.write_all_at(&slot_image(1), SLOTS[0]).expect("room");
-    image.write_all_at(&vec![0xee; SLOT_BYTES as usize], SLOTS[1]).expect("room");
+    image.write_all_at(&table, 0).expect("write the image");
+    image.write_all_at(&slot_image(1), SLOTS[0]).expect("write the image");
+    image.write_all_at(&vec![0xee; SLOT_BYTES as usize], SLOTS[1]).expect("write the image");
     let mut boot = Cursor::new(vec![0; BOOT.1 as usize]);
     let options = FormatVolumeOptions::new().fat_type(FatType::Fat32).bytes_per_cluster(512);
     format_volume(&mut boot, options.volume_label(*b"BRAMBLE    ")).expect("a file system");
@@ -166,8 +167,8 @@ fn make_card(path: &Path) {
         ("bramble.toml", b"[board]\n".to_vec()),
         ("autoboot.txt", Autoboot { default: Slot::A }.to_bytes().to_vec()),
     ] {
-        let mut file = file_system.root_dir().create_file(name).expect("a file");
-        file.write_all(&content).expect("room");
+        let mut file = file_system.root_dir().create_file(name).expect("create the file");
+        file.write_all(&content).expect("write the data");
     }
     drop(file_system);
     let mut image = OpenOptions::new().write(true).open(path).expect("an image");
@@ -175,7 +176,7 @@ fn make_card(path: &Path) {
     // Skip empty chunks, so that the file is sparse and quick to copy.
     for (index, chunk) in boot.into_inner().chunks(1 << 16).enumerate() {
         if chunk.iter().any(|byte| *byte != 0) {
-            image.write_all_at(chunk, BOOT.0 + ((index as u64) << 16)).expect("room");
+            image.write_all_at(chunk, BOOT.0 + ((index as u64) << 16)).expect("write the image");
         }
     }
 }

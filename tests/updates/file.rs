@@ -30,7 +30,7 @@ fn try_install(
 fn refused(fixture: &Fixture, file: &[u8], running: &RunningSystem) -> InstallError {
     let (result, writes) = try_install(fixture, file, running);
     assert_eq!(writes, 0, "nothing is written");
-    let error = result.expect_err("it is refused");
+    let error = result.expect_err("a rejected update");
     assert!(error.is_refusal(), "{error}");
     error
 }

@@ -60,7 +60,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn open(image: &Path, power: &Power) -> Self {
         let file = OpenOptions::new().read(true).write(true).open(image).expect("an image");
-        let bytes = file.metadata().expect("its size").len();
+        let bytes = file.metadata().expect("stat the file").len();
         Self { file, bytes, pending: Vec::new(), power: power.clone() }
     }
 

@@ -214,7 +214,7 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
         ("5-model-b", "pi5"),
     ] {
         let (root, power) = (fixture.path(model), Power::steady());
-        fs::create_dir_all(root.join("device-tree")).expect("a directory");
+        fs::create_dir_all(root.join("device-tree")).expect("create the directory");
         fs::write(root.join("device-tree/compatible"), format!("raspberrypi,{model}\0")).unwrap();
         let sources = Sources { proc: root.clone(), sys: root.clone() };
         let mut machine = Machine::new(&fixture, "pi", Backend::Mailbox);
@@ -227,7 +227,7 @@ fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
         assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{model}");
 
         let module = root.join("kernel/bramble_firmware");
-        fs::create_dir_all(&module).expect("a directory");
+        fs::create_dir_all(&module).expect("create the directory");
         fs::write(module.join("throttled"), "").unwrap();
         let unresponsive = choose_try_boot(&mut card, &sources);
         assert!(!unresponsive.is_available() && !unresponsive.is_one_shot(), "{model}");

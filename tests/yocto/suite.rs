@@ -72,7 +72,7 @@ fn workspace_crates_are_skipped_and_both_versions_of_a_dependency_are_fetched() 
         source = \"registry+https://github.com/rust-lang/crates.io-index\"\n\
         [[package]]\nname = \"nix\"\nversion = \"0.31.3\"\nchecksum = \"bb\"\n\
         source = \"registry+https://github.com/rust-lang/crates.io-index\"\n";
-    let crates = crates_of(lock).expect("it is a lock file");
+    let crates = crates_of(lock).expect("a valid lock file");
     assert!(!crates.contains("/bramble/"), "{crates}");
     assert!(crates.contains("SRC_URI[nix-0.29.0.sha256sum] = \"aa\"\n"), "{crates}");
     assert!(crates.contains("SRC_URI[nix-0.31.3.sha256sum] = \"bb\"\n"), "{crates}");
@@ -207,12 +207,12 @@ fn files() -> Vec<String> {
     let mut found = Vec::new();
     let mut directories = vec![layer()];
     while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(directory).expect("a directory") {
+        for entry in fs::read_dir(directory).expect("list the directory") {
             let path = entry.expect("an entry").path();
             if path.is_dir() {
                 directories.push(path);
             } else {
-                let relative = path.strip_prefix(layer()).expect("it is in the layer");
+                let relative = path.strip_prefix(layer()).expect("a path in the layer");
                 found.push(relative.display().to_string());
             }
         }

@@ -189,7 +189,7 @@ mod tests {
         let crates: Vec<_> = crates.collect();
         let openraft = crates.iter().find(|it| it["name"] == "openraft").unwrap();
         assert_eq!(openraft["licenses"][0]["expression"], "MIT OR Apache-2.0");
-        assert!(crates.iter().all(|it| it["name"] != "clap_mangen"), "it is not in release builds");
+        assert!(crates.iter().all(|it| it["name"] != "clap_mangen"), "not a release dependency");
         for it in crates {
             assert!(it["hashes"][0]["content"].is_string(), "{it}");
         }

@@ -192,7 +192,7 @@ mod tests {
         let out = directory.path().join("first.deb");
         assert!(
             package(&out) == package(&directory.path().join("second.deb")),
-            "it is reproducible"
+            "the package is reproducible"
         );
         let mut files = Tree::default();
         files.unpack(&out).unwrap();

@@ -159,7 +159,11 @@ impl Cluster {
     pub fn spawn_bramble(&self, node: u8, arguments: &[&str]) -> Child {
         let program = test_input("BRAMBLE_BINARY").display().to_string();
         let host = format!("tcp://{}:2376", dhcp::address(node));
-        self.computer.command(&program, &["-H", &host]).args(arguments).spawn().expect("it starts")
+        self.computer
+            .command(&program, &["-H", &host])
+            .args(arguments)
+            .spawn()
+            .expect("run the command")
     }
 
     /// Runs an idempotent command. Busy emulated nodes change their leader, so it may be repeated.
@@ -308,7 +312,7 @@ fn board(
 }
 
 fn write_image(directory: &Path) {
-    let root = tempfile::tempdir().expect("a directory");
+    let root = tempfile::tempdir().expect("create a directory");
     let archive = test_input("BRAMBLE_SQLITE_ARM64").display().to_string();
     let files = run("tar", &["-xvf", &archive, "-C", &root.path().display().to_string()]);
     let mut image = ImageBuilder::new()
@@ -320,6 +324,6 @@ fn write_image(directory: &Path) {
         let content = fs::read(root.path().join(path)).expect("the file was extracted");
         image = image.file(&format!("/{path}"), FileContent::Bytes(content), 0o755);
     }
-    let file = BufWriter::new(File::create(directory.join("sqlite.tar")).expect("a file"));
+    let file = BufWriter::new(File::create(directory.join("sqlite.tar")).expect("create the file"));
     image.write_archive(&IMAGE.parse().expect("a name"), file).expect("the archive is written");
 }

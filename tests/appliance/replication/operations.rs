@@ -76,7 +76,7 @@ fn grow(cluster: &Cluster) {
     let before = size();
     println!("{}", cluster.bramble(&format!("volume replicate {VOLUME} --size 64m")));
     let after = size();
-    assert!(after > before + (24 << 20), "it grew from {before} to {after} bytes");
+    assert!(after > before + (24 << 20), "the volume grew from {before} to {after} bytes");
     let shrunk = cluster.try_bramble(&format!("volume replicate {VOLUME} --size 32m"));
     println!("{}", shrunk.expect_err("a volume cannot shrink"));
     cluster.audit_copies();
@@ -95,8 +95,8 @@ fn drain(cluster: &Cluster) {
 /// Returns the directory's files.
 fn deploy_directory(cluster: &Cluster, node: u8) -> String {
     let directory = cluster.segment.directory().join("files");
-    fs::create_dir(&directory).expect("a directory");
-    fs::write(directory.join("deployed"), "from the stack").expect("a file");
+    fs::create_dir(&directory).expect("create the directory");
+    fs::write(directory.join("deployed"), "from the stack").expect("write the file");
     cluster.bramble(&format!("volume create {DIRECTORY} --node {}", name(node)));
     let service = service("./files:/files", "exec busybox httpd -f -h /files");
     cluster.deploy("site", &format!("services:\n  web:\n{service}"));
@@ -127,12 +127,14 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     assert_eq!(list_files(&cluster), (target, changed));
     println!("{}", cluster.bramble(&format!("volume restore --stop {DIRECTORY} {backup}")));
     assert_eq!(list_files(&cluster).1, files);
-    cluster.until("it is still replicated", || cluster.healthy_epoch());
+    cluster.until("the volume isstill replicated", || cluster.healthy_epoch());
     reboot_primary(&mut cluster);
     restore_large_upload(&cluster);
 
     cluster.bramble("stack rm site");
-    cluster.until("it is removed", || cluster.try_bramble(&format!("volume rm {DIRECTORY}")).ok());
+    cluster.until("the volume isremoved", || {
+        cluster.try_bramble(&format!("volume rm {DIRECTORY}")).ok()
+    });
     expect_no_copies(&cluster);
 }
 
@@ -157,7 +159,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let service = service("./files:/files", command).replace("period: 1s", "period: 25s");
     cluster.deploy("site", &format!("services:\n  web:\n{service}"));
     cluster.wait("the task is updated", || list_files(cluster).1.contains("ready to stop"));
-    cluster.until("it is healthy before the reboot", || cluster.healthy_epoch());
+    cluster.until("the volume ishealthy before the reboot", || cluster.healthy_epoch());
     let (node, _) = list_files(cluster);
     println!("{}", cluster.bramble(&format!("node reboot {}", name(node))));
     let board = cluster.boards.get_mut(&node).expect("a node");
@@ -165,7 +167,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let (_, files) = list_files(cluster);
     assert!(files.contains("stopped cleanly"), "{files}");
     cluster.power_on(node);
-    cluster.until("it is healthy after the reboot", || cluster.healthy_epoch());
+    cluster.until("the volume ishealthy after the reboot", || cluster.healthy_epoch());
 }
 
 fn expect_no_copies(cluster: &Cluster) {

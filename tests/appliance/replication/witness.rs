@@ -26,7 +26,7 @@ impl Witness {
         let namespace = format!("{}-{NAME}", segment.namespace());
         run("ip", &["netns", "add", &namespace]);
         segment.add_veth(&namespace, &["10.77.0.3/24"]);
-        let log = File::create(segment.directory().join("witness.log")).expect("a log");
+        let log = File::create(segment.directory().join("witness.log")).expect("create the file");
         let program = test_input("BRAMBLE_BINARY").display().to_string();
         let mut command = in_namespace(&namespace, "KILL", &program);
         command
@@ -35,7 +35,7 @@ impl Witness {
             .arg("--data-dir")
             .arg(segment.directory().join(NAME))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().expect("a log"))
+            .stdout(log.try_clone().expect("clone the handle"))
             .stderr(log);
         let mut witness = Self { namespace, command, process: None };
         witness.start();

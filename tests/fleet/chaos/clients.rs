@@ -162,7 +162,9 @@ impl Clients {
             let guarantees = guarantees.without_removals(&self.history());
             let violations =
                 guarantees.violations(&now).into_iter().chain(regressions(&last, &now));
-            self.report(violations.map(|it| format!("board {node} said in {elapsed:.2} s: {it}")));
+            self.report(
+                violations.map(|it| format!("node {node} responded in {elapsed:.2} s: {it}")),
+            );
             last = now;
         }
     }

@@ -71,7 +71,7 @@ fn clock_gettime_offset(vdso: &[u8]) -> io::Result<u64> {
 fn a_node_reports_the_skewed_time() {
     let lab = crate::lab::Lab::up(1);
     let year = |skew| {
-        set(lab.daemon(1).expect("a daemon"), skew).expect("its clock is set");
+        set(lab.daemon(1).expect("a daemon"), skew).expect("set the clock");
         lab.docker(1, &["info", "--format", "{{.SystemTime}}"])[..4].parse::<i64>().expect("a year")
     };
     assert_eq!(year(1_461 * 86_400) - year(0), 4);

@@ -32,19 +32,19 @@ pub(super) fn wait(lab: &Lab, timeout: Duration) -> Result<(Duration, Services),
         match check(lab) {
             Ok((_, Some(rebalancing))) => {
                 converged_at.get_or_insert_with(|| started.elapsed());
-                last = format!("{rebalancing} moves a task for balance");
+                last = format!("{rebalancing} is rebalancing");
             }
             Ok((services, None)) => {
                 let since = *converged_at.get_or_insert_with(|| started.elapsed());
                 if started.elapsed() > since + STABLE_FOR {
-                    println!("  at rest after {:.2} s; last: {last}", since.as_secs_f64());
+                    println!("  converged after {:.2} s; last: {last}", since.as_secs_f64());
                     return Ok((since, services));
                 }
             }
             Err(error) => (converged_at, last) = (None, error),
         }
         if started.elapsed() > timeout {
-            return Err(format!("no rest within {timeout:?}: {last}"));
+            return Err(format!("no convergence within {timeout:?}: {last}"));
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -56,21 +56,21 @@ fn check(lab: &Lab) -> Result<(Services, Option<String>), String> {
     for node in 1..=lab.nodes {
         let get = |path| {
             let response = request(&lab.socket(node), "GET", path, None, TIMEOUT);
-            let response = response.ok_or_else(|| format!("board {node} does not answer"))?;
+            let response = response.ok_or_else(|| format!("node {node} does not respond"))?;
             match response.status == 200 && !response.is_stale {
                 true => Ok(response.body),
-                false => Err(format!("board {node} says {}, or is behind", response.status)),
+                false => Err(format!("node {node} returned {} or stale data", response.status)),
             }
         };
         let nodes = get("/nodes")?;
         let nodes = nodes.as_array().ok_or("no list of nodes")?;
         let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready").count();
         if ready != usize::from(lab.nodes) || nodes.len() != ready {
-            return Err(format!("board {node} sees {ready} of {} boards ready", nodes.len()));
+            return Err(format!("node {node} sees {ready} of {} nodes ready", nodes.len()));
         }
-        let services = services(&get("/services")?).ok_or("a strange service")?;
+        let services = services(&get("/services")?).ok_or("an unexpected service")?;
         if agreed.get_or_insert_with(|| services.clone()) != &services {
-            return Err(format!("board {node} knows other services"));
+            return Err(format!("node {node} lists different services"));
         }
     }
     let services = agreed.unwrap_or_default();
@@ -90,7 +90,7 @@ fn check(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let desired: u64 = services.values().map(|observed| observed.desired.replicas).sum();
     match running.values().sum::<u64>() - desired - u64::from(rebalancing.is_some()) {
         0 => Ok((services, rebalancing)),
-        excess => Err(format!("{excess} containers too many run")),
+        excess => Err(format!("{excess} extra containers are running")),
     }
 }
 

@@ -105,14 +105,14 @@ pub(super) fn heal_all(lab: &Lab, disks: &[Disk]) {
 pub(super) fn replace_card(random: &mut Random, lab: &Lab, disks: &[Disk]) {
     let disk = &disks[random.index(disks.len())];
     let (node, witness) = (disk.node(), disk.node() % lab.nodes + 1);
-    println!("  board {node} gets a new card");
+    println!("  node {node} gets a new card");
     let name = format!("board{node}");
     let nodes =
         lab.docker(witness, &["node", "ls", "--quiet", "--filter", &format!("name={name}")]);
     lab.kill(node);
     disk.wipe();
     lab.start(node);
-    lab.wait("its old identity is removed", || {
+    lab.wait("the old identity is removed", || {
         lab.try_docker(witness, &["node", "rm", "--force", nodes.trim()]).status.success()
     });
 }

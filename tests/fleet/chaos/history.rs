@@ -144,11 +144,11 @@ impl History {
         let mut violations = self.guarantees().violations(services);
         for (name, observed) in services {
             let Some(record) = self.services.get_mut(name) else {
-                violations.push(format!("{name} was made by nobody"));
+                violations.push(format!("{name} was never created"));
                 continue;
             };
             if record.created == Outcome::Refused {
-                violations.push(format!("{name} was refused, and is there"));
+                violations.push(format!("{name} was refused, but exists"));
             }
             if record.removed == Some(Outcome::Refused) {
                 violations.push(format!("the removal of {name} was refused"));
@@ -177,16 +177,16 @@ impl ServiceHistory {
         let mut violations = Vec::new();
         let distinct: BTreeSet<u64> = observed.marks.iter().copied().collect();
         if distinct.len() != observed.marks.len() {
-            violations.push(format!("{name}: a change was made twice: {:?}", observed.marks));
+            violations.push(format!("{name}: a change was applied twice: {:?}", observed.marks));
         }
         let mut desired = self.first;
         for mark in &observed.marks {
             let Some((change, outcome)) = self.changes.get_mut(mark) else {
-                violations.push(format!("{name}: nobody asked for change {mark}"));
+                violations.push(format!("{name}: no client requested change {mark}"));
                 continue;
             };
             if *outcome == Outcome::Refused {
-                violations.push(format!("{name}: change {mark} was refused, and is made"));
+                violations.push(format!("{name}: change {mark} was refused, but was applied"));
             }
             *outcome = Outcome::Acknowledged;
             desired.replicas = change.replicas.unwrap_or(desired.replicas);
@@ -222,7 +222,7 @@ impl Guarantees {
             }
         }
         let reappeared = self.removed.iter().filter(|name| services.contains_key(*name));
-        violations.extend(reappeared.map(|name| format!("{name} was removed, and is there")));
+        violations.extend(reappeared.map(|name| format!("{name} was removed, but exists")));
         violations
     }
 }
@@ -277,10 +277,10 @@ mod tests {
         let desired = DesiredState { replicas, revision: 0 };
         let mut response = json!([{"ID": "x", "Version": {"Index": 7}}]);
         response[0]["Spec"] = specification("chaos-1", marks, desired);
-        services(&response).expect("it is valid")
+        services(&response).expect("a valid service")
     }
 
-    /// A ledger in which scaling a service from one replica to two had this outcome.
+    /// A history in which scaling a service from one replica to two had this outcome.
     fn history(outcome: Outcome) -> History {
         let mut history = History::default();
         let name = history.begin_creation(1);
@@ -301,7 +301,7 @@ mod tests {
         let lost = violations(Outcome::Acknowledged, seen(&[], 1));
         assert_eq!(lost, "chaos-1 lacks the changes [2]");
         assert!(violations(Outcome::Acknowledged, seen(&[2, 2], 2)).contains("twice"));
-        assert!(violations(Outcome::Refused, seen(&[2], 2)).contains("refused, and is made"));
+        assert!(violations(Outcome::Refused, seen(&[2], 2)).contains("refused, but was applied"));
         assert!(violations(Outcome::Acknowledged, seen(&[2], 1)).contains("instead of"));
         assert_eq!(violations(Outcome::Unknown, Services::new()), "chaos-1 is missing");
     }
@@ -312,9 +312,9 @@ mod tests {
         history.begin_removal("chaos-1");
         assert!(
             history.guarantees().violations(&Services::new()).is_empty(),
-            "it may be gone already"
+            "the removal is pending"
         );
         history.end_removal("chaos-1", Outcome::Acknowledged);
-        assert_eq!(history.reconcile(&seen(&[2], 2)), ["chaos-1 was removed, and is there"]);
+        assert_eq!(history.reconcile(&seen(&[2], 2)), ["chaos-1 was removed, but exists"]);
     }
 }

@@ -64,8 +64,8 @@ fn fill(lab: &Lab, name: &str, files: usize, bytes: usize) -> PathBuf {
     for number in 0..files {
         random.read_exact(&mut content[..bytes / 2]).expect("random bytes");
         let directory = data.join((number / 1_000).to_string());
-        fs::create_dir_all(&directory).expect("a directory");
-        fs::write(directory.join(number.to_string()), &content).expect("a file");
+        fs::create_dir_all(&directory).expect("create the directory");
+        fs::write(directory.join(number.to_string()), &content).expect("write the file");
     }
     assert!(Command::new("sync").arg("-f").arg(&data).status().expect("sync starts").success());
     data
@@ -84,6 +84,6 @@ fn tar_and_zstd(data: &Path, output: &Path) -> Duration {
     let status = Command::new("bash").args(["-c", script]).args([data, output]).status();
     let elapsed = start.elapsed();
     assert!(status.expect("bash starts").success());
-    fs::remove_file(output).expect("it was written");
+    fs::remove_file(output).expect("remove the file");
     elapsed
 }

@@ -33,13 +33,14 @@ fn loading_a_gzip_archive_is_compared_with_dockerd() {
         // Debian's dockerd reads only the format of `docker save`, which a third daemon writes.
         let converter = Lab::up(1);
         let plain = converter.directory().join("large.tar").display().to_string();
-        let file = File::create(&plain).expect("a file");
+        let file = File::create(&plain).expect("create the file");
         image.write_archive(&"large".parse().expect("a name"), file).expect("an image");
         converter.docker(1, &["load", "--input", &plain]);
         converter.docker(1, &["save", "--output", &plain, "large"]);
-        let file = File::create(&archive).expect("a file");
+        let file = File::create(&archive).expect("create the file");
         let mut encoder = GzEncoder::new(file, Compression::default());
-        std::io::copy(&mut File::open(&plain).expect("a file"), &mut encoder).expect("a copy");
+        std::io::copy(&mut File::open(&plain).expect("open the file"), &mut encoder)
+            .expect("a copy");
         drop(converter);
         encoder.finish().expect("the archive is written");
         for (host, times) in hosts.iter().zip(&mut times) {
@@ -68,7 +69,7 @@ fn starting_fifty_replicas_is_compared_with_dockerd() {
         lab.wait("fifty replicas run", || docker(&["service", "ls"]).contains("50/50"));
         let seconds = started.elapsed().as_secs_f64();
         docker(&["service", "rm", "many"]);
-        lab.wait("they have stopped", || docker(&["ps", "--quiet"]).is_empty());
+        lab.wait("the replicas stop", || docker(&["ps", "--quiet"]).is_empty());
         seconds
     };
     let bramble = measure(&|arguments| lab.docker(1, arguments));

@@ -19,7 +19,7 @@ fn a_large_directory_shows_its_first_page_at_once() {
     project.run("bramble volume create large --node board2");
     let data = project.lab.directory().join("2/data/volumes/large/data");
     for number in 0..100_000 {
-        File::create(data.join(format!("IMG_{number:06}.jpg"))).expect("a file");
+        File::create(data.join(format!("IMG_{number:06}.jpg"))).expect("create the file");
     }
     let time = |command: &str, expected: &str| {
         let rounds = (0..figures::rounds(5)).map(|_| {

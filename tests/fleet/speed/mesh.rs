@@ -30,7 +30,7 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
         let create = ["service", "create", "--detach", "--replicas", "4", "--network", "back"];
         let rest = ["--name", &name, "--publish", &port, "busybox", "sleep", "9999"];
         lab.docker(1, &[&create[..], &rest].concat());
-        lab.wait("its tasks run", || lab.running(1, &name).len() == 4);
+        lab.wait("the tasks run", || lab.running(1, &name).len() == 4);
     }
     let (sender, receiver) = mpsc::channel();
     let monitors = [1, 2, 3, 4, 5].map(|node| {
@@ -61,22 +61,18 @@ fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_
             let updates = changes.iter().filter(move |(source, _, line)| {
                 *source == node && line.starts_with("add") && line.contains(" service-")
             });
-            assert_eq!(
-                updates.clone().count(),
-                30,
-                "its 15 buckets are reassigned and then restored"
-            );
+            assert_eq!(updates.clone().count(), 30, "15 buckets are reassigned and then restored");
             updates
                 .rev()
                 .find(|(_, _, line)| line.contains(&format!(" {ip} ")))
-                .expect("it connects")
+                .expect("a rule for the task")
                 .1
         };
-        let last = (1..=5).map(on_node).max().expect("there are nodes");
+        let last = (1..=5).map(on_node).max().expect("a node");
         times.push(last.duration_since(started).as_secs_f64() * 1e3);
     }
     for mut monitor in monitors {
-        monitor.kill().and_then(|()| monitor.wait()).expect("it ends");
+        monitor.kill().and_then(|()| monitor.wait()).expect("wait for exit");
     }
     times.sort_by(f64::total_cmp);
     println!("the median is {:.1} ms", times[times.len() / 2]);
@@ -103,7 +99,7 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
     // Polling would distort the measurement.
     sleep(Duration::from_millis(600));
     let container =
-        lab.get(1, &format!("/containers/{}/json", first())).expect("it has a successor");
+        lab.get(1, &format!("/containers/{}/json", first())).expect("a replacement task");
     let text = |path| container.pointer(path).and_then(|it| it.as_str()).expect(path);
     (
         text("/State/StartedAt").parse().expect("a time"),

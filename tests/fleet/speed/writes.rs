@@ -35,14 +35,14 @@ impl<S: Read + Write> Writer<S> {
         );
         let request = format!("POST {path} HTTP/1.1\r\n{head}\r\n\r\n{body}");
         self.0.get_mut().write_all(request.as_bytes()).expect("the node listens");
-        let lines = (&mut self.0).lines().map(|line| line.expect("it responds"));
+        let lines = (&mut self.0).lines().map(|line| line.expect("read the response"));
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         assert!(head[0].starts_with("HTTP/1.1 20"), "{head:?}");
         let length = head
             .iter()
             .find_map(|it| it.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
         let mut response = vec![0; length.expect("a length")];
-        self.0.read_exact(&mut response).expect("it responds");
+        self.0.read_exact(&mut response).expect("read the response");
         response
     }
 
@@ -99,7 +99,7 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
                 scope.spawn(move || io::copy(&mut stream, &mut io::sink()));
             }
             times[3].push(empty.write());
-            streams.iter().for_each(|it| it.shutdown(Shutdown::Both).expect("it is open"));
+            streams.iter().for_each(|it| it.shutdown(Shutdown::Both).expect("an open socket"));
         });
     }
     let leading = labs.each_ref().map(|lab| lab.leader(1));
@@ -162,7 +162,7 @@ fn write_latency_is_comparable_to_etcd() {
             let members = [1, 2, 3].map(|node| Etcd::on(&lab, node, scheme, port));
             let leading = || (1..=3).find_map(|node| Etcd::leading(&lab, node, port));
             lab.wait("etcd has a leader", || leading().is_some());
-            (members, leading().expect("it leads"))
+            (members, leading().expect("an etcd leader"))
         });
     let leader = lab.leader(1).expect("a leader");
     let mut ours = Writer::at(&lab, leader);

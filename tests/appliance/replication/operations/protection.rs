@@ -29,7 +29,7 @@ fn wait_until_protected(cluster: &Cluster) -> u8 {
 fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy() {
     let mut cluster = Cluster::start_on_disks(fresh_seed(), &[1, 2]);
     cluster.ledger.state().is_spread = true;
-    fs::create_dir(cluster.segment.directory().join("uploads")).expect("a directory");
+    fs::create_dir(cluster.segment.directory().join("uploads")).expect("create the directory");
     deploy(&cluster);
     cluster.wait("rows are written", || cluster.rows() >= 20);
     assert_eq!(status(&cluster).trim(), "app:no:everything");
