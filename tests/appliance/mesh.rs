@@ -42,7 +42,7 @@ fn socket_address(board: u8, port: u16) -> SocketAddr {
 /// The responses to five requests that show the client's real address.
 fn responses(computer: &Computer, request: RequestFn, server: SocketAddr) -> BTreeSet<String> {
     let worker = on(&computer.network(), move || {
-        let responses = (0..5).map_while(|_| run_on(server, TIMEOUT).ok());
+        let responses = (0..5).map_while(|_| request(server, TIMEOUT).ok());
         responses.filter(|response| response.split(' ').nth(1) == Some(ADDRESS)).collect()
     });
     worker.join().expect("join the thread")

@@ -120,8 +120,8 @@ fn two_hundred_services_are_listed_within_milliseconds() {
             }
             times.push(started.elapsed());
         }
-        let expected = String::from_utf8_lossy(&response).matches("\"DesiredTasks\":5").count();
-        assert_eq!(expected, SERVICES, "each service is in the response");
+        let count = String::from_utf8_lossy(&response).matches("\"DesiredTasks\":5").count();
+        assert_eq!(count, SERVICES, "each service is in the response");
         figures::record(benchmark, median(times) * 1e3, "ms");
     }
 }

@@ -46,6 +46,6 @@ fn a_stack_that_a_dashboard_sends_is_planned_first_and_runs_with_its_files() {
     assert_eq!(again["Changes"], json!([]), "{again}");
     body["Compose"] = "services: {web: {image: busybox, ports: [x]}}".into();
     let refused = post(&lab, "/bramble/stacks/shop", &body);
-    let expected = refused["message"].as_str().unwrap_or_default();
-    assert!(expected.starts_with("compose.yaml:1: services.web.ports: "), "{expected}");
+    let message = refused["message"].as_str().unwrap_or_default();
+    assert!(message.starts_with("compose.yaml:1: services.web.ports: "), "{message}");
 }

@@ -143,8 +143,8 @@ mod tests {
         // Earlier releases write an update to either slot unchanged, so it must name neither.
         let line = String::from_utf8(built.slot_file("cmdline.txt")).unwrap();
         assert!(!line.contains("bramble.slot"), "{line}");
-        for (slot, character) in [(SLOT_A, 'a'), (SLOT_B, 'b')] {
-            let expected = format!("{} bramble.slot={character}\n", line.trim());
+        for (slot, letter) in [(SLOT_A, 'a'), (SLOT_B, 'b')] {
+            let expected = format!("{} bramble.slot={letter}\n", line.trim());
             assert_eq!(built.file(slot, "cmdline.txt"), expected.as_bytes());
         }
         for name in names.into_iter().filter(|name| name != "cmdline.txt") {

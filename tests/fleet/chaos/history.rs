@@ -211,7 +211,7 @@ impl Guarantees {
     pub(super) fn violations(&self, services: &Services) -> Vec<String> {
         let mut violations = Vec::new();
         for (name, marks) in &self.acknowledged {
-            let Some(seen) = services.get(name) else {
+            let Some(observed) = services.get(name) else {
                 violations.push(format!("{name} is missing"));
                 continue;
             };
