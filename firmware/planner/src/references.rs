@@ -159,7 +159,7 @@ impl References {
     }
 }
 
-/// The entries of [`NetworkMap::images`] that belong to no service. Revisions can have megabytes,
+/// The entries of [`NetworkMap::images`] that belong to no service. Revisions can be very large,
 /// so they are parsed only when a stack has changed.
 #[derive(Debug, Default)]
 pub struct RetainedImages {
@@ -169,7 +169,7 @@ pub struct RetainedImages {
 }
 
 impl RetainedImages {
-    /// Follows the state, and returns whether the entries have changed.
+    /// Refreshes from the state, and returns whether the entries have changed.
     pub fn update(&mut self, state: &ClusterState) -> bool {
         if self.stacks != *state.stacks() {
             (self.stacks, self.revisions) = (state.stacks().clone(), References::default());

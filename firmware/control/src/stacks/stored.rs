@@ -75,7 +75,7 @@ pub fn export(
     Ok(spec(control, name, number)?.sources)
 }
 
-/// All that is stored of a revision, by default the current one. It may hold secrets.
+/// The full specification of a revision, by default the current one. It may hold secrets.
 pub fn spec(control: &Control, name: &str, number: Option<u64>) -> Result<StackSpec, ControlError> {
     decode(find(&control.cluster.state(), name, number)?)
 }
@@ -112,7 +112,7 @@ pub async fn set_stopped(
 pub async fn restart(control: &Control, name: &str) -> Result<(), ControlError> {
     leader::require_quorum(control)?;
     let state = control.cluster.state();
-    // The operation would take the restart for an edit, and give up its automatic rollback.
+    // The operation would treat the restart as an edit and cancel its automatic rollback.
     if state.operations().filter_map(Operation::active_rollback).any(|work| work.stack == name) {
         return Err(ControlError::Conflict(format!(
             "stack {name} is still being deployed or rolled back: wait for that operation, or cancel it"

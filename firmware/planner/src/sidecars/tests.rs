@@ -29,7 +29,7 @@ fn a_sidecar_waits_for_its_owner_and_draws_it_to_a_suitable_node() {
     }
 }
 
-/// No sidecar task outlives the owner task that it joined into a second one, and the group recovers.
+/// A sidecar task never overlaps the replacement of its owner task, and the group recovers.
 fn check_faults(faults: &[(u8, u128)]) {
     let mut world = World::new(3);
     let vpn = world.create(spec("vpn", 1));

@@ -1,4 +1,4 @@
-//! A stack as a backup holds it.
+//! A stack loaded from a backup.
 
 use std::{collections::BTreeSet, sync::Arc};
 
