@@ -88,17 +88,17 @@ impl Builder {
         request: BuildRequest,
         archive: impl AsyncRead + Send + Unpin + 'static,
     ) -> Result<Build, BuildError> {
-        let bench = self.images.workspace();
+        let workspace = self.images.workspace();
         let mut request = request;
         let prepared = async {
             let context = if request.remote.is_empty() {
-                let context = bench.unpack(archive).await.map_err(BuildError::Context)?;
+                let context = workspace.unpack(archive).await.map_err(BuildError::Context)?;
                 // Any user may read a bind mount of the context. Its parent stays private.
                 fs::set_permissions(&context, fs::Permissions::from_mode(0o755))
                     .map_err(BuildError::Copy)?;
                 context
             } else {
-                remote_context(&bench, &mut request).await?
+                remote_context(&workspace, &mut request).await?
             };
             let (directory, path) = (context.clone(), request.dockerfile.clone());
             let file = blocking(move || read_dockerfile(&directory, &path)).await?;
@@ -109,10 +109,10 @@ impl Builder {
         };
         match prepared.await {
             Ok((context, file)) => {
-                Ok(Build { builder: self.clone(), request, bench, context, file })
+                Ok(Build { builder: self.clone(), request, bench: workspace, context, file })
             }
             Err(error) => {
-                bench.clean().await;
+                workspace.clean().await;
                 Err(error)
             }
         }
@@ -125,12 +125,12 @@ impl Build {
     /// # Errors
     /// If a step fails or the client disconnects.
     pub async fn run(self, find: FindImage, output: Output) -> Result<StoredImage, BuildError> {
-        let Self { builder, request, bench, context, file } = self;
+        let Self { builder, request, bench: workspace, context, file } = self;
         let mut cache_images = Vec::new();
         for name in &request.cache_from {
             // A missing cache image is not an error: the first build has none.
             if let Ok(image) = builder.images.resolve(name)
-                && let Ok(draft) = bench.open(image.digest).await
+                && let Ok(draft) = workspace.open(image.digest).await
             {
                 cache_images.push(draft);
             }
@@ -141,7 +141,7 @@ impl Build {
         }
         let state = BuildState {
             cache_images,
-            bench: Arc::clone(&bench),
+            bench: Arc::clone(&workspace),
             engine: builder.engine,
             find,
             output,
@@ -154,13 +154,15 @@ impl Build {
         let built = state.build(&file).await;
         // Cache the finished steps, even if a later one failed.
         let finished_steps = std::mem::take(&mut *state.finished_steps());
-        let cached = bench.keep(finished_steps).await;
+        let cached = workspace.keep(finished_steps).await;
         let registered = match (built, cached) {
-            (Ok(draft), Ok(())) => list(&builder.images, &bench, &draft, state.request.names).await,
+            (Ok(draft), Ok(())) => {
+                list(&builder.images, &workspace, &draft, state.request.names).await
+            }
             (Err(error), _) => Err(error),
             (_, Err(error)) => Err(error.into()),
         };
-        bench.clean().await;
+        workspace.clean().await;
         registered
     }
 }
@@ -168,13 +170,13 @@ impl Build {
 /// Registers the result, reusing an existing image with the same ID.
 async fn list(
     images: &ImageStore,
-    bench: &Arc<BuildWorkspace>,
+    workspace: &Arc<BuildWorkspace>,
     draft: &Draft,
     names: BTreeSet<ImageName>,
 ) -> Result<StoredImage, BuildError> {
     let id = draft.id();
     let known = images.list().into_iter().find(|image| image.id == id);
-    let Some(known) = known else { return Ok(bench.finish(draft, names).await?) };
+    let Some(known) = known else { return Ok(workspace.finish(draft, names).await?) };
     for name in names {
         let tagged = images.tag(known.digest, name).await;
         tagged.map_err(|error| BuildError::NoImage(chain(&error)))?;
@@ -326,20 +328,20 @@ impl BuildState {
 
 /// Fetches a context: a repository, an archive, or a Dockerfile alone.
 async fn remote_context(
-    bench: &Arc<BuildWorkspace>,
+    workspace: &Arc<BuildWorkspace>,
     request: &mut BuildRequest,
 ) -> Result<PathBuf, BuildError> {
     let remote = &request.remote;
     // A remote context cannot be a local directory named `github.com`.
     if is_repository(remote) || remote.starts_with("github.com/") {
-        let (directory, name) = repository::fetch(bench, remote).await?;
+        let (directory, name) = repository::fetch(workspace, remote).await?;
         return Ok(directory.join(name));
     }
     if !is_url(remote) {
         return Err(BuildError::Remote(remote.clone()));
     }
-    let (directory, name) = fetch(bench, remote, "").await?;
-    let (file, workbench) = (directory.join(&name), Arc::clone(bench));
+    let (directory, name) = fetch(workspace, remote, "").await?;
+    let (file, workbench) = (directory.join(&name), Arc::clone(workspace));
     match blocking(move || workbench.unpack_file(&file)).await.map_err(BuildError::Context)? {
         Some(context) => Ok(context),
         None => {

@@ -28,18 +28,18 @@ pub(crate) fn is_url(source: &str) -> bool {
 /// Downloads a file into a new directory, and verifies `checksum` unless it is empty. Returns the
 /// directory and the file name.
 pub(crate) async fn fetch(
-    bench: &Arc<BuildWorkspace>,
+    workspace: &Arc<BuildWorkspace>,
     url: &str,
     checksum: &str,
 ) -> Result<(PathBuf, String), BuildError> {
     if is_repository(url) {
-        return repository::fetch(bench, url).await;
+        return repository::fetch(workspace, url).await;
     }
     let path = url.split(['#', '?']).next().unwrap_or_default();
     let path = path.split_once("://").map_or(path, |(_, path)| path);
     let name = path.split_once('/').and_then(|(_, path)| path.rsplit('/').next());
     let name = name.filter(|name| !matches!(*name, "" | "." | "..")).unwrap_or(UNNAMED).to_owned();
-    let directory = bench.download(url, &name).await?;
+    let directory = workspace.download(url, &name).await?;
     if !checksum.is_empty() {
         let file = directory.join(&name);
         let found = blocking(move || digest_of(&file)).await.map_err(BuildError::Copy)?;

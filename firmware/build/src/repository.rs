@@ -45,13 +45,13 @@ impl Repository {
 
 /// Downloads a repository. Returns the selected directory's parent and name.
 pub(crate) async fn fetch(
-    bench: &Arc<BuildWorkspace>,
+    workspace: &Arc<BuildWorkspace>,
     source: &str,
 ) -> Result<(PathBuf, String), BuildError> {
     let requires_git = || BuildError::Repository(source.to_owned());
     let Repository { archive, directory } = Repository::parse(source).ok_or_else(requires_git)?;
-    let downloaded = bench.download(&archive, "archive").await?.join("archive");
-    let workbench = Arc::clone(bench);
+    let downloaded = workspace.download(&archive, "archive").await?.join("archive");
+    let workbench = Arc::clone(workspace);
     let unpacked = blocking(move || workbench.unpack_file(&downloaded)).await?;
     let root = unpacked.ok_or_else(requires_git)?;
     blocking(move || find_subdirectory(&root, &directory)).await.map_err(BuildError::Copy)

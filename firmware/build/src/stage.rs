@@ -139,12 +139,12 @@ impl StageBuild<'_> {
         action: impl FnOnce(PathBuf) -> io::Result<()> + Send + 'static,
     ) -> Result<Option<NewLayer>, BuildError> {
         let name = rootfs_name(generate_id()?);
-        let bench = &self.state.bench;
-        let rootfs = bench.mount(&name, &self.draft).await?;
+        let workspace = &self.state.bench;
+        let rootfs = workspace.mount(&name, &self.draft).await?;
         match blocking(move || action(rootfs)).await {
-            Ok(()) => Ok(bench.take_layer(&name).await?),
+            Ok(()) => Ok(workspace.take_layer(&name).await?),
             Err(error) => {
-                bench.unmount(&name).await?;
+                workspace.unmount(&name).await?;
                 Err(BuildError::Copy(error))
             }
         }
@@ -192,7 +192,7 @@ impl StageBuild<'_> {
         mounts.extend(self.script(run)?);
         let id = generate_id()?;
         let name = rootfs_name(id);
-        let bench = &self.state.bench;
+        let workspace = &self.state.bench;
         let variables = environment.into_iter().map(|(name, value)| format!("{name}={value}"));
         let spec = ContainerSpec {
             arguments: arguments.clone(),
@@ -204,7 +204,7 @@ impl StageBuild<'_> {
         };
         let command = Command {
             id,
-            rootfs: bench.mount(&name, &self.draft).await?,
+            rootfs: workspace.mount(&name, &self.draft).await?,
             spec,
             network: match run.network {
                 RunNetwork::Default => self.state.request.network,
@@ -215,11 +215,11 @@ impl StageBuild<'_> {
         let short_id = id.to_string()[..12].to_owned();
         let code = self.execute(command, targets, &short_id).await;
         if !matches!(code, Ok(0)) {
-            bench.unmount(&name).await?;
+            workspace.unmount(&name).await?;
             let (code, command) = (code?, arguments.join(" "));
             return Err(BuildError::Command { command, code });
         }
-        let layer = bench.take_layer(&name).await?;
+        let layer = workspace.take_layer(&name).await?;
         self.state
             .output
             .send_text(format!("Removing intermediate container {short_id}\n"))
@@ -313,7 +313,7 @@ impl StageBuild<'_> {
             return Err(BuildError::InvalidFlag(reason));
         }
         let root = self.state.source(&copy.from, names).await?;
-        let bench = Arc::clone(&self.state.bench);
+        let workspace = Arc::clone(&self.state.bench);
         let is_add = keyword == "ADD";
         let is_remote = |source: &String| is_url(source) || (is_add && is_repository(source));
         let (urls, sources): (Vec<_>, Vec<_>) = copy.sources.iter().cloned().partition(is_remote);
@@ -322,13 +322,13 @@ impl StageBuild<'_> {
         }
         let mut files = Vec::new();
         for url in &urls {
-            files.push(fetch(&bench, url, &copy.checksum).await?);
+            files.push(fetch(&workspace, url, &copy.checksum).await?);
         }
         for heredoc in &copy.heredocs {
-            files.push((write_heredoc(&bench, heredoc, 0o644)?, heredoc.name.clone()));
+            files.push((write_heredoc(&workspace, heredoc, 0o644)?, heredoc.name.clone()));
         }
         let local = Copy { sources, ..copy.clone() };
-        let batches = blocking(move || batches(&bench, &root, &local, is_add, files));
+        let batches = blocking(move || batches(&workspace, &root, &local, is_add, files));
         let batches = batches.await.map_err(|error| error.in_copy(keyword))?;
         let files: Vec<&Selection> = batches.iter().map(|batch| &batch.selected).collect();
         let is_directory =
@@ -384,11 +384,11 @@ fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
 
 /// Writes a here-document into a new directory.
 fn write_heredoc(
-    bench: &BuildWorkspace,
+    workspace: &BuildWorkspace,
     heredoc: &Heredoc,
     mode: u32,
 ) -> Result<PathBuf, BuildError> {
-    let directory = bench.directory()?;
+    let directory = workspace.directory()?;
     let path = directory.join(&heredoc.name);
     let permissions = std::os::unix::fs::PermissionsExt::from_mode(mode);
     std::fs::write(&path, &heredoc.content)
@@ -400,7 +400,7 @@ fn write_heredoc(
 /// Selects all files to copy: the sources in `root`, and `files`, which have a directory each.
 /// Blocks.
 fn batches(
-    bench: &BuildWorkspace,
+    workspace: &BuildWorkspace,
     root: &Path,
     copy: &Copy,
     is_add: bool,
@@ -418,7 +418,7 @@ fn batches(
     for source in &copy.sources {
         for selected in origin.select(source)? {
             let archive = if is_add && selected.digest.starts_with("file:") {
-                bench.unpack_file(&origin.host_path(&selected).map_err(BuildError::Copy)?)?
+                workspace.unpack_file(&origin.host_path(&selected).map_err(BuildError::Copy)?)?
             } else {
                 None
             };

@@ -14,7 +14,7 @@ use bramble_cluster::{
     operation::{Operation, OperationStep, PartAction, Phase, Work},
 };
 
-pub use self::request::{Destination, RestorePlanner, WantedVolume, applications};
+pub use self::request::{Destination, RestorePlanner, VolumeToRestore, applications};
 
 /// The leader's next action for an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]

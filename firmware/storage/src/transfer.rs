@@ -99,11 +99,11 @@ impl Outgoing {
 ///
 /// # Errors
 /// If the stream is incomplete, the name is taken or the disk fails.
-pub fn receive(arriving: IncomingVolume, stream: impl Read) -> Result<(), ReceiveError> {
+pub fn receive(staged: IncomingVolume, stream: impl Read) -> Result<(), ReceiveError> {
     let (mut stream, mut line) = (BufReader::new(stream), Vec::new());
     stream.by_ref().take(HEADER_BYTES).read_until(b'\n', &mut line)?;
     let header: Header = serde_json::from_slice(&line).map_err(io::Error::from)?;
-    match (arriving.existing()?, header.identity) {
+    match (staged.existing()?, header.identity) {
         (None, _) => {}
         (Some(old), Some(new)) if old.id == new.id && old.epoch < new.epoch => {}
         // The source repeats a transfer after a restart. The first copy may be in use by now.
@@ -113,7 +113,7 @@ pub fn receive(arriving: IncomingVolume, stream: impl Read) -> Result<(), Receiv
         (Some(_), _) => return Err(ReceiveError::Taken),
     }
     if header.options.is_empty() {
-        let (home, directory) = arriving.destination();
+        let (home, directory) = staged.destination();
         let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
         Files::of_volume(&home)?.unpack(directory, stream, options)?;
         if header.bytes.is_some_and(|bytes| bytes != directory_size(&home.join(directory))) {
@@ -121,14 +121,14 @@ pub fn receive(arriving: IncomingVolume, stream: impl Read) -> Result<(), Receiv
         }
     }
     if header.is_awaiting_dump
-        && let Some(marker) = dump_marker(&arriving.destination().0)
+        && let Some(marker) = dump_marker(&staged.destination().0)
     {
         bramble_durable::write(&marker, b"")?;
     }
     if let Some(identity) = header.identity {
-        arriving.identify(identity)?;
+        staged.identify(identity)?;
     }
-    Ok(arriving.finish(header.labels, header.options, header.created_at)?)
+    Ok(staged.finish(header.labels, header.options, header.created_at)?)
 }
 
 #[cfg(test)]
@@ -158,8 +158,8 @@ mod tests {
             fs::write(volume.path.join("row"), text).unwrap();
             let mut stream = Vec::new();
             Outgoing::new(volume.clone(), VolumeIdentity { id, epoch }).write(&mut stream).unwrap();
-            let arriving = supervisor.begin_migration("db").await.unwrap().unwrap();
-            let received = receive(arriving, &stream[..stream.len() - cut]);
+            let staged = supervisor.begin_migration("db").await.unwrap().unwrap();
+            let received = receive(staged, &stream[..stream.len() - cut]);
             assert_eq!(received.is_ok(), is_accepted, "{text}: {received:?}");
             let copy = VolumeStore::new(to.clone()).find("db").await.unwrap();
             assert_eq!(fs::read_to_string(copy.path.join("row")).unwrap(), kept);
@@ -176,8 +176,8 @@ mod tests {
         let volume = source.create("db", Labels::new(), Labels::new()).await.unwrap();
         fs::write(sent, "").unwrap();
         Outgoing::new(volume, source.identity("db").await.unwrap()).write(&mut stream).unwrap();
-        let arriving = Supervisor::absent(to).begin_migration("db").await.unwrap().unwrap();
-        receive(arriving, &stream[..]).unwrap();
+        let staged = Supervisor::absent(to).begin_migration("db").await.unwrap().unwrap();
+        receive(staged, &stream[..]).unwrap();
         assert!(received.exists());
     }
 }

@@ -225,17 +225,17 @@ impl<'a> Follower<'a> {
     }
 
     async fn wait(&mut self) -> Result<OperationStatus> {
-        let (mut reached, mut asked) = (Instant::now(), None);
+        let (mut reached, mut requested) = (Instant::now(), None);
         loop {
             match self.poll().await {
                 Ok(status) if status.state != OperationState::Running => return Ok(status),
                 Ok(status) => {
                     if let Some(question) =
-                        status.question.as_ref().filter(|_| status.question != asked)
+                        status.question.as_ref().filter(|_| status.question != requested)
                     {
                         self.ask(question).await?;
                     }
-                    (reached, asked) = (Instant::now(), status.question);
+                    (reached, requested) = (Instant::now(), status.question);
                 }
                 Err(error)
                     if !self.exists

@@ -6,7 +6,7 @@ use bramble_cluster::{
     ClusterState, Digest, Feature, NodeId, OffsiteRepository, StackDeployment, VolumeId,
     operation::Restore,
 };
-pub use bramble_planner::operation::WantedVolume;
+pub use bramble_planner::operation::VolumeToRestore;
 use bramble_planner::operation::{Destination, RestorePlanner, applications};
 
 use crate::{Control, ControlError, backups, peer};
@@ -18,7 +18,7 @@ pub const ROUTE: &str = "/bramble/restores";
 #[derive(Debug, Default)]
 pub struct RestoreRequest {
     /// The volumes. Those of one application are switched together.
-    pub volumes: Vec<WantedVolume>,
+    pub volumes: Vec<VolumeToRestore>,
     /// A deployment that takes effect with all of them.
     pub deployment: Option<StackDeployment>,
     /// The images that this node has imported for it.
@@ -100,7 +100,7 @@ pub async fn start_volumes(
     start(control, request).await
 }
 
-fn wanted(state: &ClusterState, volume: VolumeRestore) -> Result<WantedVolume, ControlError> {
+fn wanted(state: &ClusterState, volume: VolumeRestore) -> Result<VolumeToRestore, ControlError> {
     let VolumeRestore { id, overwrite, backup: file, location, holder, dump } = volume;
     let id = id.parse::<VolumeId>().map_err(|error| ControlError::invalid(&error))?;
     let known = state.volumes().get(id);
@@ -115,10 +115,10 @@ fn wanted(state: &ClusterState, volume: VolumeRestore) -> Result<WantedVolume, C
     };
     let destination =
         if overwrite { Destination::Existing(id) } else { Destination::Successor(id) };
-    Ok(WantedVolume {
+    Ok(VolumeToRestore {
         name: known.copy.name.clone(),
         source,
         destination,
-        ..WantedVolume::default()
+        ..VolumeToRestore::default()
     })
 }

@@ -19,10 +19,10 @@ pub async fn receive(
 ) -> Result<SuppliedData, ControlError> {
     primary::check_name(control, name)?;
     control.cluster.state().check_volume_unlocked(name)?;
-    let arriving = control.engine.supervisor().begin_migration(name).await;
-    let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
-    let arriving = arriving
-        .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
+    let staged = control.engine.supervisor().begin_migration(name).await;
+    let staged = staged.map_err(|error| ControlError::Conflict(chain(&error)))?;
+    let staged =
+        staged.ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
     if let Some(existing) = control.engine.volumes().find(name).await {
         require_replaceable(control, &existing).await?;
         data.labels.extend(existing.labels);
@@ -30,11 +30,11 @@ pub async fn receive(
     data.labels.insert(SUPPLIED_LABEL.to_owned(), origin.to_owned());
     let now = (control.cluster.now)();
     let written = on_thread(move || -> Result<_, FileError> {
-        let supplied = data.write(&arriving, upload)?;
-        if let Some(identity) = arriving.existing()? {
-            arriving.identify(identity)?;
+        let supplied = data.write(&staged, upload)?;
+        if let Some(identity) = staged.existing()? {
+            staged.identify(identity)?;
         }
-        Ok(arriving.finish(data.labels, Labels::new(), now).map(|()| supplied))
+        Ok(staged.finish(data.labels, Labels::new(), now).map(|()| supplied))
     });
     let subject = VolumeFile { volume: name.to_owned(), path: "the data".to_owned() };
     let finished = written.await?.map_err(|error| subject.error("store", error))?;

@@ -64,14 +64,14 @@ pub async fn receive(
     name: &str,
     stream: impl Read + Send + 'static,
 ) -> Result<Received, ControlError> {
-    let arriving = control.engine.supervisor().begin_migration(name).await;
-    let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
-    let arriving = arriving
-        .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
+    let staged = control.engine.supervisor().begin_migration(name).await;
+    let staged = staged.map_err(|error| ControlError::Conflict(chain(&error)))?;
+    let staged =
+        staged.ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
     if control.engine.volume_users().contains_key(name) {
         return Err(ControlError::Conflict(ReceiveError::Taken.to_string()));
     }
-    on_thread(move || transfer::receive(arriving, stream)).await?.map_err(|error| match error {
+    on_thread(move || transfer::receive(staged, stream)).await?.map_err(|error| match error {
         ReceiveError::Taken => ControlError::Conflict(error.to_string()),
         ReceiveError::Volume(_) => ControlError::internal(&error),
         _ => ControlError::invalid(&error),

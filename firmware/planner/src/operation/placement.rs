@@ -22,8 +22,8 @@ pub(super) fn choose(
     placed: &[RestorePart],
     chosen: Option<NodeId>,
 ) -> Result<NodeId, String> {
-    let (name, lost) = (&part.name, origin(state, part));
-    let is_free = |node: &Node| {
+    let (name, original) = (&part.name, origin(state, part));
+    let has_no_conflict = |node: &Node| {
         let local = state.volumes().local(name, node.id).filter(|local| {
             let is_own = Some(local.copy.id) == part.replaces && local.replication.is_none();
             !(is_own || (local.copy.is_empty && local.users.is_empty()))
@@ -35,7 +35,7 @@ pub(super) fn choose(
     if let Some(id) = chosen {
         let host = state.hostname(id);
         return match ready.find(|node| node.id == id) {
-            Some(node) if is_free(node) => Ok(id),
+            Some(node) if has_no_conflict(node) => Ok(id),
             Some(_) => Err(format!(
                 "node {host} already has a different volume {name}: choose another node with \
                  --node, or switch to that volume with `bramble volume use`"
@@ -43,22 +43,22 @@ pub(super) fn choose(
             None => Err(format!("node {host} is down or cannot store volumes")),
         };
     }
-    let (services, mut companions) = group(state, part, placed);
+    let (services, mut preferred) = group(state, part, placed);
     let suitable = ready.filter(|node| {
         node.spec.availability == Availability::Active
-            && is_free(node)
+            && has_no_conflict(node)
             && services.values().all(|service| meets(node, &service.spec.task))
             && services.values().all(|it| state.unmounted_disk(node, &it.spec.task).is_none())
     });
-    let target = lost.and_then(|lost| target_of(state, lost));
+    let target = original.and_then(|original| target_of(state, original));
     // No service mounts it now, but a later deployment may do so beside its stack's other data.
     let stack = part.labels.get(STACK_LABEL).filter(|_| services.is_empty());
     let siblings = stack.and_then(|stack| applications(state).remove(stack.as_str()));
-    companions.extend(siblings.into_iter().flatten().map(|volume| volume.node));
+    preferred.extend(siblings.into_iter().flatten().map(|volume| volume.node));
     let best = suitable.min_by_key(|node| {
         (
-            !companions.contains(&node.id),
-            lost.is_none_or(|lost| lost.hostname != node.description.hostname),
+            !preferred.contains(&node.id),
+            original.is_none_or(|original| original.hostname != node.description.hostname),
             matches!(&part.source, RestoreSource::Stored { holder, .. } if *holder == node.id),
             target.as_ref().is_some_and(|target| is_beside(state, node, target)),
             state.running_on(node.id) + placed.iter().filter(|other| other.node == node.id).count(),

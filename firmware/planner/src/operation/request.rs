@@ -16,7 +16,7 @@ use crate::backup::{Lineage, offsite::has_copy};
 
 /// A volume to restore.
 #[derive(Debug, Clone, Default)]
-pub struct WantedVolume {
+pub struct VolumeToRestore {
     /// The volume name or bind path to restore to.
     pub name: String,
     /// The volume's ID when it was saved; `None` for a copy under another name.
@@ -63,7 +63,7 @@ impl<'a> RestorePlanner<'a> {
     /// With the reason and its remedy.
     pub fn plan(
         &mut self,
-        requested: &[WantedVolume],
+        requested: &[VolumeToRestore],
         mut work: Restore,
     ) -> Result<Operation, String> {
         let requested = self.redirect(requested)?;
@@ -111,13 +111,13 @@ impl<'a> RestorePlanner<'a> {
     }
 
     /// Fails if [`Self::plan`] would refuse a volume, whatever it is restored with.
-    pub fn check(&self, requested: &WantedVolume, may_stop: bool) -> Result<(), String> {
+    pub fn check(&self, requested: &VolumeToRestore, may_stop: bool) -> Result<(), String> {
         let part = self.resolve(requested, may_stop)?;
         if part.source.is_dump() { dump::loader(self.state, &part).map(drop) } else { Ok(()) }
     }
 
     /// Sends the backups of bind mounts to the volumes that now stand for their paths.
-    fn redirect(&self, requested: &[WantedVolume]) -> Result<Vec<WantedVolume>, String> {
+    fn redirect(&self, requested: &[VolumeToRestore]) -> Result<Vec<VolumeToRestore>, String> {
         let mut redirected = Vec::new();
         for one in requested {
             let path = &one.name;
@@ -132,7 +132,7 @@ impl<'a> RestorePlanner<'a> {
             };
             let name = volume.copy.name.clone();
             if root == path && !volume.copy.labels.contains_key(FILE_LABEL) {
-                redirected.push(WantedVolume {
+                redirected.push(VolumeToRestore {
                     name,
                     destination: Destination::Current,
                     ..one.clone()
@@ -147,7 +147,7 @@ impl<'a> RestorePlanner<'a> {
         Ok(redirected)
     }
 
-    fn resolve(&self, requested: &WantedVolume, may_stop: bool) -> Result<RestorePart, String> {
+    fn resolve(&self, requested: &VolumeToRestore, may_stop: bool) -> Result<RestorePart, String> {
         let (state, name) = (self.state, &requested.name);
         let volume = match requested.destination {
             Destination::Current => current(state, name, requested.saved)?,
@@ -209,8 +209,11 @@ impl<'a> RestorePlanner<'a> {
 }
 
 /// Groups volumes by application: a stack or a service, and all that share data with it.
-pub fn applications(state: &ClusterState, requested: Vec<WantedVolume>) -> Vec<Vec<WantedVolume>> {
-    let mut groups: Vec<(BTreeSet<&str>, Vec<WantedVolume>)> = Vec::new();
+pub fn applications(
+    state: &ClusterState,
+    requested: Vec<VolumeToRestore>,
+) -> Vec<Vec<VolumeToRestore>> {
+    let mut groups: Vec<(BTreeSet<&str>, Vec<VolumeToRestore>)> = Vec::new();
     for volume in requested {
         let part = RestorePart { name: volume.name.clone(), ..RestorePart::default() };
         let specs = users(state, &part).into_iter().map(|(service, _)| &service.spec);

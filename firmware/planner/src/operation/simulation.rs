@@ -21,7 +21,7 @@ use bramble_cluster::{
     snapshot,
 };
 
-use super::{Next, RestorePlanner, WantedVolume, after_failure, next_step};
+use super::{Next, RestorePlanner, VolumeToRestore, after_failure, next_step};
 use crate::world::{World, admission, id, spec};
 
 const ID: OperationId = OperationId::from_random(1);
@@ -127,10 +127,10 @@ impl Simulation {
             services,
             ..Default::default()
         };
-        let requested = LAYOUT.map(|(_, name, _)| WantedVolume {
+        let requested = LAYOUT.map(|(_, name, _)| VolumeToRestore {
             name: name.to_owned(),
             source: RestoreSource::Uploaded { is_dump: name == "rows" },
-            ..WantedVolume::default()
+            ..VolumeToRestore::default()
         });
         let work = Restore {
             deployment: Some(Box::new(deployment)),

@@ -10,7 +10,7 @@ use bramble_cluster::{
 };
 use bramble_planner::{
     backup::offsite::{Need, backups, is_imported, need, select},
-    operation::{RestorePlanner, WantedVolume, applications},
+    operation::{RestorePlanner, VolumeToRestore, applications},
 };
 use bramble_recovery::decode_state;
 use bramble_storage::backup::{
@@ -206,7 +206,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The named volumes, or else the lost ones.
-    async fn wanted(&self, state: &ClusterState) -> Result<Vec<WantedVolume>, ControlError> {
+    async fn wanted(&self, state: &ClusterState) -> Result<Vec<VolumeToRestore>, ControlError> {
         let (OffsiteRequest { volumes: names, new_name, overwrite, .. }, all) =
             (self.request, &self.manifest.volumes);
         if let Some(name) = names.iter().find(|name| !all.iter().any(|saved| saved.name == **name))
@@ -226,7 +226,7 @@ impl<'a> Reader<'a> {
                 Need::Consent if names.is_empty() => "still has a copy on a node",
                 Need::Request if names.is_empty() => "was removed or discarded",
                 _ => {
-                    requested.push(WantedVolume {
+                    requested.push(VolumeToRestore {
                         name: new_name.as_ref().unwrap_or(name).clone(),
                         saved: new_name.is_none().then_some(*id),
                         source: RestoreSource::Offsite {
@@ -234,7 +234,7 @@ impl<'a> Reader<'a> {
                             volume: *id,
                             form: *form,
                         },
-                        ..WantedVolume::default()
+                        ..VolumeToRestore::default()
                     });
                     continue;
                 }

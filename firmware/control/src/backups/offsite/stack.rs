@@ -18,7 +18,7 @@ use crate::{
     Control, ControlError,
     backups::stack::definition,
     cluster_backup::OwnImage,
-    operations::restore::{RestoreSource, WantedVolume},
+    operations::restore::{RestoreSource, VolumeToRestore},
 };
 
 /// An open backup that has the stack.
@@ -75,7 +75,7 @@ impl OffsiteStack {
     }
 
     /// The stack's volumes, and the backup's warnings about them. Fails if one could not be saved.
-    pub(crate) fn volumes(&self) -> Result<(Vec<WantedVolume>, Vec<String>), ControlError> {
+    pub(crate) fn volumes(&self) -> Result<(Vec<VolumeToRestore>, Vec<String>), ControlError> {
         let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
         for volume in volumes_of(&self.state, &self.stack) {
             let name = &volume.copy.name;
@@ -87,7 +87,7 @@ impl OffsiteStack {
             warnings
                 .extend(saved.and_then(|saved| self.manifest.age_notice(saved, self.created_at)));
             match (saved, warning) {
-                (Some(saved), _) => volumes.push(WantedVolume {
+                (Some(saved), _) => volumes.push(VolumeToRestore {
                     name: name.clone(),
                     saved: Some(volume.copy.id),
                     labels: volume.copy.labels.clone(),
@@ -96,7 +96,7 @@ impl OffsiteStack {
                         volume: saved.id,
                         form: saved.form,
                     },
-                    ..WantedVolume::default()
+                    ..VolumeToRestore::default()
                 }),
                 (None, Some(warning)) => {
                     return Err(ControlError::Conflict(format!(

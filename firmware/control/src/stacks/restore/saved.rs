@@ -23,7 +23,7 @@ use crate::{
         stack,
     },
     cluster_backup::{OwnImage, import_image},
-    operations::restore::{BackupForm, RestoreSource, WantedVolume},
+    operations::restore::{BackupForm, RestoreSource, VolumeToRestore},
 };
 
 /// The definition and data to restore.
@@ -34,7 +34,7 @@ pub(super) struct SavedStack {
     pub(super) spec: StackSpec,
     /// The networks, secrets and configs that it uses without owning them.
     pub(super) external: StackSpec,
-    pub(super) volumes: Vec<WantedVolume>,
+    pub(super) volumes: Vec<VolumeToRestore>,
     /// The bind sources among the volumes that are files.
     pub(super) single_files: BTreeSet<String>,
     pub(super) repository: Option<OffsiteRepository>,
@@ -105,7 +105,7 @@ async fn open_stored(
             ControlError::Conflict(format!("no running node has {}", volume.file))
         })?;
         saved.single_files.extend(volume.is_file.then(|| volume.name.clone()));
-        saved.volumes.push(WantedVolume {
+        saved.volumes.push(VolumeToRestore {
             name: volume.name,
             saved: volume.id.parse().ok(),
             labels: volume.labels,
@@ -114,7 +114,7 @@ async fn open_stored(
                 location: backup.location.clone(),
                 holder,
             },
-            ..WantedVolume::default()
+            ..VolumeToRestore::default()
         });
     }
     Ok((saved, Images::Stored(Box::new(backup))))

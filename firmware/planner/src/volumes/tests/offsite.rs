@@ -11,7 +11,7 @@ use crate::{
         Lineage,
         offsite::{Need, contents, descends_from, is_imported, lost_volume, need},
     },
-    operation::{RestorePlanner, WantedVolume},
+    operation::{RestorePlanner, VolumeToRestore},
     world::id,
 };
 
@@ -22,11 +22,11 @@ fn destination(
     may_stop: bool,
 ) -> Result<RestorePart, String> {
     let source = RestoreSource::Uploaded { is_dump: false };
-    let requested = WantedVolume {
+    let requested = VolumeToRestore {
         name: name.to_owned(),
         saved: Some(saved),
         source,
-        ..WantedVolume::default()
+        ..VolumeToRestore::default()
     };
     let mut planner = RestorePlanner::new(&site.world.state, None);
     Ok(planner.plan(&[requested], Restore { may_stop, ..Restore::default() })?.parts()[0].clone())

@@ -72,13 +72,13 @@ pub(super) async fn plan(
         let (service, declared) = (container.service(), project.service(container));
         let own_name = format!("{stack}-{service}:imported").to_lowercase();
         let started_as = Some(&*container.config.image).filter(|it| !it.starts_with("sha256:"));
-        let mut written =
+        let mut reference =
             started_as.or_else(|| declared["image"].as_str()).unwrap_or(&own_name).to_owned();
         let mut name =
-            written.split('@').next().unwrap_or_default().parse::<ImageName>()?.familiar();
+            reference.split('@').next().unwrap_or_default().parse::<ImageName>()?.familiar();
         let mut route = match planned.iter().find(|it| it.id == image.id && it.name == name) {
             Some(PlannedImage { route: Route::Pull(digest), .. }) => Route::Pull(digest.clone()),
-            _ => route(client, member, declared, &written, architecture, warnings).await?,
+            _ => route(client, member, declared, &reference, architecture, warnings).await?,
         };
         if route == Route::Copy {
             // Tags are cluster-wide, so a tag that already names another image is not moved.
@@ -98,20 +98,20 @@ pub(super) async fn plan(
                 }),
             };
             let is_ambiguous = project.members.iter().any(|it| {
-                it.image.id != image.id && is_same_tag(&it.container.config.image, &written)
+                it.image.id != image.id && is_same_tag(&it.container.config.image, &reference)
             });
-            if is_taken || is_ambiguous || written.contains('@') {
+            if is_taken || is_ambiguous || reference.contains('@') {
                 warnings.push(format!(
-                    "{service} gets its image as {own_name}, because {written} names another"
+                    "{service} gets its image as {own_name}, because {reference} names another"
                 ));
-                (name, written) = (own_name.clone(), own_name);
+                (name, reference) = (own_name.clone(), own_name);
             }
             if stored(client, &name).await?.is_some_and(|known| known.is_same_as(image)) {
                 route = Route::Present;
             }
         }
-        if declared["image"] != written {
-            *overrides.key(service, "image") = json!(written);
+        if declared["image"] != reference {
+            *overrides.key(service, "image") = json!(reference);
         }
         // Later deployments then keep the image, and `stack update` replaces it.
         *overrides.key(service, "pull_policy") = json!("missing");

@@ -2,14 +2,14 @@ use bramble_cluster::SUBPATH_LABEL;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::operations::restore::WantedVolume;
+use crate::operations::restore::VolumeToRestore;
 
 fn copy_of(task: &Value, labels: &Value, volumes: &[&str]) -> Result<SavedStack, String> {
     let service = json!({"Name": "shop_db", "Labels": labels, "TaskTemplate": task});
     let spec = serde_json::from_value(json!({"Services": [service]})).unwrap();
     let volumes = volumes
         .iter()
-        .map(|name| WantedVolume { name: (*name).to_owned(), ..WantedVolume::default() });
+        .map(|name| VolumeToRestore { name: (*name).to_owned(), ..VolumeToRestore::default() });
     let mut saved = SavedStack { spec, volumes: volumes.collect(), ..SavedStack::default() };
     rename(&mut saved, "shop", "trial").map(|()| saved)
 }

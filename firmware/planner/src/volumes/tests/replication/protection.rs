@@ -7,7 +7,7 @@ use bramble_cluster::{
 
 use super::*;
 use crate::{
-    operation::{RestorePlanner, WantedVolume},
+    operation::{RestorePlanner, VolumeToRestore},
     protection::plan::{Action, Facts, Plan, plan},
 };
 
@@ -174,7 +174,8 @@ fn backups_wait_for_a_reboot_of_their_node_but_not_for_a_lost_one() {
 fn a_volume_that_no_service_mounts_is_restored_beside_its_stack() {
     let (site, _) = Site::shop(&["rows"]);
     let labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into();
-    let requested = WantedVolume { name: "photos".to_owned(), labels, ..WantedVolume::default() };
+    let requested =
+        VolumeToRestore { name: "photos".to_owned(), labels, ..VolumeToRestore::default() };
     let planned =
         RestorePlanner::new(&site.world.state, None).plan(&[requested], Restore::default());
     assert_eq!(planned.unwrap().parts()[0].node, id(2));
