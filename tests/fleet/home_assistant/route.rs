@@ -2,7 +2,7 @@
 
 use std::{env, path::Path};
 
-use crate::ingress::fixture::{FLOATING, HomeAssistant};
+use crate::ingress::fixture::{FLOATING, Home};
 
 const MANUAL: &str = include_str!("../../../docs/ingress.md");
 const URL: &str = "http://homeassistant.local/auth/providers";
@@ -11,7 +11,7 @@ const URL: &str = "http://homeassistant.local/auth/providers";
 fn home_assistant_accepts_every_proxy_when_configured_as_in_the_manual() {
     let python = env::var("BRAMBLE_HOME_ASSISTANT").expect("use `tests/run home-assistant`");
     let installation = Path::new(&python).ancestors().nth(2).unwrap().to_str().unwrap();
-    let home = HomeAssistant::new(3);
+    let home = Home::new(3);
     let project = &home.project;
     project.write("config/serve.py", include_str!("../../home_assistant/serve.py"));
     project.write("config/configuration.yaml", "http: {}");
