@@ -71,7 +71,7 @@ fn every_committed_row_and_file_survives() {
     shop.survive("a drain", |shop| {
         let node = shop.node("db");
         shop.docker(&format!("node update --availability drain board{node}"));
-        shop.await_error("the node is drained");
+        shop.await_error("it is drained");
         shop.docker(&format!("node update --availability active board{node}"));
     });
     shop.survive("a cut cable", |shop| {

@@ -127,12 +127,12 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     assert_eq!(list_files(&cluster), (target, changed));
     println!("{}", cluster.bramble(&format!("volume restore --stop {DIRECTORY} {backup}")));
     assert_eq!(list_files(&cluster).1, files);
-    cluster.until("the volume isstill replicated", || cluster.healthy_epoch());
+    cluster.until("the volume is still replicated", || cluster.healthy_epoch());
     reboot_primary(&mut cluster);
     restore_large_upload(&cluster);
 
     cluster.bramble("stack rm site");
-    cluster.until("the volume isremoved", || {
+    cluster.until("the volume is removed", || {
         cluster.try_bramble(&format!("volume rm {DIRECTORY}")).ok()
     });
     expect_no_copies(&cluster);
@@ -159,7 +159,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let service = service("./files:/files", command).replace("period: 1s", "period: 25s");
     cluster.deploy("site", &format!("services:\n  web:\n{service}"));
     cluster.wait("the task is updated", || list_files(cluster).1.contains("ready to stop"));
-    cluster.until("the volume ishealthy before the reboot", || cluster.healthy_epoch());
+    cluster.until("the volume is healthy before the reboot", || cluster.healthy_epoch());
     let (node, _) = list_files(cluster);
     println!("{}", cluster.bramble(&format!("node reboot {}", name(node))));
     let board = cluster.boards.get_mut(&node).expect("a node");
@@ -167,7 +167,7 @@ fn reboot_primary(cluster: &mut Cluster) {
     let (_, files) = list_files(cluster);
     assert!(files.contains("stopped cleanly"), "{files}");
     cluster.power_on(node);
-    cluster.until("the volume ishealthy after the reboot", || cluster.healthy_epoch());
+    cluster.until("the volume is healthy after the reboot", || cluster.healthy_epoch());
 }
 
 fn expect_no_copies(cluster: &Cluster) {
