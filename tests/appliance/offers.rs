@@ -45,13 +45,14 @@ fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let node = observer.machine_at(&board.address()).id;
     let topic = format!("bramble/cluster/{}/board/{node}/set/update", cluster.trim());
 
-    observer.wait("the update isoffered", || is_published("\"latest_version\":\"9."));
+    observer.wait("the update is offered", || is_published("\"latest_version\":\"9."));
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
-    observer
-        .wait("the update isrefused", || is_published("not signed by a key that this node trusts"));
+    observer.wait("the update is refused", || {
+        is_published("not signed by a key that this node trusts")
+    });
     publish(trusted_key());
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
-    observer.wait("the update isbeing installed", || is_published("\"in_progress\":true"));
+    observer.wait("the update is being installed", || is_published("\"in_progress\":true"));
     assert_eq!(board.wait_for_exit(BOOT * 3), ExitReason::Reset);
     board.boot();
     assert_eq!(board.slot(), Slot::B);
