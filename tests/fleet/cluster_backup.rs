@@ -137,6 +137,9 @@ fn a_destroyed_cluster_is_restored_and_its_services_wait_for_their_data() {
 
     new.await_output("docker service ps --no-trunc shop_db", "restored from a backup");
     new.await_output("bramble why shop_cache", "bramble volume discard shop.cache");
+    new.await_output("bramble protection ls", "has left the cluster with all of");
+    let error = new.run("! bramble volume restore shop_data missing.tar 2>&1");
+    assert!(error.contains("cannot read missing.tar") && !error.contains("board"), "{error}");
     new.run("bramble volume restore shop_data saved/data.tar && bramble volume discard shop.cache");
     new.await_output("bramble exec shop_db cat /data/file", "photos");
     new.run("bramble stack rollback shop");

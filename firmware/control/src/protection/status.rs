@@ -106,15 +106,19 @@ fn cost_of(
         return (Cost::Nothing, "every volume has two copies".to_owned());
     }
     let lost = BTreeSet::from([volume.node]);
+    let loses = match state.member(volume.node) {
+        Some(_) => format!("losing {host} loses"),
+        None => format!("{host} has left the cluster with"),
+    };
     match backups.surviving(&listing::recorded(map, volume), Loss::Nodes(&lost)) {
         Some(found) => (
             Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
             format!(
-                "losing {host} loses the changes to {name} since {:.19}Z, when {} was saved in {}",
+                "{loses} the changes to {name} since {:.19}Z, when {} was saved in {}",
                 found.created_at, found.name, found.location
             ),
         ),
-        None => (Cost::Everything, format!("losing {host} loses all of {name}")),
+        None => (Cost::Everything, format!("{loses} all of {name}")),
     }
 }
 

@@ -129,8 +129,8 @@ fn report(restored: &Restored) -> Result<()> {
         return Ok(());
     }
     print(&format!(
-        "\nServices wait for the data of these volumes:\n  {}\nRestore each with `bramble volume \
-         restore`, or start empty with `bramble volume discard`.\n",
+        "\nServices wait for the data of these volumes, if they mount them:\n  {}\nRestore each with \
+         `bramble volume restore`, or start empty with `bramble volume discard`.\n",
         restored.waiting_volumes.join("\n  ")
     ))
 }

@@ -230,6 +230,9 @@ impl Restore {
 
 impl<'a> Input<'a> {
     fn local(file: &'a Path, is_declared_dump: bool) -> Result<Self> {
+        if file != Path::new("-") {
+            file.metadata().with_context(|| format!("cannot read {}", file.display()))?;
+        }
         let is_dump = is_declared_dump || is_dump(file);
         // The node would take anything that is not compressed for a plain dump.
         if is_dump && compression(file) != "none" && file.is_file() {
