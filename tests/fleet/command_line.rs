@@ -157,6 +157,8 @@ mod extended {
         project.await_output("bramble why shop_data", "Volume shop_data is ready on");
         project.await_output("bramble why shop.local", "Route shop.local to shop_web:80 is");
         project.refused("bramble stack deploy other.yml", "use `-c other.yml`");
+        let mistyped = "bramble why absent.$(docker service ps -q shop_web | head -c 3)";
+        project.refused(mistyped, "absent.");
         let mut failures = Vec::new();
         for (commands, typo, meant) in [
             (

@@ -29,6 +29,8 @@ use crate::{
 
 /// How many of the latest decisions are shown.
 const MAX_DECISIONS: usize = 12;
+/// The length of an ID in listings.
+const SHORT_ID_LENGTH: usize = 12;
 
 /// Explains the stack, service, task, node, volume or route with this name.
 pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
@@ -215,8 +217,8 @@ impl<'a> Target<'a> {
             Err(error) if is_unknown(&error) => {}
             found => return found.map(|service| Self::Service(service)),
         }
-        // The name of a task's container ends with its ID.
-        let id = name.rsplit('.').next().unwrap_or(name);
+        // The name of a task's container ends with its ID. A slot number must not match as a prefix.
+        let id = name.rsplit('.').next().filter(|id| id.len() >= SHORT_ID_LENGTH).unwrap_or(name);
         match lookup::task(state, id) {
             Err(error) if is_unknown(&error) => Err(ControlError::NotFound {
                 kind: "stack, service, task, node, volume or route",
