@@ -65,7 +65,7 @@ fn reused_connections_follow_scaling_an_update_and_a_lost_node() {
     let home = Home::new(3);
     let (project, lab) = (&home.project, &home.project.lab);
     let options = "-l bramble.ingress=web.local:8000 --hostname {{.Node.Hostname}} \
-                   --replicas-max-per-node 1 --stop-signal KILL --update-delay 2s";
+                   --replicas-max-per-node 1 --stop-signal TERM --update-delay 2s";
     home.create_caddy("web", options, RESPOND);
     home.await_page(1, "http://web.local", "[200]");
     let source: Subnet = proxy_source(&home).parse().unwrap();
