@@ -99,6 +99,8 @@ fn a_route_is_compared_with_caddy_configured_by_hand() {
     home.create_caddy("manual", port, "reverse-proxy --from http://web.local --to web:8000");
     home.await_page(1, "http://web.local", "hello");
     home.await_page(1, "http://web.local:8080", "hello");
+    // A reload closes idle connections, so let the new route's configuration settle.
+    sleep(Duration::from_secs(10));
     let ratios = [1, 8, 32].map(|clients| {
         // Short alternating rounds give both the same background load.
         let rounds = (0..21).map(|_| load(&home, 80, clients) / load(&home, 8080, clients));
