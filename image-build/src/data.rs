@@ -46,7 +46,7 @@ const CONFIGURATION: &str = "\
 
 /// The file system's bytes.
 pub(crate) fn empty() -> Result<Vec<u8>> {
-    let mke2fs = tools::find("mke2fs", "e2fsprogs")?;
+    let mke2fs = tools::find("mke2fs")?;
     let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
     let path = directory.path().join("data.ext4");
     File::create(&path)?.set_len(SIZE as u64)?;

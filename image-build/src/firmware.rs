@@ -59,10 +59,6 @@ pub(crate) fn build_all(program: &str, archs: &[String], profile: &str) -> Resul
 fn target(arch: &str) -> Result<String> {
     let musl = format!("{arch}-unknown-linux-musl");
     if has_target(&musl) || add_target(&musl) {
-        if arch == "aarch64" {
-            // For the assembly of `ring`, the one part that is not Rust.
-            tools::find("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu libc6-dev-arm64-cross")?;
-        }
         return Ok(musl);
     }
     if arch != std::env::consts::ARCH {
@@ -71,7 +67,26 @@ fn target(arch: &str) -> Result<String> {
     Ok(format!("{arch}-unknown-linux-gnu"))
 }
 
+/// The external programs that a build for an architecture or target triple runs.
+pub(crate) fn programs(target: &str, profile: &str) -> Vec<&'static str> {
+    let mut programs = Vec::new();
+    if target.starts_with("aarch64") {
+        // `ring` and zstd have parts in C and assembly.
+        programs.push(tools::ARM64_COMPILER);
+    }
+    if profile == "release" {
+        programs.push(strip_program(target));
+    }
+    programs
+}
+
+fn strip_program(target: &str) -> &'static str {
+    if target.starts_with("aarch64") { "aarch64-linux-gnu-strip" } else { "x86_64-linux-gnu-strip" }
+}
+
 fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
+    let programs = targets.iter().flat_map(|target| programs(target, profile));
+    tools::require(&programs.collect::<Vec<_>>())?;
     let mut cargo = cargo("build", program, targets, profile);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
@@ -134,13 +149,8 @@ fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     let (built, stripped) = (directory.join(program), directory.join(STRIPPED).join(program));
     let context = || format!("failed to strip {}", built.display());
     fs::create_dir_all(directory.join(STRIPPED)).with_context(context)?;
-    let strip = match target.split_once('-') {
-        Some(("aarch64", _)) => {
-            tools::find("aarch64-linux-gnu-strip", "binutils-aarch64-linux-gnu")
-        }
-        _ => tools::find("x86_64-linux-gnu-strip", "binutils-x86-64-linux-gnu"),
-    };
-    let status = Command::new(strip?).arg("-o").args([&stripped, &built]).status();
+    let strip = tools::find(strip_program(target))?;
+    let status = Command::new(strip).arg("-o").args([&stripped, &built]).status();
     anyhow::ensure!(status.with_context(context)?.success(), context());
     Ok(stripped)
 }

@@ -23,6 +23,7 @@ use crate::{
     modules::Modules,
     output, packages,
     packages::{Lock, Locked},
+    tools,
 };
 
 /// The largest uncompressed initramfs that fits a slot.
@@ -46,6 +47,7 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
     let kind = options.board;
     options.files().try_for_each(output::probe)?;
     let key = options.sign.as_deref().map(keys::read_secret).transpose()?;
+    require_tools(options)?;
     let lock = Lock::read()?;
     let locked = packages(kind, &lock)?;
     let mut tree = packages::unpack(&locked)?;
@@ -116,6 +118,19 @@ pub(crate) fn build(options: &ImageOptions) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The external programs that pack a built firmware into an image.
+pub(crate) fn programs(kind: Kind) -> Vec<&'static str> {
+    if kind == Kind::Rpi { vec!["mke2fs", "dtc", tools::ARM64_COMPILER] } else { vec!["mke2fs"] }
+}
+
+fn require_tools(options: &ImageOptions) -> Result<()> {
+    let mut programs = programs(options.board);
+    if options.firmware.is_none() {
+        programs.extend(firmware::programs(options.board.arch(), &options.profile));
+    }
+    tools::require(&programs)
 }
 
 /// A copy of `volume` that names its slot, which older bootloaders do not report.

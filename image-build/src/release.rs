@@ -21,7 +21,7 @@ use crate::{
     firmware::{self, APPLIANCE_PROGRAM, FULL_PROGRAM},
     image, index, keys,
     kind::Kind,
-    output,
+    output, tools,
 };
 
 /// The architectures that are released, as Rust calls them.
@@ -82,6 +82,7 @@ impl Release {
             // Fail before the long build.
             keys::read_trusted_secret(key, &out)?;
         }
+        self.require_tools(boards)?;
         let notices = notices::collect()?;
         names.extend(self.binaries(&out, &notices, created_at)?);
         for board in boards {
@@ -108,6 +109,18 @@ impl Release {
             Some(key) => sign::sign(&out, names, &key),
             None => sums::write(&out, names, None),
         }
+    }
+
+    fn require_tools(&self, boards: &[Kind]) -> Result<()> {
+        let mut programs = vec!["dpkg-deb"];
+        for arch in &self.archs {
+            programs.extend(firmware::programs(arch, &self.profile));
+        }
+        for board in boards {
+            programs.extend(firmware::programs(board.arch(), &self.profile));
+            programs.extend(image::programs(*board));
+        }
+        tools::require(&programs)
     }
 
     /// The directory with the public keys that images trust.

@@ -10,8 +10,6 @@ use anyhow::Result;
 
 use crate::tools::{self, run};
 
-const PACKAGE: &str = "device-tree-compiler";
-
 /// The paths of `dtc`, `fdtoverlay` and `fdtput`.
 #[derive(Debug)]
 pub(super) struct Dtc {
@@ -31,9 +29,9 @@ pub(super) struct Device {
 impl Dtc {
     pub(super) fn find() -> Result<Self> {
         Ok(Self {
-            dtc: tools::find("dtc", PACKAGE)?,
-            fdtoverlay: tools::find("fdtoverlay", PACKAGE)?,
-            fdtput: tools::find("fdtput", PACKAGE)?,
+            dtc: tools::find("dtc")?,
+            fdtoverlay: tools::find("fdtoverlay")?,
+            fdtput: tools::find("fdtput")?,
         })
     }
 

@@ -74,7 +74,7 @@ fn compile(directory: &Path) -> Result<Vec<u8>> {
         fs::copy(&path, directory.join(source))
             .with_context(|| format!("failed to copy {}", path.display()))?;
     }
-    let mut gcc = Command::new(tools::find("aarch64-linux-gnu-gcc", "gcc-aarch64-linux-gnu")?);
+    let mut gcc = Command::new(tools::find(tools::ARM64_COMPILER)?);
     gcc.current_dir(directory).args(OPTIONS.split_whitespace());
     for include in [
         "common/arch/arm64/include",
@@ -107,7 +107,7 @@ fn check_symbols(module: &Path, symvers: &Path) -> Result<()> {
             _ => None,
         })
         .collect();
-    let mut nm = Command::new(tools::find("aarch64-linux-gnu-nm", "binutils-aarch64-linux-gnu")?);
+    let mut nm = Command::new(tools::find("aarch64-linux-gnu-nm")?);
     let undefined = run(nm.args(["--undefined-only", "--just-symbols"]).arg(module))?;
     let undefined = String::from_utf8_lossy(&undefined);
     let missing: Vec<&str> = undefined.lines().filter(|it| !exported.contains(it)).collect();

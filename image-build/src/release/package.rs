@@ -65,7 +65,7 @@ impl Package<'_> {
         for (name, script) in SCRIPTS {
             root.put(&format!("DEBIAN/{name}"), 0o755, script.as_bytes())?;
         }
-        let mut dpkg_deb = Command::new(tools::find("dpkg-deb", "dpkg")?);
+        let mut dpkg_deb = Command::new(tools::find("dpkg-deb")?);
         dpkg_deb.args(["--root-owner-group", "-Zxz", "--build"]).arg(directory.path()).arg(out);
         dpkg_deb.env("SOURCE_DATE_EPOCH", self.created_at.as_second().to_string());
         let status = dpkg_deb.stdout(Stdio::null()).status().context("cannot start dpkg-deb")?;
