@@ -43,7 +43,7 @@ fn assert_usable(segment: &Segment, board: &Machine) -> Observer {
     observer
 }
 
-#[test]
+#[tier::deep]
 fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
@@ -67,7 +67,7 @@ fn a_clock_at_1970_a_late_link_and_an_invalid_setting() {
     assert!(year >= 2026, "the clock is behind the build date: {year}");
 }
 
-#[test]
+#[tier::deep]
 fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let segment = Segment::without_dhcp();
     let mut board = Machine::new(&segment, 1);
@@ -92,7 +92,7 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
 }
 
 /// Injects the faults in sequence on one card, which is in use before each.
-#[test]
+#[tier::deep]
 fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
     let segment = Segment::new();
     // A small card fills quickly; 64 MB are kept free for an image.
@@ -130,7 +130,7 @@ fn a_few_bad_blocks_a_corrupt_identity_and_a_full_data_partition() {
     wait_for_warning(&console, &["full", "space"]);
 }
 
-#[test]
+#[tier::board]
 fn a_corrupt_data_partition() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
@@ -160,7 +160,7 @@ fn a_corrupt_data_partition() {
     );
 }
 
-#[test]
+#[tier::board]
 fn a_foreign_data_partition() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
@@ -171,7 +171,7 @@ fn a_foreign_data_partition() {
     assert_eq!(board.card().check_data(), Ok(()));
 }
 
-#[test]
+#[tier::deep]
 fn a_card_with_its_lock_switch_set() {
     let segment = Segment::new();
     let settings = Settings { card_is_read_only: true, ..Settings::default() };
@@ -181,7 +181,7 @@ fn a_card_with_its_lock_switch_set() {
     assert_usable(&segment, &board);
 }
 
-#[test]
+#[tier::deep]
 fn a_configuration_that_is_invalid_beside_imager_settings() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
@@ -197,7 +197,7 @@ fn a_configuration_that_is_invalid_beside_imager_settings() {
     console.wait_for(crate::one_board::BOOTSTRAPPING, BOOT);
 }
 
-#[test]
+#[tier::deep]
 fn two_boards_with_one_host_name() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> = (1..=2).map(|number| Machine::new(&segment, number)).collect();
@@ -217,7 +217,7 @@ fn two_boards_with_one_host_name() {
     assert_eq!(names, ["kitchen", "kitchen-2"]);
 }
 
-#[test]
+#[tier::deep]
 fn a_reset_file_is_checked_and_acts_once() {
     const RESET: &str = "this node has left its cluster";
     let segment = Segment::new();
@@ -234,7 +234,7 @@ fn a_reset_file_is_checked_and_acts_once() {
     assert!(!console.has_printed("resetting this node"), "{}", console.tail());
 }
 
-#[test]
+#[tier::deep]
 fn a_card_that_was_cloned() {
     let segment = Segment::new();
     let mut boards = boot_together(&segment, 3);

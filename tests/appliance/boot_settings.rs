@@ -22,7 +22,7 @@ fn assert_reboots(board: &mut Machine, slot: Slot, message: &str) {
     assert_eq!(board.slot(), slot);
 }
 
-#[test]
+#[tier::deep]
 fn good_kernel_arguments_are_committed_and_bad_ones_are_rolled_back() {
     let segment = Segment::new();
     // A Pi's firmware passes this. Unless PID 1 stops the watchdog that it opens, the trial is reset.

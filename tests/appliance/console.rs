@@ -171,7 +171,7 @@ impl Console {
 mod tests {
     use super::*;
 
-    #[test]
+    #[tier::board]
     fn partial_lines_are_joined_and_numbers_are_parsed() {
         let directory = tempfile::tempdir().expect("create a directory");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");

@@ -98,7 +98,7 @@ impl Home {
     }
 }
 
-#[test]
+#[tier::deep]
 fn disks_are_known_by_their_uuid_and_may_be_unplugged() {
     let segment = Segment::new();
     let [photos, films] = [("photos", 100), ("films", 200)]
@@ -139,7 +139,7 @@ fn disks_are_known_by_their_uuid_and_may_be_unplugged() {
     assert!(named.contains(&format!("films {small}")), "the names were not swapped: {named}");
 }
 
-#[test]
+#[tier::deep]
 fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
     let segment = Segment::new();
     let ssd = UsbDisk::blank(segment.directory(), "ssd", 1000);
@@ -197,7 +197,7 @@ fn a_nodes_data_moves_to_a_disk_waits_for_it_and_moves_back() {
     home.run("docker volume create fresh");
 }
 
-#[test]
+#[tier::deep]
 fn shares_are_tested_and_stand_behind_a_path() {
     let segment = Segment::new();
     let nas = Nas::new(&segment);

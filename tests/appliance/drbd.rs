@@ -15,7 +15,7 @@ const FROZEN: &str = "is_frozen: true";
 const DISK_FAILED: &str = "has_disk_failed: true";
 const CLAIM: &str = "replica attach disconnect promote mount connect";
 
-#[test]
+#[tier::deep]
 fn an_acknowledged_overwrite_survives_a_power_cut_of_both_nodes() {
     let [mut first, mut second] = replicated(Model::Virt);
     for round in 1..=3 {
@@ -32,7 +32,7 @@ fn an_acknowledged_overwrite_survives_a_power_cut_of_both_nodes() {
     assert_identical(&first, &second);
 }
 
-#[test]
+#[tier::deep]
 fn a_fenced_primary_acknowledges_nothing_and_goes_down_without_an_oops() {
     let [mut first, mut second] = replicated(Model::Virt);
     for round in 2..=4 {
@@ -59,7 +59,7 @@ fn a_fenced_primary_acknowledges_nothing_and_goes_down_without_an_oops() {
     assert_identical(&first, &second);
 }
 
-#[test]
+#[tier::deep]
 fn a_disk_error_on_the_secondary_stalls_writes_until_it_is_dropped() {
     let [first, mut second] = replicated(Model::Virt);
     second.set_disk(Disk::Failing);
@@ -88,7 +88,7 @@ fn a_disk_error_on_the_secondary_stalls_writes_until_it_is_dropped() {
     assert_identical(&first, &second);
 }
 
-#[test]
+#[tier::deep]
 fn a_disk_error_on_the_primary_acknowledges_nothing() {
     let [mut first, second] = replicated(Model::Virt);
     first.set_disk(Disk::Failing);
@@ -107,7 +107,7 @@ fn a_disk_error_on_the_primary_acknowledges_nothing() {
     assert_identical(&second, &first);
 }
 
-#[test]
+#[tier::deep]
 fn a_volume_grows_and_a_lost_copy_is_rebuilt_on_x86() {
     let [first, second] = replicated(Model::Pc);
     assert!(first.try_run("unshare -n replica probe").unwrap_err().contains("Namespace"));
@@ -144,7 +144,7 @@ fn a_volume_grows_and_a_lost_copy_is_rebuilt_on_x86() {
     assert_identical(&second, &first);
 }
 
-#[test]
+#[tier::deep]
 fn a_volume_costs_little_memory_and_wear() {
     let guests = Guest::pair(Model::Virt);
     let [first, second] = &guests;
@@ -179,7 +179,7 @@ fn a_volume_costs_little_memory_and_wear() {
     assert!(number(first, "fstrim /volume 2>/dev/null; du -m \"$COPY\" | cut -f 1") >= 4096);
 }
 
-#[test]
+#[tier::deep]
 fn writes_continue_when_both_nodes_run_out_of_memory() {
     let guests = replicated(Model::Virt);
     let [first, second] = &guests;

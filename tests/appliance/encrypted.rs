@@ -26,7 +26,7 @@ fn received_bytes(observer: &Observer, node: &Node) -> u64 {
     first.unwrap_or_else(|| panic!("{} has no encrypted tunnel:\n{devices}", node.hostname))
 }
 
-#[test]
+#[tier::deep]
 fn an_encrypted_network_connects_nodes_over_wireguard_across_a_key_change() {
     let segment = Segment::new();
     let mut boards = boot_together(&segment, 2);

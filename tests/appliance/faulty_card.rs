@@ -188,7 +188,7 @@ fn field<const N: usize>(source: &mut impl Read) -> io::Result<[u8; N]> {
 mod tests {
     use super::*;
 
-    #[test]
+    #[tier::board]
     fn a_power_cut_keeps_flushed_writes_and_only_some_others() {
         let mut cache = Cache { file: tempfile::tempfile().unwrap(), unflushed: Vec::new() };
         cache.store(0, b"....");

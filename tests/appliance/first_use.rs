@@ -25,7 +25,7 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser/first_use.py"
 const CUSTOMIZATION: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/imager");
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-#[test]
+#[tier::release]
 fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
     let segment = Segment::new();
     let (directory, computer) = (segment.directory(), Computer::new(&segment));
@@ -57,7 +57,7 @@ fn three_identical_cards_become_a_cluster_that_fails_over_and_updates() {
     assert_eq!(boards.each_ref().map(Machine::slot), [Slot::B; 3]);
 }
 
-#[test]
+#[tier::deep]
 fn a_new_card_serves_the_sign_in_page() {
     let segment = Segment::new();
     let computer = Computer::new(&segment);

@@ -12,7 +12,7 @@ use crate::{
     segment::Segment,
 };
 
-#[test]
+#[tier::deep]
 fn a_lan_client_discovers_the_cluster_signs_in_and_uses_it() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> =

@@ -48,7 +48,7 @@ struct Client {
     board: String,
 }
 
-#[test]
+#[tier::deep]
 fn every_image_is_intact_after_a_power_cut_during_a_transfer() {
     let cuts = figures::length("BRAMBLE_IMAGE_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_IMAGE_CUTS_SEED", fresh_seed());

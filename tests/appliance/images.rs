@@ -14,7 +14,7 @@ use crate::{
 /// The boot timeout. Four emulated CPUs and an SD card slot without DMA are slow.
 const BOOT: Duration = Duration::from_secs(400);
 
-#[test]
+#[tier::board]
 fn the_raspberry_pi_image_boots_to_a_ready_single_node_cluster() {
     let settings = Settings {
         model: Model::Pi3,
@@ -26,7 +26,7 @@ fn the_raspberry_pi_image_boots_to_a_ready_single_node_cluster() {
     assert_boots(settings, "aarch64", "mmcblk0p4");
 }
 
-#[test]
+#[tier::deep]
 fn the_card_boots_on_raspi4b_with_two_gigabytes() {
     let cmdline = "bramble.watchdog=off".to_owned();
     let settings = Settings { model: Model::Pi4, cmdline, ..Settings::default() };
@@ -34,7 +34,7 @@ fn the_card_boots_on_raspi4b_with_two_gigabytes() {
     assert_boots(settings, "aarch64", "p4");
 }
 
-#[test]
+#[tier::deep]
 fn the_image_for_a_pc_boots_to_a_ready_single_node_cluster() {
     let settings = Settings { model: Model::Pc, ..Settings::default() };
     assert_boots(settings, "x86_64", "vda4");

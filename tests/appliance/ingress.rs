@@ -11,7 +11,7 @@ use crate::{
     segment::Segment,
 };
 
-#[test]
+#[tier::deep]
 fn a_route_and_the_dashboard_share_the_web_ports_of_an_appliance() {
     let segment = Segment::new();
     let mut node = Machine::with(&segment, 1, Settings { model: Model::Pc, ..Settings::default() });

@@ -57,7 +57,7 @@ pub fn written(diskstats: &str, device: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    #[test]
+    #[tier::board]
     fn kernel_statistics_are_parsed() {
         let memory = "MemTotal:  500000 kB\nMemFree: 300000 kB\nMemAvailable:  430000 kB\n";
         assert_eq!(used_memory(memory), Some(70_000 * 1024));

@@ -74,7 +74,7 @@ fn wait_for_convergence(observer: &Observer) {
     );
 }
 
-#[test]
+#[tier::deep]
 fn three_nodes_route_to_each_other_and_survive_the_loss_of_one() {
     let segment = Segment::new();
     let _boards = boot_together(&segment, 3);

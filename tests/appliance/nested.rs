@@ -36,7 +36,7 @@ echo processes: $(cat /sys/fs/cgroup/cgroup.procs)
 tail -n 5 /tmp/log
 "#;
 
-#[test]
+#[tier::deep]
 fn a_daemon_in_a_container_creates_its_own_cgroups() {
     let segment = Segment::new();
     // The appliance's binary has no CLI, so the container runs the host's binary.

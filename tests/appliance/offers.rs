@@ -14,7 +14,7 @@ use crate::{
     update_file::{trusted_key, untrusted_key, write_with_header},
 };
 
-#[test]
+#[tier::deep]
 fn an_offered_os_update_is_installed_unless_its_signature_is_untrusted() {
     let segment = Segment::new();
     let (directory, mut board) = (segment.directory(), Machine::new(&segment, 1));

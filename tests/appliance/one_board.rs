@@ -33,7 +33,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(75);
 
 const MEGABYTE: f64 = 1e6;
 
-#[test]
+#[tier::board]
 fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     let segment = Segment::new();
     let settings = Settings { counts_instructions: true, ..Settings::default() };
@@ -52,7 +52,7 @@ fn a_board_boots_to_a_ready_single_node_cluster_within_four_seconds() {
     assert!(node.is_leader, "the node bootstrapped its cluster: {node:?}");
 }
 
-#[test]
+#[tier::board]
 fn a_container_is_isolated_from_its_node() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);
@@ -110,7 +110,7 @@ fn a_container_is_isolated_from_its_node() {
     assert!(logs.contains("quota exceeded"), "{logs}");
 }
 
-#[test]
+#[tier::deep]
 fn an_idle_board_writes_nothing() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);

@@ -19,7 +19,7 @@ const PANIC: Duration = Duration::from_secs(60);
 const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
 /// Checks how QEMU reports each shutdown, and that the node keeps its identity.
-#[test]
+#[tier::deep]
 fn a_node_keeps_its_identity_after_a_reboot_a_power_off_and_a_panic() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);

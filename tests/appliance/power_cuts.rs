@@ -54,7 +54,7 @@ struct History {
     counter: u32,
 }
 
-#[test]
+#[tier::board]
 fn a_node_boots_without_data_loss_after_a_power_cut_at_any_moment() {
     let cuts = figures::length("BRAMBLE_POWER_CUTS", CUTS);
     let seed = figures::length("BRAMBLE_POWER_CUTS_SEED", fresh_seed());

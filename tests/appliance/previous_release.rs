@@ -16,17 +16,17 @@ const BOOTSTRAPPING: &str = "founding a cluster";
 
 /// The previous release on a Raspberry Pi with 2 GB or more cannot reach the firmware's flag, and
 /// counts its trial on the card.
-#[test]
+#[tier::release]
 fn the_previous_release_updates_with_a_counted_trial() {
     updates(true);
 }
 
-#[test]
+#[tier::release]
 fn the_previous_release_updates_with_the_tryboot_flag() {
     updates(false);
 }
 
-#[test]
+#[tier::release]
 fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
     let directory = tempfile::tempdir().expect("create a directory");
     let old =

@@ -96,7 +96,7 @@ fn parse_exit_reason(line: &str) -> Option<ExitReason> {
 mod tests {
     use super::*;
 
-    #[test]
+    #[tier::board]
     fn the_shutdown_reason_is_parsed() {
         let event =
             |reason: &str| format!(r#"{{"event":"SHUTDOWN","data":{{"reason":"{reason}"}}}}"#);

@@ -23,7 +23,7 @@ fn in_base64(bytes: &[u8]) -> Vec<String> {
     (0..3).map(encode).collect()
 }
 
-#[test]
+#[tier::deep]
 fn a_secret_is_not_in_plain_text_on_the_card_of_the_node_that_uses_it() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);

@@ -24,7 +24,7 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-#[test]
+#[tier::deep]
 fn services_store_their_data_and_backups_on_a_nas() {
     let segment = Segment::new();
     let nas = Nas::new(&segment);
@@ -79,7 +79,7 @@ fn services_store_their_data_and_backups_on_a_nas() {
     }
 }
 
-#[test]
+#[tier::deep]
 fn a_node_sets_its_clock_from_a_time_server_with_a_local_name() {
     let segment = Segment::new();
     let _nas = Nas::new(&segment);

@@ -7,7 +7,7 @@ use crate::{
     three_boards::start_together,
 };
 
-#[test]
+#[tier::deep]
 fn a_service_follows_its_usb_device_between_two_boards() {
     let segment = Segment::new();
     let with_usb = |number| {

@@ -40,7 +40,7 @@ pub fn start_together(mut boards: Vec<Machine>) -> Vec<Machine> {
     boards
 }
 
-#[test]
+#[tier::deep]
 fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
     let segment = Segment::new();
     let mut boards = boot_together(&segment, 3);
@@ -84,7 +84,7 @@ fn three_nodes_form_a_cluster_and_reschedule_the_tasks_of_a_lost_node() {
     }
 }
 
-#[test]
+#[tier::deep]
 fn a_temporary_link_outage_changes_nothing() {
     let segment = Segment::new();
     let boards = boot_together(&segment, 2);
@@ -102,7 +102,7 @@ fn a_temporary_link_outage_changes_nothing() {
 }
 
 /// The clock advances past certificate expiry on no node, then on one, then on all.
-#[test]
+#[tier::deep]
 fn nodes_rejoin_their_cluster_after_a_year_without_power() {
     let segment = Segment::new();
     // In real time, cold emulation is ten times slower than any board, too slow to keep a leader.

@@ -143,7 +143,7 @@ fn is_armed(card: &Card) -> bool {
     sector.try_into().is_ok_and(|sector| Attempts::parse(&sector).is_some())
 }
 
-#[test]
+#[tier::board]
 fn a_good_update_is_committed_after_a_healthy_minute_and_untrusted_or_older_ones_are_rejected() {
     let mut fixture = Fixture::new(Settings::default());
     fixture.observer.load_busybox();
@@ -213,13 +213,13 @@ fn assert_rejected(fixture: &Fixture, file: &std::path::Path, reason: &str) {
     );
 }
 
-#[test]
+#[tier::deep]
 fn an_update_that_stays_unhealthy_is_rolled_back() {
     assert_unhealthy_rollback(&mut Fixture::new(Settings::default()));
 }
 
 /// In the `rollbacks` suite. By default, `boot_settings` covers a panic during a trial boot.
-#[test]
+#[tier::deep]
 fn an_update_that_panics_or_is_unreachable_is_rolled_back_with_a_reason() {
     let mut fixture = Fixture::new(Settings::default());
     // No init program and no root device.
@@ -254,7 +254,7 @@ fn assert_rolled_back(fixture: &mut Fixture, arguments: &str, message: &str, rea
 }
 
 /// Uses firmware without a boot-once flag, where a trial is recorded in two sectors of the card.
-#[test]
+#[tier::deep]
 fn a_node_rejoins_after_a_power_cut_at_any_step_of_an_update() {
     let mut fixture = Fixture::new(Settings { has_no_flag: true, ..Settings::default() });
     assert_eq!(fixture.status()["backend"], "counted");

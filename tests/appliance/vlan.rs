@@ -9,7 +9,7 @@ use crate::{
 
 const VLAN: u16 = 5;
 
-#[test]
+#[tier::deep]
 fn nodes_on_a_vlan_discover_each_other_but_not_an_untagged_node() {
     let segment = Segment::new();
     let mut boards: Vec<Machine> = (1..=3).map(|number| Machine::new(&segment, number)).collect();

@@ -46,7 +46,7 @@ fn script() -> String {
     script + "echo " + END
 }
 
-#[test]
+#[tier::deep]
 fn a_container_opens_a_tun_device_and_installs_reject_and_connmark_rules() {
     let segment = Segment::new();
     let mut board = Machine::parallel(&segment, 1);

@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// A kernel panic without automatic reboot simulates a complete hang.
 const HANG: &str = "echo 0 > /data/sys/kernel/panic; echo c > /data/sysrq-trigger";
 
-#[test]
+#[tier::board]
 fn a_board_that_hangs_is_restarted_by_its_watchdog() {
     let segment = Segment::new();
     let arguments = vec!["-device".to_owned(), "i6300esb".to_owned()];

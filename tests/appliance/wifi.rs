@@ -39,7 +39,7 @@ printf 'option subnet 255.255.255.0\n' >>/tmp/udhcpd.conf
 echo setup done
 exec busybox udhcpd -f /tmp/udhcpd.conf";
 
-#[test]
+#[tier::board]
 fn a_node_joins_a_wpa2_network_and_explains_a_wrong_password() {
     let segment = Segment::new();
     let lab = Lab::start(&segment);
@@ -49,7 +49,7 @@ fn a_node_joins_a_wpa2_network_and_explains_a_wrong_password() {
 }
 
 /// In the `wifi` suite.
-#[test]
+#[tier::deep]
 fn a_node_joins_wpa2_wpa3_and_open_networks_and_explains_each_failure() {
     let segment = Segment::new();
     let lab = Lab::start(&segment);

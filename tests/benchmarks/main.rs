@@ -41,7 +41,7 @@ fn main() -> Result<()> {
         }
         Command::Filter => {
             let tests: Vec<_> =
-                catalog.tests().iter().map(|test| format!("test(={test})")).collect();
+                catalog.tests().iter().map(|test| format!("test(/^{test}::/)")).collect();
             println!(
                 "package(bramble-tests) & (binary(fleet) | binary(appliance)) & ({})",
                 tests.join(" | ")

@@ -18,7 +18,7 @@ fn plug_in(project: &Project, image: &str) -> (String, File) {
     (path.trim_start_matches("/dev/").to_owned(), open)
 }
 
-#[test]
+#[tier::core]
 fn an_erased_disk_backs_a_path_and_nothing_falls_back_to_the_node() {
     let project = Project::new(2);
     project.run("truncate -s 64m blank");
@@ -55,7 +55,7 @@ fn an_erased_disk_backs_a_path_and_nothing_falls_back_to_the_node() {
     project.await_output("bramble exec home_player cat /films/one", "film");
 }
 
-#[test]
+#[tier::core]
 fn backups_survive_a_restore_of_their_disk_and_a_replacement_does_not_start_empty() {
     let project = Project::new(2);
     project.run("mkfs.ext4 -q old 64m && mkfs.ext4 -q new 64m && mkfs.ext4 -q spare 64m");

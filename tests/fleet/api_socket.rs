@@ -6,7 +6,7 @@ use crate::{http, project::Project};
 
 const MOUNT: &str = "--mount type=bind,src=/var/run/docker.sock,dst=/var/run/docker.sock";
 
-#[test]
+#[tier::core]
 fn a_mounted_socket_responds_during_and_after_daemon_restarts() {
     let project = Project::new(1);
     project.run(&format!("docker service create -d --name proxy {MOUNT} busybox"));
@@ -29,7 +29,7 @@ fn a_mounted_socket_responds_during_and_after_daemon_restarts() {
 }
 
 /// Run by `tests/run traefik`.
-#[test]
+#[tier::deep]
 fn traefik_discovers_a_service_after_a_daemon_restart() {
     let project = Project::new(1);
     let traefik = std::env::var("BRAMBLE_TRAEFIK").expect("tests/run traefik sets BRAMBLE_TRAEFIK");
@@ -83,7 +83,7 @@ const BACKENDS: &str = "services:
 networks: {default: {name: web, external: true}, back: {}}";
 
 /// Run by `tests/run traefik`.
-#[test]
+#[tier::deep]
 fn traefik_reads_the_container_labels_of_a_stack_with_either_provider() {
     let project = Project::new(2);
     let traefik = std::env::var("BRAMBLE_TRAEFIK").expect("tests/run traefik sets BRAMBLE_TRAEFIK");

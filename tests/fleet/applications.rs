@@ -37,7 +37,7 @@ fn start_time(lab: &Lab, service: &str) -> Option<String> {
     service_tasks.filter_map(|task| Some(task["Status"]["Timestamp"].as_str()?.to_owned())).min()
 }
 
-#[test]
+#[tier::core]
 fn an_application_starts_in_order_and_unhealthy_tasks_are_replaced() {
     let lab = with_busybox(1);
     let file = lab.directory().join("compose.yaml");

@@ -31,7 +31,7 @@ fn endpoints(lab: &Lab, node: u8) -> Vec<(String, String)> {
     listing.lines().filter_map(pair).collect()
 }
 
-#[test]
+#[tier::wide]
 fn standalone_containers_reach_services_and_each_other_on_an_attachable_network() {
     let lab = with_busybox(2);
     lab.docker(1, &["network", "create", "--driver", "overlay", "--attachable", "shop"]);

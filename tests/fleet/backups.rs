@@ -73,7 +73,7 @@ fn destroy(lab: &Lab, node: u8) {
     lab.wait("its volumes are unreachable", || volume(lab, "ls").contains("unreachable"));
 }
 
-#[test]
+#[tier::core]
 fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     let lab = with_one_manager(3);
     // Not in the lab's directory: /run is a system path.
@@ -118,7 +118,7 @@ fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     assert_eq!(lab.get(1, "/volumes/db").expect("a response")["Labels"]["room"], "attic");
 }
 
-#[test]
+#[tier::core]
 fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     let lab = with_one_manager(2);
     let commands = [
@@ -158,7 +158,7 @@ fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     assert_eq!(shell(&lab, 2, "web", "cat /web/index"), "page");
 }
 
-#[test]
+#[tier::core]
 fn bad_archives_change_nothing_and_create_nothing() {
     let lab = Lab::up(1);
     lab.docker(1, &["volume", "create", "db"]);
@@ -187,7 +187,7 @@ fn bad_archives_change_nothing_and_create_nothing() {
     );
 }
 
-#[test]
+#[tier::core]
 fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_reported() {
     let lab = with_busybox(1);
     let [directory, disk] =
@@ -231,7 +231,7 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
     }
 }
 
-#[test]
+#[tier::core]
 fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
     let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("create a directory"));
     let photos = disk.path().join("photos").display().to_string();
@@ -261,7 +261,7 @@ fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
     }
 }
 
-#[test]
+#[tier::core]
 fn restoring_a_bind_restarts_the_containers_below_it_and_the_writers_above_it() {
     let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("create a directory"));
     let (root, media) = (disk.path().display(), disk.path().join("media").display().to_string());
@@ -291,7 +291,7 @@ fn restoring_a_bind_restarts_the_containers_below_it_and_the_writers_above_it() 
     }
 }
 
-#[test]
+#[tier::core]
 fn a_stalled_download_does_not_keep_the_application_paused() {
     let lab = with_busybox(1);
     let ticks = "while true; do echo >> /db/ticks; sleep 0.1; done";

@@ -17,7 +17,7 @@ fn assert_rejected(lab: &Lab, arguments: &[&str], expected: &[&str]) {
     }
 }
 
-#[test]
+#[tier::wide]
 fn bad_services_are_refused_and_change_nothing() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--detach", "--name"];
@@ -40,7 +40,7 @@ fn bad_services_are_refused_and_change_nothing() {
     assert_eq!(services.trim(), "taken");
 }
 
-#[test]
+#[tier::wide]
 fn a_size_limit_that_the_disk_cannot_enforce_is_refused() {
     let lab = Lab::with_whoami(1);
     let _disk = crate::disks::Disk::attach(&lab, 1, 600);
@@ -55,7 +55,7 @@ fn a_size_limit_that_the_disk_cannot_enforce_is_refused() {
     drop(lab);
 }
 
-#[test]
+#[tier::wide]
 fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
     let lab = Lab::with_whoami(2);
     lab.docker(
@@ -87,7 +87,7 @@ fn an_unschedulable_task_stays_pending_with_a_one_line_reason() {
     lab.wait("the task runs on the labelled node", || lab.running(1, "picky") == [2]);
 }
 
-#[test]
+#[tier::wide]
 fn a_malformed_archive_is_refused_and_leaves_nothing() {
     let lab = Lab::up(1);
     let path = lab.directory().join("bad.tar");
@@ -105,7 +105,7 @@ fn a_malformed_archive_is_refused_and_leaves_nothing() {
     assert_eq!(lab.docker(1, &["images", "--quiet"]).trim(), "");
 }
 
-#[test]
+#[tier::wide]
 fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
     let directory = tempfile::tempdir().expect("create a directory");
     let config = directory.path().join("bramble.toml");
@@ -126,7 +126,7 @@ fn an_invalid_configuration_is_reported_and_the_daemon_does_not_start() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
     let lab = Lab::with_whoami(3);
     lab.docker(

@@ -43,7 +43,7 @@ fn build(lab: &Lab, arguments: &[&str], context: &Path) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-#[test]
+#[tier::wide]
 fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved() {
     let lab = with_busybox(1);
     let release = |version: u8| {
@@ -69,7 +69,7 @@ fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved
     assert_eq!(lab.docker(1, &["exec", task.trim(), "sh", "-c", "echo $VERSION"]), "1\n");
 }
 
-#[test]
+#[tier::core]
 fn a_repeated_build_uses_the_cache_and_yields_the_same_image() {
     let lab = with_busybox(1);
     let file = "FROM busybox\nARG WORD=a\nCOPY start /\nRUN /start > /made\nCMD cat /made\n";
@@ -87,7 +87,7 @@ fn a_repeated_build_uses_the_cache_and_yields_the_same_image() {
     assert_eq!(lab.docker(1, &["run", "--rm", "made"]), "a\n");
 }
 
-#[test]
+#[tier::wide]
 fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
     let lab = with_busybox(1);
     let file =
@@ -118,7 +118,7 @@ fn a_build_reports_failures_and_stops_when_its_client_disconnects() {
 
 /// Each file in `fixtures/dockerfiles` starts with `# Check:` and a script to run in its image.
 /// The builds share a cache, so stages that differ only in a flag also test the cache keys.
-#[test]
+#[tier::wide]
 fn buildkit_dockerfiles_produce_the_expected_files() {
     let lab = with_busybox(1);
     let files = [("a/b/file", "original"), ("a/notes.md", ""), ("README.md", "")];

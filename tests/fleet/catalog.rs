@@ -21,7 +21,7 @@ services:
 x-casaos: {main: app, port_map: "8080", version: "1.0"}
 "#;
 
-#[test]
+#[tier::core]
 fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password() {
     let home = Home::new(1);
     let (project, store) = (&home.project, AppStore::start(&home.project.lab));

@@ -17,7 +17,7 @@ const NODES: [u8; 3] = [1, 2, 3];
 const ORDERED: &str = "Added order";
 const ISSUED: &str = "Issued certificate";
 
-#[test]
+#[tier::wide]
 fn certificates_are_issued_once_renewed_and_served_by_every_node() {
     let home = Home::new(3);
     let mut pebble = Pebble::new(&home);

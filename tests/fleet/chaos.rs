@@ -82,7 +82,7 @@ impl Drop for StopOnDrop<'_> {
     }
 }
 
-#[test]
+#[tier::deep]
 fn nothing_acknowledged_is_lost_or_applied_twice_under_node_faults() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_CHAOS_SEED", now);

@@ -2,7 +2,7 @@
 
 use crate::lab::{Lab, all_output};
 
-#[test]
+#[tier::wide]
 fn the_docker_client_manages_nodes_through_any_node() {
     let lab = Lab::with_whoami(3);
     let info = lab.docker(2, &["info"]);
@@ -36,7 +36,7 @@ fn the_docker_client_manages_nodes_through_any_node() {
     lab.docker(1, &["node", "ps", "self"]);
 }
 
-#[test]
+#[tier::core]
 fn the_docker_client_manages_services_through_any_node() {
     let lab = Lab::with_whoami(3);
     lab.docker(
@@ -118,7 +118,7 @@ fn the_docker_client_manages_services_through_any_node() {
     assert_eq!(lab.docker(1, &["service", "ls", "--quiet"]).trim(), "");
 }
 
-#[test]
+#[tier::wide]
 fn join_tokens_are_shown_and_rotated_and_a_node_can_leave() {
     let lab = Lab::up(3);
     let token = lab.docker(1, &["swarm", "join-token", "--quiet", "worker"]);

@@ -53,7 +53,7 @@ fn assert_accepted(computer: &Computer, node: u8) {
     assert_eq!(all_output(&curl.output().unwrap()).trim(), "OK");
 }
 
-#[test]
+#[tier::wide]
 fn the_cluster_follows_most_clocks_and_nothing_times_out() {
     let lab = Lab::with_whoami(3);
     let (computer, leader) = (Computer::attach(&lab), lab.leader(1).unwrap());
@@ -84,7 +84,7 @@ mod extended {
     use super::*;
     use crate::project::Project;
 
-    #[test]
+    #[tier::deep]
     fn nodes_join_before_and_after_the_step() {
         let lab = Lab::standalone(3);
         let computer = Computer::attach(&lab);
@@ -114,7 +114,7 @@ mod extended {
         }
     }
 
-    #[test]
+    #[tier::wide]
     fn a_checkpoint_survives_years_without_power_and_a_job_runs_once() {
         let project = Project::new(1);
         let (lab, start) = (&project.lab, year(&project.lab, 1));

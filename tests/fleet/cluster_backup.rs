@@ -112,7 +112,7 @@ fn assert_viewer_only_reads(new: &Project) {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_destroyed_cluster_is_restored_and_its_services_wait_for_their_data() {
     let (mut old, saved) = (Project::new(2), tempfile::tempdir().unwrap());
     back_up(&mut old);
@@ -147,7 +147,7 @@ fn a_destroyed_cluster_is_restored_and_its_services_wait_for_their_data() {
     assert_viewer_only_reads(&new);
 }
 
-#[test]
+#[tier::core]
 fn a_backup_in_format_1_is_restored() {
     let project = Project::new(1);
     project.run(&format!("bramble cluster restore --key-file '{FIXTURE}.txt' '{FIXTURE}.age'"));

@@ -22,7 +22,7 @@ fn boot_alone(project: &mut Project, node: u8) {
     project.node = node;
 }
 
-#[test]
+#[tier::wide]
 fn a_worker_runs_its_pinned_tasks_alone_and_keeps_them_when_the_quorum_returns() {
     let mut project = Project::new(2);
     let manager = project.lab.leader(1).unwrap();
@@ -75,7 +75,7 @@ fn a_worker_runs_its_pinned_tasks_alone_and_keeps_them_when_the_quorum_returns()
     project.lab.wait("leaving erases the record", || size(&project, worker) == 0);
 }
 
-#[test]
+#[tier::wide]
 fn a_former_leader_starts_alone_and_a_corrupt_record_is_replaced() {
     let project = Project::new(3);
     project.await_output("docker node ls | grep -c Reachable", "2");
@@ -108,7 +108,7 @@ fn a_former_leader_starts_alone_and_a_corrupt_record_is_replaced() {
     project.lab.wait("autolock erases the records", || (1..=3).all(|it| size(&project, it) == 0));
 }
 
-#[test]
+#[tier::wide]
 fn a_removed_node_erases_its_record() {
     let mut project = Project::new(2);
     project.node = project.lab.leader(1).unwrap();

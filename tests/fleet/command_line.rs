@@ -35,7 +35,7 @@ fn help(line: &str) -> String {
     )
 }
 
-#[test]
+#[tier::wide]
 fn every_long_command_list_is_grouped_and_no_help_has_a_former_name() {
     assert!(help("").contains("<COMMAND>\n\nEveryday commands:\n  app "), "{}", help(""));
     let mut pending = vec![String::new()];
@@ -68,7 +68,7 @@ fn every_long_command_list_is_grouped_and_no_help_has_a_former_name() {
     }
 }
 
-#[test]
+#[tier::core]
 fn former_names_are_aliases() {
     for (former, current) in [
         ("board", "hardware"),
@@ -84,7 +84,7 @@ fn former_names_are_aliases() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_mistyped_command_flag_or_value_gets_a_suggestion() {
     for (line, suggestion) in [
         ("stakc", "exists: 'stack'"),
@@ -107,7 +107,7 @@ fn shop(nodes: u8) -> Project {
     project
 }
 
-#[test]
+#[tier::wide]
 fn a_restart_revives_services_in_order_with_the_same_image_and_revision() {
     let project = shop(1);
     project.write("newer/Dockerfile", "FROM busybox\nRUN touch /newer");
@@ -126,7 +126,7 @@ fn a_restart_revives_services_in_order_with_the_same_image_and_revision() {
 mod extended {
     use super::{COMPOSE, all_output, shop};
 
-    #[test]
+    #[tier::deep]
     fn a_restart_does_not_disturb_an_operation() {
         for (command, message) in
             [("deploy --rollback", "still being deployed"), ("update --yes", "operation")]
@@ -139,7 +139,7 @@ mod extended {
         }
     }
 
-    #[test]
+    #[tier::deep]
     fn familiar_names_are_accepted_and_mistyped_ones_get_a_suggestion() {
         let mut project = shop(2);
         project.run("bramble ingress config --image busybox");

@@ -50,7 +50,7 @@ fn bramble(lab: &Lab, arguments: &str) -> String {
     run(lab, &format!("$BRAMBLE {arguments}"))
 }
 
-#[test]
+#[tier::core]
 fn exec_reaches_a_task_on_another_node_by_any_name() {
     let lab = lab_with_busybox();
     bramble(&lab, &format!("{CREATE} --name web --constraint node.hostname==board2 box"));
@@ -74,7 +74,7 @@ fn exec_reaches_a_task_on_another_node_by_any_name() {
     assert_ne!(run(&lab, "docker inspect -f {{.Id}} web.1"), id);
 }
 
-#[test]
+#[tier::wide]
 fn one_shot_services_finish_and_their_stack_has_one_log() {
     let lab = lab_with_busybox();
     let create =
@@ -90,7 +90,7 @@ fn one_shot_services_finish_and_their_stack_has_one_log() {
     assert!(failed.contains("will not be restarted"), "{failed}");
 }
 
-#[test]
+#[tier::wide]
 fn standalone_containers_accept_log_drivers_link_removal_and_commits() {
     let lab = lab_with_busybox();
     let warning = run(&lab, "docker run -d --name db --log-driver journald box 2>&1");
@@ -114,7 +114,7 @@ impl Drop for Server {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_pulled_tag_follows_its_registry_and_an_assigned_tag_does_not() {
     const IMAGE: &str = "127.0.0.1:5001/box:latest";
     let lab = Lab::up(2);

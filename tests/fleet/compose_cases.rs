@@ -11,7 +11,7 @@ fn await_log(project: &Project, stack: &str, text: &str) {
     project.await_output(&format!("bramble stack logs --raw {stack}"), text);
 }
 
-#[test]
+#[tier::wide]
 fn files_are_found_and_read_as_compose_does() {
     let project = Project::new(1);
     let config = project.run("mkdir override/below && cd override/below && bramble stack config");
@@ -37,7 +37,7 @@ fn files_are_found_and_read_as_compose_does() {
     project.run("$BRAMBLE_DOCKER_COMPOSE -f journald.yaml up -d");
 }
 
-#[test]
+#[tier::core]
 fn containers_get_their_settings() {
     let project = Project::new(1);
     project.run("docker build -t entry entrypoint");
@@ -75,7 +75,7 @@ fn containers_get_their_settings() {
     }
 }
 
-#[test]
+#[tier::core]
 fn services_stay_with_their_data() {
     let project = Project::new(3);
     project.refused("bramble stack deploy -c external-volume.yaml x", "volume absent not found");
@@ -93,7 +93,7 @@ fn services_stay_with_their_data() {
     await_log(&project, "unnamed-volume", "3 /data/starts");
 }
 
-#[test]
+#[tier::wide]
 fn names_addresses_and_ports_are_those_of_the_file() {
     let project = Project::new(2);
     for case in [
@@ -128,7 +128,7 @@ fn names_addresses_and_ports_are_those_of_the_file() {
     project.refused("bramble stack deploy --dry-run -c outer-network.yaml outer", "-d overlay");
 }
 
-#[test]
+#[tier::wide]
 fn a_sidecar_restarts_and_fails_over_with_its_vpn_and_has_no_network_without_it() {
     let mut project = Project::new(3);
     // The client outlives the VPN container for a while.

@@ -28,7 +28,7 @@ const MIGRATION: &str = "services:
     deploy: {update_config: {monitor: 100ms}}
 volumes: {data: {}}";
 
-#[test]
+#[tier::wide]
 fn a_task_that_was_never_healthy_keeps_running_and_is_reachable() {
     let mut project = Project::new(2);
     project.write("slow.yaml", SLOW);
@@ -52,7 +52,7 @@ fn a_task_that_was_never_healthy_keeps_running_and_is_reachable() {
     assert_eq!(project.run("bramble exec app_db cat /data/starts"), "started");
 }
 
-#[test]
+#[tier::deep]
 fn an_automatic_rollback_leaves_a_slow_migration_running() {
     let project = Project::new(1);
     project.write("old.yaml", "services: {db: {image: busybox}}");
@@ -64,7 +64,7 @@ fn an_automatic_rollback_leaves_a_slow_migration_running() {
     assert_eq!(project.run("bramble exec store cat /data/starts"), "started");
 }
 
-#[test]
+#[tier::wide]
 fn dockers_client_keeps_swarms_health_checks() {
     let project = Project::new(1);
     let check = "{test: 'false', interval: 200ms, retries: 1}";
@@ -74,7 +74,7 @@ fn dockers_client_keeps_swarms_health_checks() {
     project.await_output("docker service ps --no-trunc app_db", "unhealthy container");
 }
 
-#[test]
+#[tier::wide]
 fn updates_and_rollbacks_wait_for_their_migration() {
     let project = Project::new(1);
     project.write("app.yaml", MIGRATION);
@@ -90,7 +90,7 @@ fn updates_and_rollbacks_wait_for_their_migration() {
     assert_eq!(project.run("bramble exec app_app cat /data/log"), "1:1\n2:2\n1:1\n3:3");
 }
 
-#[test]
+#[tier::wide]
 fn a_plan_warns_of_a_service_that_no_node_can_run() {
     let project = Project::new(1);
     for (setting, is_warned) in [
@@ -105,7 +105,7 @@ fn a_plan_warns_of_a_service_that_no_node_can_run() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn host_network_services_share_a_node_and_leave_it_together() {
     let project = Project::new(2);
     let services = "services:
@@ -135,7 +135,7 @@ fn host_network_services_share_a_node_and_leave_it_together() {
     meet();
 }
 
-#[test]
+#[tier::wide]
 fn why_asks_the_node_of_a_task_about_its_directories() {
     let project = Project::new(2);
     project.write("data/file", "sent\n");
@@ -151,7 +151,7 @@ fn why_asks_the_node_of_a_task_about_its_directories() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn why_names_an_unwritable_directory_and_its_remedy_works() {
     let project = Project::new(1);
     let command = "sh -c 'touch /data/new && echo task >>/data/sub/file && exec sleep 1d'";

@@ -31,7 +31,7 @@ fn lab_with_box() -> Lab {
     lab
 }
 
-#[test]
+#[tier::wide]
 fn a_container_is_accessible_through_any_node() {
     let lab = lab_with_box();
     for node in [1, 2] {
@@ -96,7 +96,7 @@ fn check_copy(lab: &Lab, node: u8) {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_missing_bind_source_is_created_on_the_data_partition() {
     let lab = crate::network_faults::with_busybox(1);
     let source = lab.directory().join("missing");

@@ -70,7 +70,7 @@ fn check_detach_keys(lab: &Lab) {
     lab.docker(1, &["rm", "--force", "left"]);
 }
 
-#[test]
+#[tier::core]
 fn docker_run_behaves_as_on_docker() {
     let lab = lab_with_shell();
     let run = |arguments: &[&str]| lab.try_docker(1, &[&["run", "--rm"], arguments].concat());
@@ -91,7 +91,7 @@ fn docker_run_behaves_as_on_docker() {
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
 }
 
-#[test]
+#[tier::wide]
 fn a_container_persists_until_it_is_removed() {
     let lab = lab_with_shell();
     let line = "echo run >> /runs; cat /runs; exec sleep 1000";
@@ -131,7 +131,7 @@ fn a_container_persists_until_it_is_removed() {
     assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]), "");
 }
 
-#[test]
+#[tier::wide]
 fn restart_policies_apply_after_an_exit_and_a_node_restart() {
     let lab = lab_with_shell();
     let run = |policy: &str, name: &str, line: &str| {

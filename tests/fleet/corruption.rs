@@ -45,17 +45,17 @@ struct Node {
     intact: PathBuf,
 }
 
-#[test]
+#[tier::core]
 fn each_file_filled_with_garbage_is_survived_and_reported() {
     corrupt_each_file(garbage);
 }
 
-#[test]
+#[tier::wide]
 fn each_truncated_file_is_survived_and_reported() {
     corrupt_each_file(truncated);
 }
 
-#[test]
+#[tier::core]
 fn all_state_files_emptied_at_once_are_survived() {
     let node = Node::populate();
     for file in node.state_files() {
@@ -67,7 +67,7 @@ fn all_state_files_emptied_at_once_are_survived() {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_corrupt_raft_snapshot_is_survived_and_reported() {
     let node = Node::populate_with(|lab| {
         // A manager takes a snapshot after 2,000 log entries. Concurrent writes share a sync.
@@ -86,7 +86,7 @@ fn a_corrupt_raft_snapshot_is_survived_and_reported() {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_short_raft_log_cut_at_a_sector_boundary_is_reported() {
     let node = Node::populate_with(|_| {});
     let is_segment = |file: &PathBuf| file.extension().is_some_and(|suffix| suffix == "log");
@@ -97,7 +97,7 @@ fn a_short_raft_log_cut_at_a_sector_boundary_is_reported() {
     assert!(is_reported(&segment, &warnings), "{warnings:?}");
 }
 
-#[test]
+#[tier::core]
 fn a_corrupt_autolock_file_is_not_mistaken_for_a_wrong_key() {
     let lab = Lab::up(1);
     lab.docker(1, &["swarm", "update", "--autolock=true"]);

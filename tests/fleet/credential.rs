@@ -91,7 +91,7 @@ fn check_top(lab: &Lab, computer: &Computer) {
     assert!(output.status.success() && text.contains("board4") && text.contains("web"), "{text}");
 }
 
-#[test]
+#[tier::wide]
 fn the_cli_explains_read_only_and_revoked_credentials() {
     let lab = Lab::with_whoami(1);
     let computer = Computer::attach(&lab);
@@ -114,7 +114,7 @@ fn the_cli_explains_read_only_and_revoked_credentials() {
 }
 
 /// Four nodes: three managers, and a worker that holds no log.
-#[test]
+#[tier::core]
 fn client_credentials_work_until_they_are_revoked() {
     let lab = Lab::with_whoami(4);
     let computer = Computer::attach(&lab);
@@ -165,7 +165,7 @@ fn client_credentials_work_until_they_are_revoked() {
     figures::record("revocation", elapsed.as_secs_f64(), "s");
 }
 
-#[test]
+#[tier::wide]
 fn clients_without_credentials_do_not_get_past_the_handshake() {
     let lab = Lab::with_whoami(3);
     let computer = Computer::attach(&lab);
@@ -231,7 +231,7 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     assert!(!computer.is_authorized(3, "guest"), "and still does");
 }
 
-#[test]
+#[tier::wide]
 fn a_thousand_idle_connections_do_not_block_clients() {
     let lab = Lab::up(3);
     let computer = Computer::attach(&lab);

@@ -25,7 +25,7 @@ pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> Str
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-#[test]
+#[tier::deep]
 fn a_user_approves_nodes_deploys_inspects_and_sees_a_node_fail_on_the_dashboard() {
     let lab = load_busybox(Lab::standalone(3));
     for node in 1..=3 {
@@ -45,7 +45,7 @@ mod extended {
         offsite::site::Site,
     };
 
-    #[test]
+    #[tier::deep]
     fn an_open_page_survives_the_loss_of_the_floating_ips_holder() {
         let home = Home::new(3);
         let (lab, holder) = (&home.project.lab, home.floating_ip_holder().to_string());
@@ -54,7 +54,7 @@ mod extended {
         assert!(lab.docker(1, &["config", "ls"]).contains("after-failover"));
     }
 
-    #[test]
+    #[tier::deep]
     fn a_browser_with_the_local_ca_trusts_local_names_and_no_others() {
         let home = Home::new(1);
         home.create("vault", "-l bramble.ingress=vault.local:8000");
@@ -70,44 +70,44 @@ mod extended {
         browse(&home.project.lab, "local_ca.py", &[project, ("STEP", "verify")]);
     }
 
-    #[test]
+    #[tier::deep]
     fn an_application_is_installed_from_a_store_in_three_clicks_and_updated() {
         browse(&Home::new(1).project.lab, "apps.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_notification_leads_to_the_repair_of_a_file_on_a_phone() {
         browse(&load_busybox(Lab::up(2)), "repair.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn each_common_failure_is_one_readable_problem() {
         browse(&load_busybox(Lab::up(3)), "failures.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_replaced_node_leaves_its_service_waiting_for_the_data() {
         browse(&load_busybox(Lab::up(3)), "replace_node.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_stack_is_backed_up_and_restored_on_the_dashboard() {
         browse(&load_busybox(Lab::up(2)), "stack_backups.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_stack_is_updated_and_rolled_back_with_its_data_on_the_dashboard() {
         browse(&load_busybox(Lab::up(1)), "stack_updates.py", &[]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_stack_is_protected_and_backed_up_off_site_on_the_dashboard() {
         let disk = tempfile::tempdir().unwrap();
         let site = Site::new(2, disk.path());
         browse(&site.project.lab, "protection.py", &[("DISK", disk.path().to_str().unwrap())]);
     }
 
-    #[test]
+    #[tier::deep]
     fn every_page_is_accessible_and_fits_the_screen_with_thirty_services() {
         browse(&load_busybox(Lab::up(3)), "screenshots.py", &[]);
     }

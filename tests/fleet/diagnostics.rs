@@ -72,7 +72,7 @@ fn of_node<'a>(bundle: &'a BTreeMap<String, String>, node: u8, file: &str) -> &'
     found.unwrap_or_else(|| panic!("no {file} of node {node} in {:?}", bundle.keys())).1
 }
 
-#[test]
+#[tier::wide]
 fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     let lab = Lab::up(2);
     lab.crash(2);
@@ -128,7 +128,7 @@ fn logs_survive_a_crash_and_reach_a_remote_client_through_any_node() {
     assert!(!follower.wait().expect("a child").success(), "an interrupted log is an error");
 }
 
-#[test]
+#[tier::wide]
 fn logs_and_doctor_work_without_a_quorum() {
     let lab = Lab::up(4);
     lab.wait("three nodes vote", || voters(&lab).len() == 3);
@@ -161,7 +161,7 @@ fn voters(lab: &Lab) -> Vec<u8> {
     (1..=lab.nodes).filter(votes).collect()
 }
 
-#[test]
+#[tier::wide]
 fn logs_and_doctor_work_outside_a_cluster() {
     let lab = Lab::standalone(1);
     assert!(lab.bramble(&["node", "logs", "board1"]).contains("node starting"));
@@ -172,7 +172,7 @@ fn logs_and_doctor_work_outside_a_cluster() {
     assert!(!of_node(&bundle, 1, "kernel.log").is_empty());
 }
 
-#[test]
+#[tier::core]
 fn the_bundle_contains_no_planted_secret() {
     let lab = Lab::with_whoami(3);
     lab.configure(2, |text| {
@@ -246,7 +246,7 @@ fn serve_older_release(socket: &Path) {
     });
 }
 
-#[test]
+#[tier::wide]
 fn an_older_release_is_named_as_the_cause() {
     let directory = tempfile::tempdir().expect("create a directory");
     let socket = directory.path().join("old.sock");

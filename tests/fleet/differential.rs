@@ -49,7 +49,7 @@ fn listed() -> BTreeSet<&'static str> {
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 
-#[test]
+#[tier::deep]
 fn the_manual_lists_every_difference_from_compose() {
     let project = Project::new(1);
     let theirs = {

@@ -23,7 +23,7 @@ impl LoopDisk {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_volume_never_mounts_another_disk_with_its_device_name() {
     // Loop devices are shared with other tests, so a link stands for the device name.
     let (project, names) = (Project::new(1), TempDir::new_in("/dev").unwrap());

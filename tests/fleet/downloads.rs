@@ -112,7 +112,7 @@ impl Drop for Registry {
     }
 }
 
-#[test]
+#[tier::release]
 fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     const IMAGE_BYTES: u64 = 100 << 20;
     let lab = Lab::up(5);
@@ -141,7 +141,7 @@ fn five_nodes_share_one_download_and_pull_nearly_as_fast_as_one() {
     assert!(sent < size * 1.05, "{sent} bytes for an image of {size}");
 }
 
-#[test]
+#[tier::release]
 fn pulling_a_large_image_uses_little_memory() {
     let lab = Lab::up(1);
     let registry = Registry::attach(&lab);

@@ -48,7 +48,7 @@ fn start_task(lab: &Lab, entrypoint: &[&str], arguments: &[&str]) -> String {
     lab.docker(1, &["ps", "-q", "-f", "is-task=true"]).trim().to_owned()
 }
 
-#[test]
+#[tier::wide]
 fn an_empty_entrypoint_clears_the_images() {
     let lab = lab_with_image();
     let command = ["/bin/busybox", "sleep", "1000"];
@@ -66,7 +66,7 @@ fn an_empty_entrypoint_clears_the_images() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_committed_task_keeps_the_images_environment_and_labels() {
     let lab = lab_with_image();
     let task = start_task(&lab, &["/bin/busybox", "sleep", "1000"], &[]);

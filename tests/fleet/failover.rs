@@ -40,19 +40,19 @@ fn measure_failover(choose: impl Fn(u8, u8) -> bool, benchmark: &str) {
     assert!(worst < 15.0, "a failover took {worst:.1} s, which no busy machine explains");
 }
 
-#[test]
+#[tier::wide]
 fn replicas_of_a_lost_follower_run_elsewhere() {
     let benchmark = "failover-follower";
     measure_failover(|node, leader| node != leader, benchmark);
 }
 
-#[test]
+#[tier::core]
 fn replicas_of_a_lost_leader_run_elsewhere() {
     let benchmark = "failover-leader";
     measure_failover(|node, leader| node == leader, benchmark);
 }
 
-#[test]
+#[tier::wide]
 fn a_brief_outage_restarts_nothing_and_the_heartbeat_period_delays_failover() {
     // Of two nodes only one is a manager, so no election interferes.
     let mut project = Project::new(2);
@@ -93,7 +93,7 @@ fn a_brief_outage_restarts_nothing_and_the_heartbeat_period_delays_failover() {
     project.await_output(replicas, "0/1 0/1");
 }
 
-#[test]
+#[tier::wide]
 fn power_cuts_do_not_use_up_restart_attempts() {
     let project = Project::new(1);
     project.run("docker service create -d --name app --restart-condition on-failure --restart-max-attempts 1 busybox");
@@ -116,7 +116,7 @@ fn busy_node() -> Lab {
     lab
 }
 
-#[test]
+#[tier::wide]
 fn a_daemon_adopts_its_containers_after_a_crash() {
     let lab = busy_node();
     let before = lab.container_processes(1);
@@ -130,7 +130,7 @@ fn a_daemon_adopts_its_containers_after_a_crash() {
     assert_eq!(lab.container_processes(1), before, "the same containers");
 }
 
-#[test]
+#[tier::wide]
 fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let lab = busy_node();
     let before = lab.container_processes(1);

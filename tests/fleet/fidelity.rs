@@ -26,7 +26,7 @@ pub(crate) fn assert_same(found: &str, expected: &str) {
     assert!(found == expected, "found:\n{extra}\nexpected:\n{missing}");
 }
 
-#[test]
+#[tier::core]
 fn every_copy_of_a_volume_is_exact() {
     let project = &Project::new(2);
     let describe = |node: u8, volume: &str| tree(project, "describe", &directory(node, volume));

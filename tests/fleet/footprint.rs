@@ -39,7 +39,7 @@ fn change_times(lab: &Lab) -> BTreeSet<String> {
     String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
 }
 
-#[test]
+#[tier::wide]
 fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     let lab = Lab::with_whoami(1);
     std::thread::sleep(Duration::from_secs(5));
@@ -63,7 +63,7 @@ fn an_idle_node_uses_little_memory_and_fifty_containers_add_little() {
     assert!(growth < 50.0, "a container costs less than one MiB: {growth}");
 }
 
-#[test]
+#[tier::wide]
 fn an_idle_cluster_writes_nothing_for_a_minute() {
     let lab = Lab::with_whoami(3);
     lab.docker(
@@ -92,7 +92,7 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     assert_ne!(change_times(&lab), after, "a single Raft entry is detected");
 }
 
-#[test]
+#[tier::core]
 fn the_binary_needs_no_other_file() {
     let bytes = fs::read(binary()).expect("the binary can be read");
     assert!(bytes.starts_with(b"\x7fELF\x02\x01"), "a 64-bit little-endian ELF file");

@@ -6,7 +6,7 @@ use bramble_tests::figures;
 
 use crate::lab::Lab;
 
-#[test]
+#[tier::core]
 fn three_nodes_form_a_cluster_automatically() {
     let started = Instant::now();
     let lab = Lab::up(3);
@@ -22,7 +22,7 @@ fn three_nodes_form_a_cluster_automatically() {
     assert_eq!(nodes.matches("Reachable").count(), 2, "three nodes vote: {nodes}");
 }
 
-#[test]
+#[tier::deep]
 fn five_nodes_started_within_a_second_form_one_cluster_each_time() {
     let times = figures::length("BRAMBLE_FORMATIONS", 5);
     for time in 1..=times {
@@ -32,7 +32,7 @@ fn five_nodes_started_within_a_second_form_one_cluster_each_time() {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_node_that_lost_power_rejoins_with_its_identity_and_data() {
     let lab = Lab::with_whoami(3);
     let before = lab.docker(1, &["node", "ls", "--format", "{{.ID}} {{.Hostname}}"]);
@@ -57,7 +57,7 @@ fn a_node_that_lost_power_rejoins_with_its_identity_and_data() {
     lab.wait("the service runs again", || lab.running(1, "kept").len() == 1);
 }
 
-#[test]
+#[tier::wide]
 fn without_a_quorum_writes_fail_fast_reads_report_their_age_and_tasks_keep_running() {
     let lab = Lab::with_whoami(3);
     lab.docker(

@@ -9,7 +9,7 @@ use crate::{
 const CREATE: &[&str] =
     &["service", "create", "--detach", "--quiet", "--replicas", "0", "--network", "host", "--name"];
 
-#[test]
+#[tier::core]
 fn nodes_warn_before_their_disks_fill_and_still_fail_over_and_accept_removals() {
     let lab = Lab::with_whoami(3);
     let disks: Vec<Disk> = (1..=3).map(|node| Disk::attach(&lab, node, 160)).collect();

@@ -51,7 +51,7 @@ struct Fuzzer {
     server_errors: BTreeSet<String>,
 }
 
-#[test]
+#[tier::deep]
 fn no_malformed_body_archive_or_stream_harms_a_node() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_FUZZ_SEED", now);

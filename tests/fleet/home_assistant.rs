@@ -103,7 +103,7 @@ impl Drop for HomeAssistant {
     }
 }
 
-#[test]
+#[tier::deep]
 fn home_assistant_shows_and_controls_nodes_and_services() {
     let lab = mqtt_lab();
     let _broker = Broker::start(&lab);

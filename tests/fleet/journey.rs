@@ -28,7 +28,7 @@ echo '<form method=post><label>Note <input name=note></label></form>'
 echo "<p>Connected</p><pre>$(busybox httpd -e "$(redis-cli -h db lrange notes 0 -1)")</pre>"
 "#;
 
-#[test]
+#[tier::wide]
 fn an_application_is_deployed_repaired_and_restored_without_a_terminal() {
     let lab = Lab::up(3);
     fixture::prepare(&lab);
@@ -57,7 +57,7 @@ mod extended {
     use super::{Lab, browse};
     use crate::network_faults::with_busybox;
 
-    #[test]
+    #[tier::deep]
     fn dumps_files_and_the_whole_cluster_are_recovered_in_the_browser() {
         let downloads = tempfile::tempdir().unwrap();
         let directory = ("DOWNLOADS", downloads.path().to_str().unwrap());

@@ -122,7 +122,7 @@ fn await_dns_and_dhcp(lab: &Lab, computer: &Computer, version: u8) {
     }
 }
 
-#[test]
+#[tier::wide]
 fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
     const NODES: [u8; 3] = [1, 2, 3];
     let project = Project::new(3);
@@ -169,7 +169,7 @@ fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
     uplinks.into_iter().for_each(Uplink::stop);
 }
 
-#[test]
+#[tier::wide]
 fn a_macvlan_task_starts_on_a_node_that_has_no_lease() {
     let project = Project::new(1);
     let (lab, computer) = (&project.lab, Computer::attach(&project.lab));
@@ -179,7 +179,7 @@ fn a_macvlan_task_starts_on_a_node_that_has_no_lease() {
     await_dns_and_dhcp(lab, &computer, 1);
 }
 
-#[test]
+#[tier::wide]
 fn a_clash_with_a_route_is_reported_and_its_remedy_frees_the_range() {
     let project = Project::new(2);
     let lab = &project.lab;

@@ -33,7 +33,7 @@ use self::{
 /// How many of the steps that can be interrupted get a fault, in percent.
 const FAULT_PERCENT: u64 = 25;
 
-#[test]
+#[tier::core]
 fn edits_never_run_two_servers() {
     play(
         "deploy restart rename-without-prune slow-shutdown rename-database slow-shutdown edit \
@@ -41,7 +41,7 @@ fn edits_never_run_two_servers() {
     );
 }
 
-#[test]
+#[tier::core]
 fn prunes_keep_backups_and_the_data_of_a_rollback() {
     play(
         "deploy update bad-update backup-volumes remove-database prune rollback remove-stack prune \
@@ -49,7 +49,7 @@ fn prunes_keep_backups_and_the_data_of_a_rollback() {
     );
 }
 
-#[test]
+#[tier::core]
 fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
     play(
         "dumps shared deploy backup-volumes restore-uploads restore-database backup-stack edit \
@@ -57,7 +57,7 @@ fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
     );
 }
 
-#[test]
+#[tier::core]
 fn a_rehearsal_predicts_the_cost_of_a_loss() {
     play(
         "deploy move-to-target backup-volumes rehearse move-off-target rehearse \
@@ -65,13 +65,13 @@ fn a_rehearsal_predicts_the_cost_of_a_loss() {
     );
 }
 
-#[test]
+#[tier::core]
 fn an_offsite_backup_restores_a_destroyed_cluster() {
     play("dumps deploy backup-offsite rehearse destroy-cluster restore-offsite+kill-leader");
 }
 
-/// Runs only when `tests/run lifecycle` is given a sequence, seeds or a number of steps.
-#[test]
+/// Explores fresh seeds, unless the options of `tests/run lifecycle` give a sequence or seeds.
+#[tier::deep]
 fn requested() {
     if let Ok(sequence) = std::env::var("BRAMBLE_LIFECYCLE_SEQUENCE") {
         return play(&sequence);

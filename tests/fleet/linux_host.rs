@@ -43,7 +43,7 @@ fn follow_advice(project: &Project, client: &Computer) {
     assert!(!trace.contains(DROPS), "{trace}");
 }
 
-#[test]
+#[tier::wide]
 fn ports_work_beside_dockerd_and_the_administrators_rules_apply() {
     let project = serve(2);
     let client = Computer::attach(&project.lab);
@@ -67,7 +67,7 @@ fn ports_work_beside_dockerd_and_the_administrators_rules_apply() {
     follow_advice(&project, &client);
 }
 
-#[test]
+#[tier::deep]
 fn the_advice_opens_each_kind_of_firewall() {
     let project = serve(1);
     let client = Computer::attach(&project.lab);
@@ -99,7 +99,7 @@ fn the_advice_opens_each_kind_of_firewall() {
     });
 }
 
-#[test]
+#[tier::wide]
 fn deleted_routing_rules_return_and_the_stub_resolver_is_not_captured() {
     let project = serve(2);
     let routing = || on_host(&project, "ip rule; ip route show type unreachable");

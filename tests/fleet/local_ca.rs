@@ -10,7 +10,7 @@ const CA: &str = "bramble ingress ca";
 const VAULT: &str = "https://vault.local";
 const DASHBOARD: &str = "https://bramble.local:7443/favicon.svg";
 
-#[test]
+#[tier::core]
 fn one_installed_certificate_covers_routes_and_the_dashboard_but_no_public_name() {
     let home = Home::new(1);
     let project = &home.project;
@@ -114,7 +114,7 @@ mod extended {
     use super::{CA, DASHBOARD, Home, VAULT, await_trusted, directory};
     use crate::ingress::fixture::FLOATING;
 
-    #[test]
+    #[tier::deep]
     fn the_ca_serves_workers_and_200_routes_and_survives_an_election_and_a_restore() {
         let mut home = Home::new(4);
         home.project.run("docker node promote board2 board3 && docker node demote board4");

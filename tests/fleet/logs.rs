@@ -37,7 +37,7 @@ impl Drop for Server {
     }
 }
 
-#[test]
+#[tier::core]
 fn saved_logs_outlive_a_reboot_and_are_removed_with_their_tasks() {
     let project = Project::new(1);
     project.refused("docker create --log-opt max-size=lots busybox", "invalid max-size");
@@ -75,7 +75,7 @@ fn saved_logs_outlive_a_reboot_and_are_removed_with_their_tasks() {
     assert_eq!(project.run(&format!("find {SAVED} -mindepth 2")), "");
 }
 
-#[test]
+#[tier::wide]
 fn syslog_gets_each_line_once_across_outages_and_a_daemon_restart() {
     let project = Project::new(1);
     let (here, driver) = (project.run("pwd"), "--log-driver syslog --log-opt syslog-address");
@@ -133,7 +133,7 @@ action(type="omfile" file="{here}/received" template="t")
     }
 }
 
-#[test]
+#[tier::wide]
 fn syslog_over_tls_verifies_both_sides() {
     let project = Project::new(1);
     project.run(

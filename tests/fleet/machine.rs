@@ -112,7 +112,7 @@ fn has_egress(lab: &Lab, address: &str) -> bool {
     lab.try_bramble(&ping).status.success()
 }
 
-#[test]
+#[tier::wide]
 fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     let machine = Machine::new();
     let before = machine.state();
@@ -145,7 +145,7 @@ fn a_lab_is_reachable_only_from_its_host_has_egress_and_cleans_up() {
     assert_eq!(machine.state(), before);
 }
 
-#[test]
+#[tier::wide]
 fn labs_on_one_host_are_isolated_and_the_last_one_restores_its_settings() {
     let machine = Machine::new();
     machine.run_checked(

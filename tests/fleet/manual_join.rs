@@ -36,7 +36,7 @@ fn assert_join_commands_match(lab: &Lab) {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_node_that_does_not_vote_prints_the_join_command() {
     let lab = Lab::up(2);
     assert_join_commands_match(&lab);
@@ -51,7 +51,7 @@ fn a_node_that_does_not_vote_prints_the_join_command() {
     }
 }
 
-#[test]
+#[tier::core]
 fn standalone_nodes_join_and_leave_a_cluster_manually() {
     let lab = Lab::standalone(3);
     assert!(lab.docker(2, &["info"]).contains("Swarm: inactive"));
@@ -118,7 +118,7 @@ fn standalone_nodes_join_and_leave_a_cluster_manually() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn without_a_key_one_node_bootstraps_and_the_others_need_approval() {
     let lab = Lab::standalone(3);
     lab.request_approval(1);

@@ -66,7 +66,7 @@ swarm_node_info{node_id=}
 engine_daemon_engine_info{kernel=,os=,graphdriver=,version=}
 "#;
 
-#[test]
+#[tier::core]
 fn every_metric_that_popular_dashboards_query_is_exposed() {
     let lab = Lab::with_whoami(2);
     let stack = "com.docker.stack.namespace=shop";

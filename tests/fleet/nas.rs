@@ -98,7 +98,7 @@ impl Drop for Nas {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_node_reaches_self_signed_servers_by_local_names() {
     let lab = Lab::up(1);
     let nas = Nas::start(&lab);

@@ -10,7 +10,7 @@ const CHILDREN_FIRST: [&str; 3] = [
     "--mount=src=site,dst=/html",
 ];
 
-#[test]
+#[tier::core]
 fn tasks_containers_and_docker_cp_use_the_innermost_mount() {
     let lab = with_busybox(1);
     let docker = |parts: &[&[&str]]| lab.docker(1, &parts.concat());

@@ -84,7 +84,7 @@ pub(crate) fn measure<const N: usize>(paths: [NetworkPath<'_>; N]) -> [Cost; N] 
     })
 }
 
-#[test]
+#[tier::release]
 fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
     let lab = Lab::with_whoami(2);
     lab.docker(1, &["network", "create", "--driver", "overlay", "--attachable", "back"]);
@@ -127,7 +127,7 @@ fn a_published_port_nearly_matches_the_throughput_of_the_underlying_path() {
     }
 }
 
-#[test]
+#[tier::release]
 fn a_container_gets_its_network_within_milliseconds() {
     let lab = Lab::up(1);
     let links = ContainerLinks::new(lab.directory().join("links"));

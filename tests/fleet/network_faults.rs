@@ -184,7 +184,7 @@ impl DnsMonitor {
 }
 
 /// moby/moby#53141: lookups failed for hours after a 30-second link outage.
-#[test]
+#[tier::wide]
 fn no_dns_lookup_fails_during_or_after_a_link_outage() {
     let lab = with_web();
     let mut monitor = DnsMonitor::start(&lab);
@@ -209,7 +209,7 @@ fn no_dns_lookup_fails_during_or_after_a_link_outage() {
 }
 
 /// moby/moby#52236: names resolved to the addresses of removed tasks after rolling updates.
-#[test]
+#[tier::wide]
 fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let lab = with_web();
     let before = addresses(&lab, 1, "web");
@@ -249,7 +249,7 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
 }
 
 /// moby/moby#51672: some packets between containers on different nodes were lost.
-#[test]
+#[tier::wide]
 fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
     let lab = with_web();
     for node in 1..=3 {
@@ -264,7 +264,7 @@ fn no_packet_between_containers_of_two_nodes_is_lost_or_too_large() {
 }
 
 /// Some VLANs, Wi-Fi bridges and VPNs carry less than Ethernet's 1,500 bytes.
-#[test]
+#[tier::wide]
 fn containers_adapt_to_a_smaller_lan_mtu() {
     let lab = with_busybox(2);
     for node in 1..=2 {
@@ -306,7 +306,7 @@ fn containers_adapt_to_a_smaller_lan_mtu() {
 }
 
 /// A DHCP server may change a node's address at any time.
-#[test]
+#[tier::wide]
 fn a_node_with_a_new_address_becomes_reachable_and_restarts_nothing() {
     let lab = with_web();
     let containers =
@@ -348,7 +348,7 @@ wget -q -O - "http://$address$AT"
 END
 chmod +x /tmp/cgi-bin/page; exec httpd -f -h /tmp"#;
 
-#[test]
+#[tier::wide]
 fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
     let lab = with_busybox(nodes());
     for network in ["front", "back"] {
@@ -382,7 +382,7 @@ fn a_proxy_an_application_and_a_database_serve_requests_on_every_node() {
 }
 
 /// As Pi-hole and AdGuard Home do.
-#[test]
+#[tier::wide]
 fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
@@ -419,7 +419,7 @@ fn a_container_serves_dns_on_port_53_and_still_resolves_services() {
     assert_eq!(reached.join().expect("join the thread"), [true, false], "only DNS is reachable");
 }
 
-#[test]
+#[tier::wide]
 fn a_container_cannot_reach_the_local_api_or_the_peer_port_of_any_node() {
     let lab = with_web();
     let reaches = |ip: [u8; 4], port| {

@@ -42,7 +42,7 @@ fn create(lab: &Lab, options: &str) {
     lab.docker(1, &line.split_whitespace().collect::<Vec<_>>());
 }
 
-#[test]
+#[tier::core]
 fn a_renamed_node_keeps_its_data_constraints_and_backups() {
     let lab = with_busybox(2);
     create(
@@ -118,7 +118,7 @@ mod extended {
         });
     }
 
-    #[test]
+    #[tier::deep]
     fn identical_cards_are_rejected_approved_and_reset() {
         let lab = Lab::standalone(3);
         for node in 1..=3 {
@@ -167,7 +167,7 @@ mod extended {
         assert_eq!(fs::read_to_string(row).unwrap(), "kept");
     }
 
-    #[test]
+    #[tier::deep]
     fn identical_cards_with_a_key_get_unique_names_and_their_leader_is_reset() {
         let lab = Lab::standalone(3);
         for node in 1..=3 {
@@ -184,7 +184,7 @@ mod extended {
         wait_for_members(&lab, &["pi", "pi-2", "pi-3"]);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_node_is_rejected_approved_renamed_and_reset_on_the_dashboard() {
         let lab = Lab::standalone(3);
         for node in 1..=3 {

@@ -34,7 +34,7 @@ fn fetch(lab: &Lab, url: &str) -> Option<String> {
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-#[test]
+#[tier::core]
 fn a_volume_persists_data_and_cannot_be_removed_while_in_use() {
     let lab = with_busybox(1);
     let options = ["--opt", "type=tmpfs", "--opt", "device=tmpfs", "--opt", "o=size=1m"];
@@ -63,7 +63,7 @@ fn a_volume_persists_data_and_cannot_be_removed_while_in_use() {
     assert!(pruned.contains("films") && pruned.contains("memory"), "{pruned}");
 }
 
-#[test]
+#[tier::wide]
 fn containers_on_one_node_resolve_each_other_and_publish_ports() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "front"]);
@@ -140,7 +140,7 @@ volumes:
   data:
 "#;
 
-#[test]
+#[tier::wide]
 fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     let lab = with_busybox(1);
     let directory = lab.directory().join("shop");
@@ -176,7 +176,7 @@ fn compose_runs_an_application_on_one_node_and_leaves_nothing() {
     assert_eq!(lab.docker(1, &["network", "ls", "--quiet"]), before);
 }
 
-#[test]
+#[tier::wide]
 fn a_container_sees_its_subnet_and_link_local_address() {
     let lab = with_busybox(1);
     lab.docker(1, &["network", "create", "--subnet", "10.99.0.0/24", "back"]);

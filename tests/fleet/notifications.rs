@@ -16,7 +16,7 @@ fn fail(project: &Project, name: &str) {
     ));
 }
 
-#[test]
+#[tier::core]
 fn a_problem_and_its_end_reach_every_channel() {
     let project = Project::new(1);
     let (lab, inbox) = (&project.lab, Inbox::start(&project.lab));

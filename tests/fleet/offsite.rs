@@ -50,7 +50,7 @@ fn offsite(verb: &str) -> String {
     format!("bramble offsite {verb} {REPOSITORY} --key-file disk/key")
 }
 
-#[test]
+#[tier::core]
 fn the_address_the_credentials_and_the_key_restore_a_destroyed_cluster() {
     let disk = tempfile::tempdir().unwrap();
     let old = Site::new(1, disk.path());

@@ -23,7 +23,7 @@ fn status(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-#[test]
+#[tier::core]
 fn the_dashboard_issues_client_credentials_for_the_admin_password() {
     let lab = Lab::up(3);
     lab.wait("the dashboard responds", || status(&request(&lab, 3, "/", &[])) == "200");
@@ -66,7 +66,7 @@ fn await_text(lab: &Lab, node: u8, text: &str) {
     lab.wait(text, || all_output(&request(lab, node, "/", &[])).contains(text));
 }
 
-#[test]
+#[tier::wide]
 fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() {
     // "open sesame" on the bootstrap node's SD card, and "pä" on the others.
     const FIRST: &str = "$y$jB5$F5Jx5fExrKuPp53xLKQ..1$T9roTrB7DrVb/zDuQbwEMfMEEHaMZb4tU.m.QaqziG.";
@@ -98,7 +98,7 @@ fn imagers_password_outlives_the_bootstrap_node_and_is_erased_from_every_card() 
     assert_eq!(sign_in("password=open sesame"), "200");
 }
 
-#[test]
+#[tier::wide]
 fn open_connections_do_not_block_clients() {
     let lab = Lab::up(2);
     let socket = lab.socket(1);
@@ -119,7 +119,7 @@ fn open_connections_do_not_block_clients() {
 mod extended {
     use super::{Lab, await_text, fs, request, script, status};
 
-    #[test]
+    #[tier::deep]
     fn after_a_split_start_the_cluster_with_the_administrator_lists_the_other() {
         let lab = Lab::standalone(2);
         for node in 1..=2 {
@@ -136,7 +136,7 @@ mod extended {
         });
     }
 
-    #[test]
+    #[tier::deep]
     fn a_reset_node_drops_the_clusters_key_and_offers_no_visitor_its_data() {
         let lab = Lab::standalone(2);
         lab.request_approval(1);
@@ -149,7 +149,7 @@ mod extended {
         assert_ne!(certificate(), before);
     }
 
-    #[test]
+    #[tier::deep]
     fn a_power_cycle_reopens_only_an_empty_cluster() {
         let lab = Lab::up(2);
         let power_cycle = || {

@@ -54,7 +54,7 @@ struct Shop {
     ids: BTreeSet<String>,
 }
 
-#[test]
+#[tier::core]
 fn every_committed_row_and_file_survives() {
     let mut shop = Shop { lab: Lab::up(3), ids: BTreeSet::new() };
     let image = images::postgres().entrypoint(["/bin/sh", "-c"]).stop_signal("SIGTERM");

@@ -2,7 +2,7 @@
 
 use crate::lab::Lab;
 
-#[test]
+#[tier::wide]
 fn a_node_responds_to_ping_only_with_power_and_a_cable() {
     let lab = Lab::standalone(2);
     let responds = || {

@@ -37,7 +37,7 @@ pub(crate) fn await_spare(project: &Project, node: u8) {
     });
 }
 
-#[test]
+#[tier::wide]
 fn a_built_image_survives_pruning_and_the_loss_of_its_node() {
     let project = Project::new(3);
     let lab = &project.lab;
@@ -52,7 +52,7 @@ fn a_built_image_survives_pruning_and_the_loss_of_its_node() {
     lab.wait("the task runs on the node with the copy", || lab.running(2, "mine") == [3]);
 }
 
-#[test]
+#[tier::wide]
 fn an_update_keeps_the_old_task_until_it_has_the_image() {
     let project = Project::new(2);
     let lab = &project.lab;

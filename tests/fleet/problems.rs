@@ -8,7 +8,7 @@ fn problems(project: &Project) -> Option<Vec<Value>> {
     project.lab.get(1, "/bramble/problems")?["problems"].as_array().cloned()
 }
 
-#[test]
+#[tier::core]
 fn a_lost_node_with_five_applications_is_one_problem() {
     let project = Project::new(3);
     let lab = &project.lab;

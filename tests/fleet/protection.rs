@@ -43,7 +43,7 @@ fn saved(project: &Project, name: &str) -> String {
     Vec::from_iter(volumes.map(|volume| volume["Name"].as_str().unwrap())).join(" ")
 }
 
-#[test]
+#[tier::core]
 fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
     let project = Project::new(2);
     deploy(&project, "shop", &["media", "rows"]);
@@ -79,7 +79,7 @@ fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
     project.refused("bramble stack backup shop", "--to");
 }
 
-#[test]
+#[tier::wide]
 fn one_setting_backs_up_present_and_later_applications() {
     let project = Project::new(2);
     deploy(&project, "first", &["rows"]);
@@ -94,7 +94,7 @@ fn one_setting_backs_up_present_and_later_applications() {
     project.run("ls ../1/data/volumes/backups/data/first*.stack.json");
 }
 
-#[test]
+#[tier::core]
 fn the_newest_backup_is_restored_after_a_change_of_target() {
     let project = Project::new(2);
     deploy(&project, "shop", &["rows"]);
@@ -109,7 +109,7 @@ fn the_newest_backup_is_restored_after_a_change_of_target() {
     assert!(output.contains("shop_photos is not in the backup"), "{output}");
 }
 
-#[test]
+#[tier::core]
 fn a_stack_that_started_empty_does_not_hide_its_earlier_backups() {
     let project = Project::new(2);
     deploy(&project, "shop", &["rows"]);
@@ -132,7 +132,7 @@ fn a_stack_that_started_empty_does_not_hide_its_earlier_backups() {
     assert_eq!(project.run(&format!("cat {ROWS}")), "precious");
 }
 
-#[test]
+#[tier::core]
 fn temporary_volumes_and_read_only_binds_count_as_data() {
     let mut project = Project::new(2);
     project.node = project.lab.leader(1).unwrap();
@@ -163,7 +163,7 @@ fn temporary_volumes_and_read_only_binds_count_as_data() {
 }
 
 /// `stack protect` and `stack test-failover` wait for this.
-#[test]
+#[tier::core]
 fn an_application_runs_after_its_one_time_step_has_finished() {
     let project = Project::new(1);
     let setup = "services:\n  setup: {image: busybox, command: 'true'}";

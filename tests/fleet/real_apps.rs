@@ -9,27 +9,27 @@ mirrors = ['http://10.67.0.200:5000']
 insecure_registries = ['10.67.0.200:5000']
 ";
 
-#[test]
+#[tier::deep]
 fn ihatemoney_keeps_its_bills_in_mariadb() {
     install_update_and_restore("ihatemoney");
 }
 
-#[test]
+#[tier::deep]
 fn mailpit_keeps_its_mail_and_an_edited_compose_file() {
     install_update_and_restore("mailpit");
 }
 
-#[test]
+#[tier::deep]
 fn node_red_keeps_its_flows_without_root() {
     install_update_and_restore("nodered");
 }
 
-#[test]
+#[tier::deep]
 fn ntfy_keeps_its_messages_and_an_uploaded_configuration() {
     install_update_and_restore("ntfysh");
 }
 
-#[test]
+#[tier::deep]
 fn transmission_keeps_its_torrents_and_a_generated_password() {
     install_update_and_restore("transmission");
 }

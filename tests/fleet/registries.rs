@@ -87,7 +87,7 @@ fn log(directory: &Path, node: u8) -> PathBuf {
     directory.join(format!("{node}.log"))
 }
 
-#[test]
+#[tier::wide]
 fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_download() {
     let lab = Lab::up(3);
     let registry = Registry::start(&lab);
@@ -137,7 +137,7 @@ fn an_image_is_pulled_and_a_service_distributes_it_to_all_nodes_with_one_downloa
     assert_eq!([1, 2, 3].map(image_count), [0; 3]);
 }
 
-#[test]
+#[tier::wide]
 fn a_stack_follows_its_tag_in_a_private_registry() {
     let project = Project::new(1);
     let registry = Registry::start(&project.lab);
@@ -165,7 +165,7 @@ fn a_stack_follows_its_tag_in_a_private_registry() {
     project.refused(update, "failed to look up");
 }
 
-#[test]
+#[tier::wide]
 fn a_moved_tag_is_installed_only_on_request() {
     let project = Project::new(1);
     let registry = Registry::start(&project.lab);

@@ -24,7 +24,7 @@ fn skopeo(computer: &Computer, credential: &str, arguments: &[&str]) -> Result<S
 }
 
 /// Three nodes, and clients with push, pull-only and no access.
-#[test]
+#[tier::core]
 fn an_image_pushed_to_one_node_runs_on_all_and_can_be_pulled_from_each() {
     let lab = Lab::with_whoami(3);
     lab.docker(1, &["tag", "whoami", "localhost:5000/team/web:1"]);

@@ -4,7 +4,7 @@ use crate::project::Project;
 
 const UNAVAILABLE: &str = "DRBD is unavailable on";
 
-#[test]
+#[tier::core]
 fn without_drbd_every_request_is_refused_and_leaves_no_plain_volume() {
     let mut project = Project::new(2);
     for node in [1, 2] {

@@ -73,7 +73,7 @@ fn query(project: &Project, statement: &str) -> String {
     project.run(&format!("{psql} '{statement}'"))
 }
 
-#[test]
+#[tier::core]
 fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
     let project = Project::new(1);
     let image = images::write(&images::postgres(), "postgres", project.lab.directory());
@@ -100,7 +100,7 @@ fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
     assert_eq!(sql("select count(*) from pages"), "100");
 }
 
-#[test]
+#[tier::core]
 fn mistakes_in_dump_labels_lose_no_rows() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(1, disk.path());
@@ -134,7 +134,7 @@ fn mistakes_in_dump_labels_lose_no_rows() {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_dump_changes_only_its_own_volume_and_its_server_cannot_overwrite_it() {
     let project = Project::new(1);
     let deploy = |label: &str, restore: &str| {
@@ -162,7 +162,7 @@ fn a_dump_changes_only_its_own_volume_and_its_server_cannot_overwrite_it() {
     assert_eq!(read("media/data/starts"), starts);
 }
 
-#[test]
+#[tier::core]
 fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
     let project = Project::new(1);
     for (path, text) in [("compose.yaml", NOTES), ("token", "secret"), ("conf/main", "x")] {
@@ -206,7 +206,7 @@ fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_stack_restore_leaves_the_volume_of_another_stack_alone() {
     let project = Project::new(1);
     let stack = |mounts, volumes| {
@@ -228,7 +228,7 @@ fn a_stack_restore_leaves_the_volume_of_another_stack_alone() {
     assert_eq!(project.run("bramble exec viewer_app cat /own/a /files/a"), "saved\nnewer");
 }
 
-#[test]
+#[tier::core]
 fn a_whole_disk_an_empty_bind_and_a_standalone_database_restore() {
     let (project, directory) = (Project::new(1), tempfile::tempdir().unwrap());
     let bind = directory.path().join("bind").display().to_string();

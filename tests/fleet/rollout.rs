@@ -6,7 +6,7 @@ use bramble_tests::figures;
 
 use crate::lab::Lab;
 
-#[test]
+#[tier::wide]
 fn a_killed_container_is_replaced() {
     let lab = Lab::with_whoami(1);
     lab.docker(1, &["service", "create", "--quiet", "--name", "web", "whoami"]);
@@ -35,7 +35,7 @@ fn a_killed_container_is_replaced() {
     assert!(tasks.contains("non-zero exit (137)"), "the exit code is reported: {tasks}");
 }
 
-#[test]
+#[tier::deep]
 fn fifty_replicas_run_on_one_node_and_are_updated_one_by_one() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
@@ -68,7 +68,7 @@ fn fifty_replicas_run_on_one_node_and_are_updated_one_by_one() {
     );
 }
 
-#[test]
+#[tier::core]
 fn a_failed_update_rolls_back_automatically() {
     let lab = Lab::with_whoami(1);
     lab.docker(
@@ -106,7 +106,7 @@ fn a_failed_update_rolls_back_automatically() {
     assert_eq!(arguments.trim(), "[]");
 }
 
-#[test]
+#[tier::wide]
 fn a_drained_node_becomes_empty_and_takes_tasks_again() {
     let lab = Lab::with_whoami(3);
     lab.docker(
@@ -133,7 +133,7 @@ fn a_drained_node_becomes_empty_and_takes_tasks_again() {
     lab.wait("node 3 has tasks", || lab.running(1, "web").contains(&3));
 }
 
-#[test]
+#[tier::wide]
 fn a_node_without_the_image_fetches_it_from_one_that_has_it() {
     let lab = Lab::with_whoami(2);
     lab.docker(

@@ -4,7 +4,7 @@ use std::{env, fs, path::PathBuf, process::Command};
 
 use crate::{lab::all_output, network_faults::with_busybox};
 
-#[test]
+#[tier::wide]
 fn dockers_python_sdks_are_compatible() {
     let lab = with_busybox(1);
     lab.configure(1, |text| text + "\n[images]\nmirrors = ['http://127.0.0.1:5999']\n");

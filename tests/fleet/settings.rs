@@ -16,7 +16,7 @@ fn await_reports(project: &Project, arguments: &str, nodes: &[u8]) {
     });
 }
 
-#[test]
+#[tier::core]
 fn all_nodes_follow_the_clusters_broker_unless_their_file_names_one() {
     let project = Project::new(3);
     let (lab, login) = (&project.lab, "-h 10.67.0.3 -u home -P sesame42");
@@ -96,7 +96,7 @@ mod extended {
         Server(server.spawn().unwrap())
     }
 
-    #[test]
+    #[tier::deep]
     fn the_leader_retries_and_verifies_the_update_index() {
         let project = Project::new(2);
         project.refused("bramble os check", "no update index is set");
@@ -124,7 +124,7 @@ mod extended {
         assert!(project.run("bramble os check").contains("9.1.0"));
     }
 
-    #[test]
+    #[tier::deep]
     fn jobs_and_backups_follow_the_clusters_time_zone() {
         let project = Project::new(1);
         project.refused("bramble settings set time.zone=Mars/Olympus", "IANA name");
@@ -147,7 +147,7 @@ mod extended {
         assert_eq!(project.run("docker service ps -q job | wc -l"), "1");
     }
 
-    #[test]
+    #[tier::deep]
     fn the_dashboard_sets_the_zone_the_builtin_broker_and_the_index() {
         let project = Project::new(2);
         project.run(MOSQUITTO);

@@ -88,7 +88,7 @@ fn has_warning(lab: &Lab, node: u8) -> bool {
     node["problems"].to_string().contains("the data disk is slow")
 }
 
-#[test]
+#[tier::wide]
 fn one_second_flushes_raise_a_warning_and_fail_no_write() {
     let lab = Lab::up(3);
     let (leader, followers) = roles(&lab);
@@ -114,7 +114,7 @@ fn one_second_flushes_raise_a_warning_and_fail_no_write() {
     assert_eq!(lab.docker(leader, &["config", "ls", "--quiet"]).lines().count(), 6);
 }
 
-#[test]
+#[tier::wide]
 fn the_first_write_after_losing_the_leader_succeeds_with_half_second_flushes() {
     let lab = Lab::up(3);
     roles(&lab);

@@ -49,7 +49,7 @@ fn timed(host: &str, arguments: &[&str]) -> Duration {
     elapsed
 }
 
-#[test]
+#[tier::release]
 fn programs_run_in_half_of_the_time_that_dockerd_takes() {
     let (lab, dockerd) = (with_busybox(1), Dockerd::start());
     let hosts = [lab.docker_host(1), dockerd.host()];
@@ -89,7 +89,7 @@ fn request(lab: &Lab, node: u8, path: &str) -> UnixStream {
     stream
 }
 
-#[test]
+#[tier::release]
 fn two_hundred_services_are_listed_within_milliseconds() {
     let lab = Lab::with_whoami(3);
     let mut stack = "services:\n".to_owned();
@@ -126,7 +126,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
     }
 }
 
-#[test]
+#[tier::release]
 fn two_hundred_log_followers_use_little_memory() {
     let lab = with_busybox(1);
     let command = ["busybox", "sh", "-c", "while true; do echo a line; sleep 1; done"];
@@ -162,7 +162,7 @@ fn ticks(process: u32) -> f64 {
     text.split(' ').skip(13).take(2).map(|it| it.parse::<f64>().expect("a number")).sum()
 }
 
-#[test]
+#[tier::release]
 fn twenty_open_dashboards_cost_a_node_little() {
     let lab = with_busybox(3);
     lab.docker(

@@ -106,7 +106,7 @@ fn assert_consistent(project: &Project, backup: &str) {
     assert!(rows > 0 && (rows..=rows + 1).contains(&files), "{rows} rows and {files} files");
 }
 
-#[test]
+#[tier::core]
 fn rows_and_files_on_two_nodes_agree_and_only_complete_backups_are_listed() {
     let project = Project::new(2);
     let shop = Shop::deploy(&project, 1, 2);
@@ -154,7 +154,7 @@ fn rows_and_files_on_two_nodes_agree_and_only_complete_backups_are_listed() {
     assert_eq!(project.run(list), second);
 }
 
-#[test]
+#[tier::core]
 fn a_dump_never_replaces_files_that_it_cannot_restore() {
     let (project, disk) = (Project::new(1), tempfile::tempdir().unwrap());
     let file = disk.path().join("settings").display().to_string();

@@ -94,7 +94,7 @@ fn assert_echoes(client: &UdpSocket, server: &UdpSocket) {
     assert_eq!(client.recv(&mut [0; 8]).unwrap(), 4);
 }
 
-#[test]
+#[tier::core]
 fn a_program_on_its_own_name_or_address_is_reachable() {
     let home = Home::new(2);
     let project = &home.project;
@@ -213,7 +213,7 @@ fn assert_ports_refuse(home: &Home, node: u8) {
     assert!(!home.project.reaches(node, "172.30.0.5:8000"));
 }
 
-#[test]
+#[tier::core]
 fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
     let home = before_trial();
     let project = &home.project;
@@ -256,7 +256,7 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
 mod extended {
     use super::{assert_ports_refuse, await_trial, before_trial, during_trial};
 
-    #[test]
+    #[tier::wide]
     fn a_host_network_service_reaches_its_companion_while_its_route_is_closed() {
         let home = super::Home::new(1);
         let compose = "services:
@@ -275,7 +275,7 @@ mod extended {
         assert!(home.get(1, "http://hub.local", &[]).contains("[503]"));
     }
 
-    #[test]
+    #[tier::wide]
     fn a_trial_stays_closed_without_a_quorum_and_after_a_reboot() {
         let home = before_trial();
         let (project, lab) = (&home.project, &home.project.lab);

@@ -15,7 +15,7 @@ fn compose(project: &Project, service: &str, settings: &str) {
     project.write("compose.yaml", &text);
 }
 
-#[test]
+#[tier::core]
 fn a_renamed_or_updated_service_never_overlaps_its_predecessor() {
     let project = Project::new(1);
     let writer = format!("volumes: ['data:/data'], {WRITER}");
@@ -46,7 +46,7 @@ fn carry_over(project: &Project, plan: &str) {
         .run(warning.and_then(|line| line.split('`').nth(1)).unwrap_or_else(|| panic!("{output}")));
 }
 
-#[test]
+#[tier::core]
 fn the_command_in_a_plan_carries_the_data_over() {
     let project = Project::new(2);
     project.run(r"printf 'FROM busybox\nVOLUME /data' | docker build -t busybox -");
@@ -95,7 +95,7 @@ fn the_command_in_a_plan_carries_the_data_over() {
     project.refused("bramble volume clone b_data b_other", "--overwrite");
 }
 
-#[test]
+#[tier::core]
 fn a_plan_carries_over_the_files_that_a_nested_mount_would_hide() {
     let project = Project::new(1);
     compose(&project, "db", "volumes: ['data:/data']");

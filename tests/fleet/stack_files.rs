@@ -73,7 +73,7 @@ fn shell(lab: &Lab, service: &str, line: &str) -> String {
     output.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-#[test]
+#[tier::core]
 fn files_arrive_and_what_the_service_wrote_survives_redeployments_and_a_move() {
     let lab = with_busybox(2);
     let volumes = "./data:/data, ./acme.json:/acme.json, ../shared.conf:/shared.conf:ro, /cache";
@@ -111,7 +111,7 @@ fn files_arrive_and_what_the_service_wrote_survives_redeployments_and_a_move() {
     assert_eq!(shell(&lab, "shop_app", &read), "3 3 own own own own own");
 }
 
-#[test]
+#[tier::core]
 fn read_only_files_follow_their_service_and_survive_a_prune() {
     let lab = with_busybox(2);
     let checkout = Checkout::new(&[("web", "busybox", "./html:/html:ro, ./large:/large:ro")]);
@@ -132,7 +132,7 @@ fn read_only_files_follow_their_service_and_survive_a_prune() {
     assert_eq!(shell(&lab, "shop_web", read), "hello 3000000");
 }
 
-#[test]
+#[tier::core]
 fn a_bind_mount_of_the_clients_path_is_adopted_from_another_directory() {
     let lab = with_busybox(2);
     let services = [("db", "busybox", "./data:/data"), ("log", "busybox", "./logs:/logs")];
@@ -156,7 +156,7 @@ fn a_bind_mount_of_the_clients_path_is_adopted_from_another_directory() {
     elsewhere.run(&lab, "\"$BRAMBLE\" stack deploy --dry-run blog").unwrap();
 }
 
-#[test]
+#[tier::core]
 fn a_running_tasks_anonymous_volume_is_replaced_only_on_request() {
     let lab = with_busybox(1);
     let checkout = Checkout::new(&[("db", "busybox", "/data")]);
@@ -168,7 +168,7 @@ fn a_running_tasks_anonymous_volume_is_replaced_only_on_request() {
     checkout.run(&lab, DEPLOY).unwrap();
 }
 
-#[test]
+#[tier::core]
 fn a_lost_content_image_blocks_only_an_empty_volume() {
     let lab = with_busybox(1);
     lab.docker(

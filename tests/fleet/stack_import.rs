@@ -16,7 +16,7 @@ volumes: {named: }
 ";
 const CURL: &str = "curl -s --noproxy '*' --unix-socket ${DOCKER_HOST#unix://}";
 
-#[test]
+#[tier::core]
 fn supplied_data_is_there_at_the_first_start_and_never_replaces_used_data() {
     let mut project = Project::new(2);
     project.node = 2;

@@ -59,7 +59,7 @@ fn remove(site: &Site) {
     site.project.await_output("echo left: $(docker ps -aq -f name=shop_ | wc -l)", "left: 0");
 }
 
-#[test]
+#[tier::core]
 fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
     let disk = tempfile::tempdir().unwrap();
     let site = &Site::new(1, disk.path());
@@ -111,7 +111,7 @@ fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
 mod extended {
     use super::{REPOSITORY, SAVED, Site, deploy, read, remove, write};
 
-    #[test]
+    #[tier::wide]
     fn an_offsite_backup_of_a_stack_that_started_empty_is_not_the_default() {
         let disk = tempfile::tempdir().unwrap();
         let site = Site::new(1, disk.path());
@@ -130,7 +130,7 @@ mod extended {
         assert_eq!(read(&site, "shop"), SAVED);
     }
 
-    #[test]
+    #[tier::wide]
     fn a_stack_returns_after_the_loss_of_its_node_and_of_the_cluster() {
         let disk = tempfile::tempdir().unwrap();
         let repository = format!("{REPOSITORY} --key-file disk/key");

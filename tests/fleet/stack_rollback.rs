@@ -23,7 +23,7 @@ secrets: {{{second}: {{file: conf/good}}}}",
     text
 }
 
-#[test]
+#[tier::core]
 fn a_failed_deployment_is_fully_undone_and_later_rollbacks_skip_it() {
     let mut project = Project::new(3);
     let leader = project.lab.leader(1).unwrap();

@@ -9,7 +9,7 @@ use crate::project::Project;
 const UPDATE: &str = "bramble stack update journal --yes --monitor 3s";
 const RESTORED: &str = "the previous images and data were restored";
 
-#[test]
+#[tier::core]
 fn a_crashing_version_is_undone_and_a_working_one_can_be() {
     let journal = Journal::deploy(Project::new(1));
     let project = &journal.project;

@@ -27,7 +27,7 @@ fn post(lab: &Lab, path: &str, body: &Value) -> Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-#[test]
+#[tier::wide]
 fn a_stack_that_a_dashboard_sends_is_planned_first_and_runs_with_its_files() {
     let lab = with_busybox(2);
     let mut body = json!({"Compose": COMPOSE, "Files": {"begin.sh": BEGIN}});

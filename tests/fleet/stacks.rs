@@ -79,7 +79,7 @@ fn ping(root: &Path) -> Option<String> {
     Some(response)
 }
 
-#[test]
+#[tier::core]
 fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     let lab = Lab::with_whoami(2);
     let file = |name: &str, text: &str| {
@@ -166,7 +166,7 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_service_reloads_a_new_secret_on_a_signal_without_restarting() {
     let lab = with_busybox(1);
     let file = lab.directory().join("password.txt");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{http::first_line, lab::all_output, project::Project, telemetry::Broker};
 
-#[test]
+#[tier::wide]
 fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     let project = Project::new(3);
     let lab = &project.lab;
@@ -83,7 +83,7 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     });
 }
 
-#[test]
+#[tier::wide]
 fn metrics_credentials_read_nothing_else() {
     let lab = crate::lab::Lab::up(1);
     let (host, directory) = (lab.docker_host(1), lab.directory().join("scraper"));

@@ -12,7 +12,7 @@ use crate::{http::request, lab::Lab};
 const REQUIRED_PERCENT: usize = 97;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-#[test]
+#[tier::deep]
 fn the_entries_of_real_stores_convert_and_pass_a_dry_run() {
     let stores = env::var_os("BRAMBLE_STORE_SURVEY_STORES").expect("run `tests/run store-survey`");
     let lab = Lab::with_whoami(1);

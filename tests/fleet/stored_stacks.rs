@@ -28,7 +28,7 @@ fn deploy(project: &Project, word: &str, options: &str) {
     ));
 }
 
-#[test]
+#[tier::wide]
 fn a_stack_is_exported_rolled_back_stopped_and_started_after_its_leader_is_lost() {
     let mut project = Project::new(3);
     deploy(&project, "one", "");
@@ -64,7 +64,7 @@ fn a_stack_is_exported_rolled_back_stopped_and_started_after_its_leader_is_lost(
     project.refused("bramble stack export blog", "not found");
 }
 
-#[test]
+#[tier::wide]
 fn a_refused_deployment_changes_nothing_and_a_dry_run_finds_the_same_error() {
     let project = Project::new(1);
     deploy(&project, "one", "");
@@ -110,7 +110,7 @@ fn redeploy(project: &Project, query: &str, edit: fn(&mut Value)) -> Value {
         .clone()
 }
 
-#[test]
+#[tier::wide]
 fn a_stack_from_the_cli_is_edited_without_its_directory() {
     let project = Project::new(1);
     let compose = "services:
@@ -145,7 +145,7 @@ secrets:
     assert_eq!(redeploy(&project, "base=2&dry-run=1", |_| {}), json!([]));
 }
 
-#[test]
+#[tier::wide]
 fn the_api_builds_an_image_from_the_files_of_a_request() {
     let project = Project::new(1);
     let compose = r#"services: {app: {build: {dockerfile_inline: "FROM busybox\nCOPY page /"}}}"#;

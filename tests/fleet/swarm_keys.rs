@@ -28,7 +28,7 @@ fn state(lab: &Lab, node: u8) -> String {
     lab.docker(node, &["info", "--format", "{{.Swarm.LocalNodeState}}"]).trim().to_owned()
 }
 
-#[test]
+#[tier::wide]
 fn the_certificate_authority_is_replaced_while_everything_runs() {
     let lab = Lab::with_whoami(3);
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "3", "whoami"];
@@ -63,7 +63,7 @@ fn the_certificate_authority_is_replaced_while_everything_runs() {
     assert!(surviving >= 2, "only the node without power lost its task: {now}");
 }
 
-#[test]
+#[tier::wide]
 fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     let lab = Lab::with_whoami(1);
     let create = ["service", "create", "--quiet", "--name", "web", "whoami"];
@@ -107,7 +107,7 @@ fn a_locked_manager_waits_for_its_key_and_its_containers_keep_running() {
     assert_eq!(state(&lab, 1), "active");
 }
 
-#[test]
+#[tier::wide]
 fn a_removed_node_cannot_change_the_cluster_and_the_keys_it_held_are_rotated() {
     let lab = Lab::with_whoami(4);
     let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.ManagerStatus}}"]);

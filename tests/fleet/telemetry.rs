@@ -93,7 +93,7 @@ pub fn mqtt_lab() -> Lab {
     lab
 }
 
-#[test]
+#[tier::core]
 fn nodes_report_to_a_broker_across_its_restarts() {
     let lab = mqtt_lab();
     let broker = Broker::start(&lab);
@@ -168,7 +168,7 @@ pub(crate) const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /b
     ln -s busybox root/bin/sh && cp --parents $(ldd root/bin/mosquitto* | grep -o '\s/[^ ]*' | sort -u) root &&
     tar -c -C root . | docker import - eclipse-mosquitto:2";
 
-#[test]
+#[tier::wide]
 fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let lab = Lab::up(2);
     let mut shell = lab.on_node(1, "sh");
@@ -210,7 +210,7 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     lab.wait("the update is installed", || reports_version("installed"));
 }
 
-#[test]
+#[tier::wide]
 fn an_election_leaves_the_builtin_broker_and_a_users_stack_as_they_are() {
     let project = Project::new(1);
     let lab = &project.lab;

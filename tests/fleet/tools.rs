@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use crate::{lab::all_output, network_faults::with_busybox};
 
-#[test]
+#[tier::wide]
 fn traefik_the_visualizer_and_portainer_find_every_field_that_docker_gives_them() {
     let (lab, directory) = (with_busybox(1), Path::new(env!("CARGO_MANIFEST_DIR")).join("tools"));
     // An image with a creation time.

@@ -38,42 +38,42 @@ struct Step {
     output: Vec<String>,
 }
 
-#[test]
+#[tier::core]
 fn a_first_swarm_replaces_a_killed_container() {
     replay("first-swarm.txt");
 }
 
-#[test]
+#[tier::wide]
 fn three_tiers_run_as_separate_services_and_as_a_stack() {
     replay("three-tiers.txt");
 }
 
-#[test]
+#[tier::wide]
 fn managers_and_workers_join_leave_and_share_a_service() {
     replay("managers-and-workers.txt");
 }
 
-#[test]
+#[tier::wide]
 fn two_pis_route_to_each_other() {
     replay("whoami-on-two-pis.txt");
 }
 
-#[test]
+#[tier::wide]
 fn an_image_built_on_one_node_runs_on_all() {
     replay("high-availability.txt");
 }
 
-#[test]
+#[tier::wide]
 fn a_stack_grows_and_its_database_keeps_its_data() {
     replay("a-stack-grows.txt");
 }
 
-#[test]
+#[tier::wide]
 fn compose_builds_and_runs_an_application() {
     replay("compose.txt");
 }
 
-#[test]
+#[tier::wide]
 fn a_blog_runs_with_compose_and_as_a_stack() {
     replay("a-blog.txt");
 }

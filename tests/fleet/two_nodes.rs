@@ -124,7 +124,7 @@ fn await_takeover(project: &mut Project, survivor: u8) {
     eprintln!("node {survivor} took over after {elapsed:?}");
 }
 
-#[test]
+#[tier::wide]
 fn the_second_node_recovers_after_a_reboot_and_the_first_rejoins() {
     let mut project = Project::new(2);
     let first = leader(&project.lab, 1);
@@ -155,7 +155,7 @@ fn the_second_node_recovers_after_a_reboot_and_the_first_rejoins() {
     project.lab.wait("it takes tasks", || project.lab.running(first, "back") == [first]);
 }
 
-#[test]
+#[tier::wide]
 fn the_standby_waits_for_a_manager_that_is_briefly_busy() {
     let mut project = Project::new(2);
     let manager = leader(&project.lab, 1);
@@ -171,7 +171,7 @@ fn the_standby_waits_for_a_manager_that_is_briefly_busy() {
     project.run("docker secret inspect late");
 }
 
-#[test]
+#[tier::core]
 fn a_witness_lets_either_node_take_over() {
     let mut project = Project::new(2);
     let mut witness = Witness::new(&project);
@@ -206,7 +206,7 @@ fn a_witness_lets_either_node_take_over() {
     assert!(!project.shell("echo x | docker secret create minority -").status.success());
 }
 
-#[test]
+#[tier::wide]
 fn a_witness_only_votes_and_can_be_wiped_and_removed() {
     let project = Project::new(2);
     let (lab, mut witness) = (&project.lab, Witness::new(&project));

@@ -46,7 +46,7 @@ fn restore_files(project: &Project, choice: &str) {
     assert_eq!(project.run("cat live/linked; stat -c %h live/old/linked"), "cat\n2");
 }
 
-#[test]
+#[tier::core]
 fn files_on_another_node_are_edited_copied_and_restored() {
     let project = &Project::new(2);
     create(project, 2);

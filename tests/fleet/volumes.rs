@@ -30,7 +30,7 @@ fn await_text(lab: &Lab, line: &str, text: &str) {
     });
 }
 
-#[test]
+#[tier::core]
 fn services_find_data_that_was_there_before_them() {
     let lab = with_busybox(2);
     docker(
@@ -68,7 +68,7 @@ fn services_find_data_that_was_there_before_them() {
     assert_eq!(docker(&lab, 1, "volume ls -q"), "");
 }
 
-#[test]
+#[tier::core]
 fn only_an_explicit_removal_lets_a_service_start_empty() {
     let lab = with_busybox(1);
     let stop = || {

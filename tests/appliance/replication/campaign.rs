@@ -14,7 +14,7 @@ const DEFAULT: &str = "isolate-primary,split,cut-primary";
 /// How often in a row a fault may miss the state that it aims at.
 const ATTEMPTS: u32 = 5;
 
-#[test]
+#[tier::board]
 fn no_acknowledged_row_is_lost() {
     let seed = figures::length("BRAMBLE_REPLICATION_SEED", fresh_seed());
     let mut rng = Rng(seed);
@@ -87,7 +87,7 @@ fn schedule(request: &str, rng: &mut Rng) -> Vec<&'static Fault> {
     shuffled.take(count).collect()
 }
 
-#[test]
+#[tier::board]
 fn a_hundred_rounds_have_every_fault_by_its_weight() {
     let faults = schedule("100", &mut Rng(7));
     for fault in FAULTS {

@@ -5,7 +5,7 @@ use std::time::Instant;
 use super::{cluster::Cluster, workload::REPLICATED};
 use crate::rng::fresh_seed;
 
-#[test]
+#[tier::deep]
 fn a_database_survives_the_loss_of_its_node() {
     println!("\n1. Booting two emulated boards with 512 MB each, and starting a witness.");
     let mut cluster = Cluster::start(fresh_seed());

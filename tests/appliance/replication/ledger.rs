@@ -157,7 +157,7 @@ fn audit(expected: &BTreeSet<u64>, output: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    #[test]
+    #[tier::board]
     fn an_audit_allows_extra_rows_but_no_loss_or_corruption() {
         let expected = BTreeSet::from([1, 3]);
         assert_eq!(audit(&expected, "ok\n1,2,3\n"), Ok(()));

@@ -19,7 +19,7 @@ use crate::{qmp::ExitReason, rng::fresh_seed};
 /// The volume of `./files` in the stack `site`.
 const DIRECTORY: &str = "site.files";
 
-#[test]
+#[tier::deep]
 fn volumes_are_converted_grown_drained_and_converted_back() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_database(PLAIN);
@@ -106,7 +106,7 @@ fn deploy_directory(cluster: &Cluster, node: u8) -> String {
     files
 }
 
-#[test]
+#[tier::deep]
 fn a_stack_directory_is_converted_moved_restored_and_removed() {
     let mut cluster = Cluster::start(fresh_seed());
     let files = deploy_directory(&cluster, 1);
@@ -184,7 +184,7 @@ fn list_files(cluster: &Cluster) -> (u8, String) {
     })
 }
 
-#[test]
+#[tier::deep]
 fn a_stale_copy_needs_consent_and_a_lost_copy_is_rebuilt() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_database(REPLICATED);

@@ -14,7 +14,7 @@ use crate::{faulty_card::Disk, inspect::written, rng::fresh_seed};
 const REST: Duration = Duration::from_secs(45);
 const IDLE: Duration = Duration::from_secs(60);
 
-#[test]
+#[tier::release]
 fn the_costs_of_replication_and_failover() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_database(PLAIN);
@@ -47,7 +47,7 @@ fn the_costs_of_replication_and_failover() {
     }
 }
 
-#[test]
+#[tier::release]
 fn the_outages_of_three_volumes() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_group();

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// A trial is committed no sooner than 60 s after its API is ready.
 const BEFORE_COMMIT: Duration = Duration::from_secs(50);
 
-#[test]
+#[tier::release]
 fn cards_of_db183701_update_and_fall_back_with_every_row() {
     let mut cluster = Cluster::start_with(fresh_seed(), |_, _, settings| {
         settings.image = Some(test_input("BRAMBLE_DB183701_IMAGE"));

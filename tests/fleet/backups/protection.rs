@@ -47,7 +47,7 @@ fn is_warned(lab: &Lab) -> bool {
     all_output(&lab.try_bramble(&["why"])).contains("volume shop_data is not protected")
 }
 
-#[test]
+#[tier::core]
 fn only_surviving_backups_count_and_no_prune_deletes_them() {
     let lab = with_one_manager(2);
     lab.docker(1, &["run", "--name=base", "busybox", "sh", "-c", ": > /database"]);

@@ -67,7 +67,7 @@ fn clock_gettime_offset(vdso: &[u8]) -> io::Result<u64> {
 }
 
 #[cfg(target_arch = "x86_64")]
-#[test]
+#[tier::wide]
 fn a_node_reports_the_skewed_time() {
     let lab = crate::lab::Lab::up(1);
     let year = |skew| {

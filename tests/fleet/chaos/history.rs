@@ -292,7 +292,7 @@ mod tests {
         history
     }
 
-    #[test]
+    #[tier::core]
     fn acknowledged_changes_must_appear_once_and_refused_ones_never() {
         let violations = |outcome, services| history(outcome).reconcile(&services).join("; ");
         assert_eq!(violations(Outcome::Acknowledged, seen(&[2], 2)), "");
@@ -306,7 +306,7 @@ mod tests {
         assert_eq!(violations(Outcome::Unknown, Services::new()), "chaos-1 is missing");
     }
 
-    #[test]
+    #[tier::core]
     fn a_removed_service_must_not_reappear() {
         let mut history = history(Outcome::Acknowledged);
         history.begin_removal("chaos-1");

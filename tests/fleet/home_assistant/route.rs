@@ -7,7 +7,7 @@ use crate::ingress::fixture::{FLOATING, Home};
 const MANUAL: &str = include_str!("../../../docs/ingress.md");
 const URL: &str = "http://homeassistant.local/auth/providers";
 
-#[test]
+#[tier::deep]
 fn home_assistant_accepts_every_proxy_when_configured_as_in_the_manual() {
     let python = env::var("BRAMBLE_HOME_ASSISTANT").expect("use `tests/run home-assistant`");
     let installation = Path::new(&python).ancestors().nth(2).unwrap().to_str().unwrap();

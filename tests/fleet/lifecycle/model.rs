@@ -139,7 +139,7 @@ impl fmt::Debug for Uploads {
     }
 }
 
-#[test]
+#[tier::core]
 fn a_restore_is_whole_or_undone() {
     let data = |rows, files| [rows, files].map(|end| Uploads::default().with(0..end).with(9..10));
     for may_be_undone in [false, true] {

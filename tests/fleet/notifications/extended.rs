@@ -48,12 +48,12 @@ fn lose_a_node(offset: u8, verbs: [&str; 2]) {
     expect_nothing_more(&project, &inbox, &both);
 }
 
-#[test]
+#[tier::deep]
 fn a_disconnected_node_with_five_applications_is_one_message_and_its_return_another() {
     lose_a_node(1, ["cut", "heal"]);
 }
 
-#[test]
+#[tier::deep]
 fn a_dead_leader_with_five_applications_is_one_message_and_its_return_another() {
     lose_a_node(0, ["kill", "start"]);
 }
@@ -66,7 +66,7 @@ fn elect(project: &Project) {
     lab.wait_until_ready();
 }
 
-#[test]
+#[tier::deep]
 fn ten_elections_send_nothing_and_a_dead_channel_keeps_its_queue() {
     let project = Project::new(3);
     let (lab, mut inbox) = (&project.lab, Inbox::start(&project.lab));
@@ -116,17 +116,17 @@ fn lose_the_quorum(nodes: u8) {
     assert!(inbox.topic("alive").len() > pings.len());
 }
 
-#[test]
+#[tier::deep]
 fn the_last_manager_reports_the_lost_quorum_and_stops_pinging() {
     lose_the_quorum(3);
 }
 
-#[test]
+#[tier::deep]
 fn the_standby_reports_the_loss_of_the_only_manager() {
     lose_the_quorum(2);
 }
 
-#[test]
+#[tier::deep]
 fn only_a_valid_and_working_channel_is_stored() {
     let project = Project::new(1);
     let (lab, mut inbox) = (&project.lab, Inbox::start(&project.lab));
@@ -165,7 +165,7 @@ fn only_a_valid_and_working_channel_is_stored() {
     assert_eq!(inbox.messages().len(), 2);
 }
 
-#[test]
+#[tier::deep]
 fn the_dashboard_adds_tests_and_removes_channels() {
     let project = Project::new(1);
     let inbox = Inbox::start(&project.lab);

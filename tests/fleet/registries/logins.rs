@@ -99,7 +99,7 @@ impl Drop for Registry {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_worker_pulls_and_builds_from_two_registries() {
     let mut project = Project::new(2);
     let (one, two) =
@@ -142,7 +142,7 @@ fn a_worker_pulls_and_builds_from_two_registries() {
     project.refused("bramble registry logout 127.0.0.1:5001", "no login is stored");
 }
 
-#[test]
+#[tier::wide]
 fn a_requests_login_stays_with_its_registry_and_a_new_password_replaces_it() {
     let project = Project::new(1);
     let (mut one, two) =
@@ -187,7 +187,7 @@ fn a_requests_login_stays_with_its_registry_and_a_new_password_replaces_it() {
 mod extended {
     use super::{FIRST, IDLE, Project, Registry};
 
-    #[test]
+    #[tier::deep]
     fn the_cli_reads_dockers_credential_stores() {
         let project = Project::new(1);
         let registry = Registry::start(&project, 5001, FIRST);
@@ -224,7 +224,7 @@ mod extended {
         project.run(&format!("{bramble} registry login 127.0.0.1:5001 && bramble {pull}"));
     }
 
-    #[test]
+    #[tier::deep]
     fn a_login_is_added_changed_and_removed_on_the_dashboard() {
         let project = Project::new(1);
         let _registry = Registry::start(&project, 5001, FIRST);
@@ -236,7 +236,7 @@ mod extended {
         assert_eq!(project.run("bramble registry ls -q"), "");
     }
 
-    #[test]
+    #[tier::deep]
     fn a_cluster_backup_restores_logins() {
         let saved = tempfile::tempdir().unwrap();
         let bramble = format!("cd '{}' && bramble cluster", saved.path().display());

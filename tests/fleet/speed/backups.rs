@@ -13,7 +13,7 @@ use bramble_tests::figures::{self, median};
 
 use crate::{footprint::resident, lab::Lab};
 
-#[test]
+#[tier::release]
 fn a_gigabyte_is_backed_up_about_as_fast_as_by_tar_and_zstd() {
     let lab = Lab::up(1);
     let data = fill(&lab, "large", 250, 4_000_000);
@@ -39,7 +39,7 @@ fn a_gigabyte_is_backed_up_about_as_fast_as_by_tar_and_zstd() {
     assert_eq!(fs::read_dir(data.join("0")).expect("they are back").count(), 250);
 }
 
-#[test]
+#[tier::release]
 fn ten_times_the_files_take_about_ten_times_as_long() {
     let lab = Lab::up(1);
     let [few, many] = [("few", 10_000), ("many", 100_000)].map(|(name, files)| {

@@ -9,7 +9,7 @@ use crate::{
     lab::Lab,
 };
 
-#[test]
+#[tier::release]
 fn a_store_loads_in_linear_time() {
     let lab = Lab::up(1);
     let store = AppStore::start(&lab);

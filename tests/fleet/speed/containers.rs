@@ -18,7 +18,7 @@ use crate::{
 
 const IMAGE_BYTES: usize = 180_000_000;
 
-#[test]
+#[tier::release]
 fn loading_a_gzip_archive_is_compared_with_dockerd() {
     let (lab, dockerd) = (Lab::up(1), Dockerd::start());
     let hosts = [lab.docker_host(1), dockerd.host()];
@@ -52,7 +52,7 @@ fn loading_a_gzip_archive_is_compared_with_dockerd() {
     figures::record("load-gzip", bramble / dockerd, "times");
 }
 
-#[test]
+#[tier::release]
 fn starting_fifty_replicas_is_compared_with_dockerd() {
     let lab = Lab::with_whoami(1);
     let computer = Computer::attach(&lab);

@@ -13,7 +13,7 @@ use crate::{footprint::resident, project::Project};
 const CURL: &str = "curl -sf --noproxy '*' --unix-socket ${DOCKER_HOST#unix://}";
 const FILES: &str = "http://localhost/bramble/volumes/large/files";
 
-#[test]
+#[tier::release]
 fn a_large_directory_shows_its_first_page_at_once() {
     let project = Project::new(2);
     project.run("bramble volume create large --node board2");
@@ -35,7 +35,7 @@ fn a_large_directory_shows_its_first_page_at_once() {
     figures::record("files-page-ratio", ours / reference, "times");
 }
 
-#[test]
+#[tier::release]
 fn two_gigabytes_are_transferred_in_little_memory() {
     let project = Project::new(2);
     project.run("bramble volume create large --node board2; date > film; truncate -s 2GB film; date >> film");

@@ -27,7 +27,7 @@ networks: {back: {}}
 volumes: {data: {}}
 ";
 
-#[test]
+#[tier::release]
 fn fifteen_idle_stacks_use_little_cpu() {
     let project = Project::new(3);
     let lab = &project.lab;

@@ -17,7 +17,7 @@ const SERVER: &str = "unshare --mount sh -ec 'mount -t tmpfs none /run; mkdir /r
     -o AuthorizedKeysFile=$PWD/client.pub' > log 2>&1 &";
 const SSH: &str = "ssh -F /dev/null -i client -o IdentitiesOnly=yes -o UserKnownHostsFile=known -p 2022 pi@10.67.0.1";
 
-#[test]
+#[tier::release]
 fn an_import_keeps_up_with_tar_over_ssh() {
     let host = OldHost::new(COMPOSE);
     let (lab, computer) = (&host.project.lab, Computer::attach(&host.project.lab));

@@ -21,7 +21,7 @@ use crate::{
 
 const SERVICES: usize = 50;
 
-#[test]
+#[tier::release]
 fn among_two_hundred_tasks_a_new_one_promptly_updates_its_own_elements_on_every_node() {
     let lab = with_busybox(5);
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
@@ -107,7 +107,7 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
     )
 }
 
-#[test]
+#[tier::release]
 fn a_published_port_handles_more_connections_with_less_cpu_than_dockers() {
     let lab = with_busybox(2);
     let computer = Computer::attach(&lab);

@@ -14,7 +14,7 @@ use crate::{
 
 const FILES: usize = 100_000;
 
-#[test]
+#[tier::release]
 fn many_files_are_saved_with_a_short_pause_and_restored_at_restic_s_speed() {
     let rest = RestSite::new();
     let project = &rest.site.project;

@@ -16,7 +16,7 @@ fn answers(project: &Project, node: u8) -> bool {
     curl.output().unwrap().status.success()
 }
 
-#[test]
+#[tier::release]
 fn a_large_image_fails_over_without_its_registry() {
     let project = Project::new(3);
     let lab = &project.lab;
@@ -32,7 +32,7 @@ fn a_large_image_fails_over_without_its_registry() {
     figures::record("failover-large-image", started.elapsed().as_secs_f64(), "s");
 }
 
-#[test]
+#[tier::release]
 fn a_slow_download_does_not_lengthen_the_outage_of_an_update() {
     let project = Project::new(3);
     let lab = &project.lab;

@@ -14,7 +14,7 @@ fn write_stack(project: &Project, services: usize, settings: impl Fn(usize) -> S
     );
 }
 
-#[test]
+#[tier::release]
 fn deploying_twenty_services_is_compared_with_swarm() {
     let project = Project::new(1);
     let computer = Computer::attach(&project.lab);
@@ -36,7 +36,7 @@ fn deploying_twenty_services_is_compared_with_swarm() {
     figures::record("stack-20-dockerd", bramble / swarm, "times");
 }
 
-#[test]
+#[tier::release]
 fn planning_200_services_is_compared_with_20() {
     let project = Project::new(1);
     let [few, many] = [20, 200].map(|services| {

@@ -28,7 +28,7 @@ fn memory(process: u32) -> f64 {
     line.trim_end_matches("kB").trim().parse::<f64>().unwrap() / 1024.0
 }
 
-#[test]
+#[tier::release]
 fn a_checkpoint_is_brief_and_a_crashing_update_is_soon_undone() {
     let project = Project::new(1);
     write(&project, WORKING);

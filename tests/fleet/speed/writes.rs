@@ -73,7 +73,7 @@ fn service(name: &str, replicas: u32, value: u32) -> Value {
     })
 }
 
-#[test]
+#[tier::release]
 fn a_write_costs_the_same_among_ten_thousand_tasks() {
     let labs = [Lab::with_whoami(3), Lab::with_whoami(3)];
     let leaders = labs.each_ref().map(|lab| lab.leader(1).expect("a leader"));
@@ -154,7 +154,7 @@ impl Drop for Etcd {
 
 /// Each client sends JSON over plain HTTP to the leader of three nodes. One etcd cluster uses TLS
 /// between its peers, as Bramble does, and the other does not.
-#[test]
+#[tier::release]
 fn write_latency_is_comparable_to_etcd() {
     let lab = Lab::with_whoami(3);
     let [(_plain_members, mut plain), (_tls_members, mut tls)] = [("http", 2379), ("https", 2479)]

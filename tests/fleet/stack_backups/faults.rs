@@ -17,7 +17,7 @@ fn await_schedule(what: &str, is_done: impl Fn() -> bool) {
     }
 }
 
-#[test]
+#[tier::wide]
 fn a_schedule_survives_a_hanging_dump_yields_stack_backups_and_needs_no_leader() {
     let project = Project::new(3);
     let shop = Shop::deploy(&project, 2, 1);
@@ -40,7 +40,7 @@ fn a_schedule_survives_a_hanging_dump_yields_stack_backups_and_needs_no_leader()
     await_schedule("a backup without a leader", || count("shop_photos-*") != "0");
 }
 
-#[test]
+#[tier::wide]
 fn a_dead_coordinator_leaves_nothing_paused_and_no_backup() {
     let mut project = Project::new(3);
     let leader = project.lab.leader(1).unwrap();

@@ -29,22 +29,22 @@ struct Step<'page> {
     expected: Vec<&'page str>,
 }
 
-#[test]
+#[tier::wide]
 fn the_lab_guide_works_as_printed() {
     follow("lab", &[]);
 }
 
-#[test]
+#[tier::wide]
 fn the_stack_guide_works_as_printed() {
     follow("stacks", &[]);
 }
 
-#[test]
+#[tier::wide]
 fn the_walkthrough_works_as_printed() {
     follow("walkthrough", &[("HAS_BROWSER", "false")]);
 }
 
-#[test]
+#[tier::wide]
 fn every_example_passes_a_dry_run() {
     let (home, lab) = (home_with_examples(), Lab::up(1));
     let entries = fs::read_dir(home.path().join("examples")).unwrap();
@@ -67,7 +67,7 @@ fn every_example_passes_a_dry_run() {
     }
 }
 
-#[test]
+#[tier::core]
 fn expected_output_matches_whole_lines() {
     assert!(matches("... web ... 6/6 ...", "abc   web   replicated   6/6"));
     assert!(!matches("... web ... 6/6 ...", "abc   web   replicated   5/6"));
@@ -157,7 +157,7 @@ fn home_with_examples() -> TempDir {
 }
 
 mod extended {
-    #[test]
+    #[tier::deep]
     fn the_walkthrough_works_with_a_browser() {
         super::follow("walkthrough", &[("HAS_BROWSER", "true")]);
     }

@@ -146,7 +146,8 @@ async fn a_vlan_that_the_kernel_rejects_is_a_health_warning() {
     node.wait(3, |status| status.problems.iter().any(is_warning)).await;
 }
 
-#[tokio::test]
+#[tier::deep]
+#[tokio::main(flavor = "current_thread")]
 async fn a_node_can_live_on_a_vlan() {
     let network = Network::new([10, 67, 105, 0].into()).await;
     let is_supported = run(&network, 2, "ip link add link eth0 name eth0.10 type vlan id 10");

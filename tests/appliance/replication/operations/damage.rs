@@ -15,7 +15,7 @@ use crate::{
 const SUPERBLOCK_KIB: u32 = 1;
 const PHOTO: &str = "THE-ONLY-PHOTO";
 
-#[test]
+#[tier::deep]
 fn a_group_survives_corrupt_hung_and_full_disks() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_group();

@@ -25,7 +25,7 @@ fn wait_until_protected(cluster: &Cluster) -> u8 {
     cluster.wait_for_write()
 }
 
-#[test]
+#[tier::deep]
 fn a_protected_stack_survives_a_power_cut_a_handover_and_the_end_of_its_policy() {
     let mut cluster = Cluster::start_on_disks(fresh_seed(), &[1, 2]);
     cluster.ledger.state().is_spread = true;

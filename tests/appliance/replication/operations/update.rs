@@ -33,7 +33,7 @@ fn outcome(cluster: &Cluster, node: u8) -> serde_json::Value {
     })
 }
 
-#[test]
+#[tier::deep]
 fn a_bad_update_is_undone_on_the_survivor_of_a_power_cut() {
     let mut cluster = Cluster::start(fresh_seed());
     cluster.deploy_database(REPLICATED);
