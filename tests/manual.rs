@@ -74,10 +74,8 @@ fn every_metric_is_documented() {
 
 #[test]
 fn every_test_suite_is_documented() {
-    let script = read("tests/run");
-    let lists = ["\nPARTS=(", "\nCAMPAIGNS=("].map(|start| between(&script, start, ")"));
-    let suites = lists.iter().flat_map(|list| list.split_whitespace()).map(str::to_owned);
-    assert_documented("docs/testing.md", &suites.collect());
+    let suites: toml::Table = toml::from_str(&read("tests/suites.toml")).expect("valid TOML");
+    assert_documented("docs/testing.md", &suites.keys().cloned().collect());
 }
 
 #[test]

@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
-      - name: Run the default suites
+      - name: Run the core, wide and board tiers
         run: >
           docker run --rm --init --privileged --cgroupns host --tmpfs /run:exec --volume /dev:/dev
           --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache

@@ -17,6 +17,15 @@ env:
     --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache --
 
 jobs:
+  # Every deep and release module must have passed on this code. A dry run only reports the others.
+  results:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
+      - run: tests/run results
+        continue-on-error: ${{ github.event_name != 'push' }}
+
   suites:
     runs-on: ubuntu-24.04
     steps:
@@ -54,7 +63,7 @@ jobs:
 
   # The only job with the private key.
   sign:
-    needs: [suites, build, cli]
+    needs: [results, suites, build, cli]
     runs-on: ubuntu-24.04
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     steps:
@@ -77,7 +86,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with: { name: signed, path: dist }
-      - run: $TEST_CONTAINER tests/run tools artifacts --dir /source/dist
+      - run: $TEST_CONTAINER tests/run artifacts --dir /source/dist
       - name: Run the demo with the binary and the package
         run: |
           chmod +x dist/bramble-*-linux-amd64

@@ -27,7 +27,7 @@ jobs:
           suites="$(tests/scheduled/rotation "$DAY")"
           echo "suites=$suites" >>"$GITHUB_OUTPUT"
 
-  # The container is that of pull-request.yml, with micromamba for the suites that use conda-forge.
+  # The container is that of pull-request.yml.
   suite:
     needs: rotation
     runs-on: ubuntu-24.04
@@ -42,17 +42,14 @@ jobs:
           # The upgrade suites build earlier commits.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
       - name: Run the suite
         env:
           SUITE: ${{ matrix.suite }}
         run: >
           docker run --rm --init --privileged --cgroupns host --tmpfs /run:exec --volume /dev:/dev
           --volume /lib/modules:/lib/modules:ro --volume /tmp --volume /root/.cache
-          --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" --env CARGO_INCREMENTAL=0
-          --volume "$PWD:/source" --workdir /source rust:1.95-bookworm tests/run tools "$SUITE"
+          --volume /var/tmp --env CARGO_INCREMENTAL=0
+          --volume "$PWD:/source" --workdir /source rust:1.95-bookworm tests/run "$SUITE"
 
   advisories:
     runs-on: ubuntu-24.04

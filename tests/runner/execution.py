@@ -1,0 +1,119 @@
+"""Runs suites, and records their results."""
+
+import contextlib
+import datetime
+import os
+import signal
+import subprocess
+import tempfile
+from pathlib import Path
+
+import results
+import tools
+import workspace
+from report import Report, Stopwatch, read_tests
+from suites import Request, Suite
+from workspace import CACHE, CHECKOUT, HOST_TARGET, RunnerError
+
+PRELUDE = 'set -euo pipefail; shopt -s inherit_errexit; for steps in tests/steps/*.sh; do source "$steps"; done\n'
+# These only say where inputs come from. Any other variable may shorten a module or change what it tests.
+NEUTRAL_VARIABLES = {
+    "BRAMBLE_DEBIAN_MIRROR",
+    "BRAMBLE_DEBIAN_SNAPSHOT",
+    "BRAMBLE_REAL_APPS_STORES",
+    "BRAMBLE_STORE_SURVEY_STORES",
+}
+
+
+class Execution:
+    def __init__(self, modules: list[Suite]) -> None:
+        workspace.lock()
+        tools.install(["runner"])
+        self.modules = modules
+        self.workspace = workspace.prepare()
+        self.workspace.target.mkdir(parents=True, exist_ok=True)
+        self.report = Report()
+        self.background: dict[str, subprocess.Popen[bytes]] = {}
+
+    def install(self, suites: list[Suite]) -> None:
+        stopwatch = Stopwatch()
+        tools.install([name for suite in suites for name in suite.tools])
+        self.report.suites.append(stopwatch.read("set-up", has_passed=True))
+
+    def run_all(self, requests: list[Request]) -> None:
+        """Failed tests do not hold back later suites, but a failed lint or build ends the run."""
+        self.install([suite for request in requests for suite in request.suites])
+        for request in requests:
+            tests_before = len(self.report.tests)
+            for suite in request.suites:
+                count = len(self.report.tests)
+                if not self.run(suite, request) and len(self.report.tests) == count and not suite.is_module:
+                    return
+            if request.only and len(self.report.tests) == tests_before:
+                raise RunnerError(f"no test of `{request.name}` matches `{request.only}`")
+        for name, process in self.background.items():
+            stopwatch = Stopwatch()
+            self.report.suites.append(stopwatch.read(name, has_passed=process.wait() == 0))
+
+    def run(self, suite: Suite, request: Request) -> bool:
+        print(f"\n== {suite.name}")
+        if suite.background:
+            self.background[suite.name] = self.start(suite, request, reports="")
+            return True
+        commit = self.commit_to_record(suite, request) if suite.is_module else None
+        stopwatch = Stopwatch()
+        with tempfile.TemporaryDirectory() as reports:
+            process = self.start(suite, request, reports)
+            try:
+                timing = stopwatch.read(suite.name, has_passed=process.wait() == 0)
+            finally:
+                stop(process)
+            self.report.tests += read_tests(Path(reports))
+        self.report.suites.append(timing)
+        if commit and commit == results.tested_commit(self.workspace.source, suite):
+            outcome = "passed" if timing.has_passed else "failed"
+            result = results.Result(commit, datetime.date.today().isoformat(), round(timing.seconds), outcome)
+            results.record(CHECKOUT, self.modules, {suite.name: result})
+            print(f"recorded the result in {results.FILE}")
+        return timing.has_passed
+
+    def start(self, suite: Suite, request: Request, reports: str) -> subprocess.Popen[bytes]:
+        variables = tools.environment(suite.tools) | request.variables
+        variables |= {name: variables.get(name) or str(value) for name, value in suite.defaults.items()}
+        variables |= {
+            "CARGO_TARGET_DIR": str(self.workspace.target),
+            # Otherwise RUST_BACKTRACE makes every error capture a backtrace, which is slow.
+            "RUST_LIB_BACKTRACE": "0",
+            "SUITE_CACHE": str(CACHE),
+            "SUITE_ONLY": request.name_filter(),
+            "SUITE_REPORTS": reports,
+            "SUITE_TARGET": HOST_TARGET,
+            "SUITE_TESTS": suite.tests,
+            "SUITE_TIER": suite.tier,
+        }
+        command = ["bash", "-c", PRELUDE + suite.run, suite.name]
+        source = self.workspace.source
+        return subprocess.Popen(command, cwd=source, env=variables, stdin=subprocess.DEVNULL, process_group=0)
+
+    def commit_to_record(self, suite: Suite, request: Request) -> str | None:
+        variables = {name for name in [*os.environ, *request.variables] if name.startswith("BRAMBLE_")}
+        changes = sorted(variables - NEUTRAL_VARIABLES) + (["--only"] if request.only else [])
+        commit = None if changes else results.tested_commit(self.workspace.source, suite)
+        if commit is None:
+            print(f"the result will not be recorded, because of {', '.join(changes) or 'uncommitted changes'}")
+        return commit
+
+    def close(self) -> None:
+        for process in self.background.values():
+            stop(process)
+        times = self.workspace.target / "test-times.tsv"
+        self.report.save_times(times)
+        self.report.show(times)
+
+
+def stop(process: subprocess.Popen[bytes]) -> None:
+    """Ends a suite that is still running, with its children."""
+    if process.poll() is None:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGTERM)
+        process.wait()

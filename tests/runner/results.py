@@ -1,0 +1,114 @@
+"""The latest result of each deep and release module, in tests/results.txt."""
+
+import math
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from suites import Suite
+from workspace import RunnerError
+
+FILE = "tests/results.txt"
+HEADER = """\
+# The latest complete run of each deep and release module. tests/run writes this file; see docs/testing.md.
+# module                 commit        date        seconds  outcome
+"""
+ROW = re.compile(r"(\S+)\s+(?:([0-9a-f]{7,40})\s+(\S+)\s+(\d+)\s+(passed|failed)|-\s+-\s+-\s+never)")
+# A change to these affects only the modules that name the file in `reads`.
+WITHOUT_EFFECT = (FILE, "*.md", "docs/", "tests/benchmarks.toml")
+
+
+@dataclass(frozen=True)
+class Result:
+    commit: str
+    date: str
+    seconds: int
+    outcome: str
+
+
+@dataclass(frozen=True)
+class Status:
+    suite: Suite
+    result: Result | None
+    # The commits since the result: 0 if none affects the module, and infinite if the number is unknown.
+    age: float
+
+    @property
+    def has_passed(self) -> bool:
+        return self.result is not None and self.result.outcome == "passed"
+
+    @property
+    def expected_seconds(self) -> int:
+        # A failed run may have ended early.
+        return self.result.seconds if self.result and self.has_passed else self.suite.minutes * 60
+
+    def describe(self) -> str:
+        if self.result is None:
+            return "has never run"
+        text = f"{self.result.outcome} on {self.result.date} at {self.result.commit}"
+        if math.isinf(self.age):
+            return f"{text}, which is not in this clone"
+        return f"{text}, outdated by {self.age} commit{'s' if self.age > 1 else ''}" if self.age else text
+
+
+def git(checkout: Path, *arguments: str) -> str | None:
+    """The output of a Git command, or None if it fails. It does not write the index, which may not belong to root."""
+    command = ["git", "--no-optional-locks", *arguments]
+    finished = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
+    return finished.stdout.strip() if finished.returncode == 0 else None
+
+
+def is_unchanged(checkout: Path, suite: Suite, *command: str) -> bool:
+    """Whether a Git command succeeds and lists no file that can affect the module."""
+    pathspecs = [[f":!{pattern}" for pattern in WITHOUT_EFFECT], suite.reads]
+    return all(git(checkout, *command, "--", *paths) == "" for paths in pathspecs if paths)
+
+
+def tested_commit(checkout: Path, suite: Suite) -> str | None:
+    """The commit that a run of the module would test, or None if there are uncommitted changes."""
+    is_clean = is_unchanged(checkout, suite, "status", "--porcelain", "--untracked-files=normal")
+    return git(checkout, "rev-parse", "--short=12", "HEAD") if is_clean else None
+
+
+def read(checkout: Path) -> dict[str, Result | None]:
+    results: dict[str, Result | None] = {}
+    for number, line in enumerate((checkout / FILE).read_text("utf-8-sig", "replace").splitlines(), 1):
+        if not line.strip() or line.startswith("#"):
+            continue
+        row = ROW.fullmatch(line.strip())
+        if row is None:
+            raise RunnerError(f"{FILE}:{number}: expected a module, commit, date, seconds and `passed` or `failed`")
+        if row[1] in results:
+            raise RunnerError(f"{FILE}:{number}: `{row[1]}` has a second row: keep the later result")
+        results[row[1]] = Result(row[2], row[3], int(row[4]), row[5]) if row[2] else None
+    return results
+
+
+def record(checkout: Path, modules: list[Suite], new: dict[str, Result]) -> None:
+    results = read(checkout) | new
+    text = HEADER
+    for name in sorted(module.name for module in modules):
+        result = results.get(name)
+        cells = [result.commit, result.date, result.seconds, result.outcome] if result else ["-", "-", "-", "never"]
+        text += "{:<24} {:<13} {:<10} {:>8}  {}\n".format(name, *cells)
+    (checkout / FILE).write_text(text)
+
+
+def age(checkout: Path, suite: Suite, result: Result | None) -> float:
+    if result is None:
+        return math.inf
+    if is_unchanged(checkout, suite, "diff", "--name-only", result.commit, "HEAD"):
+        return 0
+    count = git(checkout, "rev-list", "--count", f"{result.commit}...HEAD")
+    return int(count) if count else math.inf
+
+
+def statuses(checkout: Path, modules: list[Suite]) -> list[Status]:
+    """The most outdated module comes first, and among equals the shortest."""
+    results = read(checkout)
+    found = []
+    for module in modules:
+        result = results.get(module.name)
+        found.append(Status(module, result, age(checkout, module, result)))
+    return sorted(found, key=lambda status: (-status.age, status.expected_seconds))
