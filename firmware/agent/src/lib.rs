@@ -31,6 +31,7 @@ mod devices;
 mod error;
 mod handle;
 mod images;
+mod ingress;
 mod jobs;
 mod lease;
 mod links;

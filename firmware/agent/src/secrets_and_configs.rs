@@ -5,10 +5,14 @@ use std::collections::BTreeMap;
 use bramble_cluster::{
     AssignedSecretOrConfig, AssignedTask, ContainerSpec, Content, NodeDescription, NodeId,
     SecretOrConfigFile, SecretOrConfigKind, SecretOrConfigRevision,
+    ingress::{PROXY_SECRET, PROXY_SERVICE},
 };
 use bramble_containers::{ContainerFile, SpecError};
 
-use crate::template::{self, TemplateNode, values};
+use crate::{
+    ingress::without_listeners,
+    template::{self, TemplateNode, values},
+};
 
 /// A task's secrets and configs.
 pub(crate) type SecretsAndConfigs = BTreeMap<SecretOrConfigRevision, AssignedSecretOrConfig>;
@@ -51,6 +55,9 @@ pub(crate) fn files(
         };
         let content = match object.has_templates {
             true => expand_templates(task, node, spec, objects, (file, &object.content))?,
+            false if task.service == PROXY_SERVICE && file.id == PROXY_SECRET => {
+                without_listeners(&object.content)
+            }
             false => object.content.clone(),
         };
         let SecretOrConfigFile { user, group, mode, .. } = *file;

@@ -172,6 +172,16 @@ pub(crate) fn admin_socket() -> String {
     format!("{RUNTIME_DIR}/admin.sock")
 }
 
+/// Restores the listeners that the agent removes from the file with which the proxy starts.
+pub(crate) fn restore_listeners(configuration: &mut Value) {
+    for (server, port) in ["http", "https"].into_iter().zip(PROXY_TARGET_PORTS) {
+        let pointer = format!("/apps/http/servers/{server}/listen");
+        if let Some(listen) = configuration.pointer_mut(&pointer) {
+            *listen = listeners(port);
+        }
+    }
+}
+
 /// Keeps WebSockets open across reloads. Caddy 2.6 rejects the result.
 pub(crate) fn delay_stream_close(value: &mut Value) {
     match value {
@@ -186,13 +196,17 @@ pub(crate) fn delay_stream_close(value: &mut Value) {
 
 fn server(port: u16, routes: &[Value]) -> Value {
     json!({
-        "listen": [format!(":{port}")],
+        "listen": listeners(port),
         "protocols": ["h1", "h2"],
         "automatic_https": {"disable": true},
         "read_header_timeout": "30s",
         "routes": routes,
         "errors": {"routes": [{"handle": [unavailable(NOT_RESPONDING)]}]},
     })
+}
+
+fn listeners(port: u16) -> Value {
+    json!([format!(":{port}")])
 }
 
 fn by_host(site: &Site, handler: &Value) -> Value {

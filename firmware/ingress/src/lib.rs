@@ -7,6 +7,7 @@
 //! # Invariants
 //! - No request to an application passes through the daemon.
 //! - The configuration does not depend on tasks, and changing it restarts none.
+//! - A proxy accepts no connection until it has its node's configuration, because a reload closes them.
 //! - Without routes or a local CA, no timer runs and nothing is written.
 
 #![forbid(unsafe_code)]

@@ -1,6 +1,7 @@
 //! What an application receives from the proxy.
 
 mod extended;
+mod startup;
 
 use std::{
     collections::BTreeSet,
@@ -22,8 +23,9 @@ use super::{
 };
 
 const FORGED: &str = "192.168.1.5";
+const RESPOND: &str = "respond --listen :8000 --body '{system.hostname} {http.request.remote}'";
 
-#[test]
+#[tier::core]
 fn applications_get_one_source_range_true_headers_and_reused_connections() {
     let home = Home::new(2);
     let crashes = create_echo(&home);

@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: &str = "0.35";
 /// Enough to cover the election and the removal of the lost node's tasks.
 const REQUESTS: usize = 80;
 
-#[test]
+#[tier::release]
 fn https_recovers_after_a_node_is_lost() {
     let home = Home::new(3);
     let lab = &home.project.lab;
@@ -76,7 +76,7 @@ fn outage(home: &Home, lost: u8) -> Duration {
     })
 }
 
-#[test]
+#[tier::release]
 fn the_proxy_uses_memory_only_while_a_route_exists() {
     let home = Home::new(1);
     let lab = &home.project.lab;
@@ -89,7 +89,7 @@ fn the_proxy_uses_memory_only_while_a_route_exists() {
     lab.wait("the proxy exits", || lab.container_processes(1).is_empty());
 }
 
-#[test]
+#[tier::release]
 fn a_route_is_compared_with_caddy_configured_by_hand() {
     let home = Home::new(1);
     home.project.run("docker network create -d overlay web");
@@ -99,8 +99,6 @@ fn a_route_is_compared_with_caddy_configured_by_hand() {
     home.create_caddy("manual", port, "reverse-proxy --from http://web.local --to web:8000");
     home.await_page(1, "http://web.local", "hello");
     home.await_page(1, "http://web.local:8080", "hello");
-    // A reload closes idle connections, so let the new route's configuration settle.
-    sleep(Duration::from_secs(10));
     let ratios = [1, 8, 32].map(|clients| {
         // Short alternating rounds give both the same background load.
         let rounds = (0..21).map(|_| load(&home, 80, clients) / load(&home, 8080, clients));

@@ -8,16 +8,15 @@ use std::{
 
 use bramble_cluster::{Subnet, ingress::PROXY_IMAGE};
 
-use super::{Client, FORGED, Home, await_reuse, create_echo, proxy_source};
+use super::{Client, FORGED, Home, RESPOND, await_reuse, create_echo, proxy_source};
 use crate::{
     ingress::{avahi::Avahi, caddy_image},
     project::Project,
 };
 
-const RESPOND: &str = "respond --listen :8000 --body '{system.hostname} {http.request.remote}'";
 const TUNNEL: &str = "services: {tunnel: {image: busybox, extra_hosts: ['ingress:host-gateway']}}";
 
-#[test]
+#[tier::deep]
 fn containers_serve_https_resolve_local_names_and_relay_clients() {
     let home = Home::new(1);
     let project = &home.project;
@@ -60,7 +59,7 @@ fn containers_serve_https_resolve_local_names_and_relay_clients() {
     project.run("bramble exec edge_tunnel wget -qO- http://echo.local");
 }
 
-#[test]
+#[tier::deep]
 fn reused_connections_follow_scaling_an_update_and_a_lost_node() {
     let home = Home::new(3);
     let (project, lab) = (&home.project, &home.project.lab);
@@ -95,7 +94,7 @@ fn reused_connections_follow_scaling_an_update_and_a_lost_node() {
     assert!(nodes().iter().eq(["board1", "board2"]));
 }
 
-#[test]
+#[tier::deep]
 fn an_offline_cluster_starts_with_the_former_default_image() {
     let project = Project::new(1);
     let (archive, name) = (project.lab.directory().join("caddy.tar"), caddy_image::NAME);
