@@ -12,7 +12,7 @@ use std::{
 
 use bramble_tests::{
     figures,
-    traffic::{Requester, fetch, on},
+    traffic::{CONNECT_TIMEOUT, Requester, fetch, on, page},
 };
 
 use crate::{
@@ -22,6 +22,12 @@ use crate::{
 
 /// The interval between requests during a measurement.
 pub(crate) const REQUEST_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The mesh probes every 100 ms, and drops a node when a third probe follows two unanswered ones
+/// (`network/src/liveness.rs`).
+const DETECTION: Duration = Duration::from_millis(300);
+/// The margin is for an unoptimized build on a busy host. The benchmark has the strict limit.
+const MAX_OUTAGE: Duration = DETECTION.saturating_mul(5);
 
 /// The number of nodes in the network tests.
 pub(crate) fn nodes() -> u8 {
@@ -69,7 +75,7 @@ fn in_container(lab: &Lab, node: u8, arguments: &[&str]) -> String {
     all_output(&command.output().expect("nsenter starts"))
 }
 
-#[test]
+#[tier::core]
 fn a_published_port_on_every_node_balances_across_all_tasks() {
     let lab = with_web();
     for node in 1..=lab.nodes {
@@ -90,18 +96,28 @@ fn a_published_port_on_every_node_balances_across_all_tasks() {
     lab.wait("no task responds any more", || responders(&lab, 1, 3).is_empty());
 }
 
-#[test]
+#[tier::wide]
 fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let lab = with_web();
+    // The leader now needs three such periods to notice, so only the probes can meet the bound.
+    let heartbeat = format!("{}ms", MAX_OUTAGE.as_millis());
+    lab.docker(1, &["swarm", "update", "--dispatcher-heartbeat", &heartbeat]);
     lab.wait("all five tasks respond", || responders(&lab, 1, 1).len() == 5);
     let leader = lab.leader(1).expect("a leader");
     let witness = leader % 3 + 1;
     let computer = Computer::attach(&lab);
-    let load = Requester::fetching(&computer.network, REQUEST_INTERVAL, port(witness));
+    // A busy host delays a task's response, but not the kernel's handshake.
+    let timeout = if figures::is_recording() { CONNECT_TIMEOUT } else { Duration::from_secs(5) };
+    let load = Requester::start(&computer.network, REQUEST_INTERVAL, move || {
+        page(TcpStream::connect_timeout(&port(witness), CONNECT_TIMEOUT)?, timeout)
+    });
     let lost_tasks = lab.running(witness, "web").iter().filter(|node| **node == leader).count();
+    assert!(lost_tasks > 0, "the lost node must have a task");
     lab.cut(leader);
     let cut = Instant::now();
-    sleep(Duration::from_secs(1));
+    sleep(MAX_OUTAGE);
+    // The outage below ignores refused connections.
+    let survivors = responders(&lab, witness, witness);
     lab.wait("the tasks are rescheduled, and all tasks respond", || {
         let running = lab.running(witness, "web");
         running.len() == 5
@@ -111,12 +127,17 @@ fn an_abrupt_node_loss_disrupts_connections_only_briefly() {
     let (seconds, share) = load.outage(cut);
     figures::record("mesh-failover", seconds, "s");
     println!("until then {:.0} % failed; it had {lost_tasks} of 5 tasks", share * 100.0);
+    assert!(
+        seconds <= MAX_OUTAGE.as_secs_f64(),
+        "requests failed for {seconds:.2} s, longer than {MAX_OUTAGE:?}"
+    );
+    assert!(survivors.len() >= 5 - lost_tasks, "only {survivors:?} responded after {MAX_OUTAGE:?}");
     lab.heal(leader);
     lab.wait_until_ready();
     lab.wait("the recovered node responds too", || responders(&lab, witness, leader).len() == 5);
 }
 
-#[test]
+#[tier::core]
 fn the_floating_ip_fails_over_when_its_node_is_lost() {
     let lab = with_web();
     lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
@@ -135,7 +156,7 @@ fn the_floating_ip_fails_over_when_its_node_is_lost() {
     figures::record("floating-ip-failover", load.outage(cut).0, "s");
 }
 
-#[test]
+#[tier::wide]
 fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     let lab = Lab::with_whoami(2);
     let create = ["service", "create", "--detach", "--name", "web", "--publish", "8080:9000"];
@@ -166,7 +187,7 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     }
 }
 
-#[test]
+#[tier::wide]
 fn containers_resolve_services_and_see_changes_immediately() {
     let lab = with_web();
     let resolve = |name: &str| in_container(&lab, 1, &["busybox", "nslookup", name, "127.0.0.11"]);
@@ -192,7 +213,7 @@ fn containers_resolve_services_and_see_changes_immediately() {
     });
 }
 
-#[test]
+#[tier::wide]
 fn a_removed_service_leaks_no_network_state_whenever_a_daemon_is_killed() {
     let lab = Lab::with_whoami(2);
     let snapshot = |node| {
