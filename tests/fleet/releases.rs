@@ -1,9 +1,12 @@
 //! Compatibility with earlier releases.
 //!
-//! [`stored`] and [`wiki`] open data that they wrote. [`mixed`] and [`record`] need
+//! [`stored`], [`wiki`] and [`diary`] open data that they wrote. [`mixed`] and [`record`] need
 //! their binaries, which `tests/run upgrade` and `tests/run fixtures` build from the history.
 
+mod channels;
+mod diary;
 mod fixture;
+mod media_disk;
 mod mixed;
 mod record;
 mod release;

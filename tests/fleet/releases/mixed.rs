@@ -77,7 +77,7 @@ fn constraint(lab: &Lab, service: &str) -> String {
     format!("node.hostname==board{}", lab.running(1, service)[0])
 }
 
-#[test]
+#[tier::release]
 fn a_rolling_upgrade_keeps_all_data() {
     let mut cluster = Cluster::on(&Release::of_format(2));
     for node in [3, 1, 2] {
@@ -97,7 +97,7 @@ fn a_rolling_upgrade_keeps_all_data() {
     cluster.assert_has_data();
 }
 
-#[test]
+#[tier::release]
 fn a_node_falls_back_after_it_led_the_cluster() {
     let previous = Release::of_format(2);
     let mut cluster = Cluster::on(&previous);
@@ -113,7 +113,7 @@ fn a_node_falls_back_after_it_led_the_cluster() {
     cluster.switch(1, &Release::current());
 }
 
-#[test]
+#[tier::release]
 fn the_previous_cli_drives_this_release() {
     let (lab, previous) = (Release::current().cluster(3), Release::of_format(2));
     let cli = |line: &str| previous.run(&lab, line);

@@ -22,7 +22,7 @@ const MANY_OPTIONS: &str = "--label tier=front --container-label a=b --limit-mem
     --mount type=tmpfs,dst=/scratch,tmpfs-size=1m --ulimit nofile=512:1024 --no-healthcheck \
     --restart-delay 250ms --update-monitor 1s --host nas:192.0.2.1 --log-driver json-file";
 
-#[test]
+#[tier::release]
 fn format_1_single() {
     let lab = Release::of_format(1).cluster(1);
     load_image(&lab, "journal");
@@ -34,7 +34,7 @@ fn format_1_single() {
     Fixture::save(&lab, "format-1-single");
 }
 
-#[test]
+#[tier::release]
 fn format_1_cluster() {
     let release = Release::of_format(1);
     let lab = release.cluster(4);
@@ -76,7 +76,7 @@ fn format_1_cluster() {
     Fixture::save(&lab, "format-1-cluster");
 }
 
-#[test]
+#[tier::release]
 fn format_2_cluster() {
     let release = Release::of_format(2);
     let lab = release.cluster(2);
@@ -114,9 +114,14 @@ fn format_2_cluster() {
     Fixture::save(&lab, "format-2-cluster");
 }
 
-#[test]
+#[tier::release]
 fn db183701() {
     super::wiki::record();
+}
+
+#[tier::release]
+fn release_80ea70ae() {
+    super::diary::record();
 }
 
 fn schedule_only_on(lab: &Lab, nodes: &[u8]) {

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::lab::Lab;
 
-#[test]
+#[tier::core]
 fn a_format_1_node_is_imported() {
     let fixture = Fixture::unpack("format-1-single", 1);
     let lab = &fixture.lab;
@@ -25,7 +25,7 @@ fn a_format_1_node_is_imported() {
     assert!(addresses.contains("10.67.0.1/"), "it left the host network: {addresses}");
 }
 
-#[test]
+#[tier::core]
 fn a_format_1_cluster_is_imported() {
     let fixture = Fixture::unpack("format-1-cluster", 4);
     let lab = &fixture.lab;
@@ -49,7 +49,7 @@ fn a_format_1_cluster_is_imported() {
     lab.wait("a change commits", || lab.try_docker(3, &label).status.success());
 }
 
-#[test]
+#[tier::core]
 fn a_format_2_cluster_is_adopted_in_place() {
     let fixture = Fixture::unpack("format-2-cluster", 2);
     let lab = &fixture.lab;
@@ -90,7 +90,7 @@ fn a_format_2_cluster_is_adopted_in_place() {
     assert!(journal(lab, "db").starts_with(&backed_up.unwrap()));
 }
 
-#[test]
+#[tier::core]
 fn a_format_2_stack_finds_its_directory_if_removed_before_any_redeployment() {
     let fixture = Fixture::unpack("format-2-cluster", 2);
     let lab = &fixture.lab;

@@ -81,7 +81,7 @@ pub(super) fn record() {
     Fixture::save(lab, "db183701-cluster");
 }
 
-#[test]
+#[tier::core]
 fn its_nodes_keep_volumes_revisions_routes_and_backups() {
     let fixture = Fixture::unpack("db183701-cluster", 2);
     let lab = &fixture.lab;
@@ -109,7 +109,7 @@ fn its_nodes_keep_volumes_revisions_routes_and_backups() {
     assert_saved(lab);
 }
 
-#[test]
+#[tier::core]
 fn its_offsite_and_volume_backups_restore_in_a_new_cluster() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(1, disk.path());
