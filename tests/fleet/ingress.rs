@@ -16,7 +16,7 @@ use self::{
 };
 use crate::prefetch::await_spare;
 
-#[test]
+#[tier::wide]
 fn names_are_routed_and_announced_through_restarts_and_node_loss() {
     let mut home = Home::new(3);
     add_router(&home);

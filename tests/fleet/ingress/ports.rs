@@ -13,7 +13,7 @@ const ROUTER: &str = "10.67.0.254";
 const NEIGHBOUR: &str = "10.67.0.201";
 const DASHBOARD: [&str; 2] = ["https://bramble.local", "https://10.67.0.1"];
 
-#[test]
+#[tier::wide]
 fn the_dashboard_the_proxy_and_other_servers_share_the_web_ports() {
     let home = Home::new(1);
     let (project, lab) = (&home.project, &home.project.lab);
@@ -161,7 +161,7 @@ mod extended {
 
     use crate::ingress::{avahi::Avahi, fixture::Home};
 
-    #[test]
+    #[tier::deep]
     fn every_node_and_proxy_has_its_name_and_one_certificate_until_the_ca_rotates() {
         let home = Home::new(4);
         let (project, lab) = (&home.project, &home.project.lab);
