@@ -50,7 +50,7 @@ fn each_file_filled_with_garbage_is_survived_and_reported() {
     corrupt_each_file(garbage);
 }
 
-#[tier::wide]
+#[tier::deep]
 fn each_truncated_file_is_survived_and_reported() {
     corrupt_each_file(truncated);
 }

@@ -121,7 +121,7 @@ struct Fixture {
     random: AtomicU64,
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_database_under_load_keeps_every_acknowledged_row_through_faults() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
     let seed = figures::length("BRAMBLE_DATABASE_SEED", now);

@@ -45,7 +45,7 @@ const ENGINES: [[&str; 4]; 2] = [
 /// The sorted users, rows and files of each stack.
 type Listings = BTreeMap<String, Vec<String>>;
 
-#[tier::wide]
+#[tier::deep]
 fn an_offsite_backup_returns_every_row_and_file() {
     let disk = tempfile::tempdir().unwrap();
     let (old, expected) = filled_cluster(disk.path());
@@ -58,7 +58,7 @@ fn an_offsite_backup_returns_every_row_and_file() {
     run(&new, &format!("bramble offsite enable {REPOSITORY} --key-file disk/key"));
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_cluster_backup_and_volume_backups_return_every_row_and_file() {
     let disk = tempfile::tempdir().unwrap();
     let (old, expected) = filled_cluster(disk.path());

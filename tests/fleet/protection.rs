@@ -79,7 +79,7 @@ fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
     project.refused("bramble stack backup shop", "--to");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn one_setting_backs_up_present_and_later_applications() {
     let project = Project::new(2);
     deploy(&project, "first", &["rows"]);

@@ -256,7 +256,7 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
 mod extended {
     use super::{assert_ports_refuse, await_trial, before_trial, during_trial};
 
-    #[tier::wide]
+    #[tier::deep]
     fn a_host_network_service_reaches_its_companion_while_its_route_is_closed() {
         let home = super::Home::new(1);
         let compose = "services:

@@ -111,7 +111,7 @@ fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
 mod extended {
     use super::{REPOSITORY, SAVED, Site, deploy, read, remove, write};
 
-    #[tier::wide]
+    #[tier::deep]
     fn an_offsite_backup_of_a_stack_that_started_empty_is_not_the_default() {
         let disk = tempfile::tempdir().unwrap();
         let site = Site::new(1, disk.path());

@@ -146,7 +146,7 @@ fn an_unattended_update_waits_keeps_the_major_version_and_is_not_repeated() {
 mod extended {
     use super::{Project, REPOSITORY, Registry, UPDATE, VERSION, build, compose, publish};
 
-    #[tier::wide]
+    #[tier::deep]
     fn an_update_does_not_claim_what_it_has_not_tried_or_restored() {
         let project = Project::new(1);
         let update = format!("{UPDATE} -c compose.yaml");
@@ -163,7 +163,7 @@ mod extended {
         project.refused(UPDATE, "has no replicas");
     }
 
-    #[tier::wide]
+    #[tier::deep]
     fn a_stack_with_data_moves_to_a_compatible_tag_unattended() {
         let project = Project::new(1);
         let _registry = Registry::start(&project);
@@ -178,7 +178,7 @@ mod extended {
         assert!(project.run("bramble stack updates").contains("another major version"));
     }
 
-    #[tier::wide]
+    #[tier::deep]
     fn new_files_are_tried_and_a_question_is_answered_through_another_node() {
         let mut project = Project::new(2);
         project.node = 3 - project.lab.leader(1).unwrap();

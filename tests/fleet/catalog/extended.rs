@@ -21,7 +21,7 @@ fn install(project: &Project, name: &str, body: &Value) -> u16 {
     http::request(&socket, "POST", &path, Some(body), Duration::from_secs(60)).unwrap().status
 }
 
-#[tier::wide]
+#[tier::deep]
 fn each_conversion_rule_yields_a_running_application() {
     let home = Home::new(1);
     let (project, store) = (&home.project, AppStore::start(&home.project.lab));
@@ -131,7 +131,7 @@ fn a_new_entry_keeps_edits_and_data_and_is_reverted_if_it_fails() {
     }
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_bad_entry_or_store_affects_only_itself() {
     let project = Project::new(1);
     let store = AppStore::start(&project.lab);

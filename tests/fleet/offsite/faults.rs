@@ -13,7 +13,7 @@ const DATABASE: &str = "bramble service create --name db --mount src=rows,dst=/d
     --label 'bramble.backup.restore=cat >> /db/loaded' \
     --entrypoint sh shop -c 'touch /db/rows; sleep 1d'";
 
-#[tier::wide]
+#[tier::deep]
 fn corruption_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
     let disk = tempfile::tempdir().unwrap();
     let old = Site::new(2, disk.path());
@@ -55,7 +55,7 @@ fn corruption_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
     assert_shop(&new, &expected);
 }
 
-#[tier::wide]
+#[tier::deep]
 fn failed_and_interrupted_attempts_are_not_backups() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(1, disk.path());
@@ -126,7 +126,7 @@ fn a_lost_node_s_volumes_survive_retention_and_are_consistent_with_each_other() 
     assert_eq!(site.exec("counter", "stat -c %u:%g /empty"), "5:6");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn the_schedule_saves_nested_and_single_file_bind_mounts() {
     let disk = tempfile::tempdir().unwrap();
     let old = Site::new(1, disk.path());

@@ -18,7 +18,7 @@ fn snapshots(site: &Site) -> [String; 3] {
     })
 }
 
-#[tier::wide]
+#[tier::deep]
 fn an_application_whose_dump_hangs_is_saved_as_files_and_retried_alone() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(2, disk.path());

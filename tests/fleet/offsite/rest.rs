@@ -32,7 +32,7 @@ pub(super) fn restore_by_hand(project: &Project, manifest: &Value, name: &str) -
     target
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_backup_is_the_state_at_a_pause_that_needs_no_network() {
     let rest = RestSite::new();
     let (project, files) = (&rest.site.project, directory(1, "files"));

@@ -1,4 +1,4 @@
-//! Schedules and lost leaders. They take minutes, so `tests/run offsite` runs them.
+//! Schedules and lost leaders.
 
 use std::{
     thread::sleep,
@@ -17,7 +17,7 @@ fn await_schedule(what: &str, is_done: impl Fn() -> bool) {
     }
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_schedule_survives_a_hanging_dump_yields_stack_backups_and_needs_no_leader() {
     let project = Project::new(3);
     let shop = Shop::deploy(&project, 2, 1);

@@ -91,7 +91,7 @@ fn add_rows(host: &OldHost) {
     host.run("old exec shop-db-1 psql -U postgres -c 'create table if not exists rows (id text); insert into rows select md5(random()::text) from generate_series(1, 1000)'");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn every_row_and_file_arrives_after_interrupted_attempts() {
     let host = OldHost::new(SHOP);
     host.write("compose.override.yaml", WORKER);
@@ -145,7 +145,7 @@ fn every_row_and_file_arrives_after_interrupted_attempts() {
     assert_eq!(contents(&host, "old exec shop-%-1"), before);
 }
 
-#[tier::wide]
+#[tier::deep]
 fn obstacles_and_a_failing_copy_leave_the_source_running() {
     let host = OldHost::new(SMALL);
     host.run("mkdir data; echo 1 > data/row; compose up -d --pull never --wait");
@@ -178,7 +178,7 @@ fn obstacles_and_a_failing_copy_leave_the_source_running() {
     host.refused("$IMPORT -y", "runs here again");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn data_that_does_not_fit_leaves_nothing_behind() {
     let _disk;
     let host = OldHost::new(SMALL);
@@ -199,7 +199,7 @@ fn data_that_does_not_fit_leaves_nothing_behind() {
     );
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_tag_that_has_moved_in_its_registry_is_installed_only_by_an_update() {
     let host = OldHost::new(SMALL);
     let _registry = Registry::start(&host.project);
@@ -218,7 +218,7 @@ fn a_tag_that_has_moved_in_its_registry_is_installed_only_by_an_update() {
     assert_eq!(read(), "2\nrow");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn another_architecture_needs_a_build_and_consent() {
     let host = OldHost::new(SMALL);
     let platform =

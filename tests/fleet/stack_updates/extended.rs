@@ -8,7 +8,7 @@ use crate::disks::Disk;
 const PHASES: [&str; 7] =
     ["staging", "stopping", "loading", "trying", "undoing", "switching", "finishing"];
 
-#[tier::wide]
+#[tier::deep]
 fn a_slow_migration_finishes_and_server_errors_are_undone() {
     let journal = Journal::deploy(Project::new(2));
     let update = format!("{UPDATE} --idle-timeout 8s");
@@ -23,7 +23,7 @@ fn a_slow_migration_finishes_and_server_errors_are_undone() {
     assert_eq!(journal.audit(), version);
 }
 
-#[tier::wide]
+#[tier::deep]
 fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone() {
     let (disk, project);
     project = Project::new(1);
@@ -47,7 +47,7 @@ fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone(
     assert!(disk.free() > 100 << 20);
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_rollback_that_could_lose_something_asks_first() {
     let journal = Journal::deploy(Project::new(1));
     let project = &journal.project;
@@ -130,7 +130,7 @@ fn lose_in_each_phase(choose: impl Fn(&Journal) -> u8) {
     assert!(running > 1, "no update succeeded");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn each_update_sends_one_notification() {
     let journal = Journal::deploy(Project::new(1));
     let project = &journal.project;

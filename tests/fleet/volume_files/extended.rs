@@ -7,7 +7,7 @@ use crate::{
 const CURL: &str = "curl -s --noproxy '*' --unix-socket ${DOCKER_HOST#unix://}";
 const VOLUMES: &str = "http://localhost/bramble/volumes";
 
-#[tier::wide]
+#[tier::deep]
 fn running_containers_see_edits_of_every_kind_of_mount() {
     let project = &Project::new(1);
     // The project is in /run, where bind mounts are not tracked.
@@ -61,7 +61,7 @@ fn running_containers_see_edits_of_every_kind_of_mount() {
     assert_eq!(read(), "new new new new");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_failed_upload_leaves_the_file_and_no_response_is_a_page() {
     let project = &Project::new(1);
     project.run("docker volume create small -o type=tmpfs -o device=tmpfs -o o=size=8m && docker run -d --name user -v small:/small busybox");
@@ -105,7 +105,7 @@ fn no_acknowledged_save_is_lost_in_a_move_or_an_overlapping_restore() {
     assert!(response.contains("restored or removed meanwhile"), "{response}");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_merge_follows_inner_links_and_mixes_no_database_with_another_journal() {
     let project = &Project::new(1);
     create(project, 1);
@@ -122,7 +122,7 @@ fn a_merge_follows_inner_links_and_mixes_no_database_with_another_journal() {
     assert_eq!(project.run("stat -c %u live/album live/album/a live/album/b"), "70\n0\n0");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_worker_gets_single_files_from_an_offsite_backup() {
     let disk = tempfile::tempdir().unwrap();
     let site = Site::new(2, disk.path());

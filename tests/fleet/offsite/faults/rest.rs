@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-#[tier::wide]
+#[tier::deep]
 fn writes_through_a_mapping_reach_this_backup_and_the_next() {
     let rest = RestSite::new();
     let (project, mapped) = (&rest.site.project, rest.path("mapped"));
@@ -50,7 +50,7 @@ fn writes_through_a_mapping_reach_this_backup_and_the_next() {
     assert!(writer.wait().unwrap().success());
 }
 
-#[tier::wide]
+#[tier::deep]
 fn a_wrong_address_names_its_cause_within_15_seconds() {
     let rest = RestSite::new();
     let project = &rest.site.project;
@@ -85,7 +85,7 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
     refused("run", "repository does not exist");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
     let rest = RestSite::new();
     let (project, files) = (&rest.site.project, directory(1, "files"));
@@ -119,7 +119,7 @@ fn refused_metadata_is_a_warning_and_a_missing_path_is_an_error() {
     assert_eq!(project.run(&format!("cat {files}/inner/*")), "afterbefore");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn changes_that_do_not_fit_the_disk_are_uploaded_during_the_pause() {
     let rest = RestSite::new();
     let project = &rest.site.project;
@@ -148,7 +148,7 @@ fn changes_that_do_not_fit_the_disk_are_uploaded_during_the_pause() {
     project.await_output("cat output", "raise --max-pause");
 }
 
-#[tier::wide]
+#[tier::deep]
 fn an_image_with_an_old_restic_works() {
     let rest = RestSite::new();
     let (project, files) = (&rest.site.project, directory(1, "files"));
