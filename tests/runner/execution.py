@@ -100,7 +100,8 @@ class Execution:
         changes = sorted(variables - NEUTRAL_VARIABLES) + (["--only"] if request.only else [])
         commit = None if changes else results.tested_commit(self.workspace.source, suite)
         if commit is None:
-            print(f"the result will not be recorded, because of {', '.join(changes) or 'uncommitted changes'}")
+            cause = ", ".join(changes) or "the uncommitted files that `git status` lists"
+            print(f"the result will not be recorded, because of {cause}")
         return commit
 
     def close(self) -> None:

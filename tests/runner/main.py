@@ -34,6 +34,7 @@ def show_help(table: dict[str, Suite]) -> None:
 
 
 def show_results(modules: list[Suite]) -> bool:
+    results.require_history(CHECKOUT)
     statuses = results.statuses(CHECKOUT, modules)
     for status in statuses:
         print(f"{status.suite.name:<24} {status.suite.tier:<8} {status.describe()}")
@@ -53,6 +54,7 @@ def stale_minutes(arguments: list[str]) -> int:
 
 def run_stale(execution: Execution, minutes: int) -> None:
     """Starts each outdated module that is expected to finish in time. A running module is never cut off."""
+    results.require_history(execution.workspace.source)
     deadline = time.monotonic() + minutes * 60
     too_long = []
     for status in results.statuses(execution.workspace.source, execution.modules):
@@ -62,8 +64,11 @@ def run_stale(execution: Execution, minutes: int) -> None:
         if status.expected_seconds > round(deadline - time.monotonic()):
             too_long.append(f"{name} ({status.expected_seconds / 60:.1f} min)")
             continue
+        request = Request(name, [status.suite])
+        if not execution.commit_to_record(status.suite, request):
+            raise RunnerError(f"`stale` runs only what it can record: run `tests/run {name}` to test it anyway")
         try:
-            execution.run_all([Request(name, [status.suite])])
+            execution.run_all([request])
         except (RunnerError, subprocess.CalledProcessError) as error:
             print(f"failed to set up {name}: {error}", file=sys.stderr)
             execution.report.suites.append(Timing(name, 0, has_passed=False))

@@ -48,8 +48,8 @@ class Status:
             return "has never run"
         text = f"{self.result.outcome} on {self.result.date} at {self.result.commit}"
         if math.isinf(self.age):
-            return f"{text}, which is not in this clone"
-        return f"{text}, outdated by {self.age} commit{'s' if self.age > 1 else ''}" if self.age else text
+            return f"{text}, which is not in this clone (try `git fetch --unshallow`)"
+        return f"{text}, {self.age} commit{'s' if self.age > 1 else ''} ago: outdated" if self.age else text
 
 
 def git(checkout: Path, *arguments: str) -> str | None:
@@ -57,6 +57,12 @@ def git(checkout: Path, *arguments: str) -> str | None:
     command = ["git", "--no-optional-locks", *arguments]
     finished = subprocess.run(command, cwd=checkout, capture_output=True, text=True, check=False)
     return finished.stdout.strip() if finished.returncode == 0 else None
+
+
+def require_history(checkout: Path) -> None:
+    finished = subprocess.run(["git", "rev-parse", "HEAD"], cwd=checkout, capture_output=True, text=True, check=False)
+    if finished.returncode != 0:
+        raise RunnerError(f"results refer to commits, but Git cannot read this checkout: {finished.stderr.strip()}")
 
 
 def is_unchanged(checkout: Path, suite: Suite, *command: str) -> bool:

@@ -2,9 +2,9 @@
 
 import difflib
 import re
-import tomllib
 from dataclasses import dataclass, field
 
+import tables
 from workspace import CHECKOUT, RunnerError
 
 TIERS = ("core", "wide", "board", "deep", "release")
@@ -66,22 +66,17 @@ class Request:
 
 
 def load() -> dict[str, Suite]:
-    try:
-        table = tomllib.loads((CHECKOUT / "tests/suites.toml").read_text("utf-8-sig"))
-    except ValueError as error:
-        raise RunnerError(f"invalid tests/suites.toml: {error}") from error
-    suites = {}
-    for name, fields in table.items():
-        invalid = f"invalid suite `{name}` in tests/suites.toml"
-        try:
-            suite = Suite(name, **fields)
-        except TypeError as error:
-            raise RunnerError(f"{invalid}: {error}") from error
+    suites = tables.load("tests/suites.toml", Suite)
+    for name, suite in suites.items():
+        invalid = f"invalid entry `{name}` in tests/suites.toml"
         if suite.tier and suite.tier not in TIERS:
             raise RunnerError(f"{invalid}: its tier must be one of {', '.join(TIERS)}")
         if suite.is_module and not suite.minutes:
             raise RunnerError(f"{invalid}: it needs an estimate in `minutes`")
-        suites[name] = suite
+        if suite.background and (suite.is_module or suite.tests):
+            raise RunnerError(f"{invalid}: a module or a suite with tests cannot run in the background")
+        if missing := [path for path in suite.reads if not (CHECKOUT / path).exists()]:
+            raise RunnerError(f"{invalid}: `reads` names {missing[0]}, which does not exist")
     return suites
 
 
@@ -99,6 +94,8 @@ def parse(arguments: list[str], suites: dict[str, Suite]) -> list[Request]:
             requests.append(Request(word, members))
         elif word in suites:
             requests.append(Request(word, [suites[word]]))
+        elif word in ("results", "stale"):
+            raise RunnerError(f"`{word}` cannot be combined with suites: see `tests/run --help`")
         else:
             similar = difflib.get_close_matches(word, [*TIER_ARGUMENTS, *suites], n=1)
             advice = f"did you mean `{similar[0]}`?" if similar else "see `tests/run --help`"

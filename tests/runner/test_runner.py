@@ -37,7 +37,7 @@ class Runner(unittest.TestCase):
         for directory in ("tests/runner", "tests/steps"):
             shutil.copytree(CHECKOUT / directory, self.checkout / directory)
         self.git("init")
-        self.commit({"tests/suites.toml": SUITES, "tools.toml": "[runner]", results.FILE: ""})
+        self.commit({"tests/suites.toml": SUITES, "tools.toml": "[runner]", results.FILE: "", "README.md": ""})
 
     def git(self, *arguments):
         identity = ["-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
@@ -80,6 +80,7 @@ class Runner(unittest.TestCase):
         self.assertIn("no test of `short` matches", self.expect(2, "short --only nothing"))
         (self.checkout / "uncommitted.rs").touch()
         self.assertIn("rounds: 50\n", self.expect(0, "short"))
+        self.assertNotIn("rounds:", self.expect(2, "stale"))
         self.assertEqual(results.read(self.checkout), {})
 
     def test_stale_runs_the_most_outdated_modules_that_fit(self):
@@ -95,6 +96,12 @@ class Runner(unittest.TestCase):
             self.assertNotIn("second ran", self.expect(2, line))
         self.commit({results.FILE: "<<<<<<< HEAD\n"})
         self.assertIn("results.txt:1", self.expect(2, "short"))
+
+    def test_a_mistake_in_a_table_is_named(self):
+        mistakes = {"reads = [1]": "list[str]", "reads = ['gone.md']": "gone.md", "background = true": "background"}
+        for line, message in mistakes.items():
+            (self.checkout / "tests/suites.toml").write_text(SUITES + line)
+            self.assertIn(message, self.expect(2, "second"))
 
 
 class Checks(unittest.TestCase):

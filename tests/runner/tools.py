@@ -6,12 +6,12 @@ import os
 import shutil
 import subprocess
 import sys
-import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import debian
-from workspace import CACHE, CHECKOUT, HOST_TARGET, RunnerError, output
+import tables
+from workspace import CACHE, HOST_TARGET, RunnerError, output
 
 
 @dataclass(frozen=True)
@@ -45,11 +45,7 @@ class Tool:
 
 @functools.cache
 def table() -> dict[str, Tool]:
-    try:
-        entries = tomllib.loads((CHECKOUT / "tools.toml").read_text("utf-8-sig"))
-        return {name: Tool(name, **fields) for name, fields in entries.items()}
-    except (ValueError, TypeError) as error:
-        raise RunnerError(f"invalid tools.toml: {error}") from error
+    return tables.load("tools.toml", Tool)
 
 
 def resolve(names: list[str], dependents: tuple[str, ...] = ()) -> list[Tool]:
@@ -87,7 +83,7 @@ def install(names: list[str]) -> None:
         for arguments in tool.rustup if shutil.which("rustup") else []:
             output("rustup", "--quiet", *arguments.format(host=HOST_TARGET).split())
         is_supplied = bool(tool.variables) and all(os.environ.get(name) for name in tool.variables)
-        if any(tool.downloads) and not is_supplied:
+        if (any(tool.downloads) or tool.finish) and not is_supplied:
             # This file is written last, so an interrupted installation starts again.
             receipt = tool.directory / "libraries.txt"
             if not receipt.exists():
