@@ -1,21 +1,16 @@
 """Runs suites, and records their results."""
 
-import contextlib
 import datetime
 import os
-import signal
-import subprocess
-import tempfile
-from pathlib import Path
 
 import results
 import tools
 import workspace
-from report import Report, Stopwatch, read_tests
+from job import Job
+from report import Report, Stopwatch
 from suites import Request, Suite
 from workspace import CACHE, CHECKOUT, HOST_TARGET, RunnerError
 
-PRELUDE = 'set -euo pipefail; shopt -s inherit_errexit; for steps in tests/steps/*.sh; do source "$steps"; done\n'
 # These only say where inputs come from. Any other variable may shorten a module or change what it tests.
 NEUTRAL_VARIABLES = {
     "BRAMBLE_DEBIAN_MIRROR",
@@ -33,7 +28,7 @@ class Execution:
         self.workspace = workspace.prepare()
         self.workspace.target.mkdir(parents=True, exist_ok=True)
         self.report = Report()
-        self.background: dict[str, subprocess.Popen[bytes]] = {}
+        self.jobs: list[Job] = []
 
     def install(self, suites: list[Suite]) -> None:
         stopwatch = Stopwatch()
@@ -42,34 +37,28 @@ class Execution:
 
     def run_all(self, requests: list[Request]) -> None:
         """Failed tests do not hold back later suites, but a failed lint or build ends the run."""
-        self.install([suite for request in requests for suite in request.suites])
+        suites = [suite for request in requests for suite in request.suites]
+        self.install(suites)
+        background = []
         for request in requests:
             tests_before = len(self.report.tests)
             for suite in request.suites:
                 count = len(self.report.tests)
-                if not self.run(suite, request) and len(self.report.tests) == count and not suite.is_module:
+                if suite.background and suite is not suites[-1] and not request.only:
+                    print(f"\n== {suite.name} continues in the background")
+                    background.append(self.start(suite, request, is_background=True))
+                elif not self.run(suite, request) and len(self.report.tests) == count and not suite.is_module:
                     return
             if request.only and len(self.report.tests) == tests_before:
                 raise RunnerError(f"no test of `{request.name}` matches `{request.only}`")
-        for name, process in self.background.items():
-            stopwatch = Stopwatch()
-            self.report.suites.append(stopwatch.read(name, has_passed=process.wait() == 0))
+        for job in background:
+            print(f"\n== {job.name}")
+            job.finish(self.report)
 
     def run(self, suite: Suite, request: Request) -> bool:
         print(f"\n== {suite.name}")
-        if suite.background:
-            self.background[suite.name] = self.start(suite, request, reports="")
-            return True
         commit = self.commit_to_record(suite, request) if suite.is_module else None
-        stopwatch = Stopwatch()
-        with tempfile.TemporaryDirectory() as reports:
-            process = self.start(suite, request, reports)
-            try:
-                timing = stopwatch.read(suite.name, has_passed=process.wait() == 0)
-            finally:
-                stop(process)
-            self.report.tests += read_tests(Path(reports))
-        self.report.suites.append(timing)
+        timing = self.start(suite, request, is_background=False).finish(self.report)
         if commit and commit == results.tested_commit(self.workspace.source, suite):
             outcome = "passed" if timing.has_passed else "failed"
             result = results.Result(commit, datetime.date.today().isoformat(), round(timing.seconds), outcome)
@@ -77,7 +66,7 @@ class Execution:
             print(f"recorded the result in {results.FILE}")
         return timing.has_passed
 
-    def start(self, suite: Suite, request: Request, reports: str) -> subprocess.Popen[bytes]:
+    def start(self, suite: Suite, request: Request, *, is_background: bool) -> Job:
         variables = tools.environment(suite.tools) | request.variables
         variables |= {name: variables.get(name) or str(value) for name, value in suite.defaults.items()}
         variables |= {
@@ -86,14 +75,12 @@ class Execution:
             "RUST_LIB_BACKTRACE": "0",
             "SUITE_CACHE": str(CACHE),
             "SUITE_ONLY": request.name_filter(),
-            "SUITE_REPORTS": reports,
             "SUITE_TARGET": HOST_TARGET,
             "SUITE_TESTS": suite.tests,
             "SUITE_TIER": suite.tier,
         }
-        command = ["bash", "-c", PRELUDE + suite.run, suite.name]
-        source = self.workspace.source
-        return subprocess.Popen(command, cwd=source, env=variables, stdin=subprocess.DEVNULL, process_group=0)
+        self.jobs.append(Job(suite, self.workspace.source, variables, is_background=is_background))
+        return self.jobs[-1]
 
     def commit_to_record(self, suite: Suite, request: Request) -> str | None:
         variables = {name for name in [*os.environ, *request.variables] if name.startswith("BRAMBLE_")}
@@ -105,16 +92,8 @@ class Execution:
         return commit
 
     def close(self) -> None:
-        for process in self.background.values():
-            stop(process)
+        for job in self.jobs:
+            job.close()
         times = self.workspace.target / "test-times.tsv"
         self.report.save_times(times)
         self.report.show(times)
-
-
-def stop(process: subprocess.Popen[bytes]) -> None:
-    """Ends a suite that is still running, with its children."""
-    if process.poll() is None:
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGTERM)
-        process.wait()

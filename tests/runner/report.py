@@ -39,7 +39,7 @@ def minutes(seconds: float) -> str:
 def read_tests(directory: Path) -> list[Timing]:
     """The tests in a directory of JUnit reports."""
     tests = []
-    for path in directory.iterdir():
+    for path in directory.glob("*.xml"):
         for case in ElementTree.parse(path).iter("testcase"):
             has_passed = case.find("failure") is None and case.find("error") is None
             name = f"{case.attrib['classname']} {case.attrib['name']}"

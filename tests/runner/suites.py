@@ -73,8 +73,8 @@ def load() -> dict[str, Suite]:
             raise RunnerError(f"{invalid}: its tier must be one of {', '.join(TIERS)}")
         if suite.is_module and not suite.minutes:
             raise RunnerError(f"{invalid}: it needs an estimate in `minutes`")
-        if suite.background and (suite.is_module or suite.tests):
-            raise RunnerError(f"{invalid}: a module or a suite with tests cannot run in the background")
+        if suite.background and suite.is_module:
+            raise RunnerError(f"{invalid}: a module cannot run in the background")
         if missing := [path for path in suite.reads if not (CHECKOUT / path).exists()]:
             raise RunnerError(f"{invalid}: `reads` names {missing[0]}, which does not exist")
     return suites

@@ -17,6 +17,7 @@ from workspace import CHECKOUT
 SUITES = """
 first = { tier = "core", run = "false | cat; echo went on" }
 second = { tier = "core", run = "echo second ran" }
+beside = { background = true, run = "echo beside ran; false" }
 long = { tier = "release", minutes = 90, run = "true", reads = ["README.md"] }
 fragile = { tier = "deep", minutes = 2, run = "test ! -e broken" }
 
@@ -61,6 +62,9 @@ class Runner(unittest.TestCase):
         self.assertIn("== first failed", output)
         self.assertNotIn("went on", output)
         self.assertNotIn("second ran", output)
+
+    def test_a_failure_in_the_background_fails_the_run(self):
+        self.assertRegex(self.expect(1, "beside second"), r"(?s)second ran.*beside ran.*== beside failed")
 
     def test_a_release_needs_every_module_to_have_passed_on_its_code(self):
         self.assertIn("has never run", self.expect(1, "results"))

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The one build that lints, tests, tools and virtual nodes share, and running nextest on it.
 #
-# The commands in tests/suites.toml can call every function in this directory. tests/runner/execution.py sets the
+# The commands in tests/suites.toml can call every function in this directory. The runner sets the
 # variables that begin with SUITE_.
 
 # The whole workspace is named each time, because a part of it would build the dependencies again with other features.
@@ -40,18 +40,17 @@ nodes() {
 # Runs the suite's tests, with the arguments as options for nextest. nextest filters after building, so if the
 # filterset names targets with `binary(NAME)`, only those are built.
 run_tests() {
-    local status=0 options profile="${SUITE_TIER:-default}"
-    local report="target/nextest/$profile/junit.xml"
+    local options config profile="${SUITE_TIER:-default}"
     mapfile -t options < <(grep --only-matching --perl-regexp '\bbinary\(\K\w+' <<<"$SUITE_TESTS" | sed 's/^/--test=/')
     # A module may also repeat tests of other tiers, for longer or with other programs.
     [[ "$profile" != deep && "$profile" != release ]] || options+=(--ignore-default-filter)
     # The runner fails if --only matches nothing in the whole suite.
     [ -z "$SUITE_ONLY" ] || local -x NEXTEST_NO_TESTS=pass
-    rm -f "$report"
+    # Suites can run side by side, so each invocation gets its own report.
+    config="$(mktemp --tmpdir="$SUITE_REPORTS" --suffix=.toml)"
+    echo "profile.$profile.junit.path = '$config.xml'" >"$config"
     shared_cargo nextest run "${PACKAGES[@]}" "${options[@]}" --profile "$profile" --no-fail-fast --retries 0 \
-        --filterset "($SUITE_TESTS) & ${SUITE_ONLY:-all()}" "$@" || status=$?
-    [ ! -e "$report" ] || mv "$report" "$(mktemp --tmpdir="$SUITE_REPORTS")"
-    return "$status"
+        --tool-config-file "runner:$config" --filterset "($SUITE_TESTS) & ${SUITE_ONLY:-all()}" "$@"
 }
 
 # Prints the filterset of the tests that `cargo test` leaves out: whole targets, and marked unit tests.
