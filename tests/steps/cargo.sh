@@ -85,7 +85,7 @@ unit() {
 
 check_tiers() {
     local binaries="$CARGO_TARGET_DIR/test-binaries.json" metadata="$CARGO_TARGET_DIR/metadata.json"
-    shared_cargo nextest list "${PACKAGES[@]}" --tests --test '*' --list-type binaries-only --message-format json >"$binaries"
+    shared_cargo nextest list "${PACKAGES[@]}" --list-type binaries-only --message-format json >"$binaries"
     cargo metadata --format-version 1 --no-deps >"$metadata"
     python3 -B tests/runner/tiers.py --binaries-metadata "$binaries" --cargo-metadata "$metadata"
 }
