@@ -6,6 +6,7 @@
 
 mod assignments;
 mod batch;
+mod inventory;
 mod map;
 mod secrets_and_configs;
 mod session;

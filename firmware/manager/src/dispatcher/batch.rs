@@ -8,6 +8,7 @@ use std::{convert::Infallible, time::Duration};
 use bramble_cluster::{Command, limits};
 use tokio::{sync::mpsc, time::timeout};
 
+use super::inventory::Uncommitted;
 use crate::{consensus::COMMIT_TIMEOUT, consensus_handle::ConsensusHandle};
 
 /// Maximum batches per proposal.
@@ -24,11 +25,12 @@ pub(crate) struct Batch {
     pub(crate) ack: Option<(mpsc::Sender<Ack>, Ack)>,
 }
 
-/// Acknowledges a committed message by the node's sequence number.
+/// Acknowledges a committed message by its sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ack {
     Reports(u64),
     Images(u64),
+    Description(u64),
 }
 
 /// Proposes incoming batches.
@@ -37,6 +39,7 @@ pub(super) async fn run(
     mut batches: mpsc::Receiver<Batch>,
 ) -> Infallible {
     let mut pending = Vec::new();
+    let mut uncommitted = Uncommitted::default();
     loop {
         if batches.recv_many(&mut pending, MAX_BATCHES_PER_PROPOSAL).await == 0 {
             // The dispatcher holds a sender, so the process must be exiting.
@@ -44,33 +47,48 @@ pub(super) async fn run(
         }
         let mut commands = Vec::new();
         let mut ack = Vec::new();
-        for batch in pending.drain(..) {
+        for mut batch in pending.drain(..) {
+            batch.commands.retain(|command| uncommitted.admit(&consensus.state(), command));
+            if batch.commands.is_empty() {
+                acknowledge(batch.ack);
+                continue;
+            }
             if commands.len() + batch.commands.len() > limits::COMMANDS {
                 propose(&consensus, std::mem::take(&mut commands), std::mem::take(&mut ack)).await;
             }
             commands.extend(batch.commands);
             ack.extend(batch.ack);
         }
-        propose(&consensus, commands, ack).await;
+        // A proposal that timed out can still be applied, but only before a later one.
+        if !commands.is_empty() && propose(&consensus, commands, ack).await {
+            uncommitted = Uncommitted::default();
+        }
     }
 }
 
+fn acknowledge(acks: impl IntoIterator<Item = (mpsc::Sender<Ack>, Ack)>) {
+    for (session, message) in acks {
+        // If the queue is full or closed, the report is submitted again.
+        let _ = session.try_send(message);
+    }
+}
+
+/// Returns whether the commands were committed.
 async fn propose(
     consensus: &ConsensusHandle,
     commands: Vec<Command>,
     ack: Vec<(mpsc::Sender<Ack>, Ack)>,
-) {
+) -> bool {
     match timeout(PROPOSAL_TIMEOUT, (consensus.propose)(commands)).await {
         Ok(Ok(outcomes)) => {
             for rejection in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
                 tracing::debug!(%rejection, "node report rejected");
             }
-            for (session, message) in ack {
-                // If the queue is full or closed, the node resends its report.
-                let _ = session.try_send(message);
-            }
+            acknowledge(ack);
+            return true;
         }
         Ok(Err(error)) => tracing::debug!(%error, "failed to propose node reports"),
         Err(_) => tracing::warn!("timed out committing node reports"),
     }
+    false
 }

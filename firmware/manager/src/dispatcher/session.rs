@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Availability, ClusterState, Command, DesiredState, Image, NetworkMap, Node, NodeDescription,
-    NodeId, NodeState, Peer, PrefetchCommand, Slot, Task, TaskReport,
+    Availability, ClusterState, Command, DesiredState, NetworkMap, Node, NodeDescription, NodeId,
+    NodeState, Peer, PrefetchCommand, Slot, Task, TaskReport,
     format::{SchemaCapabilities, Unknown},
     snapshot,
 };
@@ -18,7 +18,10 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{Ack, Batch, Caller, Context, assignments::AssignmentTracker, managers, peer};
+use super::{
+    Ack, Batch, Caller, Context, assignments::AssignmentTracker, inventory::Unacknowledged,
+    managers, peer,
+};
 use crate::{admission::check_witness_host, consensus::outdated::refusals, contacts::OpenContact};
 
 /// Timeout for a node's hello message.
@@ -61,6 +64,8 @@ struct Session {
     deferred_description: Option<NodeDescription>,
     /// Its description with the gateways, which earlier releases cannot read.
     awaiting_ingress: Option<NodeDescription>,
+    description_sequence: u64,
+    unacknowledged: Unacknowledged,
     idle_deadline: Instant,
 }
 
@@ -108,6 +113,8 @@ where
                 is_leaving: false,
                 deferred_description: None,
                 awaiting_ingress: None,
+                description_sequence: 0,
+                unacknowledged: Unacknowledged::default(),
                 idle_deadline: Instant::now() + IDLE_TIMEOUT,
             };
             let SessionEnd(reason) = session.run(hello.description).await;
@@ -229,12 +236,7 @@ impl Session {
                 Event::StateChanged => self.state_changed().await?,
                 Event::MapChanged => self.send_map().await?,
                 Event::LeadershipChanged => self.leadership_changed().await?,
-                Event::Ack(Ack::Reports(sequence)) => {
-                    self.send(LeaderMessage::ReportsTaken { sequence }).await?;
-                }
-                Event::Ack(Ack::Images(sequence)) => {
-                    self.send(LeaderMessage::ImagesTaken { sequence }).await?;
-                }
+                Event::Ack(ack) => self.acknowledge(ack).await?,
                 Event::Replaced => {
                     // The end of the leadership has the same effect, and may be seen here first.
                     self.leadership_changed().await?;
@@ -275,14 +277,17 @@ impl Session {
                     let response = LeaderMessage::HeartbeatAnswer { number, now, quorum_age };
                     self.send(response).await?;
                 }
+                for overdue in self.unacknowledged.take_overdue() {
+                    self.submit_inventory(overdue.command, overdue.ack).await?;
+                }
             }
             NodeMessage::Reports { sequence, reports } => {
                 self.contact.record_heartbeat(now, None);
                 self.report(sequence, reports).await?;
             }
             NodeMessage::Images { sequence, images } => {
-                let state = self.context.consensus.state();
-                self.report_images(&state, sequence, images).await?;
+                let command = Command::ReportImages { node: self.node, images };
+                self.submit_inventory(command, Ack::Images(sequence)).await?;
             }
             NodeMessage::Describe(description) => {
                 let state = self.context.consensus.state();
@@ -411,25 +416,23 @@ impl Session {
             self.deferred_description = Some(description.clone());
             description.tunnel_key = None;
         }
-        let Command::DescribeNode { description, .. } = &command else { return Ok(()) };
-        if state.node(id).is_some_and(|node| node.is_described_by(description)) {
-            return Ok(());
-        }
-        self.submit(Batch { commands: vec![command], ack: None }).await
+        self.description_sequence += 1;
+        self.submit_inventory(command, Ack::Description(self.description_sequence)).await
     }
 
-    async fn report_images(
-        &mut self,
-        state: &ClusterState,
-        sequence: u64,
-        images: Vec<Image>,
-    ) -> Result<(), SessionEnd> {
-        if has_same_images(state, self.node, &images) {
-            return self.send(LeaderMessage::ImagesTaken { sequence }).await;
-        }
-        let command = Command::ReportImages { node: self.node, images };
-        let ack = Some((self.ack_sender.clone(), Ack::Images(sequence)));
+    async fn submit_inventory(&mut self, command: Command, ack: Ack) -> Result<(), SessionEnd> {
+        self.unacknowledged.replace(command.clone(), ack);
+        let ack = Some((self.ack_sender.clone(), ack));
         self.submit(Batch { commands: vec![command], ack }).await
+    }
+
+    async fn acknowledge(&mut self, ack: Ack) -> Result<(), SessionEnd> {
+        self.unacknowledged.remove(ack);
+        match ack {
+            Ack::Reports(sequence) => self.send(LeaderMessage::ReportsTaken { sequence }).await,
+            Ack::Images(sequence) => self.send(LeaderMessage::ImagesTaken { sequence }).await,
+            Ack::Description(_) => Ok(()),
+        }
     }
 
     async fn submit(&mut self, batch: Batch) -> Result<(), SessionEnd> {
@@ -464,20 +467,6 @@ fn may_leave(state: &ClusterState, node: NodeId) -> bool {
     };
     !state.nodes().values().any(|other| takes_tasks(other))
         || !state.tasks_on(node).any(|task| is_replaceable(task))
-}
-
-/// Whether the state already lists exactly these images and names for the node.
-fn has_same_images(state: &ClusterState, node: NodeId, images: &[Image]) -> bool {
-    let count = state.images().values().filter(|image| image.holders.contains(&node)).count();
-    let is_known = |image: &Image| {
-        let Some(current) = state.images().get(&image.digest) else { return false };
-        let has_names = match current.holders.len() {
-            1 => image.names == current.names,
-            _ => image.names.is_subset(&current.names),
-        };
-        current.holders.contains(&node) && has_names && image.named_at <= current.named_at
-    };
-    count == images.len() && images.iter().all(is_known)
 }
 
 fn session_end(reason: impl ToString) -> SessionEnd {

@@ -45,7 +45,10 @@ struct Node {
 }
 
 fn start_leader(nodes: u128) -> Fixture {
-    let cluster = InMemoryConsensus::new(nodes);
+    start_leader_of(InMemoryConsensus::new(nodes))
+}
+
+fn start_leader_of(cluster: InMemoryConsensus) -> Fixture {
     let contacts = Contacts::new();
     let redirect_targets: RedirectTargets = Arc::new(|| {
         let leader = Peer { id: id(8), addresses: Vec::new() };

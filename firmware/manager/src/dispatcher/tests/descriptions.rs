@@ -1,6 +1,10 @@
 //! Tests of node descriptions, including in mixed-version clusters.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::{
     ClusterState, Command, Image, NodeDescription, NodeState, Timestamp,
@@ -9,8 +13,11 @@ use bramble_cluster::{
 };
 use bramble_peering::session::{LeaderMessage, NodeMessage};
 
-use super::start_leader;
-use crate::consensus_handle::in_memory::{IMAGE, description, id};
+use super::{start_leader, start_leader_of};
+use crate::{
+    consensus::ProposeError,
+    consensus_handle::in_memory::{IMAGE, InMemoryConsensus, description, id},
+};
 
 /// The schema capabilities of firmware that predates a node's key, device and CA fields.
 fn older_capabilities() -> SchemaCapabilities {
@@ -97,4 +104,52 @@ async fn an_unchanged_description_and_image_list_are_committed_once() {
     node.send(NodeMessage::Describe(same)).await;
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(fixture.cluster.entries()[before..], []);
+}
+
+/// After a reboot, a node's hello lacks the disk that it mounts a moment later.
+#[tokio::test]
+async fn a_description_that_changes_back_before_its_commit_is_recorded() {
+    let fixture = start_leader(1);
+    let booting = NodeDescription { hostname: "booting".to_owned(), ..description(1) };
+    let mut node = fixture.connect(1, 1, booting).await;
+    node.send(NodeMessage::Describe(description(1))).await;
+    node.send(NodeMessage::Reports { sequence: 1, reports: Vec::new() }).await;
+    node.next_ack().await;
+    assert_eq!(fixture.cluster.state().node(id(1)).unwrap().description, description(1));
+}
+
+#[tokio::test]
+async fn an_image_list_that_changes_back_before_its_commit_is_recorded() {
+    let fixture = start_leader(1);
+    let mut node = fixture.session(1).await;
+    let image = Image::clone(&fixture.cluster.state().images()[&IMAGE]);
+    node.send(NodeMessage::Images { sequence: 1, images: Vec::new() }).await;
+    node.send(NodeMessage::Images { sequence: 2, images: vec![image] }).await;
+    node.send(NodeMessage::Reports { sequence: 1, reports: Vec::new() }).await;
+    node.next_ack().await;
+    let state = fixture.cluster.state();
+    assert!(state.images().get(&IMAGE).is_some_and(|image| image.holders.contains(&id(1))));
+}
+
+#[tokio::test]
+async fn a_description_and_an_image_list_are_recorded_after_a_failed_proposal() {
+    let mut cluster = InMemoryConsensus::new(1);
+    let propose = Arc::clone(&cluster.consensus.propose);
+    let recovery = Instant::now() + Duration::from_secs(2);
+    cluster.consensus.propose = Arc::new(move |commands| match Instant::now() < recovery {
+        true => Box::pin(async { Err(ProposeError::Uncertain) }),
+        false => propose(commands),
+    });
+    let fixture = start_leader_of(cluster);
+    let renamed = NodeDescription { hostname: "new".to_owned(), ..description(1) };
+    let mut node = fixture.connect(1, 1, renamed.clone()).await;
+    node.send(NodeMessage::Images { sequence: 1, images: Vec::new() }).await;
+    for number in 1..=32 {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        node.send(NodeMessage::Heartbeat { number, sensor_readings: None }).await;
+    }
+    while node.receive().await != (LeaderMessage::ImagesTaken { sequence: 1 }) {}
+    let state = fixture.cluster.state();
+    assert_eq!(state.node(id(1)).unwrap().description, renamed);
+    assert!(state.images().values().all(|image| image.holders.is_empty()));
 }
