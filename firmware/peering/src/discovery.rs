@@ -6,6 +6,7 @@ pub(crate) mod interfaces;
 mod routed;
 
 use std::{
+    collections::BTreeSet,
     convert::Infallible,
     net::{IpAddr, SocketAddr, SocketAddrV6},
     sync::Arc,
@@ -88,10 +89,22 @@ impl Mdns {
         let (mut membership, mut keys) = (self.trust.membership(), self.key.changes());
         let mut events = daemon.browse(SERVICE)?;
         self.announce(&daemon, &membership.borrow_and_update().clone())?;
+        let mut clones = BTreeSet::new();
         loop {
             tokio::select! {
                 event = events.recv_async() => match event {
-                    Ok(event) => self.handle_event(event),
+                    Ok(event) => {
+                        // A clone's queries list this node's name as a known answer, so they get
+                        // no response. Only an announcement tells it about this node.
+                        if let Some(clone) = self.detect_clone(&event)
+                            && clones.len() < MAX_NEIGHBOURS
+                            && clones.insert(clone)
+                        {
+                            let membership = membership.borrow().clone();
+                            self.announce(&daemon, &membership)?;
+                        }
+                        self.handle_event(event);
+                    }
                     // The receiver fell behind. Browsing again replays the cached records.
                     Err(_) => events = daemon.browse(SERVICE)?,
                 },
@@ -165,6 +178,18 @@ impl Mdns {
         Ok(())
     }
 
+    /// Reports another node that announces this node's identity, and returns its instance.
+    fn detect_clone(&self, event: &ServiceEvent) -> Option<Instance> {
+        let ServiceEvent::ServiceResolved(service) = event else { return None };
+        let announcement = Announcement::parse(|name| service.get_property_val(name).flatten())?;
+        if announcement.node != self.trust.node() || announcement.instance == self.instance {
+            return None;
+        }
+        let address = self.remote_address(&addresses(service))?;
+        self.problems.report(Some(Problem::SameIdentity { address }));
+        Some(announcement.instance)
+    }
+
     fn handle_event(&self, event: ServiceEvent) {
         match event {
             ServiceEvent::ServiceResolved(service) => self.handle_resolved(&service),
@@ -183,11 +208,6 @@ impl Mdns {
         let addresses = addresses(service);
         let node = announcement.node;
         if node == self.trust.node() {
-            if announcement.instance != self.instance
-                && let Some(address) = self.remote_address(&addresses)
-            {
-                self.problems.report(Some(Problem::SameIdentity { address }));
-            }
             return;
         }
         let local = self.trust.member().map(|member| member.cluster);

@@ -184,6 +184,9 @@ async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
         let entry = entry?;
         std::fs::copy(entry.path(), copy.path().join(entry.file_name()))?;
     }
+    // A node announces itself only during its first seconds, and the copy is switched on later.
+    eventually("the original is discovered", || !discovered(&observer.peering).is_empty()).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
     let two = segment.node_with(2, Some(KEY), copy)?;
     assert_eq!(one.peering.node_id(), two.peering.node_id());
     for (node, other) in [(&one, 2), (&two, 1)] {
