@@ -46,18 +46,19 @@ struct Node {
 }
 
 #[tier::core]
-fn each_file_filled_with_garbage_is_survived_and_reported() {
-    corrupt_each_file(garbage);
+fn garbage_in_each_file_and_emptying_all_files_are_survived_and_reported() {
+    let node = Node::populate();
+    corrupt_each_file(&node, garbage);
+    empty_all_files(&node);
 }
 
 #[tier::deep]
 fn each_truncated_file_is_survived_and_reported() {
-    corrupt_each_file(truncated);
+    corrupt_each_file(&Node::populate(), truncated);
 }
 
-#[tier::core]
-fn all_state_files_emptied_at_once_are_survived() {
-    let node = Node::populate();
+fn empty_all_files(node: &Node) {
+    node.restore();
     for file in node.state_files() {
         fs::write(node.data.join(file), "").expect("write the file");
     }
@@ -136,8 +137,7 @@ fn truncated(bytes: &[u8]) -> Vec<u8> {
     bytes[..bytes.len() / 3].to_vec()
 }
 
-fn corrupt_each_file(corrupt: fn(&[u8]) -> Vec<u8>) {
-    let node = Node::populate();
+fn corrupt_each_file(node: &Node, corrupt: fn(&[u8]) -> Vec<u8>) {
     assert_eq!(node.start_and_check(), [""; 0], "intact data causes no warning");
     let mut unreported = Vec::new();
     for file in node.state_files() {
@@ -226,10 +226,14 @@ impl Node {
         files
     }
 
-    /// Restores the data directory and corrupts one file. Returns its old and new content.
-    fn corrupt(&self, file: &Path, corrupt: fn(&[u8]) -> Vec<u8>) -> (Vec<u8>, Vec<u8>) {
+    fn restore(&self) {
         fs::remove_dir_all(&self.data).expect("the node is stopped");
         copy(&self.intact, &self.data);
+    }
+
+    /// Restores the data directory and corrupts one file. Returns its old and new content.
+    fn corrupt(&self, file: &Path, corrupt: fn(&[u8]) -> Vec<u8>) -> (Vec<u8>, Vec<u8>) {
+        self.restore();
         let before = fs::read(self.data.join(file)).expect("read the file");
         let after = corrupt(&before);
         fs::write(self.data.join(file), &after).expect("write the file");
