@@ -11,12 +11,13 @@ from report import Report, Stopwatch
 from suites import Request, Suite
 from workspace import CACHE, CHECKOUT, HOST_TARGET, RunnerError
 
-# These only say where inputs come from. Any other variable may shorten a module or change what it tests.
+# These only choose mirrors, inputs and output. Any other variable may shorten a module or change what it tests.
 NEUTRAL_VARIABLES = {
     "BRAMBLE_DEBIAN_MIRROR",
     "BRAMBLE_DEBIAN_SNAPSHOT",
     "BRAMBLE_REAL_APPS_STORES",
     "BRAMBLE_STORE_SURVEY_STORES",
+    "NEXTEST_STATUS_LEVEL",
 }
 
 
@@ -83,7 +84,7 @@ class Execution:
         return self.jobs[-1]
 
     def commit_to_record(self, suite: Suite, request: Request) -> str | None:
-        variables = {name for name in [*os.environ, *request.variables] if name.startswith("BRAMBLE_")}
+        variables = {name for name in [*os.environ, *request.variables] if name.startswith(("BRAMBLE_", "NEXTEST_"))}
         changes = sorted(variables - NEUTRAL_VARIABLES) + (["--only"] if request.only else [])
         commit = None if changes else results.tested_commit(self.workspace.source, suite)
         if commit is None:
