@@ -10,7 +10,8 @@ pub enum Problem {
     /// Two nodes have the same identity.
     #[error(
         "another node, at {address}, has the same identity as this one: an SD card was cloned \
-         after its first boot; flash one of the two cards again"
+         after its first boot; flash one of the two cards again, then restart the other node to \
+         clear this warning"
     )]
     SameIdentity {
         /// The other node's address.

@@ -80,7 +80,7 @@ impl Topic {
             "mDNS" | "mDNS name" => ("mdns", "cannot announce a .local name"),
             "firewall" => ("firewall", "has a firewall that blocks traffic"),
             "ports" | "api" => ("ports", "has a port conflict"),
-            "proxy" => ("proxy", "serves outdated routes"),
+            "proxy" => ("proxy", "does not serve the current routes"),
             "logs" => ("logs", "cannot forward logs"),
             "cgroups" => ("cgroups", "ignores memory limits"),
             "configuration" => ("configuration", "has an invalid setting"),
