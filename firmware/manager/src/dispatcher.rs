@@ -10,6 +10,7 @@ mod inventory;
 mod map;
 mod secrets_and_configs;
 mod session;
+mod uncommitted;
 
 use std::{convert::Infallible, sync::Arc};
 

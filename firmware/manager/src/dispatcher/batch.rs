@@ -8,7 +8,7 @@ use std::{convert::Infallible, time::Duration};
 use bramble_cluster::{Command, limits};
 use tokio::{sync::mpsc, time::timeout};
 
-use super::inventory::Uncommitted;
+use super::uncommitted::Uncommitted;
 use crate::{consensus::COMMIT_TIMEOUT, consensus_handle::ConsensusHandle};
 
 /// Maximum batches per proposal.

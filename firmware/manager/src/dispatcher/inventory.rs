@@ -1,11 +1,11 @@
 //! A node's inventory: its description and its list of images.
 //!
 //! A node sends each of them only when it changes or a session opens. The leader must therefore
-//! commit the latest one, but writes nothing to the log for one that is already recorded.
+//! submit the latest one until it is committed.
 
-use std::{collections::BTreeSet, mem::discriminant, time::Duration};
+use std::{mem::discriminant, time::Duration};
 
-use bramble_cluster::{ClusterState, Command, Image, NodeId};
+use bramble_cluster::Command;
 use tokio::time::Instant;
 
 use super::Ack;
@@ -37,46 +37,4 @@ impl Unacknowledged {
     pub(super) fn take_overdue(&mut self) -> Vec<Submission> {
         self.0.extract_if(.., |submission| submission.at.elapsed() >= RETRY_INTERVAL).collect()
     }
-}
-
-/// The nodes whose recorded inventory may still be replaced by a command that is not applied yet.
-#[derive(Default)]
-pub(super) struct Uncommitted {
-    descriptions: BTreeSet<NodeId>,
-    images: BTreeSet<NodeId>,
-}
-
-impl Uncommitted {
-    /// Returns whether the command must be proposed, and if so, counts it as uncommitted.
-    pub(super) fn admit(&mut self, state: &ClusterState, command: &Command) -> bool {
-        match command {
-            Command::DescribeNode { id, description } => {
-                if !state.node(*id).is_some_and(|node| node.is_described_by(description)) {
-                    self.descriptions.insert(*id);
-                }
-                self.descriptions.contains(id)
-            }
-            Command::ReportImages { node, images } => {
-                if !has_same_images(state, *node, images) {
-                    self.images.insert(*node);
-                }
-                self.images.contains(node)
-            }
-            _ => true,
-        }
-    }
-}
-
-/// Whether the state already lists exactly these images and names for the node.
-fn has_same_images(state: &ClusterState, node: NodeId, images: &[Image]) -> bool {
-    let count = state.images().values().filter(|image| image.holders.contains(&node)).count();
-    let is_known = |image: &Image| {
-        let Some(current) = state.images().get(&image.digest) else { return false };
-        let has_names = match current.holders.len() {
-            1 => image.names == current.names,
-            _ => image.names.is_subset(&current.names),
-        };
-        current.holders.contains(&node) && has_names && image.named_at <= current.named_at
-    };
-    count == images.len() && images.iter().all(is_known)
 }
