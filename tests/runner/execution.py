@@ -3,6 +3,7 @@
 import datetime
 import os
 
+import labs
 import results
 import tools
 import workspace
@@ -28,6 +29,7 @@ class Execution:
         self.modules = modules
         self.workspace = workspace.prepare()
         self.workspace.target.mkdir(parents=True, exist_ok=True)
+        labs.remove_abandoned(self.workspace.target / "bramble")
         self.report = Report()
         self.jobs: list[Job] = []
 
@@ -95,6 +97,7 @@ class Execution:
     def close(self) -> None:
         for job in self.jobs:
             job.close()
+        labs.remove_abandoned(self.workspace.target / "bramble")
         times = self.workspace.target / "test-times.tsv"
         self.report.save_times(times)
         self.report.show(times)

@@ -5,11 +5,13 @@ import os
 import signal
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 
 from report import Report, Stopwatch, Timing, read_tests
 from suites import Suite
 
+STOP_SECONDS = 15
 PRELUDE = 'set -euo pipefail; shopt -s inherit_errexit; for steps in tests/steps/*.sh; do source "$steps"; done\n'
 
 
@@ -45,5 +47,10 @@ class Job:
         if self.process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal.SIGTERM)
-            self.process.wait()
+                self.process.wait()
+                # nextest outlives the shell while it ends its tests.
+                deadline = time.monotonic() + STOP_SECONDS
+                while time.monotonic() < deadline:
+                    os.killpg(self.process.pid, 0)
+                    time.sleep(0.1)
         self.reports.cleanup()

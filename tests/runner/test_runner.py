@@ -8,6 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import labs
 import results
 import suites
 import tiers
@@ -132,3 +133,13 @@ class Checks(unittest.TestCase):
             variables = os.environ | {"CARGO_TARGET_DIR": directory}
             finished = subprocess.run(command, cwd=directory, env=variables, capture_output=True, text=True)
             self.assertEqual(finished.returncode == 0, is_valid, source + finished.stderr)
+
+
+class Labs(unittest.TestCase):
+    def test_only_the_lab_of_an_ended_test_is_abandoned(self):
+        with subprocess.Popen(["true"]) as ended:
+            name = f"bramble-fleet-{ended.pid}-0"
+        with tempfile.TemporaryDirectory() as parent:
+            for directory in (name, f"bramble-fleet-{os.getpid()}-0", "bramble-lab"):
+                Path(parent, directory).mkdir()
+            self.assertEqual(labs.abandoned(Path(parent)), [Path(parent, name)])
