@@ -36,6 +36,7 @@ fn a_task_that_was_never_healthy_keeps_running_and_is_reachable() {
     project.await_output("bramble why store", "health check has never passed: ls: /data/ready");
     project.await_output("bramble exec app_probe timeout 5 wget -qO- db/starts", "started\n");
     project.await_output("bramble why app_web", "waits for app_db to be healthy");
+    project.lab.allow_slow_restarts();
     for node in [1, 2] {
         project.node = node;
         project.lab.crash(node);

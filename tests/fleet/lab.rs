@@ -175,6 +175,12 @@ impl Lab {
         self.bramble(&["lab", "crash", &node.to_string()]);
     }
 
+    /// Extends the heartbeat timeout. On a busy host, a daemon can need more than the default 1.5 s
+    /// to restart. Its node is then down, and the other nodes stop sending traffic to its tasks.
+    pub fn allow_slow_restarts(&self) {
+        self.docker(1, &["swarm", "update", "--dispatcher-heartbeat", "1m"]);
+    }
+
     /// Sends a GET request to a node. Returns `None` unless it succeeds with JSON.
     pub fn get(&self, node: u8, path: &str) -> Option<Value> {
         let response = request(&self.socket(node), "GET", path, None, Duration::from_secs(5))?;

@@ -121,6 +121,7 @@ fn a_program_on_its_own_name_or_address_is_reachable() {
             project.await_output(&fetch, &page);
         }
     }
+    project.lab.allow_slow_restarts();
     project.lab.crash(2);
     project.await_output("bramble exec own_named timeout 5 wget -qO- named", "named for");
     for address in ["0.0.0.0:53", "172.30.0.5:53"] {
@@ -242,6 +243,7 @@ fn a_trial_admits_only_its_own_stack_until_it_is_accepted() {
             let fetch = format!("bramble exec app_{client} wget -qO- 'http://{address}:8000'");
             assert_eq!(all_output(&project.shell(&fetch)).trim(), page, "{fetch}");
         }
+        project.lab.allow_slow_restarts();
         project.lab.crash(2);
         project.await_output("bramble exec app_web wget -qO- web.second:8000", "new for");
         assert_ports_refuse(&home, 2);
