@@ -2,7 +2,8 @@
 
 use crate::offsite::site::{REPOSITORY, Site};
 
-/// Has every kind of mount, and names that a copy must not share.
+/// Has every kind of mount, and names that a copy must not share. It has no backup schedule,
+/// because the first scheduled backup would become the newest one in the middle of a test.
 const STACK: &str = "
 services:
   app:
@@ -17,7 +18,7 @@ services:
     networks: [default, proxy]
     deploy:
       placement: {constraints: ['node.labels.data != no']}
-      labels: {bramble.backup: '@yearly', bramble.backup.to: 'board1/backups:'}
+      labels: {bramble.backup.to: 'board1/backups:'}
   worker:
     image: shop
     depends_on: [app]
@@ -106,6 +107,14 @@ fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
     project.run(&format!("bramble stack restore shop --overwrite --backup {first}"));
     assert_eq!(read(site, "shop"), SAVED);
     assert_eq!(project.run("docker images -q shop"), project.run("docker images -q busybox"));
+
+    // These volumes are new, but a restore filled them, so their first backup is the default.
+    write(site, "shop", "latest");
+    let latest = read(site, "shop");
+    project.run("bramble stack backup shop");
+    write(site, "shop", "unsaved");
+    project.run("bramble stack restore shop --overwrite");
+    assert_eq!(read(site, "shop"), latest);
 }
 
 mod extended {

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_api_types::{
     stack::StackSpec,
-    stack_backup::{StackBackup, StackManifest},
+    stack_backup::{StackBackup, StackContents, StackManifest},
     stack_restore::StackRestore,
 };
 use bramble_cluster::{
@@ -90,10 +90,10 @@ async fn open_stored(
     let origin = format!("backup {}", contents.name);
     let mut warnings = Vec::new();
     if request.backup.is_none() {
-        let replaced = fresh_start::check(
-            &control.cluster.state(),
-            &Vec::from_iter(list.backups.iter().map(volumes_in)),
-        );
+        // Only the manifest has the labels that tell a restored volume from one that started empty.
+        let mut newest_first = vec![volumes_in(&contents)];
+        newest_first.extend(list.backups.iter().skip(1).map(|older| volumes_in(&older.contents)));
+        let replaced = fresh_start::check(&control.cluster.state(), &newest_first);
         warnings.extend(replaced.map_err(ControlError::Conflict)?);
         // A backup that cannot be read may be newer than this one.
         warnings.extend(list.warnings);
@@ -120,12 +120,12 @@ async fn open_stored(
     Ok((saved, Images::Stored(Box::new(backup))))
 }
 
-fn volumes_in(backup: &StackBackup) -> fresh_start::Contents {
-    let volumes = backup.contents.volumes.iter().map(|volume| {
+fn volumes_in(contents: &StackContents) -> fresh_start::Contents {
+    let volumes = contents.volumes.iter().map(|volume| {
         let series = BackupName::parse(&volume.file).and_then(|name| name.volume);
         (volume.name.clone(), series, volume.labels.clone())
     });
-    fresh_start::Contents { backup: backup.contents.name.clone(), volumes: volumes.collect() }
+    fresh_start::Contents { backup: contents.name.clone(), volumes: volumes.collect() }
 }
 
 async fn open_offsite(
