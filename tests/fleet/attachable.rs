@@ -54,6 +54,7 @@ fn standalone_containers_reach_services_and_each_other_on_an_attachable_network(
             lab.wait("containers reach each other", || can_fetch(&lab, node, name, page));
         }
     }
+    lab.wait("the probes' endpoints are released", || endpoints(&lab, 2).len() <= 3);
     let all = endpoints(&lab, 2);
     let addresses: BTreeSet<_> = all.iter().map(|(_, address)| address).collect();
     assert_eq!((all.len(), addresses.len()), (3, 3), "{all:?}");

@@ -146,6 +146,7 @@ fn a_copied_card_is_reported_and_does_not_affect_other_nodes() {
         })
     });
     lab.kill(3);
+    lab.wait_for_leader_other_than(3);
     lab.wait("the cluster continues without the copy", || {
         let nodes = lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]);
         nodes.contains("board1 Ready") && nodes.contains("board2 Ready")

@@ -220,6 +220,7 @@ fn clients_without_credentials_do_not_get_past_the_handshake() {
     }
 
     lab.cut(3);
+    lab.wait_for_leader_other_than(3);
     lab.wait("node 3 is lost", || {
         lab.docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"])
             .contains("board3 Down")

@@ -195,6 +195,11 @@ impl Lab {
         node_number(leader)
     }
 
+    /// Waits until node 1 has seen the end of any election that the loss of a node has caused.
+    pub fn wait_for_leader_other_than(&self, lost: u8) {
+        self.wait("a remaining node leads", || self.leader(1).is_some_and(|leader| leader != lost));
+    }
+
     /// The node of each running task that is desired to run.
     pub fn running(&self, node: u8, service: &str) -> Vec<u8> {
         let filters = format!("/tasks?filters=%7B%22service%22%3A%7B%22{service}%22%3Atrue%7D%7D");

@@ -175,6 +175,7 @@ fn a_connection_outlives_the_daemons_of_both_nodes_on_its_path() {
     });
     let (server, _) = listener.and_then(|it| it.accept()).expect("the client connects");
     let client = client.expect("a connection");
+    lab.allow_slow_restarts();
     for node in 1..=2 {
         lab.crash(node);
         lab.wait_until_ready();
@@ -207,6 +208,7 @@ fn containers_resolve_services_and_see_changes_immediately() {
     // The restarted daemon responds, and container networks are unchanged.
     lab.crash(1);
     lab.wait("names resolve again", || resolve("web").contains("Address: 10."));
+    lab.wait_until_ready();
     lab.docker(1, &["service", "rm", "web"]);
     lab.wait("no container is left", || {
         (1..=lab.nodes).all(|it| lab.container_processes(it).is_empty())

@@ -47,6 +47,11 @@ struct Listener {
 
 impl Listener {
     fn start(lab: &Lab) -> Self {
+        lab.wait("the broker listens", || {
+            let mut probe = lab.on_node(3, "mosquitto_pub");
+            probe.args(["-h", "10.67.0.3", "-t", "probe", "-n"]);
+            probe.output().is_ok_and(|output| output.status.success())
+        });
         let mut process = lab
             .on_node(3, "mosquitto_sub")
             .args(["-h", "10.67.0.3", "-v", "-t", "bramble/#"])
@@ -97,7 +102,6 @@ pub fn mqtt_lab() -> Lab {
 fn nodes_report_to_a_broker_across_its_restarts() {
     let lab = mqtt_lab();
     let broker = Broker::start(&lab);
-    std::thread::sleep(std::time::Duration::from_millis(500));
     let listener = Listener::start(&lab);
     for node in 1..=3 {
         let name = format!("\"hostname\":\"board{node}\"");
@@ -151,7 +155,6 @@ fn nodes_report_to_a_broker_across_its_restarts() {
     drop(listener);
     drop(broker);
     let broker = Broker::start(&lab);
-    std::thread::sleep(std::time::Duration::from_millis(500));
     let listener = Listener::start(&lab);
     lab.wait("everything is republished", || {
         listener.has(|line| line.contains("\"name\":\"told\""))

@@ -62,6 +62,7 @@ impl<'a> Backend<'a> {
         write!(server.get_mut(), "HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}{accept}\r\n")
             .unwrap();
         assert!(read_head(&mut output).starts_with("HTTP/1.1 101"));
+        self.home.project.lab.allow_slow_restarts();
         for node in 1..=2 {
             self.home.project.lab.crash(node);
             self.home.project.lab.wait_until_ready();
@@ -71,6 +72,7 @@ impl<'a> Backend<'a> {
             server.get_mut().write_all(SERVER_FRAME).unwrap();
             expect(&mut output, SERVER_FRAME);
         }
+        self.home.project.run("docker swarm update --dispatcher-heartbeat 0s");
         drop((input, server));
         client.wait().unwrap();
     }
