@@ -127,12 +127,15 @@ class Checks(unittest.TestCase):
         directory = self.enterContext(tempfile.TemporaryDirectory())
         example = "//! ```\n//! assert!({});\n//! ```"
         cases = {example.format("true"): True, example.format("false"): False, "//! [`missing`]": False}
-        for source, is_valid in cases.items():
+        Path(directory, "Cargo.toml").write_text('package.name = "sample"\nlib.path = "lib.rs"')
+        command = ["cargo", "test", "--doc", "--offline"]
+        variables = os.environ | {"CARGO_TARGET_DIR": directory, "RUSTDOC": str(CHECKOUT / "tests/document")}
+        for source, is_valid in ({"//! This has no example.": True} | cases).items():
             Path(directory, "lib.rs").write_text(source)
-            command = [CHECKOUT / "tests/document", "--test", "lib.rs"]
-            variables = os.environ | {"CARGO_TARGET_DIR": directory}
-            finished = subprocess.run(command, cwd=directory, env=variables, capture_output=True, text=True)
-            self.assertEqual(finished.returncode == 0, is_valid, source + finished.stderr)
+            for state in ("changed", "unchanged"):
+                finished = subprocess.run(command, cwd=directory, env=variables, capture_output=True, text=True)
+                self.assertEqual(finished.returncode == 0, is_valid, f"{state}: {source}{finished.stderr}")
+                self.assertEqual("running 1 test" in finished.stdout, "assert!" in source, f"{state}: {source}")
 
 
 class Labs(unittest.TestCase):
