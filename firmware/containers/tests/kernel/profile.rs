@@ -332,6 +332,10 @@ async fn an_exec_has_its_containers_namespaces_and_restrictions() {
     let id = request.id;
     supervisor.create(request).await.unwrap();
     supervisor.start(id).await.unwrap();
+    // The shell changes its signal handling before it becomes `sleep`.
+    let await_sleep = "for attempt in $(seq 600); do \
+        [ \"$(head -c 5 /proc/1/cmdline)\" = sleep ] && exit; usleep 50000; done; false";
+    assert_eq!(exec(&supervisor, id, await_sleep).await, (0, String::new()));
     // Compare the container's PID 1 with the exec's process.
     for script in [
         "grep -E '^(Uid|Gid|Groups|Sig[BIC]|Cap|NoNewPrivs|Seccomp)' /proc/$it/status",
