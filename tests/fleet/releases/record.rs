@@ -67,7 +67,7 @@ fn format_1_cluster() {
 
     // One manager misses the last entries.
     lab.kill(3);
-    lab.wait("a leader", || lab.leader(1).is_some_and(|leader| leader != 3));
+    lab.wait_for_leader_other_than(3);
     create(&lab, "late", "--mount src=late,dst=/data");
     update(&lab, "web", "--env-add COLOUR=blue");
     schedule_only_on(&lab, &[1, 2, 3, 4]);

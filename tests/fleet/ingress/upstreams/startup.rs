@@ -58,7 +58,7 @@ fn a_proxy_that_starts_without_a_quorum_keeps_connections_when_it_returns() {
 fn unrouted_home(nodes: u8) -> Home {
     let home = Home::new(nodes);
     // A node that is marked down on a busy host would get a new proxy.
-    home.project.run("docker swarm update --dispatcher-heartbeat 1m");
+    home.project.lab.allow_slow_restarts();
     home.project.run(&format!("bramble ingress config --http-port {PORT}"));
     home.create_caddy("web", "--mode global", RESPOND);
     home.project.await_output("docker service ls", &format!("{nodes}/{nodes}"));
