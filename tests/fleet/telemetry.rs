@@ -24,10 +24,14 @@ impl Broker {
 
     /// Starts it with additional configuration lines.
     pub fn with(lab: &Lab, settings: &str) -> Self {
+        Self::on_node(lab, 3, settings)
+    }
+
+    fn on_node(lab: &Lab, node: u8, settings: &str) -> Self {
         let config = lab.directory().join("mosquitto.conf");
         let text = "listener 1883 0.0.0.0\nallow_anonymous true\npersistence false\nuser root\n";
         fs::write(&config, [text, settings].concat()).expect("the configuration is written");
-        let process = lab.on_node(3, "mosquitto").arg("-c").arg(&config).spawn();
+        let process = lab.on_node(node, "mosquitto").arg("-c").arg(&config).spawn();
         Self { process: process.expect("mosquitto is installed (tests/run installs it)") }
     }
 }
@@ -211,6 +215,53 @@ fn the_cluster_runs_a_builtin_broker_and_installs_a_newer_image_through_it() {
     let install = state.replace('+', cluster.trim()).replace("/state", "/set/update");
     client("mosquitto_pub", &[&login[..], &["-t", &install, "-m", "press"]].concat());
     lab.wait("the update is installed", || reports_version("installed"));
+}
+
+#[tier::core]
+fn the_update_button_restores_the_data_and_withdraws_a_failed_image() {
+    let project = Project::new(1);
+    let lab = &project.lab;
+    let _broker = Broker::on_node(lab, 1, "");
+    project.write(
+        "compose.yaml",
+        "services: {app: {image: app, volumes: ['data:/data'], deploy: {restart_policy: {delay: 100ms}}}}\nvolumes: {data: {}}",
+    );
+    project.run("docker tag busybox app && bramble stack deploy shop");
+    project.run("bramble exec shop_app touch /data/photo");
+    project.run("bramble settings set mqtt.url=mqtt://10.67.0.1 mqtt.commands=true");
+    let cluster = project.run("docker info --format '{{.Swarm.Cluster.ID}}'");
+    let service = project.run("docker service inspect --format '{{.ID}}' shop_app");
+    let state = format!("bramble/cluster/{cluster}/service/{service}/state");
+    let client = |program: &str, arguments: &[&str]| {
+        lab.on_node(1, program).args(["-h", "10.67.0.1"]).args(arguments).output().unwrap()
+    };
+    let await_state = |text: &str| {
+        lab.wait(&format!("the service's state has {text}"), || {
+            all_output(&client("mosquitto_sub", &["-C", "1", "-W", "1", "-t", &state]))
+                .contains(text)
+        });
+    };
+    let latest_version = || {
+        let id = project.run("docker image inspect --format '{{.Id}}' app");
+        format!("\"latest_version\":\"{id:.19}")
+    };
+    let install = |instruction: &str| {
+        project.write("app/Dockerfile", &format!("FROM busybox\n{instruction}"));
+        project.run("docker build -t app app");
+        await_state(&latest_version());
+        let button = state.replace("/state", "/set/update");
+        assert!(client("mosquitto_pub", &["-t", &button, "-m", "press"]).status.success());
+    };
+    let original = latest_version();
+    await_state(&original);
+
+    install("VOLUME /moved");
+    await_state("Not installed: a service could start without its data");
+
+    install("CMD rm -f /data/photo; exit 1");
+    project.await_output("bramble operation ls --format '{{.State}}'", "failed");
+    project.await_output("bramble exec shop_app ls /data", "photo");
+    await_state(&original);
 }
 
 #[tier::wide]

@@ -1,10 +1,11 @@
 //! MQTT commands: parsing a message, and running it through `bramble_control`.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
 use bramble_cluster::{Availability, NodeId, ServiceId, chain, limits};
 use bramble_control::{
-    Control, ControlError, lookup, nodes, operating_system::Power, services::edit, swarm,
+    Control, ControlError, lookup, nodes, operating_system::Power, services::edit,
+    stacks::updates::offered, swarm,
 };
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
@@ -82,7 +83,7 @@ pub(crate) fn parse(
 
 /// Runs the commands of `queue` one at a time.
 pub(crate) async fn run(
-    control: &Control,
+    control: &Arc<Control>,
     offers: &watch::Sender<Offers>,
     mut queue: mpsc::Receiver<Command>,
 ) -> Infallible {
@@ -97,7 +98,7 @@ pub(crate) async fn run(
 
 /// Returns a description of the result for the log.
 async fn execute(
-    control: &Control,
+    control: &Arc<Control>,
     offers: &watch::Sender<Offers>,
     command: Command,
 ) -> Result<String, ControlError> {
@@ -122,8 +123,14 @@ async fn execute(
         Command::UpdateImage(id) => {
             let service = service(id)?;
             let newest = offers.borrow().image_for(service).ok_or_else(no_offer)?;
-            edit::set_image(control, service, newest).await?;
-            format!("updating service {} to image {newest}", service.spec.name)
+            let result = Box::pin(offered::install(control, service, newest)).await;
+            offers.send_modify(|offers| {
+                offers.refusals.remove(&id);
+                if let Err(error) = &result {
+                    offers.refusals.insert(id, format!("Not installed: {error}"));
+                }
+            });
+            format!("updating service {} to image {}", service.spec.name, result?)
         }
         Command::SetActive(id, is_active) => {
             let (availability, result) = match is_active {
@@ -147,8 +154,6 @@ async fn execute(
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use bramble_api::fixture::{World, create, node_id, web};
     use bramble_cluster::{Digest, ServiceMode};
     use serde_json::json;
@@ -182,8 +187,9 @@ mod tests {
         assert_eq!(spec().task.force_update, 1);
 
         let newest = Digest::from_bytes([7; 32]);
-        offers.send_modify(|it: &mut Offers| {
-            it.images.push((spec().task.container.image.clone(), newest))
+        let running = spec().task.container.image.clone();
+        offers.send_modify(|offers: &mut Offers| {
+            offers.images.insert(id, offered::OfferedImage { running, digest: newest });
         });
         send(Subject::UpdateImage(CLUSTER, id), PRESS).await;
         assert_eq!(spec().task.container.image.digest, Some(newest));

@@ -1,7 +1,7 @@
 //! MQTT: publishes the state of the nodes and the cluster, and accepts a fixed set of commands.
 //!
-//! This crate owns the broker connection, the topics and payloads, the check for images and the
-//! built-in broker. It changes the cluster only through the operations of `bramble_control`.
+//! This crate owns the broker connection, the topics and payloads, and the built-in broker. It
+//! changes the cluster only through the operations of `bramble_control`.
 //!
 //! # Terms
 //! - **node topics** `bramble/board/<node id>/…`: each node publishes `state` every 10 s, and

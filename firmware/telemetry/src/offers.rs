@@ -2,14 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{Digest, ImageReference, Node, NodeId, Service, UpdateState};
+use bramble_cluster::{ClusterState, Digest, Node, NodeId, Service, ServiceId, UpdateState};
+use bramble_control::stacks::updates::offered::OfferedImage;
 use serde_json::{Value, json};
+
+/// Home Assistant's limit for a release summary.
+const SUMMARY_BYTES: usize = 255;
 
 /// The available updates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Offers {
-    /// The digests that the services' image tags currently resolve to.
-    pub(crate) images: Vec<(ImageReference, Digest)>,
+    /// The services for which there is a newer image.
+    pub(crate) images: BTreeMap<ServiceId, OfferedImage>,
+    /// Why the last request to install an offered image was refused.
+    pub(crate) refusals: BTreeMap<ServiceId, String>,
     /// The nodes for which there is a newer OS, and its version.
     pub(crate) systems: BTreeMap<NodeId, String>,
     /// The nodes on which a requested OS update is being staged.
@@ -19,23 +25,39 @@ pub(crate) struct Offers {
 }
 
 impl Offers {
+    /// Replaces the offered images, and returns whether they have changed.
+    pub(crate) fn set_images(&mut self, images: BTreeMap<ServiceId, OfferedImage>) -> bool {
+        let earlier = std::mem::replace(&mut self.images, images);
+        self.refusals.retain(|id, _| self.images.get(id) == earlier.get(id));
+        self.images != earlier
+    }
+
     /// A newer image for the service, if there is one.
     pub(crate) fn image_for(&self, service: &Service) -> Option<Digest> {
         let image = &service.spec.task.container.image;
-        let (_, newest) = self.images.iter().find(|(known, _)| known == image)?;
-        (image.digest? != *newest).then_some(*newest)
+        let offered = self.images.get(&service.id)?;
+        (image.digest.is_some() && offered.running == *image).then_some(offered.digest)
     }
 
-    pub(crate) fn of_service(&self, service: &Service) -> Value {
+    pub(crate) fn of_service(&self, state: &ClusterState, service: &Service) -> Value {
         // Add a prefix: Home Assistant offers no version that parses as a lower number.
         let version = |digest: Option<Digest>| {
             digest.map_or_else(|| "unknown".to_owned(), |it| format!("sha256:{:.12}", it.hex()))
         };
         let installed = service.spec.task.container.image.digest;
+        let operation = service.spec.stack().and_then(|stack| state.operation_on(stack));
+        let is_updating = operation.is_some_and(|operation| operation.update().is_some())
+            || service
+                .update_status
+                .as_ref()
+                .is_some_and(|status| status.state == UpdateState::Updating);
+        let refusal = self.refusals.get(&service.id).map_or("", String::as_str);
+        let summary = &refusal[..refusal.floor_char_boundary(SUMMARY_BYTES)];
         json!({
             "installed_version": version(installed),
             "latest_version": version(self.image_for(service).or(installed)),
-            "in_progress": service.update_status.as_ref().is_some_and(|it| it.state == UpdateState::Updating),
+            "in_progress": is_updating,
+            "release_summary": summary,
         })
     }
 

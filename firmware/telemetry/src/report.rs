@@ -174,7 +174,7 @@ pub(crate) fn service_state(
         "replicas": replicas.desired,
         "running": replicas.running,
         "boards": nodes,
-        "update": offers.of_service(service),
+        "update": offers.of_service(state, service),
     });
     with_problems(payload, &problems)
 }

@@ -1,31 +1,17 @@
-//! The leader checks for newer images, passes on the offered OS, and starts OS rollouts on request.
+//! The leader passes on the offered images and OS, and starts OS rollouts on request.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, convert::Infallible};
 
 use bramble_cluster::OsRolloutCommand;
 use bramble_control::{
-    Control, ControlError,
-    images::resolve::newest_image,
-    os,
+    Control, ControlError, os,
     os_rollout::{OsRollouts, WARNING_SOURCE},
+    stacks::updates::offered,
 };
 use bramble_node::HealthWarnings;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, timeout_at},
-};
+use tokio::sync::watch;
 
 use crate::{events::node_name, offers::Offers};
-
-/// The time between checks. Docker Hub limits the rate of requests.
-const CHECK_INTERVAL: Duration = Duration::from_secs(12 * 3_600);
-/// The minimum time between reactions to changes of the cluster.
-const PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps the offers current.
 pub(crate) struct Updates<'a> {
@@ -45,32 +31,10 @@ impl Updates<'_> {
     }
 
     async fn offer_images(&self) -> Result<Infallible, ControlError> {
-        let mut states = self.control.cluster.states.clone();
-        let (mut known, mut due) = (BTreeMap::new(), Instant::now() + CHECK_INTERVAL);
-        loop {
-            let state = Arc::clone(&states.borrow_and_update());
-            let mut images = Vec::new();
-            for spec in state.services().values().map(|service| &service.spec) {
-                let image = &spec.task.container.image;
-                // A result is valid until the service's image or the cluster's tag changes.
-                let named = state.image_by_name(&image.name).map(|named| named.digest);
-                let key = (image.name.clone(), image.digest, named);
-                let newest = match known.get(&key) {
-                    Some(newest) => *newest,
-                    None => newest_image(self.control, spec).await,
-                };
-                known.insert(key, newest);
-                images.extend(newest.map(|newest| (image.clone(), newest)));
-            }
-            self.offers.send_if_modified(|offers| {
-                std::mem::replace(&mut offers.images, images) != offers.images
-            });
-            match timeout_at(due, states.changed()).await {
-                Ok(changed) if Instant::now() < due => changed?,
-                _ => (known, due) = (BTreeMap::new(), Instant::now() + CHECK_INTERVAL),
-            }
-            sleep(PAUSE).await;
-        }
+        let publish = |images| {
+            self.offers.send_if_modified(|offers| offers.set_images(images));
+        };
+        offered::watch(self.control, publish).await
     }
 
     async fn offer_systems(&self) -> Result<Infallible, ControlError> {

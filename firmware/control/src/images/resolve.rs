@@ -140,17 +140,7 @@ pub async fn distribution(
     Ok(Distribution { descriptor, platforms: platforms.collect() })
 }
 
-/// The current digest of a service's image name, if it can be resolved.
-pub async fn newest_image(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
-    if let Some(digest) = published_digest(control, spec).await {
-        return Some(digest);
-    }
-    let (name, state) = (&spec.task.container.image.name, control.cluster.state());
-    let (known, parsed) = (lookup::image(&state, name).ok()?, name.parse::<ImageName>().ok()?);
-    Some(newer_in_use(&state, &parsed, known).unwrap_or(known).digest)
-}
-
-/// [`newest_image`] without the fallback to a pulled copy when the registry does not respond.
+/// The current digest of a service's image name; `None` if its registry does not respond.
 pub(crate) async fn published_digest(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
     let name = &spec.task.container.image.name;
     let state = control.cluster.state();

@@ -4,6 +4,7 @@ pub mod available;
 mod entry;
 mod images;
 mod mounts;
+pub mod offered;
 mod retag;
 pub mod trial;
 pub mod unattended;

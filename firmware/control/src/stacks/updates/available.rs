@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::{
     container::write_image,
-    stack::{ImageState, Revision},
+    stack::{ImageState, ImageUpdate, Revision},
     stack_update::{AvailableUpdate, ImageChange},
 };
 use bramble_cluster::{Digest, ImageName, Service, ServiceSpec, chain};
@@ -35,6 +35,22 @@ pub(super) struct Offer {
     pub(super) listed: AvailableUpdate,
     /// Only for a stack with unattended updates.
     pub(super) candidate: Option<(Candidate, ImageChange)>,
+}
+
+/// The state of the tag that a service runs.
+pub(super) struct RunningTag {
+    pub(super) image: ImageUpdate,
+    /// Its current image, if the service has another.
+    moved: Option<Digest>,
+    /// Whether that image has failed or was rolled back.
+    is_rejected: bool,
+}
+
+impl RunningTag {
+    /// The newer image, if it may be installed without a warning.
+    pub(super) fn installable(&self) -> Option<Digest> {
+        self.moved.filter(|_| !self.is_rejected)
+    }
 }
 
 /// Checks the services of one stack, or of all.
@@ -97,6 +113,19 @@ pub(super) async fn offers(control: &Control, name: &str) -> Result<Vec<Offer>, 
         .await)
 }
 
+/// Looks up a service's tag. `history` is that of its stack.
+pub(super) async fn running_tag(
+    control: &Control,
+    service: &Service,
+    history: &[Revision],
+) -> RunningTag {
+    let (image, latest) = compare(control, service).await;
+    let moved = latest.filter(|_| image.state == ImageState::Outdated);
+    let is_rejected =
+        moved.is_some_and(|digest| was_rejected(history, &service.spec.name, &digest.to_string()));
+    RunningTag { image, moved, is_rejected }
+}
+
 async fn offer(
     control: &Control,
     service: &Service,
@@ -104,14 +133,15 @@ async fn offer(
     is_unattended: bool,
 ) -> Offer {
     let (spec, deadline, mut notes) = (&service.spec, Instant::now() + CHECK_TIMEOUT, Vec::new());
-    let ((image, latest), tags) =
-        tokio::join!(compare(control, service), timeout_at(deadline, newer_tags(control, spec)));
+    let (RunningTag { image, moved, is_rejected }, tags) = tokio::join!(
+        running_tag(control, service, history),
+        timeout_at(deadline, newer_tags(control, spec))
+    );
     let tags = tags.unwrap_or_else(|_| Err("timed out".to_owned())).unwrap_or_else(|reason| {
         notes.push(format!("failed to list the tags: {reason}"));
         NewerTags::default()
     });
-    let moved = latest.filter(|_| image.state == ImageState::Outdated);
-    if moved.is_some_and(|digest| was_rejected(history, &spec.name, &digest.to_string())) {
+    if is_rejected {
         notes.push("the tag's current image has failed or was rolled back".to_owned());
     }
     let mut found = None;

@@ -116,6 +116,11 @@ impl<'a> Prepared<'a> {
         Ok(Self { control, request, plan, work: Some((transaction, update)), entry })
     }
 
+    /// Whether the stack has no data, and so gets no checkpoint.
+    pub(super) fn is_rolling(&self) -> bool {
+        self.plan.trial.as_ref().is_some_and(|trial| trial.is_rolling)
+    }
+
     /// Fails if the update must not start.
     pub(super) fn check(&self) -> Result<(), ControlError> {
         let Self { request, plan, .. } = self;

@@ -25,12 +25,12 @@ use crate::{Control, ControlError, leader_loop};
 
 const DELAY_SECONDS: u32 = 72 * 3_600;
 /// The time between checks of a stack. Docker Hub limits the rate of requests.
-const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// The time until a refused update or a failed check is repeated.
-const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
-const CLOCK_INTERVAL: Duration = Duration::from_secs(20);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
+pub(super) const CLOCK_INTERVAL: Duration = Duration::from_secs(20);
 /// The minimum time between reactions to changes of the cluster.
-const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const PAUSE: Duration = Duration::from_secs(1);
 
 /// The command replaces all settings, so the loop could otherwise undo the administrator's change.
 static SETTINGS_LOCK: Mutex<()> = Mutex::const_new(());

@@ -1,0 +1,142 @@
+//! Offers and installs one service's newer image, for a front end that cannot show a plan. Runs on
+//! the leader.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+
+use bramble_api_types::{
+    container::write_image,
+    stack::ImageState,
+    stack_update::{ImageChange, UpdateRequest},
+};
+use bramble_cluster::{ClusterState, Digest, ImageReference, Service, ServiceId, Version};
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    available::{RunningTag, running_tag},
+    trial::Prepared,
+    unattended::{CHECK_INTERVAL, CLOCK_INTERVAL, PAUSE, RETRY_INTERVAL},
+};
+use crate::{Control, ControlError, services::edit, stacks::stored};
+
+/// A newer image under a service's tag, which has neither failed nor been rolled back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OfferedImage {
+    /// The image that it would replace.
+    pub running: ImageReference,
+    /// Its digest.
+    pub digest: Digest,
+}
+
+/// The last check of one service.
+struct Check {
+    inputs: Inputs,
+    expires: Instant,
+    offered: Option<Digest>,
+}
+
+/// The inputs that invalidate a check.
+#[derive(PartialEq, Eq)]
+struct Inputs {
+    running: ImageReference,
+    /// The image that has the tag in the cluster.
+    tagged: Option<Digest>,
+    /// A rollback can reject an image and leave the other inputs as they were.
+    deployed: Option<Version>,
+}
+
+/// Passes the current offers to `publish` whenever they may have changed.
+///
+/// # Errors
+/// If the manager stops.
+pub async fn watch(
+    control: &Control,
+    publish: impl Fn(BTreeMap<ServiceId, OfferedImage>),
+) -> Result<Infallible, ControlError> {
+    let mut states = control.cluster.states.clone();
+    let mut checks = BTreeMap::<ServiceId, Check>::new();
+    loop {
+        let state = Arc::clone(&states.borrow_and_update());
+        let mut earlier = std::mem::take(&mut checks);
+        let mut offers = BTreeMap::new();
+        for service in state.services().values() {
+            let inputs = Inputs::of(&state, service);
+            let check = match earlier.remove(&service.id) {
+                Some(check) if check.inputs == inputs && check.expires > Instant::now() => check,
+                _ => Check::new(inputs, &look_up(control, service).boxed().await),
+            };
+            if let Some(digest) = check.offered {
+                offers.insert(
+                    service.id,
+                    OfferedImage { running: check.inputs.running.clone(), digest },
+                );
+            }
+            checks.insert(service.id, check);
+        }
+        drop(state);
+        publish(offers);
+        sleep(PAUSE).await;
+        timeout(CLOCK_INTERVAL, states.changed()).await.unwrap_or(Ok(()))?;
+    }
+}
+
+/// Starts the update of a service, and returns its new image. For a stack's service this is
+/// `stack update --service`, which looks the tag up again.
+pub async fn install(
+    control: &Arc<Control>,
+    service: &Service,
+    offered: Digest,
+) -> Result<Digest, ControlError> {
+    let Some(stack) = service.spec.stack() else {
+        edit::set_image(control, service, offered).await?;
+        return Ok(offered);
+    };
+    let running = &service.spec.task.container.image;
+    let Some(digest) = look_up(control, service).boxed().await.installable() else {
+        return Err(ControlError::Conflict(format!(
+            "no newer version of {} is available now: see `bramble stack updates {stack}`",
+            running.name
+        )));
+    };
+    let change = ImageChange {
+        service: service.spec.name.clone(),
+        old: write_image(running),
+        new: format!("{}@{digest}", running.name),
+    };
+    let request = UpdateRequest {
+        services: vec![service.spec.name.clone()],
+        confirmed: Some(vec![change]),
+        ..UpdateRequest::default()
+    };
+    let prepared = Prepared::new(control, stack, &request, None).boxed().await?;
+    prepared.check()?;
+    if prepared.is_rolling() && !control.cluster.state().stacks().contains_key(stack) {
+        // The operation would end Swarm's life cycle for the stack, which has no data to protect.
+        edit::set_image(control, service, digest).await?;
+    } else {
+        prepared.start().boxed().await?;
+    }
+    Ok(digest)
+}
+
+async fn look_up(control: &Control, service: &Service) -> RunningTag {
+    let history = service.spec.stack().and_then(|stack| stored::history(control, stack).ok());
+    running_tag(control, service, &history.unwrap_or_default()).await
+}
+
+impl Check {
+    fn new(inputs: Inputs, tag: &RunningTag) -> Self {
+        let has_failed = tag.image.state == ImageState::Unknown;
+        let lifetime = if has_failed { RETRY_INTERVAL } else { CHECK_INTERVAL };
+        Self { inputs, expires: Instant::now() + lifetime, offered: tag.installable() }
+    }
+}
+
+impl Inputs {
+    fn of(state: &ClusterState, service: &Service) -> Self {
+        let running = service.spec.task.container.image.clone();
+        let tagged = state.image_by_name(&running.name).map(|image| image.digest);
+        let stack = service.spec.stack().and_then(|name| state.stacks().get(name));
+        Self { running, tagged, deployed: stack.map(|stack| stack.version) }
+    }
+}
