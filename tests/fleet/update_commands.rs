@@ -56,6 +56,29 @@ fn compose(project: &Project, image: &str, mount: &str) {
 }
 
 #[tier::core]
+fn a_rollback_without_its_image_leaves_the_data_and_the_checkpoint() {
+    let project = Project::new(1);
+    let _registry = Registry::start(&project);
+    let old = format!("{REPOSITORY}:1");
+    build(&project, &old, "1", "");
+    build(&project, &format!("{REPOSITORY}:2"), "2", "");
+    compose(&project, &old, "data:/data");
+    project.run(&format!("bramble stack deploy shop && {UPDATE} --tag app=2"));
+    project.run("bramble exec shop_app touch /data/new");
+    // The old task's container is removed in the background.
+    let remove = format!("docker rmi {old} 2>&1 || true");
+    project.await_output(&remove, "image is needed by");
+
+    project.run(&format!("docker rmi --force {old}"));
+    let rollback = "bramble stack rollback shop --with-data";
+    // Without --yes, this only waits until the leader knows of the removal.
+    project.await_output(&format!("{rollback} 2>&1 || true"), "pull or load that image");
+    project.refused(&format!("{rollback} --yes"), "pull or load that image");
+    assert_eq!(project.run(&format!("{VERSION} && bramble exec shop_app ls /data")), "2\nnew");
+    assert!(project.run("bramble stack checkpoint shop").contains("shop_data"));
+}
+
+#[tier::core]
 fn a_newer_tag_is_listed_installed_and_stored_but_never_starts_without_its_data() {
     let project = Project::new(1);
     let _registry = Registry::start(&project);
@@ -141,6 +164,39 @@ fn an_unattended_update_waits_keeps_the_major_version_and_is_not_repeated() {
     lists("already tried");
     assert_eq!(project.run(&format!("{states} && {VERSION}")), "failed\nsucceeded\n1.1");
     assert!(project.run("bramble stack auto-update shop --off").ends_with("are off"));
+}
+
+#[tier::core]
+fn a_database_keeps_its_major_version_and_its_directory() {
+    let project = Project::new(1);
+    build(&project, "db:old", "15.1", "ENV PG_MAJOR=15 PGDATA=/data/15");
+    build(&project, "db:moved", "15.2", "ENV PG_MAJOR=15 PGDATA=/data/new");
+    build(&project, "db:major", "17.0", "ENV PG_MAJOR=17 PGDATA=/data/17");
+    let define = |service: &str, keys: &str| {
+        let services = format!("services: {{{service}: {{{keys}, volumes: ['data:/data']}}}}");
+        project.write("compose.yaml", &format!("{services}\nvolumes: {{data: {{}}}}"));
+    };
+    define("app", "image: 'db:old'");
+    project.run("bramble stack deploy shop");
+    project.run("bramble exec shop_app sh -c 'mkdir $PGDATA && echo row >$PGDATA/table'");
+    let tasks = project.run("docker service ps -q shop_app");
+
+    let from_file = format!("{UPDATE} -c compose.yaml");
+    let incompatible = "postgres 17 may not open the files of postgres 15";
+    project.refused(&format!("{UPDATE} --tag app=major"), incompatible);
+    project.refused(&format!("{UPDATE} --tag app=moved"), "set PGDATA=/data/15");
+    define("renamed", "image: 'db:major'");
+    project.refused(&from_file, incompatible);
+    define("app", "image: 'db:old', environment: [PGDATA=/data/other]");
+    project.refused(&from_file, "set PGDATA=/data/15");
+    assert_eq!(project.run("docker service ps -q shop_app"), tasks);
+
+    define("app", "image: 'db:moved', environment: [PGDATA=/data/15]");
+    project.run(&from_file);
+    assert_eq!(
+        project.run("bramble exec shop_app sh -c 'cat /version $PGDATA/table'"),
+        "15.2\nrow"
+    );
 }
 
 mod extended {

@@ -2,10 +2,10 @@
 //!
 //! It compares whole models, so that the administrator's edits and override files count.
 
+use bramble_cluster::database::{Hazard, Server};
 use serde_json::Value;
 
 use crate::{
-    databases::Database,
     error::ConvertError,
     installed::mounts_of,
     mounts::{below, is_system},
@@ -13,7 +13,6 @@ use crate::{
     text::{fields, line, string},
 };
 
-const DEFAULT_PGDATA: &str = "/var/lib/postgresql/data";
 const ANONYMOUS: &str = "an anonymous volume";
 
 pub(crate) fn risks(old: &Value, new: &Value) -> Vec<ConvertError> {
@@ -26,7 +25,10 @@ pub(crate) fn risks(old: &Value, new: &Value) -> Vec<ConvertError> {
     for (name, service) in fields(&old["services"]) {
         let own = Vec::from_iter(before.iter().filter(|it| it.service == *name));
         let from = string(&service["image"]);
-        let Some(database) = Database::of(from) else { continue };
+        let current = server(service);
+        if !current.is_database() {
+            continue;
+        }
         let successor = after.iter().find(|it| own.iter().any(|old| shares_source(old, it)));
         let successor =
             new["services"].get(name).or_else(|| new["services"].get(&successor?.service));
@@ -35,11 +37,13 @@ pub(crate) fn risks(old: &Value, new: &Value) -> Vec<ConvertError> {
             continue;
         };
         let to = string(&successor["image"]);
-        if from != to && (database.major.is_empty() || Database::of(to) != Some(database)) {
-            let [from, to] = [from, to].map(|it| it.split('@').next().unwrap_or(it).to_owned());
-            risks.push(ConvertError::DatabaseVersion { service: name.clone(), from, to });
-        } else if data_directory(service) != data_directory(successor) {
-            risks.push(orphan(name, data_directory(service), "PGDATA"));
+        match current.hazard(&server(successor)) {
+            Some(Hazard::Version { .. }) => {
+                let [from, to] = [from, to].map(|it| it.split('@').next().unwrap_or(it).to_owned());
+                risks.push(ConvertError::DatabaseVersion { service: name.clone(), from, to });
+            }
+            Some(Hazard::Directory { from, .. }) => risks.push(orphan(name, &from, "PGDATA")),
+            None => {}
         }
     }
     let lost = before.iter().filter(|old| !is_kept(old, &after));
@@ -78,8 +82,11 @@ fn shares_source(one: &PlacedMount, other: &PlacedMount) -> bool {
     !one.source.is_empty() && one.source == other.source
 }
 
-fn data_directory(service: &Value) -> &str {
-    service["environment"]["PGDATA"].as_str().unwrap_or(DEFAULT_PGDATA).trim_end_matches('/')
+/// The images are not read here. The update that installs the entry repeats the check with them.
+fn server(service: &Value) -> Server {
+    let directory = service["environment"]["PGDATA"].as_str();
+    let environment = Vec::from_iter(directory.map(|path| format!("PGDATA={path}")));
+    Server { environment, ..Server::named(string(&service["image"])) }
 }
 
 fn orphan(service: &str, target: &str, source: &str) -> ConvertError {

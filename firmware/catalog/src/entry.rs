@@ -6,11 +6,11 @@ mod service;
 
 use std::collections::BTreeSet;
 
+use bramble_cluster::database::split_image;
 use serde_json::{Value, json};
 
 use crate::{
     consents::Device,
-    databases::split_image,
     error::ReadError,
     markers::{self, MARK},
     mounts::Mount,

@@ -22,7 +22,6 @@
 mod consents;
 mod convert;
 mod data_safety;
-mod databases;
 mod directories;
 mod entry;
 mod error;

@@ -8,13 +8,13 @@ mod occurrences;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_cluster::database::Server;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 pub(crate) use self::names::Role;
 use self::occurrences::{Search, url_passwords, words};
 use crate::{
-    databases::Database,
     error::ReadError,
     markers::{self, IN_URL, MARK, Site, TIME_ZONE, marker, sites},
     text::{fields, line, map_strings, numbered, slug, string},
@@ -49,7 +49,8 @@ pub(crate) fn extract(
 ) -> Result<Vec<Variable>, ReadError> {
     let services = document["services"].clone();
     let is_backend = |name: &str| {
-        fields(&services).count() > 1 && Database::of(string(&services[name]["image"])).is_some()
+        fields(&services).count() > 1
+            && Server::named(string(&services[name]["image"])).is_database()
     };
     let mut sites = sites(document);
     let mut all = Vec::from_iter(unset.iter().map(|(name, is_required)| {

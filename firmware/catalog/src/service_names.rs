@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::limits::NAME_BYTES;
+use bramble_cluster::{database::split_image, limits::NAME_BYTES};
 use serde_json::{Value, json};
 
 use crate::{
-    databases::split_image,
     installed::Installed,
     text::{add, fields, map_strings, numbered, slug, string},
 };

@@ -35,6 +35,7 @@
 #![forbid(unsafe_code)]
 
 pub mod acme;
+pub mod database;
 pub mod format;
 pub mod format1;
 pub mod ingress;

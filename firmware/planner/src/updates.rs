@@ -1,4 +1,5 @@
 //! Which newer images a stack is offered, and when they are installed unattended.
 
+pub mod databases;
 pub mod schedule;
 pub mod tags;

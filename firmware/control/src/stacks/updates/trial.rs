@@ -11,7 +11,7 @@ use bramble_cluster::{ClusterState, Feature, StackDeployment};
 use bramble_images::Credentials;
 use futures_util::FutureExt;
 
-use super::{entry::EntryUpdate, images, mounts, services_of};
+use super::{databases, entry::EntryUpdate, images, mounts, services_of};
 use crate::{
     Control, ControlError, leader,
     operations::{id_or_new, update::PlannedUpdate},
@@ -100,6 +100,8 @@ impl<'a> Prepared<'a> {
         plan.mount_changes = data_plan::warnings(control, &state, deployment, false).boxed().await;
         plan.mount_changes.extend(data_plan::leftovers(control, &state, deployment).boxed().await);
         if !awaits_builds(request) {
+            plan.mount_changes
+                .extend(databases::warnings(control, &state, deployment).boxed().await);
             plan.mount_changes.extend(
                 mounts::emptied(control, &state, deployment, update.plan.is_rolling).boxed().await,
             );
