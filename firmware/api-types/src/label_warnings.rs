@@ -52,6 +52,8 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.new-bind", &[Service]),
     ("bramble.on-partition", &[Service]),
     ("bramble.overlap", &[Service]),
+    ("bramble.path", &[Volume]),
+    ("bramble.path-volume", &[Volume]),
     ("bramble.pid", &[Service]),
     ("bramble.privileged", &[Service]),
     ("bramble.reload", &[Service]),
@@ -59,6 +61,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.restored-from", &[Volume]),
     ("bramble.schedule", &[Service]),
     ("bramble.subpath", &[Volume]),
+    ("bramble.supplied", &[Volume]),
     ("bramble.time-zone", &[Service, Volume]),
     ("bramble.update.exclude", &[Service]),
     ("bramble.volume", &[Service]),
@@ -127,6 +130,17 @@ fn warning(key: &str, target: LabelTarget) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_labels_of_converted_and_supplied_volumes_are_known() {
+        for key in [
+            bramble_cluster::PATH_LABEL,
+            "bramble.path-volume",
+            crate::initial_data::SUPPLIED_LABEL,
+        ] {
+            assert_eq!(warning(key, Volume), None);
+        }
+    }
 
     #[test]
     fn misspelt_and_misplaced_labels_get_a_suggestion() {
