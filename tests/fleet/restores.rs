@@ -226,6 +226,16 @@ fn a_stack_restore_leaves_the_volume_of_another_stack_alone() {
     let output = project.run("bramble stack restore viewer --overwrite 2>&1");
     assert!(output.contains("photos_files keeps its data"), "{output}");
     assert_eq!(project.run("bramble exec viewer_app cat /own/a /files/a"), "saved\nnewer");
+
+    // The volume's owner must also name it, because the other stack writes to it.
+    project.run("bramble stack backup photos --to nas:home");
+    project.run(&write("newest"));
+    let restore = "bramble stack restore photos --overwrite";
+    project.run(restore);
+    assert_eq!(project.run("bramble exec photos_app cat /files/a"), "newest");
+    let output = project.run(&format!("{restore} --replace photos_files 2>&1"));
+    assert!(output.contains("photos_files affects viewer (writes)"), "{output}");
+    assert_eq!(project.run("bramble exec photos_app cat /files/a"), "newer");
 }
 
 #[tier::core]

@@ -25,6 +25,10 @@ pub struct StackRestore {
     pub node: Option<String>,
     /// Whether an existing stack and available data may be replaced.
     pub overwrite: bool,
+    /// The volumes to overwrite even if the stack only reads them or another application writes them.
+    /// Earlier releases refuse this field.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replace: Vec<String>,
     /// Whether dumps are loaded into empty volumes, instead of copies of the current ones.
     pub empty: bool,
     /// The ID for the operation, so that the client can follow it if the response is lost.

@@ -7,6 +7,7 @@ mod placement;
 mod request;
 mod restore;
 mod rollback;
+mod shared_data;
 pub mod update;
 
 use bramble_cluster::{
@@ -14,7 +15,10 @@ use bramble_cluster::{
     operation::{Operation, OperationStep, PartAction, Phase, Work},
 };
 
-pub use self::request::{Destination, RestorePlanner, VolumeToRestore, applications};
+pub use self::{
+    request::{Destination, RestorePlanner, VolumeToRestore, applications},
+    shared_data::keep_shared_data,
+};
 
 /// The leader's next action for an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -13,7 +13,9 @@ use bramble_cluster::{
     ClusterState, Feature, STACK_LABEL, Service, Slot, StackDeployment, operation::Restore,
 };
 use bramble_planner::{
-    operation::RestorePlanner, protection::applications, volumes::changes::data_of,
+    operation::{RestorePlanner, keep_shared_data},
+    protection::applications,
+    volumes::changes::data_of,
 };
 
 use self::saved::SavedStack;
@@ -45,12 +47,21 @@ pub async fn start(
         })?;
     }
 
-    keep_foreign_volumes(&control.cluster.state(), name, &mut saved);
-
     // Refusals come before the import, which can take minutes.
     let (_, after, _) = plan(&control, name, &saved, &request).await?;
+    let dropped = dropped_data(&control.cluster.state(), &after, name, &saved);
+    let kept = keep_shared_data(&after, name, &request.replace, &mut saved.volumes)
+        .map_err(ControlError::BadRequest)?;
     let work = Restore { may_stop: request.overwrite, ..Restore::default() };
-    RestorePlanner::new(&after, node).plan(&saved.volumes, work).map_err(ControlError::Conflict)?;
+    let operation = RestorePlanner::new(&after, node)
+        .plan(&saved.volumes, work)
+        .map_err(ControlError::Conflict)?;
+    if let Some(warning) = operation.parts().iter().find_map(|part| kept.get(&part.name)) {
+        return Err(ControlError::Conflict(format!(
+            "a dump needs all volumes of its database, but {warning}; nothing was changed"
+        )));
+    }
+    saved.warnings.extend(kept.into_values());
     let imported = images.import_missing(&control, &events).await?;
     drop(images);
     stored::require_images(&control, &saved.spec).await.map_err(|error| {
@@ -64,7 +75,6 @@ pub async fn start(
     if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
         crate::ingress::enable(&control).await?;
     }
-    let dropped = dropped_data(&control.cluster.state(), &after, name, &saved);
     let warnings = [unsaved_data(&after, name, &saved), dropped, saved.warnings, warnings].concat();
     let mut notes = vec![format!("using {}", saved.origin)];
     notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
@@ -128,24 +138,6 @@ fn require_consent(
     Err(format!(
         "stack {name} exists: add --overwrite to replace it and its data, or restore under another name with --as; nothing was changed"
     ))
-}
-
-/// Leaves out the available volumes of other stacks, whose remaining data would not match them.
-fn keep_foreign_volumes(state: &ClusterState, name: &str, saved: &mut SavedStack) {
-    let warnings = &mut saved.warnings;
-    saved.volumes.retain(|requested| {
-        let volumes = state.volumes().named(&requested.name);
-        let mut available = volumes.filter(|volume| state.volume_outage(volume).is_none());
-        let owner = available.find_map(|volume| {
-            let owner = volume.copy.labels.get(STACK_LABEL).filter(|owner| *owner != name)?;
-            let users = state.services_using(volume);
-            users.iter().any(|user| user.spec.stack() == Some(owner)).then_some(owner)
-        });
-        warnings.extend(owner.map(|owner| {
-            format!("volume {} keeps its data, because it belongs to stack {owner}", requested.name)
-        }));
-        owner.is_none()
-    });
 }
 
 /// Fails if one of a copy's new names belongs to another application.

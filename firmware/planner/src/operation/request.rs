@@ -1,6 +1,9 @@
 //! Turns a request to restore volumes into an operation: what is overwritten, created and stopped.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use bramble_cluster::{
     ClusterState, FILE_LABEL, Labels, NodeId, RESTORED_FROM_LABEL, VolumeId,
@@ -9,10 +12,13 @@ use bramble_cluster::{
 
 use super::{
     dump,
-    parts::{current, part_for, users},
+    parts::{current, origin, part_for, users},
     placement,
 };
-use crate::backup::{Lineage, offsite::has_copy};
+use crate::{
+    backup::{Lineage, offsite::has_copy},
+    data::accesses,
+};
 
 /// A volume to restore.
 #[derive(Debug, Clone, Default)]
@@ -105,6 +111,8 @@ impl<'a> RestorePlanner<'a> {
                 None => operation.services.insert(service.spec.name.clone()),
             };
         }
+        let stack = work.deployment.as_ref().map(|deployment| deployment.name.as_str());
+        operation.progress.extend(work.parts.iter().filter_map(|part| self.affected(part, stack)));
         operation.work = Work::Restore(work);
         operation.progress.extend(self.untouched(&operation));
         Ok(operation)
@@ -189,6 +197,22 @@ impl<'a> RestorePlanner<'a> {
             stacks => format!(" (it is used by {stacks})"),
         };
         Err(format!("volume {name} on {} {reason}{shared}; nothing was changed", volume.hostname))
+    }
+
+    /// A warning that names the applications which share a part, apart from the restored stack.
+    fn affected(&self, part: &RestorePart, stack: Option<&str>) -> Option<String> {
+        let node = origin(self.state, part).map_or(part.node, |volume| volume.node);
+        let mut writes = BTreeMap::<&str, bool>::new();
+        for access in accesses(self.state, &part.name, node) {
+            if stack.is_none_or(|stack| !access.is_from(stack)) {
+                *writes.entry(access.application()).or_default() |= access.is_writable();
+            }
+        }
+        let names = Vec::from_iter(writes.into_iter().map(|(name, is_writer)| {
+            format!("{name} ({})", if is_writer { "writes" } else { "reads" })
+        }));
+        let is_shared = if stack.is_some() { !names.is_empty() } else { names.len() > 1 };
+        is_shared.then(|| format!("warning: restoring {} affects {}", part.name, names.join(", ")))
     }
 
     /// A warning if part of the application's data stays as it is.

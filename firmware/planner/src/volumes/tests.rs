@@ -8,6 +8,7 @@ mod offsite;
 mod replication;
 
 mod restore;
+mod shared_data;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

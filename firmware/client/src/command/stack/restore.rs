@@ -38,6 +38,10 @@ pub struct Restore {
     /// Replace the stack and its data even if they are available
     #[arg(long)]
     overwrite: bool,
+    /// Also replace this volume or bind source, which the stack only reads or another application
+    /// writes (repeatable)
+    #[arg(long, value_name = "VOLUME", requires = "overwrite")]
+    replace: Vec<String>,
     /// Load database dumps into empty volumes, and discard what the dumps do not contain
     #[arg(long)]
     empty: bool,
@@ -52,8 +56,19 @@ pub struct Restore {
 
 impl Restore {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let Self { stack, backup, from, copy, node, overwrite, empty, wait, offsite, connection } =
-            self;
+        let Self {
+            stack,
+            backup,
+            from,
+            copy,
+            node,
+            overwrite,
+            replace,
+            empty,
+            wait,
+            offsite,
+            connection,
+        } = self;
         ensure!(
             offsite || !connection.has_repository(),
             "a repository needs --offsite; to choose a backup, use --backup"
@@ -68,6 +83,7 @@ impl Restore {
             copy,
             node,
             overwrite,
+            replace,
             empty,
             operation: Some(id.clone()),
         };

@@ -105,6 +105,7 @@ function RestoreDialog({ backup, location, onClose }) {
       <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be lost">
         The stack ${exists(stack) ? 'restarts' : 'is deployed again'} with the settings and images of the backup.
         ${volumes && ` This replaces all data in ${volumes}.`}
+        ${volumes && ' The exception is available data that it only reads or that another application writes.'}
       <//>`}
     ${progress && html`<${Progress} label=${progress} />`}
   <//>`;

@@ -12,6 +12,7 @@ use bramble_cluster::{
 
 use super::exposure;
 use crate::{
+    data::other_writers,
     operation::parts::{current, part_for, users},
     volumes::changes::data_of,
 };
@@ -121,13 +122,7 @@ impl Coverage {
 
     fn other_writer(&self, state: &ClusterState, stack: &str) -> Option<String> {
         self.parts.iter().filter(|part| part.is_copied()).find_map(|part| {
-            let (other, _) = users(state, part).into_iter().find(|(service, slot)| {
-                service.spec.stack() != Some(stack)
-                    && service
-                        .spec
-                        .written_data(service.id, *slot)
-                        .any(|data| part.overlaps(&data.name))
-            })?;
+            let other = other_writers(state, &part.name, part.node, stack).first()?.service;
             Some(format!("service {} also writes to {}", other.spec.name, part.name))
         })
     }
