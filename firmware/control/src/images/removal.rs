@@ -29,6 +29,13 @@ pub async fn remove(
 ) -> Result<Vec<DeletedImage>, ControlError> {
     let image = catalog::get(control, scope, name).await?;
     let edit = plan(&image, name, is_forced)?;
+    if edit.is_removed && !is_forced && fetch_needed(control).await?.contains(&edit.digest) {
+        return Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {} (must be forced) - image is needed by a service, a \
+             rollback, a restore or off-site backups",
+            short(&edit.digest)
+        )));
+    }
     edit::apply(control, &image, &edit).await?;
     Ok(report(&edit))
 }

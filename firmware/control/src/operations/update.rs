@@ -160,6 +160,7 @@ async fn checked_rollback(
         plan_rollback(&state, stack, (control.cluster.now)()).map_err(ControlError::Conflict)?;
     let work = operation.update().cloned().unwrap_or_default();
     let mut warnings = steps::inspect(control, &operation).await?;
+    rollback::require_checkpoint_images(control, &work).await?;
     warnings.extend(rollback::plan_checkpoint(control, &work).await?.1);
     warnings.extend(sharers(&operation));
     Ok((operation, describe(&work, warnings)))

@@ -111,6 +111,19 @@ pub(crate) async fn plan_checkpoint(
     Ok((StackDeployment { content, restores, ..deployment }, accepted.warnings))
 }
 
+/// Fails if an image of an update's checkpoint is neither in the cluster nor in its registry.
+pub(crate) async fn require_checkpoint_images(
+    control: &Control,
+    work: &Update,
+) -> Result<(), ControlError> {
+    let spec = serde_json::from_slice(&work.change.objects).map_err(|_| unreadable())?;
+    require_images(control, &spec).await.map_err(|error| {
+        ControlError::Conflict(format!(
+            "cannot return to the checkpoint: {error}; pull or load that image first; nothing was changed"
+        ))
+    })
+}
+
 async fn plan_objects<'a>(
     control: &'a Control,
     stack: &str,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{
     node::Node,
     service::STACK_LABEL,
@@ -84,7 +84,10 @@ impl Stored {
         match self {
             Self::History { name, format } => history(client, &name, &format).await,
             Self::Rollback { name, with_data: true, yes, wait, .. } => {
-                updates::roll_back(client, &name, yes, wait).await
+                updates::roll_back(client, &name, yes, wait).await?;
+                converge(client, name, wait)
+                    .await
+                    .context("the stack was rolled back, but it is not running")
             }
             Self::Rollback { name, revision, wait, .. } => {
                 let query =
