@@ -85,6 +85,10 @@ impl Manifest {
         if self.volumes.iter().any(|volume| volume.snapshots().count() > 1) { 2 } else { 1 }
     }
 
+    pub(super) fn volume_ids(&self) -> BTreeSet<String> {
+        self.volumes.iter().map(|volume| volume.id.to_string()).collect()
+    }
+
     pub(super) fn snapshots(&self) -> BTreeSet<String> {
         let images = self.images.iter().map(|image| image.snapshot.as_str());
         let volumes = self.volumes.iter().flat_map(SavedVolume::snapshots);

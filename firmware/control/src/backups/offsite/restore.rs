@@ -211,7 +211,9 @@ impl<'a> Reader<'a> {
             (self.request, &self.manifest.volumes);
         if let Some(name) = names.iter().find(|name| !all.iter().any(|saved| saved.name == **name))
         {
-            return Err(ControlError::Missing(format!("the backup has no volume {name}")));
+            return Err(ControlError::Missing(format!(
+                "the backup has no volume {name}: choose another from `bramble offsite ls` with --backup"
+            )));
         }
         let mut requested = Vec::new();
         for SavedVolume { id, name, snapshot, form, .. } in all {

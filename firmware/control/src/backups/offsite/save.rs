@@ -4,8 +4,10 @@ mod volumes;
 
 use std::{sync::Arc, time::Duration};
 
-use bramble_cluster::{ClusterState, NodeId, NodeState, Offsite};
-use bramble_planner::backup::offsite::{Backup, Finished, backups, contents, expired, is_retry};
+use bramble_cluster::{ClusterState, NodeId, NodeState, Offsite, OffsiteSettings};
+use bramble_planner::backup::offsite::{
+    Backup, Finished, Snapshot, backups, contents, expired, is_retry,
+};
 use bramble_storage::backup::offsite::Restic;
 use tokio_util::io::StreamReader;
 
@@ -91,21 +93,43 @@ pub(super) async fn back_up(
         sequence: older.first().map_or(0, |it| it.sequence).saturating_add(1),
         created_at,
         volumes: manifest.volumes.len() as u64,
+        holds: manifest.volume_ids(),
         uses: manifest.snapshots(),
         ..Backup::default()
     };
     let bytes = serde_json::to_vec_pretty(&manifest).map_err(|it| ControlError::internal(&it))?;
     let id = restic.save_file(MANIFEST_FILE, bytes, &backup.tags()).await?.snapshot_id;
 
-    let [manifests, data] = expired(&before, &backup, &offsite.settings);
-    let deleted = async {
-        restic.forget(&manifests, false).await?;
-        restic.forget(&data, true).await
-    };
     let mut finished = finished(id, added_bytes + saved.data_added, manifest);
-    let failure = deleted.await.err();
+    let failure = delete_expired(&restic, before, &backup, &offsite.settings).await.err();
     finished.warnings.extend(failure.map(|error| format!("old backups were not deleted: {error}")));
     Ok(finished)
+}
+
+/// Applies retention to the snapshots that existed `before` the `new` backup.
+async fn delete_expired(
+    restic: &Restic,
+    mut before: Vec<Snapshot>,
+    new: &Backup,
+    settings: &OffsiteSettings,
+) -> Result<(), ControlError> {
+    if settings.append_only {
+        return Ok(());
+    }
+    for mut backup in backups(&before) {
+        // A backup whose manifest cannot be read stays unknown, and is kept.
+        if backup.cluster == new.cluster
+            && backup.has_unknown_volumes()
+            && let Ok(manifest) = Manifest::read(restic, &backup.id).await
+            && let Some(snapshot) = before.iter_mut().find(|snapshot| snapshot.id == backup.id)
+        {
+            backup.holds = manifest.volume_ids();
+            snapshot.tags = backup.tags();
+        }
+    }
+    let [manifests, data] = expired(&before, new, settings);
+    restic.forget(&manifests, false).await?;
+    Ok(restic.forget(&data, true).await?)
 }
 
 fn is_retry_due(control: &Control, offsite: &Offsite) -> bool {

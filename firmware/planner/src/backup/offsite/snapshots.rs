@@ -1,7 +1,8 @@
 //! The backups in a list of restic snapshots, and their retention.
 //!
-//! A backup is the snapshot of a manifest. Its tags name all snapshots that the manifest uses, so
-//! one listing is enough to decide. A snapshot's host is the ID of the cluster that wrote it.
+//! A backup is the snapshot of a manifest. Its tags name all snapshots that the manifest uses and
+//! the volumes that it holds, so one listing is enough to decide. A snapshot's host is the ID of the
+//! cluster that wrote it.
 
 use std::collections::BTreeSet;
 
@@ -34,6 +35,8 @@ pub struct Backup {
     pub created_at: Timestamp,
     /// The number of volumes.
     pub volumes: u64,
+    /// Their IDs. Earlier releases recorded them only in the manifest.
+    pub holds: BTreeSet<String>,
     /// The IDs of its snapshots. Older releases of restic abbreviate them.
     pub uses: BTreeSet<String>,
     /// Whether one of them is missing.
@@ -49,7 +52,14 @@ impl Backup {
             format!("created={}", self.created_at.as_millis()),
             format!("volumes={}", self.volumes),
         ];
-        facts.into_iter().chain(self.uses.iter().map(|id| format!("uses={id}"))).collect()
+        let uses = self.uses.iter().map(|id| format!("uses={id}"));
+        let holds = self.holds.iter().map(|id| format!("holds={id}"));
+        facts.into_iter().chain(uses).chain(holds).collect()
+    }
+
+    /// Whether its tags do not say which volumes it holds.
+    pub fn has_unknown_volumes(&self) -> bool {
+        self.volumes > 0 && self.holds.is_empty()
     }
 
     fn parse(snapshot: &Snapshot, all: &[Snapshot]) -> Option<Self> {
@@ -63,6 +73,7 @@ impl Backup {
             sequence: number("sequence=")?,
             created_at: Timestamp::from_millis(number("created=")?),
             volumes: number("volumes=")?,
+            holds: values("holds=").map(str::to_owned).collect(),
             uses: values("uses=").map(str::to_owned).collect(),
             is_damaged: !values("uses=").all(|id| all.iter().any(|it| it.id.starts_with(id))),
         })
@@ -104,6 +115,8 @@ pub fn select<'a>(all: &'a [Backup], id: &str, cluster: &str) -> Result<&'a Back
 /// The snapshots to delete once `new` is written: first manifests, then data, so that an
 /// interruption leaves no manifest without its data. `before` must be listed before `new` started,
 /// so that a deposed leader cannot delete its successor's work. Other hosts are left alone.
+///
+/// The last backup of a volume stays whole, because a restore also needs its state and images.
 pub fn expired(before: &[Snapshot], new: &Backup, settings: &OffsiteSettings) -> [Vec<String>; 2] {
     if settings.append_only {
         return [Vec::new(), Vec::new()];
@@ -115,7 +128,11 @@ pub fn expired(before: &[Snapshot], new: &Backup, settings: &OffsiteSettings) ->
         let is_weekly = !backup.is_damaged
             && weeks.len() < settings.keep_weekly as usize
             && weeks.insert(backup.week());
-        if count < settings.keep || is_weekly {
+        let is_last = backup.has_unknown_volumes()
+            || backup.holds.iter().any(|volume| {
+                kept.iter().all(|newer| newer.is_damaged || !newer.holds.contains(volume))
+            });
+        if count < settings.keep || is_weekly || is_last {
             count += u32::from(!backup.is_damaged);
             kept.push(backup);
         } else {

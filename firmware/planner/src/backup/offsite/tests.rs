@@ -30,12 +30,24 @@ fn data(id: &str, host: &str) -> Snapshot {
 
 /// Adds a backup with its own data and a shared image, and applies retention.
 fn back_up(all: &mut Vec<Snapshot>, cluster: &str, day: u32, settings: &OffsiteSettings) {
+    back_up_volumes(all, cluster, day, settings, &["data"]);
+}
+
+fn back_up_volumes(
+    all: &mut Vec<Snapshot>,
+    cluster: &str,
+    day: u32,
+    settings: &OffsiteSettings,
+    volumes: &[&str],
+) {
     let sequence = backups(all).first().map_or(1, |it| it.sequence + 1);
     let (own, image) = (format!("data{sequence:03}"), format!("image-{cluster}"));
     let backup = Backup {
         cluster: cluster.to_owned(),
         sequence,
         created_at: Timestamp::default() + DAY * day,
+        volumes: volumes.len() as u64,
+        holds: volumes.iter().map(ToString::to_string).collect(),
         uses: [own.clone(), image.clone()].into(),
         ..Backup::default()
     };
@@ -89,6 +101,31 @@ fn retention_keeps_weekly_backups_and_does_not_count_damaged_ones() {
     assert_eq!(sequences(&all), [31, 30, 29]);
     back_up(&mut all, "a", 32, &OffsiteSettings { append_only: true, ..settings() });
     assert_eq!(sequences(&all), [32, 31, 30, 29]);
+}
+
+#[test]
+fn the_last_intact_backup_of_a_removed_volume_never_expires() {
+    let mut all = Vec::new();
+    let both = ["data", "wedding"];
+    (1..=3).for_each(|day| back_up_volumes(&mut all, "a", day, &settings(), &both));
+    let mut damaged = all.clone();
+    (4..=9).for_each(|day| back_up(&mut all, "a", day, &settings()));
+    assert_eq!(sequences(&all), [9, 8, 3]);
+    back_up_volumes(&mut all, "a", 10, &settings(), &both);
+    assert_eq!(sequences(&all), [10, 9]);
+
+    damaged.retain(|snapshot| !snapshot.id.starts_with("data003"));
+    (4..=9).for_each(|day| back_up(&mut damaged, "a", day, &settings()));
+    assert_eq!(sequences(&damaged), [9, 8, 3, 2]);
+}
+
+#[test]
+fn a_backup_with_unknown_volumes_does_not_expire() {
+    let mut all = Vec::new();
+    back_up(&mut all, "a", 1, &settings());
+    all.last_mut().unwrap().tags.retain(|tag| !tag.starts_with("holds="));
+    (2..=5).for_each(|day| back_up(&mut all, "a", day, &settings()));
+    assert_eq!(sequences(&all), [5, 4, 1]);
 }
 
 #[test]
