@@ -11,6 +11,7 @@ use bramble_cluster::{
     BackupTarget, ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState,
     is_within,
 };
+use bramble_planner::disks::unconfirmed_node;
 use bramble_storage::disks::{BOOT_DISK, DiskError};
 use futures_util::future::join_all;
 use hyper::StatusCode;
@@ -43,9 +44,7 @@ pub struct Trial {
 
 /// Lists the disks and shares, and the devices of all nodes.
 pub async fn list(control: &Control) -> DiskList {
-    let query = async |node| Some((node, of_node(control, node).await.ok()?));
-    let mut nodes = Vec::from_iter(join_all(ready(control).map(query)).await.into_iter().flatten());
-    nodes.sort_by(|(_, one), (_, other)| one.node.cmp(&other.node));
+    let nodes = of_responding_nodes(control).await;
     let state = control.cluster.state();
     let disks =
         state.disks().iter().map(|(name, disk)| describe(&state, name, disk, &nodes)).collect();
@@ -144,7 +143,15 @@ pub async fn remove(control: &Control, name: String) -> Result<(), ControlError>
     if let Some(target) = bramble_planner::backup::targets(&state).into_iter().find(is_on_it) {
         return refuse(format!("receives scheduled backups: change the target {target} first"));
     }
-    for NodeDisks { node, mounts, data, .. } in list(control).await.nodes {
+    let nodes = of_responding_nodes(control).await;
+    let responded = Vec::from_iter(nodes.iter().map(|(id, _)| *id));
+    if let Some(id) = unconfirmed_node(&state, disk, &responded) {
+        return refuse(format!(
+            "may be in use on {}, which did not respond: try again, or run `docker node rm --force {id}` first if that node will not return",
+            state.hostname(id)
+        ));
+    }
+    for (_, NodeDisks { node, mounts, data, .. }) in nodes {
         if data.is_some_and(|data| data.uuid == disk.source) {
             return refuse(format!(
                 "holds the data of {node}: run `bramble disk move-data {node} --to-boot-disk` first"
@@ -215,6 +222,13 @@ async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, Co
 
 fn ready(control: &Control) -> impl Iterator<Item = NodeId> {
     peer::others(control).into_iter().chain([control.cluster.node])
+}
+
+async fn of_responding_nodes(control: &Control) -> Vec<(NodeId, NodeDisks)> {
+    let query = async |node| Some((node, of_node(control, node).await.ok()?));
+    let mut nodes = Vec::from_iter(join_all(ready(control).map(query)).await.into_iter().flatten());
+    nodes.sort_by(|(_, one), (_, other)| one.node.cmp(&other.node));
+    nodes
 }
 
 async fn of_node(control: &Control, node: NodeId) -> Result<NodeDisks, ControlError> {

@@ -1,6 +1,8 @@
-//! Plans a node's next step for one of its disks or shares.
+//! Plans a node's next step for one of its disks or shares, and the checks before a removal.
 
 use std::time::Duration;
+
+use bramble_cluster::{ClusterState, DiskSpec, NodeId, NodeState};
 
 /// The pause after a first failure, which doubles up to [`RETRY_MAX`].
 const RETRY: Duration = Duration::from_secs(2);
@@ -78,15 +80,50 @@ impl Memory {
     }
 }
 
+/// A node that has not `responded`, but must confirm that a disk is unused before it is removed. A
+/// share never holds a node's data, so it does not wait for nodes that are down.
+pub fn unconfirmed_node(
+    state: &ClusterState,
+    disk: &DiskSpec,
+    responded: &[NodeId],
+) -> Option<NodeId> {
+    let required = state.task_nodes().filter(|node| {
+        !node.has_left
+            && disk.belongs_on(node.id, &node.description.hostname)
+            && (disk.node.is_some() || node.status.state == NodeState::Ready)
+    });
+    required.map(|node| node.id).find(|node| !responded.contains(node))
+}
+
 #[cfg(test)]
 mod tests {
+    use bramble_cluster::Command;
+
     use super::*;
+    use crate::world::{World, id};
 
     /// The seconds at which a step is taken in this unchanging state.
     fn times(observed: Observed, seconds: u64) -> Vec<u64> {
         let mut memory = Memory::default();
         let at = |second| Observed { now: Duration::from_secs(second), ..observed };
         (0..seconds).filter(|second| memory.next_step(&at(*second)).is_some()).collect()
+    }
+
+    #[test]
+    fn a_disk_is_removed_only_if_its_node_responds_or_was_removed() {
+        let mut world = World::new(3);
+        let share = DiskSpec::default();
+        let disk = DiskSpec { node: Some((id(2), "pi-2".to_owned())), ..DiskSpec::default() };
+        let others = [id(1), id(3)];
+        assert_eq!(unconfirmed_node(&world.state, &disk, &[id(2)]), None);
+        assert_eq!(unconfirmed_node(&world.state, &disk, &others), Some(id(2)));
+        assert_eq!(unconfirmed_node(&world.state, &share, &others), Some(id(2)));
+        world.fail_node(2);
+        world.run_for(Duration::from_secs(8));
+        assert_eq!(unconfirmed_node(&world.state, &disk, &others), Some(id(2)));
+        assert_eq!(unconfirmed_node(&world.state, &share, &others), None);
+        world.apply(vec![Command::RemoveNode { id: id(2), is_forced: true }]);
+        assert_eq!(unconfirmed_node(&world.state, &disk, &others), None);
     }
 
     #[test]
