@@ -4,10 +4,12 @@ mod acme;
 mod attached_containers;
 mod authority;
 mod clock;
+mod conflicts;
 mod credentials;
 mod disks;
 mod images;
 mod ingress;
+mod intent;
 mod networks;
 mod node_names;
 mod nodes;
@@ -61,7 +63,7 @@ impl ClusterState {
 
     #[expect(clippy::too_many_lines, reason = "dispatches every command")]
     fn apply_command(&mut self, command: &Command, stamp: Stamp) -> Outcome {
-        self.check_unlocked(command)?;
+        self.check_admissible(command)?;
         match command {
             Command::Bootstrap { cluster, node } => self.bootstrap(cluster, node, stamp),
             Command::AdmitNode(admission) => self.admit_node(admission, stamp),
@@ -168,6 +170,7 @@ impl ClusterState {
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::Protection(command) => self.apply_protection(command, stamp),
             Command::Notification(command) => self.apply_notification(command),
+            Command::ConflictTable => Ok(Applied::Unchanged),
             Command::Disk(command) => self.apply_disk(command, stamp),
             Command::SetUpdateSettings(name, settings) => self.set_update_settings(name, settings),
             Command::SetRegistryLogin { registry, credentials, replaces } => {

@@ -423,6 +423,9 @@ pub enum Command {
     RenameNode(NodeId, String),
     /// Changes notifications. See [`crate::Feature::Notifications`].
     Notification(Box<NotificationCommand>),
+    /// Changes nothing and is never proposed. A node whose schema has it announces
+    /// [`crate::Feature::ConflictTable`].
+    ConflictTable,
 }
 
 /// A node to admit.

@@ -67,6 +67,8 @@ pub enum Feature {
     Notifications,
     /// Typed reasons in the status of tasks and rolling updates.
     StatusReasons,
+    /// The conflict table, as a part of `apply`.
+    ConflictTable,
 }
 
 /// A member's release lacks a feature.
@@ -110,6 +112,7 @@ impl Feature {
                 error: String::new(),
                 reason: Some(StatusReason::Unhealthy),
             },
+            Self::ConflictTable => Command::ConflictTable,
             Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
             Self::Settings => {
                 let settings = crate::settings::Settings([Default::default()].into());
@@ -177,6 +180,7 @@ impl fmt::Display for Feature {
             Self::FirstPassword => "passwords from Raspberry Pi Imager",
             Self::Notifications => "notifications",
             Self::StatusReasons => "status reasons",
+            Self::ConflictTable => "the conflict table",
             Self::NodeNames => "renaming and rejecting nodes",
             Self::Settings => "cluster settings",
             Self::LocalCa => "the local CA",

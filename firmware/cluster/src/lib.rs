@@ -45,6 +45,7 @@ pub mod operation;
 pub mod snapshot;
 pub mod validate;
 
+mod activity;
 mod admin;
 mod apply;
 mod assignment;
@@ -109,6 +110,7 @@ mod volume;
 mod volume_queries;
 mod witness;
 
+pub use activity::{Activity, ActivityScope};
 pub use admin::{DASHBOARD_PORT, FIRST_VISIT_WINDOW, PasswordHash};
 pub use assignment::{
     AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Gate, Generation,

@@ -10,7 +10,7 @@ use bramble_cluster::{
     Availability, Command, DRAINED_LABEL, Feature, NodeId, NodeState, OsRollout, OsRolloutCommand,
     OsRolloutState, Role, Timestamp, Version, chain,
 };
-use bramble_planner::os_update::{Driver, Node, System};
+use bramble_planner::os_update::{Driver, Node, System, conflict};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
@@ -172,6 +172,7 @@ impl OsRollouts<'_> {
                 has_tasks: state.running_on(node.id) > 0,
                 system: is_witness.then(System::default),
                 degraded_volume: state.volume_depending_on(node.id).map(|it| it.copy.name.clone()),
+                conflict: conflict(&state, node.id),
                 ..Node::default()
             });
         }

@@ -8,7 +8,9 @@ mod driver;
 
 use std::time::Duration;
 
-use bramble_cluster::{NodeId, OsRollout, OsRolloutState, OsStep};
+use bramble_cluster::{
+    Activity, ActivityScope, ClusterState, NodeId, OsRollout, OsRolloutState, OsStep,
+};
 
 pub use self::driver::Driver;
 
@@ -40,6 +42,8 @@ pub struct Node {
     pub has_tasks: bool,
     /// A replicated volume with a copy on it that lacks redundancy or is changing its primary.
     pub degraded_volume: Option<String>,
+    /// The result of [`conflict`].
+    pub conflict: Option<String>,
     /// Its OS status; `None` while it does not respond.
     pub system: Option<System>,
     /// How long the other fields have been unchanged. The [`Driver`] sets this.
@@ -63,6 +67,12 @@ pub struct System {
 
 /// A step and its reason.
 pub type Decision = (OsStep, String);
+
+/// Describes the activity that a drain or reboot of a node would disturb.
+pub fn conflict(state: &ClusterState, node: NodeId) -> Option<String> {
+    let checked = state.check_start(Activity::OsUpdate, &ActivityScope::of_node(node));
+    checked.err().map(|conflict| conflict.to_string())
+}
 
 /// The next step of an active rollout. `nodes` are all members, not only those to be updated.
 /// While updates are held, the current node is completed and no other is started.
@@ -106,6 +116,9 @@ pub fn next_step(rollout: &OsRollout, nodes: &[Node], is_held: bool) -> Decision
     if let Some(reason) = quorum_loss(nodes, node) {
         return (OsStep::Stop, reason);
     }
+    if let Some(conflict) = &node.conflict {
+        return (OsStep::Wait, format!("the rollout waits while {conflict}"));
+    }
     if nodes.len() == 1 {
         let reason = format!("{name} is the only node: its tasks stop while it reboots");
         return (OsStep::Try(node.id), reason);
@@ -139,6 +152,13 @@ fn continue_with(rollout: &OsRollout, nodes: &[Node], node: &Node) -> Decision {
     }
     if !node.has_staged(target) {
         return (restore, format!("{name} does not have {target} staged and accepts tasks again"));
+    }
+    if let Some(conflict) = &node.conflict {
+        // The activity may need tasks on this node, so the node does not stay drained for it.
+        return match rollout.current.is_some_and(|current| current.is_rebooting) {
+            true => (OsStep::Wait, format!("the rollout waits while {conflict}")),
+            false => (restore, format!("{name} accepts tasks again while {conflict}")),
+        };
     }
     if let Some(wait) = node.wait_for_redundancy().filter(|_| nodes.len() > 1) {
         // The drained node may now have the only copy on which a service can run.

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Command, Kind, OperationId, Outcome, Rejection, Service, ServiceId,
-    ServiceSpec, Slot, Volume, VolumeCommand, VolumeId, VolumeState, limits,
+    Applied, ClusterState, Kind, OperationId, Outcome, Rejection, Service, ServiceId, ServiceSpec,
+    Slot, Volume, VolumeCommand, VolumeState,
+    activity::locked_by,
+    limits,
     operation::{
         Operation, OperationCommand, OperationStep, PartAction, Phase, Restore, RestorePart, Work,
     },
@@ -33,49 +35,6 @@ impl ClusterState {
             }
         }
         self.update_holds(stamp)
-    }
-
-    /// Refuses a command that would change an application while an operation locks it.
-    pub(super) fn check_unlocked(&self, command: &Command) -> Result<(), Rejection> {
-        if self.locking_operations().next().is_none() {
-            return Ok(());
-        }
-        let volume = |id: &VolumeId| {
-            let volume = self.volumes.get(*id).filter(|volume| !volume.is_new());
-            volume.map_or(Ok(()), |volume| self.check_volume_unlocked(&volume.copy.name))
-        };
-        let service = |id: &ServiceId| {
-            self.service(*id)
-                .map_or(Ok(()), |service| self.check_service_unlocked(*id, &service.spec))
-        };
-        match command {
-            // The leader starts a scheduled job by updating it.
-            Command::UpdateService { spec, .. } if spec.mode.is_job() => Ok(()),
-            Command::CreateService { id, spec } | Command::UpdateService { id, spec, .. } => {
-                service(id).and_then(|()| self.check_service_unlocked(*id, spec))
-            }
-            Command::RemoveService { id } => service(id),
-            Command::RollbackService { id, .. }
-                if self.service(*id).is_some_and(|service| service.is_gated) =>
-            {
-                service(id)
-            }
-            Command::SetStackStopped { name, .. } => self.check_stack_unlocked(name),
-            Command::DeployStack(deployment) => {
-                self.check_stack_unlocked(&deployment.name)?;
-                let mut services = deployment.services.iter();
-                services.try_for_each(|(id, spec)| self.check_service_unlocked(*id, spec))
-            }
-            Command::Volume(
-                VolumeCommand::Remove { id, .. }
-                | VolumeCommand::Use { id, .. }
-                | VolumeCommand::Discard { id },
-            ) => volume(id),
-            Command::Volume(VolumeCommand::StartMigration { ids, .. }) => {
-                ids.iter().try_for_each(volume)
-            }
-            _ => Ok(()),
-        }
     }
 
     /// Fails while an operation locks a stack.
@@ -328,12 +287,5 @@ fn fail(operation: &mut Operation, error: &str) {
 }
 
 fn unlocked(kind: Kind, name: &str, holder: Option<&Operation>) -> Result<(), Rejection> {
-    let Some(operation) = holder else { return Ok(()) };
-    let article = if operation.kind().starts_with('u') { "an" } else { "a" };
-    let users = format!(
-        "{article} {}: follow it with `bramble operation wait {:.12}`, or cancel it",
-        operation.kind(),
-        operation.batch
-    );
-    Err(Rejection::InUse { kind, name: name.to_owned(), users })
+    holder.map_or(Ok(()), |operation| Err(locked_by(operation, kind, name)))
 }

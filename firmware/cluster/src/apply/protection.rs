@@ -64,7 +64,6 @@ impl ClusterState {
         policy: &StackPolicy,
         stamp: Stamp,
     ) -> Result<(), Rejection> {
-        self.check_stack_unlocked(stack)?;
         policy.backup.validate()?;
         self.protection_mut().stacks.insert(stack.to_owned(), policy.clone());
         if self.protection_mut().stacks.len() > limits::SERVICES {
@@ -81,7 +80,6 @@ impl ClusterState {
     }
 
     fn unprotect(&mut self, stack: &str, stamp: Stamp) -> Result<(), Rejection> {
-        self.check_stack_unlocked(stack)?;
         if self.protection_mut().stacks.remove(stack).is_none() {
             return Err(Rejection::invalid(format!("stack {stack}"), "it is not protected"));
         }
@@ -114,7 +112,7 @@ impl ClusterState {
         }
     }
 
-    fn volumes_of(&self, stack: &str) -> Vec<VolumeId> {
+    pub(super) fn volumes_of(&self, stack: &str) -> Vec<VolumeId> {
         let own = self.volumes.all().values().filter(|volume| {
             self.services_using(volume).iter().any(|user| user.spec.stack() == Some(stack))
         });

@@ -31,7 +31,7 @@ pub(super) async fn capture<T, F: Future<Output = Result<T, ControlError>>>(
         tokio::select! {
             biased;
             _ = states.wait_for(|state| group.is_locked(state) || !group.is_unchanged(planned, state)) => {
-                let message = "the application is being deployed, moved or restored";
+                let message = "the application is being deployed, moved, converted or restored";
                 Err(ControlError::Conflict(message.to_owned()))
             }
             () = barrier.passed() => Ok(()),

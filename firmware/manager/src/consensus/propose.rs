@@ -206,7 +206,13 @@ impl Consensus {
         &self,
         commands: Vec<Command>,
     ) -> Result<Vec<Outcome>, Refusal> {
-        let refusals = outdated::refusals(&self.inner.state.borrow(), &commands);
+        let mut refusals = outdated::refusals(&self.inner.state.borrow(), &commands);
+        // `apply` cannot refuse a conflict while a member runs a release that would accept it.
+        for (index, command) in commands.iter().enumerate() {
+            if let Err(conflict) = self.inner.state.borrow().check_conflicts(command) {
+                refusals.entry(index).or_insert(conflict);
+            }
+        }
         if refusals.is_empty() {
             return self.propose_supported(commands).await;
         }

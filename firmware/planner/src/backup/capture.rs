@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_RESTORE_LABEL,
-    BACKUP_TARGET_LABEL, BackupTarget, ClusterState, DataSource, Labels, NodeId, Service, Slot,
-    Timestamp, Volume, VolumeId,
+    Activity, ActivityScope, BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL,
+    BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BackupTarget, ClusterState, DataSource, Labels,
+    NodeId, Service, Slot, Timestamp, Volume, VolumeId,
 };
 
 use super::offsite::current_volume;
@@ -43,11 +43,11 @@ impl Group<'_> {
         nodes
     }
 
-    /// Whether an operation, such as a restore, is changing the data.
+    /// Whether a backup must wait for another activity, such as a restore or a conversion.
     pub fn is_locked(&self, state: &ClusterState) -> bool {
-        let mut names = self.volumes.iter().map(|volume| &volume.copy.name);
+        let scope = ActivityScope::of_volumes(self.volumes.iter().copied());
         self.stacks.iter().any(|stack| state.operation_on(stack).is_some())
-            || names.any(|name| state.operation_on_volume(name).is_some())
+            || state.check_start(Activity::Backup, &scope).is_err()
     }
 
     /// Whether the volumes are still in place, and their services still run the same tasks.

@@ -17,7 +17,7 @@ use super::capture::{Group, dumped_names, groups, has_data, is_covered, stack_gr
 pub const SERVICE_KEY: &str = "service";
 /// The entry that is equal for the volumes of one application.
 pub const GROUP_KEY: &str = "group";
-/// The entry that is present while an operation locks the application.
+/// The entry that is present while the application's backups wait for another activity.
 pub const LOCKED_KEY: &str = "locked";
 /// The entry behind [`scheduled_stacks`].
 const STACKS_KEY: &str = "stacks";

@@ -104,6 +104,7 @@ impl Simulation {
                 has_drained_label: node.spec.labels.contains_key(DRAINED_LABEL),
                 has_tasks: self.world.state.running_on(node.id) > 0,
                 degraded_volume: None,
+                conflict: None,
                 system: (machine.unreachable_ticks == 0).then(|| machine.system.clone()),
                 unchanged_for: Duration::ZERO,
             }

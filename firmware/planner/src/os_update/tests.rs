@@ -121,6 +121,18 @@ fn another_update_or_the_removal_of_the_current_node_stops_the_rollout() {
 }
 
 #[test]
+fn a_busy_node_is_awaited_without_a_timeout_and_does_not_stay_drained() {
+    let (rollout, mut nodes) = cluster(4);
+    nodes[3].conflict = Some("it is busy".to_owned());
+    nodes[3].unchanged_for = Duration::from_secs(10_000);
+    let wait = decision(OsStep::Wait, "the rollout waits while it is busy");
+    assert_eq!(next_step(&rollout, &nodes, false), wait);
+    assert_eq!(next_step(&rollout, &nodes[3..], false), wait);
+    nodes[3].has_drained_label = true;
+    assert_eq!(next_step(&rollout, &nodes, false).0, OsStep::Restore(nodes[3].id));
+}
+
+#[test]
 fn a_node_is_neither_drained_nor_rebooted_while_its_volume_lacks_redundancy() {
     let (rollout, mut nodes) = cluster(4);
     let wait = decision(OsStep::Wait, "pi-4 waits until volume data has two copies in sync");

@@ -11,7 +11,7 @@ use std::{
 use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupRule};
 use bramble_containers::{BackupRecord, now};
 use bramble_planner::{
-    backup::{is_overdue, record_attempt},
+    backup::{LOCKED_KEY, is_overdue, record_attempt},
     problems::Warning,
 };
 use tokio::{task::JoinHandle, time::sleep};
@@ -134,7 +134,9 @@ impl Backups {
 
     async fn attempt(&self, source: &Source, rule: &BackupRule) -> Result<(String, u64)> {
         let stored = Box::pin(self.back_up_group(vec![source.clone()], &rule.target, None)).await;
-        if let Err(error) = &stored {
+        if let Err(error) = &stored
+            && !self.is_postponed(&source.name).await
+        {
             self.record(source, rule, Err(error.clone())).await;
         }
         let StoredBackup { name, bytes } = &stored?[&source.id];
@@ -142,6 +144,12 @@ impl Backups {
             Some(missing_dump) => Err(BackupError::Conflict(missing_dump)),
             None => Ok((rule.target.join(name), *bytes)),
         }
+    }
+
+    /// Whether another activity has taken a volume, so that its backup stays due without a warning.
+    async fn is_postponed(&self, name: &str) -> bool {
+        let _ = self.refresh_rules().await;
+        self.state.saved().rules.get(name).is_some_and(|rule| rule.contains_key(LOCKED_KEY))
     }
 
     /// Warns without a retry, because each retry would expire an older archive.

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, DataSource, ReplicationCommand, ReplicationPhase, Service, ServiceId, Volume,
-    VolumeId,
+    Activity, ActivityScope, ClusterState, DataSource, ReplicationCommand, ReplicationPhase,
+    Service, ServiceId, Volume, VolumeId,
 };
 
 /// The conversions and enlargements that are due. One that failed is repeated only after its
@@ -88,6 +88,9 @@ fn is_due(state: &ClusterState, volume: &Volume, size: u64) -> bool {
             volume.is_usable()
                 && state.volume_outage(volume).is_none()
                 && state.conversion_obstacle(volume).is_none()
+                && state
+                    .check_start(Activity::Conversion, &ActivityScope::of_volumes([volume]))
+                    .is_ok()
         }
     }
 }

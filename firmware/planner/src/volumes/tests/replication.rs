@@ -1,5 +1,6 @@
 //! The leader's planning, with nodes that act on the record instantly.
 
+mod activities;
 mod damage;
 mod protection;
 

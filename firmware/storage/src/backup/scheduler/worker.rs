@@ -63,10 +63,13 @@ impl Backups {
                 Ok(true) => self.update_stack(stack, rule, Ok(())).await,
                 Ok(false) => return false,
                 Err(error) => {
+                    // A backup that gave way to another activity is postponed, and has not failed.
+                    let _ = self.refresh_rules().await;
+                    if self.members(stack).await.is_empty() {
+                        return false;
+                    }
                     tracing::warn!(stack, %error, "stack backup failed");
                     self.update_stack(stack, rule, Err(error.to_string())).await;
-                    // An operation may have caused the failure, and then locks the volumes.
-                    let _ = self.refresh_rules().await;
                 }
             }
         }
