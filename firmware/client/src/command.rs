@@ -46,6 +46,8 @@ mod task;
 mod text_file;
 mod top;
 mod transfer;
+mod trash;
+mod undo;
 #[cfg(not(target_os = "linux"))]
 mod unsupported;
 mod values;
@@ -147,6 +149,8 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
+    /// List and restore replaced or deleted data
+    Trash(trash::Trash),
     /// Manage disks and network shares
     #[command(subcommand)]
     Disk(disk::Disk),
@@ -237,6 +241,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Network(subcommand) => subcommand.run(&client).await,
             Command::Ingress(subcommand) => subcommand.run(&client).await,
             Command::Volume(subcommand) => subcommand.run(&client).await,
+            Command::Trash(subcommand) => subcommand.run(&client).await,
             Command::Operation(subcommand) => subcommand.run(&client).await,
             Command::Disk(subcommand) => subcommand.run(&client).await,
             Command::Protection(subcommand) => subcommand.run(&client).await,
@@ -352,6 +357,10 @@ mod tests {
             "volume restore db db.dump.gz",
             "volume cp db:/dump.sql .",
             "volume move db pi-2",
+            "volume files rm -r --permanent db:/cache",
+            "trash",
+            "trash ls shop -q",
+            "trash restore --data-only --partial --detach 0123",
             "volume replicate db --size 4g --detach",
             "volume promote db --node pi-2 --accept-loss",
             "volume cp films: pi-2/films:",

@@ -21,6 +21,7 @@ use super::{
     human::{ago, short_id},
     output::{ListFormat, Table},
     prompt::typed,
+    undo,
 };
 use crate::api::{ApiError, Client, Query, is_not_found, json_body};
 
@@ -111,7 +112,7 @@ pub(super) async fn follow(client: &Client, id: &str) -> Result<()> {
     succeeded(Follower::of(client, id).wait().await?)
 }
 
-/// [`follow`], but `is_quiet` prints only warnings.
+/// [`follow`], but `is_quiet` prints only warnings and undo advice.
 pub(super) async fn follow_unless_quiet(client: &Client, id: &str, is_quiet: bool) -> Result<()> {
     succeeded(Follower { is_quiet, ..Follower::of(client, id) }.wait().await?)
 }
@@ -163,8 +164,20 @@ impl<'a> Follower<'a> {
     pub(super) async fn start(&mut self, path: &str, request: &impl Serialize) -> Result<()> {
         let client = self.client;
         self.during(client.send(Method::POST, path, &Query::new(), json_body(request)?)).await?;
+        self.finish().await
+    }
+
+    /// Follows an operation that has started to its end. Fails unless it has succeeded.
+    pub(super) async fn finish(&mut self) -> Result<()> {
         self.exists = true;
         succeeded(self.wait().await?)
+    }
+
+    /// Prints the command that restores a trash entry, unless the operation's progress had it.
+    pub(super) fn advise(&self, entry: Option<&str>) {
+        undo::advise(entry.filter(|entry| {
+            !self.printed.iter().any(|line| undo::is_advice(line) && line.contains(*entry))
+        }));
     }
 
     /// Awaits a request that responds once its operation has started. The result is `None` if the
@@ -216,8 +229,8 @@ impl<'a> Follower<'a> {
         let status: OperationStatus = self.client.get(&path, &Query::new()).await?;
         self.exists = true;
         for line in status.progress.iter().chain(&status.activity) {
-            if self.printed.insert(line.clone()) && (!self.is_quiet || line.starts_with("warning"))
-            {
+            let is_essential = line.starts_with("warning") || undo::is_advice(line);
+            if self.printed.insert(line.clone()) && (!self.is_quiet || is_essential) {
                 eprintln!("{line}");
             }
         }

@@ -19,6 +19,7 @@ use bramble_api_types::{
 use clap::{Args, Subcommand};
 use hyper::body::Incoming;
 
+pub(super) use self::files::{cat_trashed, list_trashed};
 use self::lookup::VolumeRef;
 use super::{
     output::{InspectFormat, ListFormat, print, print_objects, warn},

@@ -21,7 +21,7 @@ const ROOT: &[Group] = &[
         "Applications",
         &["service", "task", "ingress", "network", "secret", "config", "image", "registry"],
     ),
-    ("Storage and backups", &["volume", "disk", "protection", "offsite", "operation"]),
+    ("Storage and backups", &["volume", "trash", "disk", "protection", "offsite", "operation"]),
     ("Administration", &["node", "cluster", "settings", "notify", "os"]),
     ("Diagnostics", &["doctor", "hardware", "rehearse", "info", "version"]),
     ("Installation", &["flash", "card", "daemon", "witness"]),

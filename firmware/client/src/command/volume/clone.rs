@@ -8,10 +8,13 @@ use anyhow::{Result, bail, ensure};
 use bramble_api_types::volume::FileInVolume;
 use clap::Args;
 use http_body_util::BodyExt;
-use hyper::Method;
+use hyper::{Method, Response, body::Incoming};
 
 use super::lookup::{self, VolumeRef};
-use crate::api::{Body, Client, Query, is_not_found};
+use crate::{
+    api::{Body, Client, Query, is_not_found},
+    command::undo,
+};
 
 /// Copy all files of a volume to another volume.
 #[derive(Debug, Args)]
@@ -46,15 +49,16 @@ impl CloneVolume {
             ensure!(self.overwrite, "volume {name} exists: use --overwrite to replace its files");
             VolumeRef::of(lookup::choose(&existing)?)
         };
-        if let Some(path) = &self.to_path {
-            self.copy_to_path(client, &source, &destination, path).await?;
+        let response = if let Some(path) = &self.to_path {
+            self.copy_to_path(client, &source, &destination, path).await?
         } else {
             ensure!(source != destination, "cannot replace volume {name} with its own files");
             let archive = download(client, &source, self.contents(&source)).await?;
             let query = destination.query().with_flag("stop", self.overwrite);
-            client.send(Method::POST, &destination.path("/restore"), &query, archive).await?;
-        }
+            client.send(Method::POST, &destination.path("/restore"), &query, archive).await?
+        };
         eprintln!("copied {} to {name} on {}", source.volume, destination.hostname);
+        undo::advise(undo::entry_of(&response).as_deref());
         Ok(())
     }
 
@@ -72,7 +76,7 @@ impl CloneVolume {
         source: &VolumeRef,
         destination: &VolumeRef,
         path: &str,
-    ) -> Result<()> {
+    ) -> Result<Response<Incoming>> {
         let from = self.from_path.as_deref().unwrap_or_default();
         if source == destination && Path::new(path).starts_with(from) {
             bail!(
@@ -88,7 +92,7 @@ impl CloneVolume {
         let request = source.query().with("path", format!("/{from}")).with("name", path);
         let archive = download(client, source, request).await?;
         let query = destination.query().with("path", "/");
-        client.send(Method::PUT, &destination.path("/archive"), &query, archive).await.map(drop)
+        client.send(Method::PUT, &destination.path("/archive"), &query, archive).await
     }
 }
 

@@ -18,6 +18,7 @@ use crate::{
     command::{
         output::warn,
         transfer::{check_output, save},
+        undo,
     },
 };
 
@@ -122,12 +123,14 @@ impl Copy {
                     let archive = read(client, &source, name.as_deref()).await?;
                     client.send(Method::PUT, &to, &query, archive).await?
                 };
+                let entry = undo::entry_of(&response);
                 if let Ok(SavedFile { warnings, .. }) =
                     serde_json::from_slice(&collect(response).await?)
                 {
                     warn(&warnings);
                 }
                 eprintln!("copied to volume {volume} on {}", volume_ref.hostname);
+                undo::advise(entry.as_deref());
                 Ok(())
             }
         }

@@ -6,7 +6,10 @@ mod remote;
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
-use bramble_api_types::files::{FileEntry, FileKind, FilePage, PAGE_ENTRIES_MAX, RestoredFiles};
+use bramble_api_types::{
+    files::{FileEntry, FileKind, FilePage, PAGE_ENTRIES_MAX, RestoredFiles},
+    trash::TrashItem,
+};
 use clap::Subcommand;
 use hyper::{Method, StatusCode};
 
@@ -17,6 +20,7 @@ use crate::{
         human::{ago, decimal_size},
         output::{ListFormat, Table, warn},
         transfer::save,
+        undo,
     },
 };
 
@@ -52,7 +56,7 @@ pub enum Files {
         /// New path from the volume's root, which must not exist
         new_path: String,
     },
-    /// Delete a file or directory
+    /// Move a file or directory to the trash
     #[command(alias = "remove")]
     Rm {
         #[command(flatten)]
@@ -60,6 +64,9 @@ pub enum Files {
         /// Delete a directory with its contents
         #[arg(short, long)]
         recursive: bool,
+        /// Bypass the trash and free the space at once; this cannot be undone
+        #[arg(long)]
+        permanent: bool,
     },
     /// Set the owner of a volume, directory or file
     Chown {
@@ -80,7 +87,7 @@ pub enum Files {
         /// Restore to another path in the volume
         #[arg(long, value_name = "PATH")]
         to: Option<String>,
-        /// Replace files that differ from the backup
+        /// Replace files that differ from the backup; they go to the trash
         #[arg(long)]
         overwrite: bool,
         /// Restore only the files that are missing
@@ -95,11 +102,7 @@ impl Files {
             Self::Ls { file, backup, format } => {
                 list(client, &file.find_in(client, &backup).await?, &format).await
             }
-            Self::Cat { file, backup } => {
-                let file = file.find_in(client, &backup).await?.or_single_file(client).await?;
-                save(client.open(&file.route("/content"), &file.query()).await?, Path::new("-"))
-                    .await
-            }
+            Self::Cat { file, backup } => cat(client, file.find_in(client, &backup).await?).await,
             Self::Edit(file) => {
                 edit::edit(client, &file.find(client).await?.or_single_file(client).await?).await
             }
@@ -112,8 +115,8 @@ impl Files {
                 let file = file.find(client).await?;
                 client.trigger(&file.route("/rename"), &file.query().with("to", to)).await.map(drop)
             }
-            Self::Rm { file, recursive } => {
-                remove(client, &file.find(client).await?, recursive).await
+            Self::Rm { file, recursive, permanent } => {
+                remove(client, &file.find(client).await?, recursive, permanent).await
             }
             Self::Chown { owner, file, recursive } => {
                 let file = file.find(client).await?;
@@ -130,6 +133,30 @@ impl Files {
             }
         }
     }
+}
+
+/// Lists a directory in an item of the trash.
+pub(in crate::command) async fn list_trashed(
+    client: &Client,
+    item: &TrashItem,
+    path: &str,
+    format: &ListFormat,
+) -> Result<()> {
+    list(client, &Remote::in_trash(item, path), format).await
+}
+
+/// Prints a file in an item of the trash.
+pub(in crate::command) async fn cat_trashed(
+    client: &Client,
+    item: &TrashItem,
+    path: &str,
+) -> Result<()> {
+    cat(client, Remote::in_trash(item, path)).await
+}
+
+async fn cat(client: &Client, file: Remote) -> Result<()> {
+    let file = file.or_single_file(client).await?;
+    save(client.open(&file.route("/content"), &file.query()).await?, Path::new("-")).await
 }
 
 async fn list(client: &Client, directory: &Remote, format: &ListFormat) -> Result<()> {
@@ -172,9 +199,22 @@ async fn list(client: &Client, directory: &Remote, format: &ListFormat) -> Resul
     table.print(format)
 }
 
-async fn remove(client: &Client, file: &Remote, is_recursive: bool) -> Result<()> {
-    let (route, query) = (file.route(""), file.query().with_flag("recursive", is_recursive));
-    let Err(error) = client.delete(&route, &query).await else { return Ok(()) };
+async fn remove(
+    client: &Client,
+    file: &Remote,
+    is_recursive: bool,
+    is_permanent: bool,
+) -> Result<()> {
+    let route = file.route("");
+    let query =
+        file.query().with_flag("recursive", is_recursive).with_flag("permanent", is_permanent);
+    let error = match client.send(Method::DELETE, &route, &query, no_body()).await {
+        Ok(response) => {
+            undo::advise(undo::entry_of(&response).as_deref());
+            return Ok(());
+        }
+        Err(error) => error,
+    };
     if !is_recursive
         && error.downcast_ref::<ApiError>().is_some_and(|it| it.status == StatusCode::CONFLICT)
         && client.get::<FilePage>(&route, &file.query()).await.is_ok_and(|it| it.total > 0)
@@ -192,7 +232,7 @@ async fn restore(
 ) -> Result<()> {
     let query = file.query().with_optional("to", to).with_optional("existing", existing);
     let result = client.call(Method::POST, &file.route("/restore"), &query, no_body()).await;
-    let RestoredFiles { restored, kept, warnings } =
+    let RestoredFiles { restored, kept, warnings, trash } =
         result.map_err(|error| match error.downcast_ref::<ApiError>() {
             Some(refused) if refused.status == StatusCode::PRECONDITION_FAILED => {
                 anyhow!("{refused}; use --overwrite, --skip-existing or --to PATH")
@@ -201,5 +241,6 @@ async fn restore(
         })?;
     warn(&warnings);
     eprintln!("files restored: {restored}; left as they are: {kept}");
+    undo::advise(trash.as_deref());
     Ok(())
 }

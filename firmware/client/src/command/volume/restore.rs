@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     api::{ApiError, Client, Query, is_not_found},
-    command::{human::ago, operation::Follower},
+    command::{human::ago, operation::Follower, undo},
 };
 
 /// Restore a volume.
@@ -317,6 +317,7 @@ impl<'a> Input<'a> {
                 self.describe()
             );
         }
+        follower.advise(response.as_ref().and_then(undo::entry_of).as_deref());
         Ok(response)
     }
 }

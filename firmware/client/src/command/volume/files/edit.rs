@@ -13,7 +13,7 @@ use hyper::Method;
 use super::remote::Remote;
 use crate::{
     api::{Client, collect, is_not_found},
-    command::{output::warn, volume::lookup::upload},
+    command::{output::warn, undo, volume::lookup::upload},
 };
 
 /// Edits a private copy. If the changes cannot be saved, the copy stays.
@@ -53,6 +53,7 @@ pub(super) async fn edit(client: &Client, file: &Remote) -> Result<()> {
         "saved {} in volume {} on {}",
         file.path, file.volume_ref.volume, file.volume_ref.hostname
     );
+    undo::advise(saved.trash.as_deref());
     Ok(fs::remove_dir_all(directory)?)
 }
 

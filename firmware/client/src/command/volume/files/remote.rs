@@ -1,7 +1,7 @@
 //! The arguments that name a file in a volume or in one of its backups.
 
 use anyhow::{Result, bail};
-use bramble_api_types::files::FilePage;
+use bramble_api_types::{files::FilePage, trash::TrashItem};
 use clap::Args;
 
 use crate::{
@@ -140,6 +140,16 @@ impl BackupChoice {
 }
 
 impl Remote {
+    /// A path in an item of the trash, which its node serves as a read-only volume.
+    pub(super) fn in_trash(item: &TrashItem, path: &str) -> Self {
+        let volume_ref = VolumeRef {
+            volume: item.name.clone(),
+            node: Some(item.node_id.clone()),
+            hostname: item.hostname.clone(),
+        };
+        Self { volume_ref, path: format!("/{}", path.trim_matches('/')), backup: Vec::new() }
+    }
+
     /// Lets the root of a single-file volume stand for its file.
     pub(super) async fn or_single_file(mut self, client: &Client) -> Result<Self> {
         if self.path == "/" && self.backup.is_empty() {
