@@ -81,6 +81,11 @@ mod extended {
     }
 
     #[tier::deep]
+    fn a_deleted_file_is_read_in_the_trash_and_restored() {
+        browse(&Lab::up(1), "trash.py", &[]);
+    }
+
+    #[tier::deep]
     fn each_common_failure_is_one_readable_problem() {
         browse(&load_busybox(Lab::up(3)), "failures.py", &[]);
     }

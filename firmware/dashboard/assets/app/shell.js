@@ -31,6 +31,7 @@ const PAGES = [
   { id: 'nodes', label: 'Nodes', icon: 'server', load: () => import('../pages/nodes.js') },
   { id: 'storage', label: 'Storage', icon: 'hard-drive', load: () => import('../pages/storage.js') },
   { id: 'files', parent: 'storage', load: () => import('../pages/files.js') },
+  { id: 'trash', parent: 'storage', load: () => import('../pages/trash.js') },
   { id: 'images', label: 'Images', icon: 'package', load: () => import('../pages/images.js') },
   { id: 'secrets', label: 'Secrets', icon: 'key-round', load: () => import('../pages/secrets.js') },
   { id: 'settings', label: 'Settings', icon: 'settings', load: () => import('../pages/settings.js') },

@@ -19,7 +19,7 @@ import { findVolume } from './storage/model.js';
 await loadStyles('/pages/files.css');
 
 /** @type {(props: {place: Place}) => View} */
-function Browser({ place }) {
+export function Browser({ place }) {
   const { IsAvailable, Hostname, NodeID } = place.volume;
   const isReadable = IsAvailable || Boolean(place.source);
   const { data, error, reload } = useResource(async (signal) => {
@@ -38,7 +38,8 @@ function Browser({ place }) {
   }
   return html`
     <${Header} place=${place}>
-      ${error && html`<${Button} icon="history" onClick=${() => open(BackupPicker, { place })}>Backups<//>`}
+      ${error && !place.trash
+        && html`<${Button} icon="history" onClick=${() => open(BackupPicker, { place })}>Backups<//>`}
     <//>
     ${error
       ? html`<${ErrorState} title="This cannot be opened" error=${error} onRetry=${reload} />`

@@ -3,8 +3,8 @@
 import { bytes, count, matches, sentence } from '../lib/format.js';
 import { href, navigate } from '../lib/router.js';
 import {
-  Badge, Card, Empty, html, Menu, Notice, PageHeader, Resource, SearchField, Stat, Table, Tabs, useEffect, useRef,
-  useState,
+  Badge, Button, Card, Empty, html, Menu, Notice, PageHeader, Resource, SearchField, Stat, Table, Tabs, useEffect,
+  useRef, useState,
 } from '../ui.js';
 import { StackBackups } from './stacks/backups.js';
 import { useControls, volumeActions } from './storage/actions.js';
@@ -148,7 +148,9 @@ export default function StoragePage({ path: [key], query }) {
       <${Resource} of=${resource}>${() => html`<${VolumePage} volume=${volume} controls=${controls} />`}<//>` : html`
       ${key
         ? html`<${PageHeader} title="Volume" parents=${PARENTS} />`
-        : html`<${PageHeader} title="Storage" subtitle="Where your data is, and how it is protected" />`}
+        : html`<${PageHeader} title="Storage" subtitle="Where your data is, and how it is protected">
+            <${Button} icon="trash-2" href="#/trash">Trash<//>
+          <//>`}
       <${Resource} of=${resource}>${content}<//>`}
     ${dialog}`;
 }

@@ -3,7 +3,7 @@
 import { download } from '../../lib/api.js';
 import { bytes, dateTime } from '../../lib/format.js';
 import { navigate } from '../../lib/router.js';
-import { Checkbox, confirm, FormDialog, html, TextField, toast, useState } from '../../ui.js';
+import { Checkbox, FormDialog, html, TextField, toast, useState } from '../../ui.js';
 import { BackupPicker, RestoreDialog } from './backups.js';
 import { childOf, endpoint, linkTo, nameOf, parentOf, send } from './place.js';
 
@@ -78,16 +78,24 @@ function OwnerDialog({ place, entry, reload, onClose }) {
   <//>`;
 }
 
-/** @type {(target: Target) => Promise<boolean>} */
-function remove({ place, entry, onGone }) {
+/** @type {(props: Target & {onClose: () => void}) => View} */
+function DeleteDialog({ place, entry, onGone, onClose }) {
   const recursive = entry.Kind === 'directory';
-  return confirm({
-    title: `Delete ${nameOf(place)}?`,
-    message: 'Only a backup can bring it back.',
-    losses: [recursive ? `The directory ${place.path} and everything in it` : place.path],
-    action: 'Delete',
-    run: () => send('DELETE', place, '', { query: { recursive } }).then(onGone),
-  });
+  const [permanent, setPermanent] = useState(false);
+  /** @type {() => Promise<void>} */
+  const remove = async () => {
+    await send('DELETE', place, '', { query: { recursive, permanent } });
+    await onGone?.();
+  };
+  const subject = html`<code>${place.path}</code>${recursive && ' and everything in it'}`;
+  return html`<${FormDialog} title="Delete ${nameOf(place)}?" submit=${permanent ? 'Delete permanently' : 'Delete'}
+    danger onSubmit=${remove} onClose=${onClose}>
+    ${permanent
+      ? html`<p>This deletes ${subject}. Only a backup can bring it back.</p>`
+      : html`<p>This moves ${subject} to the trash, where it stays for a week.</p>`}
+    <${Checkbox} label="Delete permanently" checked=${permanent} onChange=${setPermanent}
+      hint="Bypass the trash and free the space at once." />
+  <//>`;
 }
 
 /** @type {(target: Target, open: Open) => (import('../../ui/buttons.js').MenuItem | false | undefined)[]} */
@@ -97,12 +105,13 @@ export function menuOf(target, open) {
   const dialog = (label, icon, component) => ({ label, icon, onSelect: () => open(component, target) });
   const save = ['file', 'directory'].includes(entry.Kind)
     && { label: 'Download', icon: 'download', onSelect: () => downloadEntry(place, entry) };
+  if (place.trash) return [save];
   if (place.source) return [place.volume.IsAvailable && dialog('Restore', 'archive-restore', RestoreDialog), save];
   return [
     save,
     onGone && dialog('Rename or move', 'pencil', RenameDialog),
     dialog('Set owner', 'key-round', OwnerDialog),
     dialog('Earlier versions', 'history', BackupPicker),
-    onGone && { label: 'Delete', icon: 'trash-2', danger: true, onSelect: () => remove(target) },
+    onGone && { ...dialog('Delete', 'trash-2', DeleteDialog), danger: true },
   ];
 }

@@ -66,7 +66,7 @@ export function RestoreDialog({ place, entry, onClose }) {
     { value: 'replace', label: 'Replace with the backup' },
     ...(isDirectory ? [{ value: 'keep', label: 'Restore only missing files' }] : []),
   ];
-  const hints = { both: `The backup is restored as ${to}.`, replace: 'Changes since the backup are lost.' };
+  const hints = { both: `The backup is restored as ${to}.`, replace: 'The replaced files go to the trash.' };
   /** @type {() => Promise<boolean>} */
   const restore = async () => {
     const query = hasConflict ? (choice === 'both' ? { to } : { existing: choice }) : {};

@@ -6,7 +6,7 @@ import {
 import { CreateDialog, describe, menuOf } from './actions.js';
 import { BackupPicker, RestoreDialog } from './backups.js';
 import { Header } from './header.js';
-import { childOf, linkTo, list } from './place.js';
+import { childOf, isWritable, linkTo, list } from './place.js';
 import { UploadDialog } from './upload.js';
 
 /** @import {View} from '../../lib/types.js' */
@@ -84,19 +84,19 @@ export function Directory(props) {
     const files = [...(input.current?.files ?? [])];
     if (files.length > 0) open(UploadDialog, { place, files, reload });
   };
-  const additions = place.source || listing.IsSingleFile ? [] : [
+  const additions = !isWritable(place) || listing.IsSingleFile ? [] : [
     { label: 'New file', icon: 'file', onSelect: () => open(CreateDialog, { place, kind: 'file' }) },
     { label: 'New directory', icon: 'folder', onSelect: () => open(CreateDialog, { place, kind: 'directory' }) },
     { label: 'Upload a directory', icon: 'folder-up', onSelect: () => pick(true) },
   ];
-  const refresh = !place.source && { label: 'Refresh', icon: 'refresh-cw', onSelect: reload };
+  const refresh = isWritable(place) && { label: 'Refresh', icon: 'refresh-cw', onSelect: reload };
   return html`
     <${Header} place=${place}>
       ${place.source
         ? place.volume.IsAvailable
           && html`<${Button} icon="archive-restore" onClick=${() => open(RestoreDialog, target)}>Restore directory<//>`
-        : html`<${Button} kind="primary" icon="upload" onClick=${() => pick(false)}>Upload<//>`}
-      <${Button} icon="history" onClick=${() => open(BackupPicker, { place })}>Backups<//>
+        : !place.trash && html`<${Button} kind="primary" icon="upload" onClick=${() => pick(false)}>Upload<//>`}
+      ${!place.trash && html`<${Button} icon="history" onClick=${() => open(BackupPicker, { place })}>Backups<//>`}
       <${Menu} label="Actions for this directory" items=${[...additions, ...menuOf(target, open), refresh]} />
     <//>
     <input type="file" multiple hidden ref=${input} onChange=${start} />

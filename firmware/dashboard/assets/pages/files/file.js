@@ -12,7 +12,7 @@ import { decode, encodeLike, toBase64 } from '../stacks/encoding.js';
 import { describe, downloadEntry, menuOf } from './actions.js';
 import { RestoreDialog } from './backups.js';
 import { applicationsOf, Header } from './header.js';
-import { isConflict, linkTo, nameOf, parentOf, send } from './place.js';
+import { isConflict, isWritable, linkTo, nameOf, parentOf, send } from './place.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {BrowserProps} from './actions.js' */
@@ -28,7 +28,7 @@ const PICTURE = /\.(png|jpe?g|gif|webp)$/i;
 
 /** @type {(place: Place, signal: AbortSignal) => Promise<Content>} */
 async function read(place, signal) {
-  const response = await send('GET', place, '/content', { query: { edit: !place.source }, signal });
+  const response = await send('GET', place, '/content', { query: { edit: isWritable(place) }, signal });
   const bytes = new Uint8Array(await response.arrayBuffer());
   return { ...decode(bytes), bytes, version: response.headers.get('bramble-file-version') };
 }
@@ -127,14 +127,14 @@ export function FilePage({ place, listing: { Entry: entry, IsSingleFile }, open,
   });
   const onGone = IsSingleFile || isDirty ? undefined : () => navigate(linkTo(parentOf(place)), { replace: true });
   const target = { place, entry, reload, onGone };
-  const onChange = base && !place.source ? (typed) => setEdit({ base, text: typed }) : undefined;
+  const onChange = base && isWritable(place) ? (typed) => setEdit({ base, text: typed }) : undefined;
   const failures = conditionsOf(({ name }) => place.volume.Services.includes(name)).filter((it) => it.task);
   return html`
     <${Header} place=${place}>
       ${place.source
         ? place.volume.IsAvailable && html`<${Button} kind="primary" icon="archive-restore"
             onClick=${() => open(RestoreDialog, target)}>Restore<//>`
-        : isText && html`<${Button} kind="primary" icon="check" disabled=${!isDirty} busy=${save.isBusy}
+        : isText && !place.trash && html`<${Button} kind="primary" icon="check" disabled=${!isDirty} busy=${save.isBusy}
             onClick=${() => save.run(base.version)}>Save<//>`}
       <${Menu} label="Actions for ${nameOf(place)}" items=${menuOf(target, open)} />
     <//>

@@ -7,7 +7,7 @@ import { serviceStatus, stackStatus } from '../../lib/status.js';
 import { Badge, Button, html, Notice, PageHeader } from '../../ui.js';
 import { restart } from '../services/actions.js';
 import { restartStack } from '../stacks/actions.js';
-import { linkTo, nameOf, parentOf } from './place.js';
+import { linkTo, nameOf, parentOf, TRASH_TRAIL } from './place.js';
 
 /** @import {Status, View} from '../../lib/types.js' */
 /** @import {Place} from './place.js' */
@@ -25,19 +25,22 @@ export function applicationsOf({ volume }) {
 
 /** @type {(place: Place) => {label: string, href: string}[]} */
 function trail(place) {
-  if (place.path === '/') return [{ label: 'Storage', href: '#/storage' }];
+  if (place.path === '/') return place.trash ? TRASH_TRAIL : [{ label: 'Storage', href: '#/storage' }];
   const parent = parentOf(place);
   return [...trail(parent), { label: nameOf(parent), href: linkTo(parent) }];
 }
 
 /** The children are the page's actions. @type {(props: {place: Place, children?: View}) => View} */
 export function Header({ place, children }) {
-  const { volume, path, source } = place;
+  const { volume, path, source, trash } = place;
   const users = applicationsOf(place).map(({ name, link, status }) => html`
     <span key=${link}><a href=${link}>${name}</a> <${Badge} ...${status} /></span>`);
   const subtitle = html`<div class="row">On ${volume.Hostname}${users.length > 0 && ', used by'}${users}</div>`;
   return html`
     <${PageHeader} title=${nameOf(place)} parents=${trail(place)} subtitle=${!source && subtitle}>${children}<//>
+    ${trash && html`<${Notice} tone="busy" title="In the trash since ${dateTime(trash.time)}">
+      These files are read-only. Download them here, or restore the entry on the Trash page.
+    <//>`}
     ${source && html`<${Notice} tone="busy" title=${source.time ? `Backup from ${dateTime(source.time)}` : 'Backup'}
       actions=${html`<${Button} small href=${linkTo({ volume, path })}>Show current files<//>`}>
       Nothing changes until you restore a file or directory.

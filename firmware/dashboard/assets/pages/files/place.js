@@ -1,4 +1,4 @@
-// A path in a volume or in one of its backups, and the requests that address it.
+// A path in a volume, in one of its backups or in the trash, and the requests that address it.
 
 import { request, url } from '../../lib/api.js';
 import { href } from '../../lib/router.js';
@@ -8,13 +8,19 @@ import { displayName, volumeKey } from '../storage/model.js';
 /** @import {Options} from '../../lib/api.js' */
 /**
  * @typedef {Record<string, string>} Source The query parameters that select a backup, and its `time`.
- * @typedef {{volume: Volume, path: string, source?: Source}} Place
+ * @typedef {{origin: string, time: string}} Trashed The volume that an item of the trash comes from, and when.
+ * @typedef {{volume: Volume, path: string, source?: Source, trash?: Trashed}} Place
  * @typedef {{Name: string, Kind: string, Size: number, Mode: number, UID: number, GID: number, ModifiedAt: string,
  *   Target: string}} Entry
  * @typedef {{Entry: Entry, Entries: Entry[], Total: number, Next: ?string, IsSingleFile: boolean}} Listing
  */
 
 const SOURCE_KEYS = ['backup', 'location', 'holder', 'offsite', 'time'];
+
+export const TRASH_TRAIL = [{ label: 'Storage', href: '#/storage' }, { label: 'Trash', href: '#/trash' }];
+
+/** @type {(place: Place) => boolean} */
+export const isWritable = ({ source, trash }) => !source && !trash;
 
 /** Whether the file has changed since it was read, or already exists. @type {(error: any) => boolean} */
 export const isConflict = (error) => error?.status === 412;
@@ -34,8 +40,8 @@ export const sourceOf = ({ File, Location, NodeID, CreatedAt }) =>
   ({ backup: File, location: Location, holder: NodeID, time: CreatedAt });
 
 /** @type {(place: Place) => string} */
-export const linkTo = ({ volume, path, source }) =>
-  `${href('files', volumeKey(volume))}?${new URLSearchParams({ path, ...source })}`;
+export const linkTo = ({ volume, path, source, trash }) =>
+  `${href(trash ? 'trash' : 'files', volumeKey(volume))}?${new URLSearchParams({ path, ...source })}`;
 
 /** @type {(place: Place, name: string) => Place} */
 export const childOf = (place, name) => ({ ...place, path: `/${segments(`${place.path}/${name}`).join('/')}` });
@@ -44,7 +50,7 @@ export const childOf = (place, name) => ({ ...place, path: `/${segments(`${place
 export const parentOf = (place) => ({ ...place, path: `/${segments(place.path).slice(0, -1).join('/')}` });
 
 /** @type {(place: Place) => string} */
-export const nameOf = ({ volume, path }) => segments(path).at(-1) ?? displayName(volume);
+export const nameOf = ({ volume, path, trash }) => segments(path).at(-1) ?? trash?.origin ?? displayName(volume);
 
 /**
  * The API path and options of a route below `files`.

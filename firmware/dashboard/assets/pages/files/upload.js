@@ -69,7 +69,7 @@ export function UploadDialog({ place, files, reload, onClose }) {
     ${exists && [replace('Replace', ''), hasMore && replace('Replace all', 'replace')]}`;
   return html`<${Dialog} title="Upload ${index + 1} of ${files.length}" actions=${actions} onClose=${() => finish()}>
     <p class="strong">${path}</p>
-    ${exists && html`<p role="alert">This file already exists. If you replace it, its contents are lost.</p>`}
+    ${exists && html`<p role="alert">This file already exists. If you replace it, it goes to the trash.</p>`}
     ${error && html`<${ErrorState} title="The upload failed" error=${error} onRetry=${() => setStep({ ...step })} />`}
     ${!exists && !error && html`<${Progress} label="Keep this page open" value=${share}
       detail="${bytes(share * file.size)} of ${bytes(file.size)}" />`}

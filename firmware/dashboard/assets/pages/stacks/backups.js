@@ -102,10 +102,12 @@ function RestoreDialog({ backup, location, onClose }) {
       <//>` : html`
       ${Volumes.some(isDumpBackup) && html`<${Checkbox} label="Load dumps into empty volumes" checked=${isEmpty}
         hint="Use this if the current database is damaged or of a newer version." onChange=${setEmpty} />`}
-      <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be lost">
+      <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be replaced">
         The stack ${exists(stack) ? 'restarts' : 'is deployed again'} with the settings and images of the backup.
         ${volumes && ` This replaces all data in ${volumes}.`}
         ${volumes && ' The exception is available data that it only reads or that another application writes.'}
+        ${volumes && ' The replaced files go to the trash.'}
+        ${!isEmpty && Volumes.some(isDumpBackup) && ' Changes to a database that loads a dump may be lost.'}
       <//>`}
     ${progress && html`<${Progress} label=${progress} />`}
   <//>`;

@@ -137,7 +137,8 @@ function Consequences({ volume, source }) {
     effect = `A new volume takes the place of the one on ${volume.Hostname}${users && ` for ${users}`}. `
       + 'If the old one returns, it is kept but no longer used.';
   }
-  return html`<${Notice} tone="warning" title="Changes since ${since} will be lost">${effect}<//>`;
+  const fate = volume.IsAvailable && !(source && holdsDump(source)) ? 'go to the trash' : 'will be lost';
+  return html`<${Notice} tone="warning" title="Changes since ${since} ${fate}">${effect}<//>`;
 }
 
 /** @type {(props: VolumeDialogProps & {backup?: Backup}) => View} */

@@ -1,0 +1,72 @@
+// Restores and deletes entries of the trash.
+
+import { ApiError, del, post, url } from '../../lib/api.js';
+import { dateTime, errorText } from '../../lib/format.js';
+import { Checkbox, confirm, FormDialog, html, toast, useState } from '../../ui.js';
+import { operationStarted } from '../stacks/operations.js';
+import { contentsOf } from './model.js';
+
+/** @import {View} from '../../lib/types.js' */
+/** @import {Entry} from './model.js' */
+
+/**
+ * `onStart` receives the ID of the operation, if the restore needs one.
+ * @type {(props: {entry: Entry, onStart: (id: string) => void, reload: () => unknown, onClose: () => void}) => View}
+ */
+export function RestoreDialog({ entry, onStart, reload, onClose }) {
+  const { ID, Applications, CreatedAt, Stack, Items, Missing } = entry;
+  const [isDataOnly, setDataOnly] = useState(false);
+  const [isPartial, setPartial] = useState(false);
+  /** @type {() => Promise<void>} */
+  const restore = async () => {
+    const body = { DataOnly: isDataOnly, Partial: isPartial };
+    const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body);
+    if (Operation) {
+      onStart(Operation.ID);
+      operationStarted();
+    } else {
+      toast(Trash ? 'Restored. The replaced data is now in the trash.' : 'Restored.');
+    }
+    for (const warning of Warnings) toast(errorText(warning), 'warning');
+    await reload();
+  };
+  const restarts = Applications.length > 0 && Items.some((item) => !item.Path);
+  return html`<${FormDialog} title="Restore from the trash?" submit="Restore" onSubmit=${restore} onClose=${onClose}
+    disabled=${Missing.length > 0 && !isPartial}>
+    <p>This returns <code>${contentsOf(entry)}</code> to the state of ${dateTime(CreatedAt)}.</p>
+    <p>The data that it replaces goes to the trash.${restarts && ` This restarts ${Applications.join(', ')}.`}</p>
+    ${Stack && html`<${Checkbox} label="Restore only the data" checked=${isDataOnly} onChange=${setDataOnly}
+      hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
+    ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
+      hint="The data in ${Missing.join(', ')} may then not match the rest." onChange=${setPartial} />`}
+  <//>`;
+}
+
+/** Tries every entry, even after a failure. @type {(entries: Entry[]) => Promise<void>} */
+async function deleteAll(entries) {
+  const failures = new Set();
+  const warnings = new Set();
+  for (const { ID } of entries) {
+    try {
+      for (const warning of (await del(url`/bramble/trash/${ID}`)).Warnings) warnings.add(errorText(warning));
+    } catch (error) {
+      // The entry has expired, or an earlier attempt has deleted it.
+      const isGone = error instanceof ApiError && error.status === 404;
+      if (!isGone) failures.add(errorText(error));
+    }
+  }
+  if (warnings.size > 0) toast([...warnings].join(' '), 'warning');
+  if (failures.size > 0) throw new Error([...failures].join(' '));
+}
+
+/**
+ * Deletes only the entries that the dialog lists.
+ * @type {(title: string, entries: Entry[], reload: () => unknown) => Promise<boolean>}
+ */
+export const confirmDeletion = (title, entries, reload) => confirm({
+  title,
+  message: 'This cannot be undone.',
+  losses: entries.map((entry) => `${contentsOf(entry)}, as of ${dateTime(entry.CreatedAt)}`),
+  action: 'Delete permanently',
+  run: () => deleteAll(entries).finally(reload),
+});
