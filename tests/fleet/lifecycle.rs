@@ -2,7 +2,7 @@
 //!
 //! Three nodes run PostgreSQL, a connected application and a worker, while a [`client`] outside
 //! the cluster uploads photos. Each step runs one of the [`actions`], possibly with a fault in the
-//! middle, and then compares the services, rows, files and backups with the [`model`].
+//! middle, and then compares the services, rows, files, backups and trash with the [`model`].
 //!
 //! A sequence is a list of words such as `dumps deploy backup-stack restore-stack+kill-leader`:
 //! first the options of the [`stack::Layout`], then the steps. To test another command, add a
@@ -13,14 +13,10 @@ mod catalog;
 mod checks;
 mod client;
 mod model;
+mod requested;
 mod stack;
+mod trash;
 mod world;
-
-use std::{
-    sync::Mutex,
-    thread,
-    time::{SystemTime, UNIX_EPOCH},
-};
 
 use bramble_tests::figures;
 
@@ -29,9 +25,6 @@ use self::{
     stack::Layout,
     world::{FAULTS, World},
 };
-
-/// How many of the steps that can be interrupted get a fault, in percent.
-const FAULT_PERCENT: u64 = 25;
 
 #[tier::core]
 fn edits_never_run_two_servers() {
@@ -53,7 +46,7 @@ fn prunes_keep_backups_and_the_data_of_a_rollback() {
 fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
     play(
         "dumps shared deploy backup-volumes restore-uploads restore-database backup-stack edit \
-         restore-stack+kill-client stop restore-latest start restore-copy",
+         restore-stack+kill-client stop restore-latest start restore-copy undo delete-photo",
     );
 }
 
@@ -68,34 +61,6 @@ fn a_rehearsal_predicts_the_cost_of_a_loss() {
 #[tier::core]
 fn an_offsite_backup_restores_a_destroyed_cluster() {
     play("dumps deploy backup-offsite rehearse destroy-cluster restore-offsite+kill-leader");
-}
-
-/// Explores fresh seeds, unless the options of `tests/run lifecycle` give a sequence or seeds.
-#[tier::deep]
-fn requested() {
-    if let Ok(sequence) = std::env::var("BRAMBLE_LIFECYCLE_SEQUENCE") {
-        return play(&sequence);
-    }
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-    let first = figures::length("BRAMBLE_LIFECYCLE_SEED", now);
-    let count = figures::length("BRAMBLE_LIFECYCLE_SEEDS", 1);
-    let steps = figures::length("BRAMBLE_LIFECYCLE_STEPS", 50);
-    let (seeds, failed) = (Mutex::new(first..first + count), Mutex::new(Vec::new()));
-    let next_seed = || seeds.lock().unwrap().next();
-    thread::scope(|scope| {
-        for _ in 0..figures::length("BRAMBLE_LIFECYCLE_JOBS", 3) {
-            scope.spawn(|| {
-                while let Some(seed) = next_seed() {
-                    if std::panic::catch_unwind(|| explore(seed, steps)).is_err() {
-                        failed.lock().unwrap().push(seed);
-                    }
-                }
-            });
-        }
-    });
-    let failed = failed.into_inner().unwrap();
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
-    println!("{count} seeds from {first} passed {steps} steps each");
 }
 
 fn play(sequence: &str) {
@@ -114,19 +79,5 @@ fn play(sequence: &str) {
     let mut world = World::new(seed, Layout { has_dumps, is_shared });
     for (action, fault) in steps {
         assert!(world.step(action, fault), "`{}` does not apply at this point", action.name);
-    }
-}
-
-fn explore(seed: u64, steps: usize) {
-    let mut random = bramble_simulation::Random::new(seed);
-    let mut world = World::new(seed, Layout { has_dumps: seed & 1 != 0, is_shared: seed & 2 != 0 });
-    let weighted = ACTIONS.iter().flat_map(|action| std::iter::repeat_n(action, action.weight));
-    let weighted = Vec::from_iter(weighted);
-    let mut done = 0;
-    while done < steps {
-        let action = random.pick(&weighted);
-        let has_fault = action.is_interruptible && random.percent(FAULT_PERCENT);
-        let fault = has_fault.then(|| &FAULTS[random.index(FAULTS.len())]);
-        done += usize::from(world.step(action, fault));
     }
 }

@@ -4,6 +4,7 @@ mod backups;
 mod deployments;
 mod losses;
 mod maintenance;
+mod undo;
 
 use super::{
     model::{DATABASE, UPLOADS},
@@ -61,6 +62,9 @@ pub(super) const ACTIONS: &[Action] = &[
     interruptible("restore-stack", 5, backups::restore_stack),
     plain("restore-copy", 1, backups::restore_copy),
     interruptible("restore-offsite", 2, backups::restore_offsite),
+    interruptible("undo", 6, undo::restore_entry),
+    plain("rollback-with-data", 30, undo::roll_back_with_data),
+    plain("delete-photo", 1, undo::delete_photo),
     plain("rehearse", 3, losses::rehearse),
     plain("destroy-node", 1, losses::destroy_any_node),
     plain("destroy-database-node", 1, losses::destroy_database_node),

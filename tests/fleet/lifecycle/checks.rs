@@ -38,10 +38,18 @@ impl World {
             self.until("the application lists its photos", || self.client.list())
         });
         self.model.advance(self.client.acknowledged());
+        let outcome = self.model.outcome(data.clone());
         if is_done {
             self.model.rewind(&effect.rewinds, &effect.switch, is_undone);
         }
         self.model.observe(data);
+        if let Some(overwrite) = &effect.overwrite {
+            if !is_undone || outcome.has_changed() {
+                self.check_displaced(overwrite, &outcome, &effect.switch);
+            } else if let Some(entry) = &overwrite.source {
+                self.check_kept(entry);
+            }
+        }
         self.review_stored_backups();
     }
 

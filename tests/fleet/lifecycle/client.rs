@@ -71,14 +71,18 @@ impl Client {
     /// The acknowledged uploads in the output of `app list`.
     pub(super) fn parse(&self, listing: &str) -> Data {
         assert_eq!(listing.matches("user admin").count(), 1, "wrong number of admin users");
-        let acknowledged = self.acknowledged.lock().unwrap();
         ["row ", "file "].map(|prefix| {
-            let names = listing.lines().filter_map(|line| line.strip_prefix(prefix));
-            let number = |name: &str| acknowledged.binary_search(&name.parse().unwrap()).ok();
-            let mut numbers = Vec::from_iter(names.filter_map(number));
-            numbers.sort_unstable();
-            numbers.into_iter().fold(Uploads::default(), |all, number| all.with(number..number + 1))
+            self.uploads(listing.lines().filter_map(|line| line.strip_prefix(prefix)))
         })
+    }
+
+    /// The acknowledged uploads among these names.
+    pub(super) fn uploads<'a>(&self, names: impl Iterator<Item = &'a str>) -> Uploads {
+        let acknowledged = self.acknowledged.lock().unwrap();
+        let number = |name: &str| acknowledged.binary_search(&name.parse().unwrap()).ok();
+        let mut numbers = Vec::from_iter(names.filter_map(number));
+        numbers.sort_unstable();
+        numbers.into_iter().fold(Uploads::default(), |all, number| all.with(number..number + 1))
     }
 
     /// Sends a request to the next node, and returns the response if it is complete.

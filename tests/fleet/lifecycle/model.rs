@@ -26,10 +26,54 @@ pub(super) type Data = [Uploads; 2];
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Uploads(Vec<(usize, usize)>);
 
-/// Volumes that return together to one moment of some earlier steps.
+/// Volumes that return together to an earlier state.
 pub(super) struct Rewind {
     pub(super) volumes: Vec<Volume>,
-    pub(super) steps: RangeInclusive<usize>,
+    pub(super) source: Source,
+}
+
+pub(super) enum Source {
+    /// One moment of some steps.
+    Steps(RangeInclusive<usize>),
+    /// One of the states that an entry of the trash can hold.
+    Trash(BTreeSet<Data>),
+}
+
+/// The data at the end of a step that may have overwritten volumes.
+pub(super) struct Outcome {
+    /// The states that the data could be in if nothing had been overwritten.
+    pub(super) untouched: BTreeSet<Data>,
+    /// What the application shows, if it runs.
+    pub(super) live: Option<Data>,
+}
+
+impl Outcome {
+    pub(super) fn has_changed(&self) -> bool {
+        self.live.as_ref().is_some_and(|live| !self.untouched.contains(live))
+    }
+
+    /// The states that the trash may hold: the data at a moment of `switch`, provided that every
+    /// later upload to `volumes` is live.
+    pub(super) fn displaced(
+        &self,
+        volumes: &[Volume],
+        switch: &RangeInclusive<usize>,
+    ) -> BTreeSet<Data> {
+        let mut states = BTreeSet::new();
+        for data in &self.untouched {
+            for first in switch.clone() {
+                let has_rest = |live: &Data| {
+                    volumes
+                        .iter()
+                        .all(|&volume| live[volume].since(first) == data[volume].since(first))
+                };
+                if self.live.as_ref().is_none_or(has_rest) {
+                    states.insert(data.each_ref().map(|uploads| uploads.below(first)));
+                }
+            }
+        }
+        states
+    }
 }
 
 pub(super) struct Model {
@@ -53,6 +97,11 @@ impl Model {
         let add = |data: &Data| data.clone().map(|uploads| uploads.with(self.recent.clone()));
         self.possible = self.possible.iter().map(add).collect();
         self.history.push(self.moments());
+    }
+
+    /// Call this between [`Self::advance`] and [`Self::rewind`].
+    pub(super) fn outcome(&self, live: Option<Data>) -> Outcome {
+        Outcome { untouched: self.possible.clone(), live }
     }
 
     /// Applies the restores of the current step. The first upload to reach the restored data is one
@@ -94,7 +143,11 @@ impl Model {
 
     fn rewound(&self, states: &BTreeSet<Data>, rewind: &Rewind, first: usize) -> BTreeSet<Data> {
         let mut results = BTreeSet::new();
-        for saved in self.history[rewind.steps.clone()].iter().flatten() {
+        let sources = match &rewind.source {
+            Source::Steps(steps) => &self.history[steps.clone()],
+            Source::Trash(held) => std::slice::from_ref(held),
+        };
+        for saved in sources.iter().flatten() {
             for mut data in states.iter().cloned() {
                 for &volume in &rewind.volumes {
                     data[volume] = saved[volume].below(first).with(first..self.recent.end);
@@ -128,6 +181,10 @@ impl Uploads {
         self
     }
 
+    fn since(&self, first: usize) -> Self {
+        self.0.iter().fold(Self::default(), |kept, &(start, end)| kept.with(start.max(first)..end))
+    }
+
     fn below(&self, limit: usize) -> Self {
         self.0.iter().fold(Self::default(), |kept, &(start, end)| kept.with(start..end.min(limit)))
     }
@@ -147,7 +204,11 @@ fn a_restore_is_whole_or_undone() {
         for acknowledged in [2, 5, 10] {
             model.advance(acknowledged);
         }
-        model.rewind(&[Rewind { volumes: BOTH.into(), steps: 2..=2 }], &(5..=9), may_be_undone);
+        model.rewind(
+            &[Rewind { volumes: BOTH.into(), source: Source::Steps(2..=2) }],
+            &(5..=9),
+            may_be_undone,
+        );
         let allows = |rows, files| model.possible.contains(&data(rows, files));
         assert!(allows(2, 2) && allows(3, 4) && allows(5, 5));
         assert!(!allows(1, 1), "older than the backup");
@@ -156,7 +217,22 @@ fn a_restore_is_whole_or_undone() {
 
         model.observe(Some(data(2, 2)));
         model.advance(10);
-        model.rewind(&[Rewind { volumes: BOTH.into(), steps: EMPTY }], &(10..=10), may_be_undone);
+        model.rewind(
+            &[Rewind { volumes: BOTH.into(), source: Source::Steps(EMPTY) }],
+            &(10..=10),
+            may_be_undone,
+        );
         assert_eq!(model.possible.contains(&data(2, 2)), may_be_undone);
     }
+}
+
+#[tier::core]
+fn the_trash_must_hold_every_upload_that_is_not_live() {
+    let data = |end| BOTH.map(|_| Uploads::default().with(0..end));
+    let mut model = Model::new();
+    model.advance(10);
+    assert!(!model.outcome(Some(data(10))).has_changed());
+    let outcome = model.outcome(Some(data(2).map(|uploads| uploads.with(7..10))));
+    assert!(outcome.has_changed());
+    assert_eq!(outcome.displaced(&BOTH, &(5..=8)), BTreeSet::from([data(7), data(8)]));
 }

@@ -21,8 +21,9 @@ use super::{
     actions::Action,
     catalog::Backup,
     client::Client,
-    model::{BOTH, Model, Rewind, Volume},
+    model::{BOTH, Model, Rewind, Source, Volume},
     stack::{Layout, Revision, Stack, VOLUMES},
+    trash::{Entry, Overwrite},
 };
 use crate::{images, lab::Lab, offsite::site::Site};
 
@@ -54,9 +55,11 @@ pub(super) struct Effect {
     pub(super) switch: RangeInclusive<usize>,
     /// The command was interrupted, so it may also have had no effect at all.
     pub(super) may_be_undone: bool,
+    pub(super) overwrite: Option<Overwrite>,
 }
 
 /// The copy of a volume that its services use.
+#[derive(Clone)]
 pub(super) struct Placed {
     pub(super) id: String,
     pub(super) node: u8,
@@ -73,6 +76,8 @@ pub(super) struct World {
     /// The revision that a rollback returns to, if the model knows it.
     pub(super) previous: Option<Revision>,
     pub(super) backups: Vec<Backup>,
+    /// The newest entry of the trash whose restore the model can predict.
+    pub(super) undoable: Option<Entry>,
     pub(super) is_offsite_enabled: bool,
     /// When each step began. Step 0 is the setup.
     pub(super) step_starts: Vec<Timestamp>,
@@ -91,7 +96,7 @@ impl Effect {
     }
 
     pub(super) fn rewinds(mut self, volumes: &[Volume], steps: RangeInclusive<usize>) -> Self {
-        self.rewinds.push(Rewind { volumes: volumes.to_vec(), steps });
+        self.rewinds.push(Rewind { volumes: volumes.to_vec(), source: Source::Steps(steps) });
         self
     }
 }
@@ -114,6 +119,7 @@ impl World {
             stack: Stack::Removed,
             previous: None,
             backups: Vec::new(),
+            undoable: None,
             is_offsite_enabled: false,
             step_starts: vec![Timestamp::now()],
             seed,
@@ -153,13 +159,24 @@ impl World {
         self.step_starts.len() - 1
     }
 
+    /// Whether the previous step was this action, without a fault.
+    pub(super) fn follows(&self, action: &str) -> bool {
+        self.sequence.iter().nth_back(1).is_some_and(|word| word == action)
+    }
+
     pub(super) fn has_fault(&self) -> bool {
         self.current.1.is_some()
     }
 
     pub(super) fn unchanged(&self) -> Effect {
         let now = self.client.acknowledged();
-        Effect { stack: self.stack, rewinds: Vec::new(), switch: now..=now, may_be_undone: false }
+        Effect {
+            stack: self.stack,
+            rewinds: Vec::new(),
+            switch: now..=now,
+            may_be_undone: false,
+            overwrite: None,
+        }
     }
 
     /// Runs the step's main command, with the step's fault. Without a fault, it must succeed.
@@ -264,8 +281,9 @@ impl World {
     /// Waits for a random moment of a command, and describes it. The critical phases of an operation
     /// are too short to hit by time alone.
     fn wait_for_fault(&mut self, child: &mut Child) -> String {
-        let has_phases =
-            self.current.0.starts_with("restore") || self.current.0.ends_with("update");
+        let has_phases = self.current.0.starts_with("restore")
+            || self.current.0.ends_with("update")
+            || self.current.0 == "undo";
         if has_phases && self.random.percent(75) {
             let phases = &PHASES[self.random.index(PHASES.len())..];
             return self.until("the operation reaches a phase", || {
@@ -308,7 +326,8 @@ impl Drop for World {
     fn drop(&mut self) {
         if thread::panicking() {
             let status = "exec 2>&1; bramble volume ls; bramble stack ps --no-trunc shop; \
-                          bramble why; bramble operation ls; bramble stack logs --tail 3 shop";
+                          bramble why; bramble operation ls; bramble trash; \
+                          bramble stack logs --tail 3 shop";
             println!(
                 "{}\n{}\n{}{}\n{}\nto repeat: tests/run lifecycle --seed {} --sequence '{}'",
                 self.lab().diagnostics(),

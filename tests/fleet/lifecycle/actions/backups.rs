@@ -96,7 +96,7 @@ pub(super) fn restore_latest(world: &mut World) -> Option<Effect> {
     let id = world.volume(volume)?.id;
     let first = *latest_steps(world, &id)?.start();
     let line = format!("bramble volume restore {} --latest --stop", VOLUMES[volume]);
-    let effect = world.perform(&line);
+    let effect = world.overwrite(&line, &[volume]);
     // The schedule may have added a backup just before the command looked.
     world.review_stored_backups();
     Some(effect.rewinds(&[volume], first..=*latest_steps(world, &id).unwrap().end()))
@@ -104,7 +104,7 @@ pub(super) fn restore_latest(world: &mut World) -> Option<Effect> {
 
 pub(super) fn restore_stack(world: &mut World) -> Option<Effect> {
     let (backup, line) = stack_restore(world)?;
-    let effect = world.perform(&format!("{line} --overwrite"));
+    let effect = world.overwrite(&format!("{line} --overwrite"), &BOTH);
     world.previous = None;
     Some(effect.leaves(Stack::Running(backup.stack.revision()?)).rewinds(&BOTH, backup.steps))
 }
@@ -135,7 +135,7 @@ pub(super) fn restore_offsite(world: &mut World) -> Option<Effect> {
     let mut line = offsite(&format!("restore --backup {} --overwrite", backup.name));
     line.extend(volumes.iter().map(|&volume| format!(" --volume {}", VOLUMES[volume])));
     line += &node_option(world, volumes);
-    Some(world.perform(&line).rewinds(volumes, backup.steps))
+    Some(world.overwrite(&line, volumes).rewinds(volumes, backup.steps))
 }
 
 pub(super) fn offsite(arguments: &str) -> String {
@@ -163,7 +163,7 @@ fn restore_volume(world: &mut World, backup: &Backup) -> Option<Effect> {
     let (name, node) = (VOLUMES[backup.volumes[0]], node_option(world, &backup.volumes));
     let option = if backup.kind == Kind::Stored { "--backup " } else { "" };
     let line = format!("bramble volume restore {name} {option}{} --stop{node}", backup.name);
-    Some(world.perform(&line).rewinds(&backup.volumes, backup.steps.clone()))
+    Some(world.overwrite(&line, &backup.volumes).rewinds(&backup.volumes, backup.steps.clone()))
 }
 
 /// Keeps a deleted volume beside the other one, because the database may mount both.

@@ -139,6 +139,7 @@ fn predict(world: &mut World, node: u8) -> Vec<Loss> {
 fn erase(world: &mut World, node: u8) {
     world.note(format!("# board{node} loses its power and its disk"));
     world.lab().wipe(node);
+    world.undoable = None;
     world.backups.retain(|backup| node != TARGET || !backup.is_on_target());
 }
 
