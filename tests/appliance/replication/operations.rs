@@ -2,6 +2,7 @@
 
 mod damage;
 mod protection;
+mod trash;
 mod update;
 
 use std::{fs, thread, time::Duration};

@@ -1,13 +1,16 @@
-//! The checkpoint of an update fails over with its replicated volume.
+//! The checkpoint of an update and the trash fail over with their replicated volume.
 
 use std::fs;
 
-use super::super::{
-    cluster::Cluster,
-    ledger,
-    workload::{REPLICATED, service},
+use super::trash::Trashed;
+use crate::{
+    replication::{
+        cluster::Cluster,
+        ledger,
+        workload::{REPLICATED, service},
+    },
+    rng::fresh_seed,
 };
-use crate::rng::fresh_seed;
 
 /// Starts an update to a version with this command.
 fn update(cluster: &Cluster, command: &str, monitor: &str) {
@@ -40,6 +43,7 @@ fn a_bad_update_is_undone_on_the_survivor_of_a_power_cut() {
     let primary = cluster.settle();
     update(&cluster, &format!("true; {}", ledger::COMMAND), "5s");
     assert_eq!(outcome(&cluster, primary)["State"], "succeeded");
+    let trashed = Trashed::create(&cluster);
     let primary = cluster.settle();
     cluster.audit();
 
@@ -58,4 +62,5 @@ fn a_bad_update_is_undone_on_the_survivor_of_a_power_cut() {
     assert!(status["Error"].to_string().contains("data were restored"), "{status}");
     assert!(cluster.continues_on(cluster.other(primary)));
     cluster.audit();
+    trashed.restore(&cluster, cluster.other(primary));
 }
