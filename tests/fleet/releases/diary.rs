@@ -86,9 +86,7 @@ pub(super) fn record() {
          bramble offsite enable {repository} --key-file disk/key --exclude /mnt/media"
     ));
     // Its container is removed in the background.
-    lab.wait("restic's image is removed", || {
-        lab.try_docker(1, &["rmi", "-f", &restic]).status.success()
-    });
+    lab.wait("restic's image is removed", || lab.try_docker(1, &["rmi", &restic]).status.success());
     write(lab, &LATEST);
     assert_application(lab, external.path(), &LATEST);
     assert_policy(lab);

@@ -75,7 +75,7 @@ pub(super) fn record() {
          done
          bramble offsite enable {repository} --key-file disk/key --schedule @yearly
          tar -C disk -I 'zstd -19' -cf \"$BRAMBLE_FIXTURES_OUT/{BACKUPS}\" key files stored
-         docker rmi -f {restic}"
+         docker rmi {restic}"
     ));
     change(lab);
     Fixture::save(lab, "db183701-cluster");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bramble_api_types::image::{DeletedImage, ImagesPruned};
-use bramble_cluster::{ClusterState, ImageName};
+use bramble_cluster::{ClusterState, Digest, ImageName};
 use bramble_planner::references::references;
 
 use super::{
@@ -29,15 +29,28 @@ pub async fn remove(
 ) -> Result<Vec<DeletedImage>, ControlError> {
     let image = catalog::get(control, scope, name).await?;
     let edit = plan(&image, name, is_forced)?;
-    if edit.is_removed && !is_forced && fetch_needed(control).await?.contains(&edit.digest) {
+    if edit.is_removed
+        && !is_forced
+        && let Some(stack) = checkpoint_with(control, &edit.digest)
+    {
         return Err(ControlError::Conflict(format!(
-            "conflict: unable to delete {} (must be forced) - image is needed by a service, a \
-             rollback, a restore or off-site backups",
+            "conflict: unable to delete {} (must be forced) - image is needed by the checkpoint of \
+             stack {stack}",
             short(&edit.digest)
         )));
     }
     edit::apply(control, &image, &edit).await?;
     Ok(report(&edit))
+}
+
+/// The stack that needs an image for a rollback with data. A worker does not know of any, so the
+/// rollback checks its images too.
+fn checkpoint_with(control: &Control, digest: &str) -> Option<String> {
+    let image: Digest = digest.parse().ok()?;
+    let state = control.cluster.state();
+    let updates = state.operations().filter_map(|operation| operation.update());
+    let mut kept = updates.filter(|update| !update.change.objects.is_empty());
+    Some(kept.find(|update| update.previous_images.contains(&image))?.change.stack.clone())
 }
 
 /// Removes the images that no container or service uses. Tagged images are kept unless the filters
