@@ -103,6 +103,7 @@ mod swarm_keys;
 mod telemetry;
 mod tools;
 mod transcripts;
+mod trash;
 mod two_nodes;
 mod update_commands;
 mod volume_files;

@@ -256,6 +256,7 @@ fn a_whole_disk_an_empty_bind_and_a_standalone_database_restore() {
         project.run(&format!("rm -f saved.tar && bramble volume backup {name} --to saved.tar"));
         exec(&format!("rm -rf {target}/a && touch {target}/later"));
         project.run(&format!("bramble volume restore {name} saved.tar --stop"));
+        project.run("bramble trash cat $(bramble trash ls -q):later && bramble trash empty --yes");
         assert_eq!(exec(&format!("find {target} | sort")), before);
     }
     assert_eq!(exec("cat /disk/a/file"), "saved");

@@ -34,5 +34,8 @@ fn a_crashing_version_is_undone_and_a_working_one_can_be() {
         "sqlite3 ../1/data/volumes/journal_data.newer-*/data/journal.db 'select max(entry) from v{version}'"
     );
     assert_eq!(project.run(&kept), newest.to_string());
+    assert_eq!(project.run("bramble trash ls --format '{{.Cause}}'"), "rollback\nfailed-update");
+    project.run("bramble trash empty --yes");
+    assert_eq!(project.run(&kept), newest.to_string());
     assert_eq!(project.run("ls ../1/data/volumes | grep -c '^+' || true"), "0");
 }

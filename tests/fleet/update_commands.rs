@@ -128,6 +128,11 @@ fn a_newer_tag_is_listed_installed_and_stored_but_never_starts_without_its_data(
             .run("APP=1.10.0 bramble stack deploy shop --dry-run 2>&1")
             .contains("was rolled back before")
     );
+    project.run("bramble trash restore $(bramble trash ls -q)");
+    assert_eq!(
+        project.run(&format!("{VERSION} && bramble exec shop_app ls /data")),
+        "1.10.0\nnew\nold"
+    );
 }
 
 #[tier::core]
@@ -186,7 +191,7 @@ fn a_database_keeps_its_major_version_and_its_directory() {
     project.refused(&format!("{UPDATE} --tag app=major"), incompatible);
     project.refused(&format!("{UPDATE} --tag app=moved"), "set PGDATA=/data/15");
     define("renamed", "image: 'db:major'");
-    project.refused(&from_file, incompatible);
+    project.refused(&format!("{from_file} --prune"), incompatible);
     define("app", "image: 'db:old', environment: [PGDATA=/data/other]");
     project.refused(&from_file, "set PGDATA=/data/15");
     assert_eq!(project.run("docker service ps -q shop_app"), tasks);

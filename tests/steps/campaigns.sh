@@ -7,7 +7,7 @@ lifecycle() {
     [ -n "$BRAMBLE_BINARY" ] || nodes
     [[ "$BRAMBLE_BINARY" = /* && -x "$BRAMBLE_BINARY" ]] || { echo '--binary needs the absolute path of a program' >&2; return 1; }
     if [ -n "${BRAMBLE_LIFECYCLE_SEED:-}${BRAMBLE_LIFECYCLE_SEEDS:-}${BRAMBLE_LIFECYCLE_STEPS:-}${BRAMBLE_LIFECYCLE_SEQUENCE:-}" ]; then
-        SUITE_TIER=deep SUITE_TESTS="$SUITE_TESTS & test(::requested::)" run_tests --no-capture
+        SUITE_TIER=deep SUITE_TESTS="$SUITE_TESTS & test(::requested::sequences::)" run_tests --no-capture
     else
         SUITE_TIER=core run_tests --test-threads "${BRAMBLE_LIFECYCLE_JOBS:-3}"
     fi

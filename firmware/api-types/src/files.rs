@@ -86,6 +86,8 @@ pub struct SavedFile {
     pub version: String,
     /// Warnings for the user.
     pub warnings: Vec<String>,
+    /// The entry of the trash with what was overwritten.
+    pub trash: Option<String>,
 }
 
 /// How a restore handles an existing file that differs from the backup.
@@ -111,4 +113,6 @@ pub struct RestoredFiles {
     pub kept: u64,
     /// Warnings for the user.
     pub warnings: Vec<String>,
+    /// The entry of the trash with what was overwritten.
+    pub trash: Option<String>,
 }

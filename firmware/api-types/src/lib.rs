@@ -56,6 +56,7 @@ pub mod system;
 pub mod task;
 pub mod task_spec;
 pub mod trace;
+pub mod trash;
 pub mod volume;
 pub mod why;
 

@@ -18,6 +18,7 @@ use axum::{
 };
 use bramble_api_types::{
     storage::{ReplacedVolume, Storage},
+    trash::ENTRY_HEADER,
     volume::{BackupList, FinishedBackup, VOLUME_ID_HEADER},
 };
 use bramble_cluster::{BackupRule, Labels, ParseIdError, operation::RestoreSource};
@@ -101,14 +102,16 @@ async fn restore(
         switches,
         operation: operations::id_or_new(parameters.get("operation"))?,
     };
-    let id = restore::restore(control, request, Box::new(reader(body))).await?;
+    let restore::Restored { id, trash } =
+        restore::restore(control, request, Box::new(reader(body))).await?;
     if let Some(id) = id.filter(|_| switches) {
         return Ok(
             Json(ReplacedVolume { id: id.to_string(), is_dump_pending: false }).into_response()
         );
     }
     let header = id.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
-    Ok((StatusCode::NO_CONTENT, header, ()).into_response())
+    let entry = trash.map(|entry| [(ENTRY_HEADER, entry)]);
+    Ok((StatusCode::NO_CONTENT, header, entry, ()).into_response())
 }
 
 /// `GET /bramble/storage[?location=]`

@@ -65,6 +65,7 @@ mod swarm;
 mod system;
 mod tasks;
 mod trace;
+mod trash;
 mod usage;
 mod volumes;
 mod why;

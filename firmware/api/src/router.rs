@@ -16,7 +16,7 @@ use crate::{
     credential, diagnostics, disks, events, exec, images, ingress, live, logs, metrics, networks,
     nodes, notifications, operations, os, overview, prefix::API_VERSION, protection, registries,
     rehearsal, routes::Routes, secrets_and_configs, services, settings, stacks, swarm, system,
-    tasks, trace, usage, volumes, why,
+    tasks, trace, trash, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -53,6 +53,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     system::routes,
     tasks::routes,
     trace::routes,
+    trash::routes,
     usage::routes,
     volumes::routes,
     backups::routes,

@@ -7,6 +7,7 @@ mod clock;
 mod conflicts;
 mod credentials;
 mod disks;
+mod displaced;
 mod images;
 mod ingress;
 mod intent;

@@ -11,7 +11,7 @@ use crate::{
     format::{self, SchemaUsage},
     ingress::IngressCommand,
     notifications::NotificationCommand,
-    operation::OperationCommand,
+    operation::{Operation, OperationCommand},
 };
 
 /// A capability that earlier releases lack. It is never stored.
@@ -67,6 +67,8 @@ pub enum Feature {
     Notifications,
     /// Typed reasons in the status of tasks and rolling updates.
     StatusReasons,
+    /// Restores from the trash, and the definitions that belong to its entries.
+    Trash,
     /// The conflict table, as a part of `apply`.
     ConflictTable,
 }
@@ -136,6 +138,10 @@ impl Feature {
                 Command::Ingress(IngressCommand::Configure(Box::new(settings)))
             }
             Self::Operations => Command::Operation(OperationCommand::Start(Vec::new())),
+            Self::Trash => {
+                let sample = Operation { displaced: Some(Box::default()), ..Default::default() };
+                Command::Operation(OperationCommand::Start(vec![sample]))
+            }
             Self::Rollbacks => Command::SetRevisionOutcome {
                 name: String::new(),
                 version: Default::default(),
@@ -187,6 +193,7 @@ impl fmt::Display for Feature {
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",
+            Self::Trash => "the trash",
             Self::TrustedProxies => "trusted proxies",
             Self::Rollbacks => "rollbacks by the leader",
             Self::StackOwners => "stack owners",

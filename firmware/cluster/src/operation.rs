@@ -3,6 +3,7 @@
 //! `planner::operation` chooses each step from the state alone. The leader carries it out and records
 //! the result, so a step may run twice and must be idempotent.
 
+mod displaced;
 mod restore;
 mod rollback;
 mod update;
@@ -11,6 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::displaced::Displaced;
 pub use self::restore::{BackupForm, Import, PartAction, Restore, RestorePart, RestoreSource};
 pub use self::rollback::Rollback;
 pub use self::update::{Baseline, CHECKPOINT_LIFETIME, Check, DISPLACED_LABEL, Update};
@@ -44,6 +46,8 @@ pub struct Operation {
     pub progress: Vec<String>,
     /// Why it failed or is being undone.
     pub error: Option<String>,
+    /// The definition that belongs to the data which it has put in the trash, or may put there.
+    pub displaced: Option<Box<Displaced>>,
 }
 
 /// The kinds of operations. Variants are only ever appended.
@@ -216,6 +220,13 @@ impl Operation {
     /// Whether nothing is left to do, on any node.
     pub fn is_settled(&self) -> bool {
         self.phase == Phase::Finished && self.parts().iter().all(|part| part.has(PartAction::Clean))
+    }
+
+    /// Whether its outcome is final, and has left all data in place.
+    pub(crate) fn has_displaced_nothing(&self) -> bool {
+        let has_switched = self.parts().iter().any(|part| part.has(PartAction::Switch));
+        let was_undone = self.restore().is_some() && self.error.is_some();
+        !self.is_locking() && (was_undone || !has_switched)
     }
 
     /// Whether a service belongs to its application.

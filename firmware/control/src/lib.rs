@@ -65,6 +65,7 @@ pub mod stacks;
 pub mod swarm;
 pub mod trace;
 pub mod transfers;
+pub mod trash;
 pub mod usage;
 pub mod usage_history;
 pub mod volume_survey;

@@ -1,5 +1,6 @@
 //! Starts, follows and cancels operations. `planner::operation` decides their steps.
 
+mod displaced;
 pub mod driver;
 pub mod jobs;
 pub mod restore;
@@ -41,6 +42,7 @@ pub async fn start(
     mut operations: Vec<Operation>,
 ) -> Result<OperationStatus, ControlError> {
     control.cluster.state().require(Feature::Operations)?;
+    displaced::record(&control.cluster.state(), &mut operations);
     for (index, operation) in (0..).zip(&mut operations) {
         (operation.id, operation.batch) =
             (OperationId::from_random(batch.bits() ^ index << 64), batch);
@@ -140,6 +142,8 @@ fn describe(control: &Control, state: &ClusterState, batch: OperationId) -> Oper
         status.volumes.extend(operation.parts().iter().map(|part| part.name.clone()));
         status.activity.extend(activity(state, operation, (control.cluster.now)()));
         status.progress.extend(operation.progress.iter().cloned());
+        // Each volume reports the same entry of the trash.
+        status.progress.dedup();
         errors.extend(operation.error.clone().filter(|error| !errors.contains(error)));
         status.question = operation.update().and_then(|update| update.question.clone());
         if phase == Phase::Finished {

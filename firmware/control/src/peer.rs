@@ -6,7 +6,7 @@ use bramble_api_types::stack::ErrorLocation;
 use bramble_cluster::NodeId;
 use bramble_http::Body;
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use http_body_util::{BodyExt, Limited};
 use hyper::{
     HeaderMap, Request, Response, StatusCode,
@@ -44,6 +44,17 @@ pub enum Lost {
     NotSent,
     /// It may have arrived.
     NoResponse,
+}
+
+/// One node's part of [`ask_all`].
+#[derive(Debug)]
+pub struct NodeAnswer<T> {
+    /// The node.
+    pub node: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// Its answer, or why there is none.
+    pub result: Result<T, ControlError>,
 }
 
 /// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
@@ -150,6 +161,41 @@ pub async fn call<T: DeserializeOwned>(
     call: &Call,
 ) -> Result<T, ControlError> {
     json(open(control, node, call).await?).await
+}
+
+/// Asks all nodes concurrently, and returns a result for each, also for those that are down. `own` is
+/// this node's answer.
+pub async fn ask_all<T: DeserializeOwned>(
+    control: &Control,
+    request: &Call,
+    own: BoxFuture<'_, Result<T, ControlError>>,
+    limit: Duration,
+) -> Vec<NodeAnswer<T>> {
+    let map = control.node.network_map();
+    let mut nodes = BTreeSet::from_iter(map.nodes.keys().copied());
+    nodes.insert(control.cluster.node);
+    let mut own = Some(own);
+    let mut answers = Vec::new();
+    for node in nodes {
+        let own = own.take_if(|_| node == control.cluster.node);
+        let known = map.nodes.get(&node);
+        let hostname = match known {
+            Some(known) => known.hostname.clone(),
+            None => control.node.facts().description.hostname.clone(),
+        };
+        let is_ready = known.is_some_and(|known| known.is_ready);
+        answers.push(async move {
+            let answer = match own {
+                Some(own) => timeout(limit, own).await.ok(),
+                None if is_ready => timeout(limit, call(control, node, request)).await.ok(),
+                None => None,
+            };
+            let silent =
+                || Err(ControlError::Unavailable(format!("node {hostname} did not answer")));
+            NodeAnswer { node, result: answer.unwrap_or_else(silent), hostname }
+        });
+    }
+    join_all(answers).await
 }
 
 /// Reads JSON from all other nodes concurrently. Nodes that fail are left out.

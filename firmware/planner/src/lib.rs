@@ -70,6 +70,7 @@ pub mod restart;
 pub mod revision;
 pub mod stack_restart;
 pub mod timing;
+pub mod trash;
 pub mod updates;
 pub mod volumes;
 pub mod waits;

@@ -34,6 +34,7 @@ pub fn references(state: &ClusterState) -> References {
     // Revisions name such a volume only by its path.
     found.volumes.extend(state.volumes().path_volumes().map(|(_, it)| it.copy.name.clone()));
     state.stacks().values().for_each(|stack| found.add_stack(stack));
+    found.programs.extend(trash_images(state));
     for volume in state.volumes().all().values() {
         found.add_backup_target(&volume.copy.labels);
         if volume.migration.is_some() || volume.replication.is_some() {
@@ -41,6 +42,12 @@ pub fn references(state: &ClusterState) -> References {
         }
     }
     found
+}
+
+/// The images of the definitions that belong to the entries of the trash.
+fn trash_images(state: &ClusterState) -> BTreeSet<Digest> {
+    let definitions = state.operations().filter_map(|operation| operation.displaced.as_ref());
+    definitions.flat_map(|displaced| &displaced.images).copied().collect()
 }
 
 /// Whether a name is among [`References::volumes`]. A template matches any text.
@@ -178,7 +185,7 @@ impl RetainedImages {
         let required = &References::of_activities(state).images(state) | &self.revisions.files;
         let mut entries = vec![
             (NetworkMap::REQUIRED_IMAGES, required),
-            (NetworkMap::REVISION_IMAGES, self.revisions.images(state)),
+            (NetworkMap::REVISION_IMAGES, &self.revisions.images(state) | &trash_images(state)),
         ];
         entries.retain(|(_, images)| !images.is_empty());
         std::mem::replace(&mut self.entries, entries) != self.entries

@@ -33,6 +33,7 @@ mod status;
 mod target;
 mod target_identity;
 mod temporary;
+mod trash;
 mod turns;
 
 pub use barrier::{Arrival, Barrier, Participant};
@@ -45,9 +46,12 @@ pub use group::StoredVolume;
 pub use holdings::Search;
 pub use open_volume::OpenVolume;
 pub use repository::{Deposit, Inventory, MANIFEST_BYTES, StackFile, StoredBackup};
-pub use restore::{Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, StagedVolume};
+pub use restore::{
+    Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, RestoredVolume, StagedVolume,
+};
 pub use source::series_of;
 pub use spool::SpoolReader;
 pub(crate) use spool::has_space;
 pub use state::BackupState;
+pub use trash::NodeTrash;
 pub use turns::{Turn, Turns};

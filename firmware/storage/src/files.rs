@@ -2,9 +2,11 @@
 //!
 //! - The kernel resolves each path as if the volume were `/`, and only regular files are read.
 //! - New data is staged and flushed without a lock, and then renamed into place under the volume's.
+//! - A file that is deleted or overwritten goes to the trash.
 //! - No operation reaches Bramble's own directories in a volume.
 
 mod access;
+mod displaced;
 mod error;
 mod merge;
 mod page;

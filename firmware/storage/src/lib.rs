@@ -7,6 +7,8 @@
 //! complete or not at all, and a copy is sent or deleted only after its identity is checked under a lock.
 
 #![forbid(unsafe_code)]
+// The future that starts a container is nested more deeply than the default allows.
+#![recursion_limit = "256"]
 
 pub mod backup;
 pub mod disks;
@@ -14,9 +16,12 @@ pub mod files;
 pub mod initial_data;
 pub mod mirror;
 pub mod transfer;
+pub mod trash;
 
+mod deletion;
 mod directory_watch;
 mod disk;
+mod free_space;
 mod reconciler;
 mod tree;
 mod tree_copy;

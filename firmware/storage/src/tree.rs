@@ -17,7 +17,7 @@ use std::{
 use bramble_durable::{if_exists, sync_directory};
 use bramble_images::Files;
 use rustix::{
-    fs::{AtFlags, Dir, FileType, Mode, OFlags, Statx, StatxFlags, openat, statx},
+    fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, Statx, StatxFlags, openat, statx},
     io::Errno,
 };
 
@@ -73,13 +73,10 @@ pub(crate) fn carry(from: &Path, to: &Path, path: &Path) -> io::Result<bool> {
     sync_directory(&path_of(&new)).map(|()| true)
 }
 
-/// Removes a file or a tree, if it exists.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match if_exists(path.symlink_metadata())? {
-        Some(found) if found.is_dir() => fs::remove_dir_all(path),
-        Some(_) => fs::remove_file(path),
-        None => Ok(()),
-    }
+/// Identifies the mount and the file system of a path. A rename works only within one.
+pub(crate) fn mount_of(path: &Path) -> io::Result<[u64; 3]> {
+    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID)?;
+    Ok([found.stx_mnt_id, found.stx_dev_major.into(), found.stx_dev_minor.into()])
 }
 
 pub(crate) fn kind(status: &Statx) -> FileType {

@@ -92,6 +92,7 @@ mod tests {
     use std::{fs, process::Command};
 
     use super::*;
+    use crate::deletion::{Reason, delete};
 
     fn tree(command: &str, directory: &Path) -> String {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fleet/fidelity/tree.py");
@@ -112,7 +113,7 @@ mod tests {
         assert_eq!(tree("describe", &new), tree("describe", &old));
 
         // A failure of either side ends the other.
-        fs::remove_dir_all(&new).unwrap();
+        delete(&new, Reason::Scratch).unwrap();
         copy(from.path(), to.path()).unwrap_err();
         copy(to.path(), from.path()).unwrap_err();
     }

@@ -38,7 +38,11 @@ fn too_little_space_is_refused_and_a_version_that_fills_the_only_disk_is_undone(
     project.refused(UPDATE, "too little space");
     assert_eq!(project.run("docker ps -q"), containers);
 
-    journal.write_during(|| project.refused(&format!("{UPDATE} --exclude /media"), RESTORED));
+    let output =
+        journal.write_during(|| project.refused(&format!("{UPDATE} --exclude /media"), RESTORED));
+    project.await_output("bramble problems", "The trash takes space on a full disk");
+    let advice = output.split('`').find(|text| text.starts_with("bramble trash rm"));
+    project.run(advice.unwrap_or_else(|| panic!("{output}")));
     assert_eq!(journal.audit(), 1);
     assert_eq!(
         project.run("bramble exec journal_app stat -c %s /media/film"),

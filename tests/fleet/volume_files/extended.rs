@@ -41,6 +41,13 @@ fn running_containers_see_edits_of_every_kind_of_mount() {
         "set -e; for path in {paths}; do VISUAL='echo new >' {FILES} edit $path; done"
     ));
     assert_eq!(read(), "new new new new");
+    let undo =
+        format!("bramble trash restore $(bramble trash | grep -m 1 {host}/single | cut -c -12)");
+    for expected in ["new new copied new", "new new new new"] {
+        project.run(&undo);
+        assert_eq!(read(), expected);
+    }
+    project.run("bramble trash empty --yes");
     assert_eq!(
         project.run(&format!(
             "bramble volume cp {host}/single:single back; cat back host/single; ls -A host"

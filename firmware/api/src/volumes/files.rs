@@ -12,6 +12,7 @@ use axum::{
 };
 use bramble_api_types::{
     files::{Existing, PAGE_ENTRIES, PAGE_ENTRIES_MAX, PageRequest, SavedFile, VERSION_HEADER},
+    trash::ENTRY_HEADER,
     volume::FileInVolume,
 };
 use bramble_control::{
@@ -74,10 +75,11 @@ pub(super) async fn copy_in(request: FileRequest, body: Body) -> Result<Response
         "archive" => Owners::Archive,
         _ => return Err(invalid("owners", "keep, inherit or archive")),
     };
-    let warnings = file.copy_in(&control, reader(body), owners).await?;
-    Ok(match warnings.is_empty() {
-        true => StatusCode::NO_CONTENT.into_response(),
-        false => Json(SavedFile { warnings, ..SavedFile::default() }).into_response(),
+    let saved = file.copy_in(&control, reader(body), owners).await?;
+    let entry = saved.trash.clone().map(|entry| [(ENTRY_HEADER, entry)]);
+    Ok(match saved.warnings.is_empty() {
+        true => (StatusCode::NO_CONTENT, entry, ()).into_response(),
+        false => (entry, Json(saved)).into_response(),
     })
 }
 
@@ -196,13 +198,13 @@ async fn rename(request: FileRequest) -> Result<StatusCode, ApiError> {
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn remove(request: FileRequest) -> Result<StatusCode, ApiError> {
+async fn remove(request: FileRequest) -> Result<Response, ApiError> {
     let FileRequest { control, file, parameters } = request.for_change()?;
-    file.run(&control, "delete", move |files, path| {
-        files.remove(path, parameters.flag("recursive"))
-    })
-    .await?;
-    Ok(StatusCode::NO_CONTENT)
+    let removed = file.run(&control, "delete", move |files, path| {
+        files.remove(path, parameters.flag("recursive"), parameters.flag("permanent"))
+    });
+    let entry = removed.await?.map(|entry| [(ENTRY_HEADER, entry)]);
+    Ok((StatusCode::NO_CONTENT, entry, ()).into_response())
 }
 
 async fn set_owner(request: FileRequest) -> Result<StatusCode, ApiError> {

@@ -83,6 +83,7 @@ impl ClusterState {
 
     fn with_batch(&self, batch: &[Operation], stamp: Stamp) -> Result<Self, Rejection> {
         let mut next = self.clone();
+        next.forget_displaced(stamp.at);
         next.forget_old_operations();
         if next.operations.len() + batch.len() > limits::OPERATIONS {
             return Err(Rejection::over_limit("operations", limits::OPERATIONS));
@@ -116,6 +117,7 @@ impl ClusterState {
         let is_crowded = self.operations.len() > limits::OPERATIONS / 2;
         let kept = if is_crowded { 0 } else { limits::OPERATION_HISTORY };
         batches.truncate(batches.len().saturating_sub(kept));
+        batches.retain(|batch| self.batch(*batch).all(|member| member.displaced.is_none()));
         Arc::make_mut(&mut self.operations).retain(|operation| !batches.contains(&operation.batch));
     }
 
@@ -258,6 +260,9 @@ impl ClusterState {
         (operation.version, operation.updated_at) = (stamp.version, stamp.at);
         let surplus = operation.progress.len().saturating_sub(limits::OPERATION_MESSAGES);
         operation.progress.drain(..surplus);
+        if operation.has_displaced_nothing() {
+            operation.displaced = None;
+        }
         if matches!(operation.phase, Phase::Finishing | Phase::Finished) {
             match &mut operation.work {
                 Work::Rollback(rollback) => rollback.objects = Default::default(),

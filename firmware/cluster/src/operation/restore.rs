@@ -98,6 +98,13 @@ pub enum RestoreSource {
     },
     /// From a copy that an update takes, without these relative paths. An empty one means all files.
     Checkpoint(BTreeSet<String>),
+    /// From an item in the trash.
+    Trash {
+        /// The item's key.
+        key: String,
+        /// The node that had it when the restore was planned.
+        holder: NodeId,
+    },
 }
 
 /// How a volume is stored in an off-site snapshot.
@@ -125,7 +132,7 @@ pub enum PartAction {
     Switch,
     /// Reverse the exchange if it happened, and refuse any later one.
     Undo,
-    /// Delete the files that are not in place, and restart standalone containers.
+    /// Put the replaced files in the trash, delete the staged ones, and restart standalone containers.
     Clean,
 }
 
@@ -150,7 +157,7 @@ impl RestoreSource {
     /// Whether it is the input of a restore command.
     pub fn is_dump(&self) -> bool {
         match self {
-            Self::SharedDump | Self::Parent | Self::Checkpoint(_) => false,
+            Self::SharedDump | Self::Parent | Self::Checkpoint(_) | Self::Trash { .. } => false,
             Self::Uploaded { is_dump } => *is_dump,
             Self::Stored { .. } => {
                 self.backup_name().is_some_and(|name| name.kind == BackupKind::Dump)

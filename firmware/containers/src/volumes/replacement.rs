@@ -54,6 +54,8 @@ pub struct Replacement {
     target: PathBuf,
     /// The directory of a named volume.
     home: Option<PathBuf>,
+    /// The staged files, if they have left the staging directory.
+    moved: Option<PathBuf>,
 }
 
 impl Replacement {
@@ -70,7 +72,12 @@ impl Replacement {
             Some(image) => image.join(kept.as_deref().unwrap_or(REPLACEMENT)),
             None => layout.volumes().join(kept.unwrap_or_else(|| temporary_name(name))),
         };
-        Ok(Self { staging, target: state_directory(&home).join(DATA), home: Some(home) })
+        Ok(Self {
+            staging,
+            target: state_directory(&home).join(DATA),
+            home: Some(home),
+            moved: None,
+        })
     }
 
     /// The replacement of the host path behind a bind mount or a volume with driver options.
@@ -96,7 +103,7 @@ impl Replacement {
             [HIDDEN_PREFIX.as_ref(), key.map_or(last, AsRef::as_ref)].into_iter().collect();
         let staging = if is_inside { target.join(hidden) } else { parent.join(hidden) };
         let home = (is_valid_name(name) && !is_inside).then(|| layout.volumes().join(name));
-        Ok(Self { staging, target, home })
+        Ok(Self { staging, target, home, moved: None })
     }
 
     /// Creates an empty staging directory. A volume that does not exist will get `labels`.
@@ -139,7 +146,18 @@ impl Replacement {
 
     /// The staged files.
     pub fn files(&self) -> PathBuf {
-        self.file(NEW).join(DATA)
+        self.moved.clone().unwrap_or_else(|| self.file(NEW).join(DATA))
+    }
+
+    /// The same replacement of an existing volume, after its staged files were renamed to `path`.
+    /// A switch leaves the previous files there, and [`Self::discard`] spares them.
+    pub fn with_files(&self, path: PathBuf) -> Self {
+        Self { moved: Some(path), ..self.clone() }
+    }
+
+    /// The replacement of the same volume that has this staging directory.
+    pub fn with_directory(&self, staging: PathBuf) -> Self {
+        Self { staging, ..self.clone() }
     }
 
     /// The volume's current files, which need not exist.
@@ -293,7 +311,8 @@ impl Replacement {
         })
     }
 
-    fn is_switched(&self) -> io::Result<bool> {
+    /// Whether a switch by one rename, which has begun, has put the staged files in place.
+    pub fn is_switched(&self) -> io::Result<bool> {
         let (inode, (staged, target)) = (fs::read_to_string(self.file(SWITCHING))?, self.pair()?);
         let holds = |path: &Path| {
             let metadata = if_exists(path.symlink_metadata())?;

@@ -1,13 +1,22 @@
 //! Restores one volume on this node: as an operation if services use it, and otherwise directly.
 
-use std::{io::Read, sync::Arc};
+use std::{
+    io::Read,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
-use bramble_api_types::operation::{OperationStatus, VolumeRestore, VolumesRestore};
+use bramble_api_types::{
+    operation::{OperationStatus, VolumeRestore, VolumesRestore},
+    trash::undo_advice,
+};
 use bramble_cluster::{
     Command, OperationId, Volume, VolumeCommand, VolumeId,
     operation::{RestorePart, RestoreSource},
 };
-use bramble_planner::backup::Lineage;
+use bramble_planner::{backup::Lineage, trash::entry_id};
 use hyper::StatusCode;
 
 use super::{local, stored};
@@ -40,18 +49,28 @@ pub struct Restore {
     pub operation: OperationId,
 }
 
-/// Restores a volume, and returns its ID if it replaces another. It continues if the caller is dropped.
+/// The result of [`restore`].
+#[derive(Debug)]
+pub struct Restored {
+    /// The volume's ID, if it replaces another.
+    pub id: Option<VolumeId>,
+    /// The entry of the trash with its previous files.
+    pub trash: Option<String>,
+}
+
+/// Restores a volume. It continues if the caller is dropped.
 pub async fn restore(
     control: Arc<Control>,
     request: Restore,
     upload: Box<dyn Read + Send>,
-) -> Result<Option<VolumeId>, ControlError> {
+) -> Result<Restored, ControlError> {
     let task = bramble_threads::spawn(async move {
-        Box::pin(request.run(&control, upload)).await?;
-        match request.replaces {
-            Some(_) => Ok(Some(local(&control).wait_until_recorded(&request.name).await?)),
-            None => Ok(None),
-        }
+        let trash = Box::pin(request.run(&control, upload)).await?;
+        let id = match request.replaces {
+            Some(_) => Some(local(&control).wait_until_recorded(&request.name).await?),
+            None => None,
+        };
+        Ok(Restored { id, trash })
     });
     task.await.map_err(|error| ControlError::internal(&error))?
 }
@@ -61,7 +80,7 @@ impl Restore {
         &self,
         control: &Arc<Control>,
         upload: Box<dyn Read + Send>,
-    ) -> Result<(), ControlError> {
+    ) -> Result<Option<String>, ControlError> {
         let mut part = RestorePart {
             name: self.name.clone(),
             source: self.source.clone(),
@@ -105,7 +124,15 @@ impl Restore {
                 .await;
         }
         drop(turn);
-        staged.and(operations::wait(control, &status.id, |_| async {}).await)
+        let entry = entry_id(&status.id);
+        let advice = undo_advice(entry);
+        let has_entry = AtomicBool::new(false);
+        let ended = operations::wait(control, &status.id, |line| {
+            has_entry.fetch_or(line.ends_with(&advice), Ordering::Relaxed);
+            async {}
+        });
+        staged.and(ended.await)?;
+        Ok(has_entry.into_inner().then(|| entry.to_owned()))
     }
 
     /// The volume to overwrite or replace, if that can affect a service.
@@ -155,7 +182,7 @@ impl Restore {
         control: &Arc<Control>,
         part: RestorePart,
         upload: Box<dyn Read + Send>,
-    ) -> Result<(), ControlError> {
+    ) -> Result<Option<String>, ControlError> {
         let (backups, name) = (local(control), &self.name);
         control.cluster.state().check_volume_unlocked(name)?;
         let input = match &self.source {
@@ -164,10 +191,11 @@ impl Restore {
             }
             _ => upload,
         };
-        if backups.restore_alone(part, input, self.may_stop, self.starts_empty).await? {
+        let restored = backups.restore_alone(part, input, self.may_stop, self.starts_empty).await?;
+        if restored.is_new {
             volumes::emit(control, "create", name);
         }
-        let Some(lost) = self.replaces.filter(|_| self.switches) else { return Ok(()) };
+        let Some(lost) = self.replaces.filter(|_| self.switches) else { return Ok(restored.trash) };
         let (id, map) = (backups.wait_until_recorded(name).await?, control.node.network_map());
         let original = map
             .volumes
@@ -182,7 +210,7 @@ impl Restore {
                     .await
             }
         };
-        switched.map(drop).map_err(|error| ControlError::Refused {
+        switched.map(|_| restored.trash).map_err(|error| ControlError::Refused {
             status: error.status(),
             message: format!(
                 "volume {name} was created, but is not in use (see `bramble volume use`): {error}"

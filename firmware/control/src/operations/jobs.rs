@@ -6,6 +6,7 @@ mod loader;
 
 use std::{io::Read, sync::Arc};
 
+use bramble_api_types::trash::undo_advice;
 use bramble_cluster::{
     ClusterState, NodeId, OperationId, VolumeCopy, format,
     operation::{Operation, PartAction, Restore, RestorePart, RestoreSource},
@@ -145,7 +146,12 @@ impl Job {
                 }
                 PartAction::Switch => volume.switch(volume.quiesce().await?).await?,
                 PartAction::Undo => volume.undo(volume.quiesce().await?).await?,
-                PartAction::Clean => volume.clean(!self.has_failed).await?,
+                PartAction::Clean => {
+                    let entry = volume.clean(!self.has_failed).await?;
+                    output.notes.extend(entry.map(|entry| {
+                        format!("the previous data is in the trash; {}", undo_advice(&entry))
+                    }));
+                }
             }
         }
         if matches!(self.action, PartAction::Switch | PartAction::Undo) {
@@ -174,9 +180,10 @@ impl Job {
             volume.require_unused().await?;
         }
         let input = match part.source.clone() {
-            RestoreSource::SharedDump | RestoreSource::Parent | RestoreSource::Checkpoint(_) => {
-                RestoreInput::Nothing
-            }
+            RestoreSource::SharedDump
+            | RestoreSource::Parent
+            | RestoreSource::Checkpoint(_)
+            | RestoreSource::Trash { .. } => RestoreInput::Nothing,
             RestoreSource::Uploaded { .. } => {
                 return Err(ControlError::Conflict(
                     "the upload was invalid or interrupted".to_owned(),

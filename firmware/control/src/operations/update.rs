@@ -133,7 +133,7 @@ pub async fn roll_back(
     super::start(control, super::id_or_new(None)?, vec![operation]).await
 }
 
-/// Deletes a stack's checkpoint, and the files of its failed updates, before they expire.
+/// Deletes a stack's checkpoint before it expires. The files of failed updates stay in the trash.
 pub async fn discard(control: &Control, stack: &str) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let mut kept = state

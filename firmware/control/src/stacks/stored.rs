@@ -81,7 +81,7 @@ pub fn spec(control: &Control, name: &str, number: Option<u64>) -> Result<StackS
 }
 
 /// Fails unless the cluster or a registry has all images of a stack.
-pub(super) async fn require_images(
+pub(crate) async fn require_images(
     control: &Control,
     spec: &StackSpec,
 ) -> Result<(), ControlError> {

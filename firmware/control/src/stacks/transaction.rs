@@ -60,7 +60,7 @@ pub async fn submit(
 }
 
 /// A deployment on the leader.
-pub(super) struct Transaction<'a> {
+pub(crate) struct Transaction<'a> {
     control: &'a Control,
     state: Arc<ClusterState>,
     pub(super) deployment: StackDeployment,
@@ -93,7 +93,7 @@ impl<'a> Transaction<'a> {
 
     /// Plans a deployment that takes effect together with the restore of `volumes`, and returns it
     /// with its warnings. The objects in `external` are created if they are missing.
-    pub(super) async fn plan_restore(
+    pub(crate) async fn plan_restore(
         control: &'a Control,
         name: &str,
         spec: StackSpec,

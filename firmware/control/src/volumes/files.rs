@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use bramble_api_types::volume::FileInVolume;
+use bramble_api_types::{files::SavedFile, volume::FileInVolume};
 use bramble_cluster::{Labels, chain};
 use bramble_images::{Compression, Compressor, FilesError, TarError};
 use bramble_storage::files::{Download, FileError, Owners, VolumeFiles, VolumePath};
@@ -71,13 +71,13 @@ impl VolumeFile {
         }))
     }
 
-    /// Merges an archive into it, and returns warnings. A missing volume is created.
+    /// Merges an archive into it. A missing volume is created.
     pub async fn copy_in(
         &self,
         control: &Arc<Control>,
         archive: impl Read + Send + 'static,
         owners: Owners,
-    ) -> Result<Vec<String>, ControlError> {
+    ) -> Result<SavedFile, ControlError> {
         let name = &self.volume;
         if !name.starts_with('/') && control.engine.volumes().find(name).await.is_none() {
             super::primary::check_name(control, name)?;

@@ -83,7 +83,11 @@ impl<'a> RestorePlanner<'a> {
         let mut placed = self.placed.clone();
         for mut part in parts {
             if part.existing.is_none() {
-                part.node = placement::choose(self.state, &part, &placed, self.node)?;
+                let chosen = match part.source {
+                    RestoreSource::Trash { holder, .. } => Some(holder),
+                    _ => self.node,
+                };
+                part.node = placement::choose(self.state, &part, &placed, chosen)?;
             }
             let is_above = |other: &&RestorePart| {
                 other.node == part.node && Path::new(&part.name).starts_with(&other.name)

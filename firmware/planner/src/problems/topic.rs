@@ -56,6 +56,7 @@ impl Topic {
             "mqtt" | "broker" | "telemetry" => {
                 ("mqtt", "MQTT reports are not delivered", "#/settings/mqtt", "settings ls")
             }
+            "trash" => ("trash", "The trash takes space on a full disk", "#/trash", "trash"),
             "name" => ("duplicate_name", "Several nodes have the same name", "#/nodes", "node ls"),
             _ => return None,
         };

@@ -10,17 +10,22 @@ use std::{
 use bramble_cluster::FILE_LABEL;
 use bramble_containers::{LockedVolume, TemporaryMount};
 use bramble_planner::volumes::edits::copy_obstacle;
+use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    context::Backups,
+    context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
     restore::Growth,
     source::Source,
     spool::has_space,
+    trash::OpenItem,
 };
-use crate::tree::path_of;
+use crate::{
+    trash::{Trash, VOLUME_PREFIX},
+    tree::path_of,
+};
 
 /// A change waits this long for a backup, or as long as its upload took.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -47,8 +52,19 @@ struct Checked<T, F> {
 }
 
 impl Backups {
-    /// Mounts a volume or finds a tracked bind mount.
+    /// Mounts a volume or finds a tracked bind mount. An item of the trash opens as a read-only volume.
     pub async fn open_volume(&self, name: &str) -> Result<OpenVolume> {
+        if let Some(key) = name.strip_prefix(VOLUME_PREFIX) {
+            let OpenItem { item, visit } = self.open_item(key).await?;
+            return Ok(OpenVolume {
+                path: on_thread(move || item.files().map_err(cannot("read the entry"))).await?,
+                backups: self.clone(),
+                source: Source { name: name.to_owned(), ..Source::default() },
+                runtime: Handle::current(),
+                opened_at: Instant::now(),
+                _visit: visit,
+            });
+        }
         let source = self.source(name).await?;
         self.require_present(&source).await?;
         let (path, _visit) = match &source.directory {
@@ -75,7 +91,50 @@ impl OpenVolume {
         self.backups.engine.supervisor().layout().volumes()
     }
 
+    pub(crate) fn name(&self) -> &str {
+        &self.source.name
+    }
+
+    pub(crate) fn trash(&self) -> Trash {
+        self.backups.trash()
+    }
+
+    /// Runs `change` while no container uses the volume, and then lets them start again.
+    pub(crate) fn while_stopped<T>(
+        &self,
+        lock: LockedVolume,
+        change: impl FnOnce() -> T,
+    ) -> Result<T> {
+        let engine = &self.backups.engine;
+        let standalone = self.runtime.block_on(self.backups.stop_tasks(&lock))?;
+        let stopped = self.runtime.block_on(async {
+            for container in &standalone {
+                let stopped = engine.stop(container.id, None, None).boxed().await;
+                stopped.map_err(cannot(format!("stop container {}", container.name)))?;
+            }
+            Backups::wait_until_unused(&lock).await
+        });
+        let mut result = stopped.map(|()| change());
+        drop(lock);
+        for container in &standalone {
+            if let Err(error) = self.runtime.block_on(engine.start(container.id).boxed()) {
+                let error = cannot(format!("restart container {}", container.name))(error);
+                result = result.and(Err(error));
+            }
+        }
+        result
+    }
+
+    pub(crate) fn is_in_use(&self, lock: &LockedVolume) -> bool {
+        !self.runtime.block_on(lock.users()).is_empty()
+    }
+
     pub(crate) fn check_writable(&self) -> Result<()> {
+        if self.source.name.starts_with(VOLUME_PREFIX) {
+            return Err(BackupError::Invalid(
+                "the files in the trash cannot be changed".to_owned(),
+            ));
+        }
         self.runtime
             .block_on(self.backups.cluster.check_writable(self.source.id, &self.source.name))
     }

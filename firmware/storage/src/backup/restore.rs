@@ -1,6 +1,7 @@
 //! A node's jobs in a restore. Each can be repeated, because its progress is in the staging directory.
 
 mod checkpoint;
+mod exchange;
 mod growth;
 mod input;
 mod loader;
@@ -21,11 +22,15 @@ use bramble_containers::{
     HoldError, Layout, LockedVolume, Replacement, TemporaryMount, probe_volume,
 };
 use futures_util::FutureExt;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
 
+use self::exchange::Exchange;
 pub use self::{
     checkpoint::{Checkpoint, CheckpointSpace},
     growth::Growth,
     input::RestoreInput,
+    local::RestoredVolume,
     sandbox::Loader,
 };
 use super::{
@@ -47,6 +52,8 @@ pub struct StagedVolume {
     /// The host directory behind a bind mount or a volume with bind options.
     directory: Option<PathBuf>,
     replacement: Replacement,
+    /// The key of the staging directory, if the restore is an operation.
+    key: Option<String>,
     /// Keeps the disk of a volume with driver options mounted.
     _visit: Option<TemporaryMount>,
 }
@@ -58,6 +65,7 @@ impl Backups {
         part: RestorePart,
         key: Option<String>,
     ) -> Result<StagedVolume> {
+        let own_key = key.clone();
         let staged = self.staged_by(part, move |layout, name, path| {
             let found = match path {
                 Some(path) => Replacement::of_path(layout, name, path, key.as_deref()),
@@ -65,7 +73,7 @@ impl Backups {
             };
             found.map_err(failed(&format!("restore {name}")))
         });
-        staged.boxed().await
+        Ok(StagedVolume { key: own_key, ..staged.boxed().await? })
     }
 
     /// `find` gets the volume's name, and its host path if it has one.
@@ -91,7 +99,14 @@ impl Backups {
         let path = directory.clone().or_else(|| visit.as_ref().map(TemporaryMount::path));
         let layout = supervisor.layout().clone();
         let replacement = on_thread(move || find(&layout, &name, path.as_deref())).await?;
-        Ok(StagedVolume { backups: self.clone(), part, directory, replacement, _visit: visit })
+        Ok(StagedVolume {
+            backups: self.clone(),
+            part,
+            directory,
+            replacement,
+            key: None,
+            _visit: visit,
+        })
     }
 
     /// A volume or bind mount as it is on this node's disk.
@@ -120,10 +135,11 @@ impl StagedVolume {
     /// Writes and verifies a backup beside the data, and returns warnings.
     pub async fn stage(&self, input: RestoreInput) -> Result<Vec<String>> {
         self.require_expected().await?;
-        let (layout, labels) =
-            (self.backups.engine.supervisor().layout().clone(), self.part.labels.clone());
+        let exchange = self.exchange();
+        let directory = self.replacement.file("");
+        let grow = self.growth().waiter(directory, Handle::current(), CancellationToken::new());
         let action = format!("restore {}", self.part.name);
-        let started = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
+        let started = self.on_disk(&action, move |_| exchange.begin(grow)).await;
         started.map_err(|error| BackupError::Conflict(error.to_string()))?;
         let warnings = input.write(&self.part, &self.replacement, self.growth()).await?;
         let labels = self.part.labels.clone();
@@ -158,12 +174,22 @@ impl StagedVolume {
         if !self.on_disk("read the staged files", Replacement::has_begun_switch).await? {
             self.require_expected().await?;
         }
-        self.on_disk("replace the volume's files", move |staging| held.switch(staging)).await
+        let exchange = self.exchange();
+        self.on_disk("replace the volume's files", move |staging| {
+            held.switch(staging)?;
+            exchange.carry_excluded()
+        })
+        .await
     }
 
     /// Puts the previous files back.
     pub async fn undo(&self, held: LockedVolume) -> Result<()> {
-        self.on_disk("put back the previous files", move |staging| held.undo(staging)).await
+        let exchange = self.exchange();
+        self.on_disk("put back the previous files", move |staging| {
+            exchange.return_excluded()?;
+            held.undo(staging)
+        })
+        .await
     }
 
     /// The backup targets of this node that lie inside the volume, relative to it.
@@ -184,20 +210,14 @@ impl StagedVolume {
         inside
     }
 
-    /// Restarts the standalone containers, and deletes the files that are not in place.
-    pub async fn clean(&self, is_committed: bool) -> Result<()> {
+    /// Restarts the standalone containers, and deletes the staging directory. The files that a
+    /// committed operation has replaced go to the trash, and the ID of their entry is returned.
+    pub async fn clean(&self, is_committed: bool) -> Result<Option<String>> {
         // Without type erasure, the callers' futures exceed the compiler's recursion limit.
         let restarted = self.restart_users().boxed().await;
         let repositories = self.repositories().await;
-        self.on_disk("delete the staging directory", move |staging| {
-            for directory in repositories.iter().filter(|_| is_committed) {
-                carry_over(&staging.previous(), staging.target(), directory)?;
-            }
-            if is_committed && staging.may_hold_previous()? {
-                // A checkpoint without a destination belongs to a bind mount that the restore
-                // removed.
-                checkpoint::carry_checkpoints(&staging.previous(), staging.target())?;
-            }
+        let exchange = self.exchange();
+        let cleaned = self.on_disk("clean up", move |staging| {
             // A cluster that was recovered from an outdated log may not know of the switch.
             if !is_committed && staging.may_hold_previous()? {
                 let path = staging.files();
@@ -206,17 +226,32 @@ impl StagedVolume {
                     path.display()
                 )));
             }
+            let mut entry = Ok(None);
+            let _loan = if is_committed { None } else { exchange.take_back()? };
+            if is_committed {
+                // Whatever cannot be carried goes to the trash with the rest.
+                entry = carry_own_files(staging, &repositories).and(Ok(exchange.commit()?));
+            }
             // Remove the marker first, so that no late job mistakes the rest for a complete backup.
             bramble_durable::remove_file(&staging.file(STAGED))?;
-            staging.discard()
-        })
-        .await?;
+            staging.discard().and(entry)
+        });
+        let entry = cleaned.await?;
         self.backups.engine.supervisor().recheck_volumes();
         if is_committed && self.part.existing.is_some() {
             self.backups.set_awaiting_dump(&self.part.name, false).await?;
             self.request_backup().boxed().await;
         }
-        restarted
+        restarted.map(|()| entry)
+    }
+
+    fn exchange(&self) -> Exchange {
+        Exchange {
+            layout: self.backups.engine.supervisor().layout().clone(),
+            part: self.part.clone(),
+            key: self.key.clone(),
+            staging: self.replacement.clone(),
+        }
     }
 
     /// Makes a backup due if the data came from another volume, so that none of its own has it.
@@ -286,6 +321,18 @@ impl StagedVolume {
         let (replacement, failed) = (self.replacement.clone(), failed(action));
         on_thread(move || work(&replacement).map_err(failed)).await
     }
+}
+
+/// Moves the backups, checkpoints and trash among the replaced files to the restored ones.
+fn carry_own_files(staging: &Replacement, repositories: &[PathBuf]) -> io::Result<()> {
+    for directory in repositories {
+        carry_over(&staging.previous(), staging.target(), directory)?;
+    }
+    if staging.may_hold_previous()? {
+        // A checkpoint without a destination belongs to a bind mount that the restore removed.
+        checkpoint::carry_checkpoints(&staging.previous(), staging.target())?;
+    }
+    Ok(())
 }
 
 fn failed(action: &str) -> impl FnOnce(io::Error) -> BackupError + use<> {

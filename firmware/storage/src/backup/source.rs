@@ -22,7 +22,7 @@ const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Held while they are measured, so that a hung disk occupies only one thread.
 static MEASURING: Mutex<()> = Mutex::const_new(());
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Source {
     pub(super) id: VolumeId,
     /// See [`series_of`].

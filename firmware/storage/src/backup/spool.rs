@@ -18,8 +18,6 @@ use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, fstatvfs};
 
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
 const MEMORY_CHUNKS: usize = 32;
-/// Backups leave this much free, or a tenth of a small disk, for applications and the Raft log.
-const RESERVE_BYTES: u64 = 512 << 20;
 /// How long a writer without space waits for the reader, while the application is paused.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -93,12 +91,7 @@ pub(super) fn copy_within_reserve(mut data: impl Read, mut file: &File) -> io::R
 
 pub(crate) fn has_space(file: &File) -> bool {
     let Ok(disk) = fstatvfs(file) else { return true };
-    disk.f_bavail.saturating_mul(disk.f_frsize) >= reserve(&disk)
-}
-
-/// The bytes to leave free on a disk.
-pub(super) fn reserve(disk: &rustix::fs::StatVfs) -> u64 {
-    RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 10)
+    disk.f_bavail.saturating_mul(disk.f_frsize) >= crate::free_space::reserve(&disk)
 }
 
 impl Shared {

@@ -1,4 +1,4 @@
-//! Moves staged files into a volume. It never deletes a file that has no staged counterpart.
+//! Moves staged files into a volume. The files that they replace go to the trash.
 
 use std::{
     collections::BTreeSet,
@@ -6,7 +6,7 @@ use std::{
     fs::{self, File, Metadata},
     io::{self, BufRead, BufReader, Read},
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use bramble_api_types::files::{Existing, RestoredFiles};
@@ -17,6 +17,7 @@ use rustix::{
 
 use super::{
     access::{Owner, Owners, if_supported},
+    displaced::Displaced,
     error::{FileError, Result},
     path::{DEPTH_MAX, VolumePath, is_reserved},
     root::{EntryRef, Identity, Root, identity},
@@ -27,6 +28,7 @@ use crate::tree::{copy_attributes, path_of};
 const NAMED_CONFLICTS: usize = 5;
 /// SQLite applies these files to whatever database has their name.
 const JOURNALS: [&str; 2] = ["-wal", "-journal"];
+const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 const COMPARED_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -38,24 +40,34 @@ pub(super) struct Merge<'a> {
     pub(super) owners: Owners,
     /// The files that are mounted on their own. Such a mount follows the inode, not the name.
     pub(super) mounted: BTreeSet<Identity>,
+    /// The SQLite databases that it replaces, as [`Self::check`] has found them.
+    pub(super) databases: Vec<PathBuf>,
+    pub(super) displaced: Displaced<'a>,
     pub(super) outcome: RestoredFiles,
 }
 
 impl<'a> Merge<'a> {
     /// A merge that replaces existing files.
-    pub(super) fn new(root: &'a Root) -> Self {
+    pub(super) fn new(root: &'a Root, displaced: Displaced<'a>) -> Self {
         Self {
             root,
             is_restore: false,
             existing: Existing::Replace,
             owners: Owners::Keep,
             mounted: BTreeSet::new(),
+            databases: Vec::new(),
+            displaced,
             outcome: RestoredFiles::default(),
         }
     }
 
     /// Fails if [`Self::apply`] would meet a conflict. `path` names `old` in messages.
-    pub(super) fn check(&self, new: EntryRef<'_>, old: EntryRef<'_>, path: &Path) -> Result<()> {
+    pub(super) fn check(
+        &mut self,
+        new: EntryRef<'_>,
+        old: EntryRef<'_>,
+        path: &Path,
+    ) -> Result<()> {
         let mut names = Vec::new();
         self.conflicts(new, old, path, &mut names)?;
         if let Some(last) = names.get_mut(NAMED_CONFLICTS) {
@@ -78,11 +90,35 @@ impl<'a> Merge<'a> {
         path: &Path,
     ) -> Result<()> {
         self.merge(new, old, path, Owner::of(old.0)?)?;
+        self.outcome.trash = self.displaced.finish()?;
         Ok(old.0.sync_all()?)
     }
 
+    /// Keeps a file that is about to be replaced. The journals of a database go with it.
+    fn displace(&mut self, old: EntryRef<'_>, path: &Path, is_unchanged: bool) -> Result<()> {
+        if !(self.databases.iter().any(|database| database == path) && has_journal(old)) {
+            let is_mounted =
+                old.status()?.is_some_and(|found| self.mounted.contains(&identity(&found)));
+            return if is_unchanged { Ok(()) } else { self.displaced.keep(old, path, is_mounted) };
+        }
+        // If the replacement is interrupted, the application writes to this inode again.
+        self.displaced.keep(old, path, true)?;
+        for suffix in JOURNALS {
+            let name = [old.1, suffix.as_ref()].join(OsStr::new(""));
+            if EntryRef(old.0, &name).file().is_ok() {
+                self.displaced.take(EntryRef(old.0, &name), &path.with_file_name(&name))?;
+            }
+        }
+        Ok(old.0.sync_all()?)
+    }
+
+    /// Whether a file is a database whose journals, if any, belong to the volume.
+    fn owns_database(&self, entry: EntryRef<'_>) -> bool {
+        is_database(entry) && !(self.root.only.is_some() && has_journal(entry))
+    }
+
     fn conflicts(
-        &self,
+        &mut self,
         new: EntryRef<'_>,
         old: EntryRef<'_>,
         path: &Path,
@@ -101,6 +137,8 @@ impl<'a> Merge<'a> {
             )));
         } else if staged.is_dir() {
             for_children(new, old, |new, old| self.conflicts(new, old, &path.join(new.1), names))?;
+        } else if self.existing == Existing::Replace && self.owns_database(old) {
+            self.databases.push(path.to_owned());
         } else if self.is_restore && self.existing == Existing::Replace && has_journal(old) {
             return Err(FileError::Conflict(format!(
                 "/{} is a database in use: restore the whole volume, or to another path",
@@ -157,17 +195,19 @@ impl<'a> Merge<'a> {
                 .warnings
                 .push(format!("a file replaced the symbolic link /{}", path.display()));
         }
-        if staged.is_file() && current.is_file() {
-            if self.owners != Owners::Archive {
-                keep_access(&old.file()?, &new.file()?)?;
+        let are_files = staged.is_file() && current.is_file();
+        if are_files && self.owners != Owners::Archive {
+            keep_access(&old.file()?, &new.file()?)?;
+        }
+        self.displace(old, path, is_same((new, &staged), (old, &current))?)?;
+        if are_files && self.mounted.contains(&identity(&current)) {
+            if !replace_keeping_inode(new, old)? {
+                let path = path.display();
+                self.outcome.warnings.push(format!(
+                    "restart the containers that mount /{path}: they still have the previous file"
+                ));
             }
-            if self.mounted.contains(&identity(&current)) {
-                if !replace_keeping_inode(new, old)? {
-                    let path = path.display();
-                    self.outcome.warnings.push(format!("restart the containers that mount /{path}: they still have the previous file"));
-                }
-                return Ok(());
-            }
+            return Ok(());
         }
         Ok(renameat(new.0, new.1, old.0, old.1)?)
     }
@@ -199,6 +239,13 @@ fn is_implied(status: &Metadata) -> bool {
     (status.mtime(), status.mtime_nsec()) == (status.ctime(), status.ctime_nsec())
 }
 
+/// SQLite's default mode has a journal only during a transaction, so the header decides.
+fn is_database(entry: EntryRef<'_>) -> bool {
+    let mut header = [0; SQLITE_HEADER.len()];
+    entry.file().is_ok_and(|mut file| file.read_exact(&mut header).is_ok())
+        && header == *SQLITE_HEADER
+}
+
 fn has_journal(database: EntryRef<'_>) -> bool {
     JOURNALS.iter().any(|suffix| {
         let name = [database.1.as_bytes(), suffix.as_bytes()].concat();
@@ -222,7 +269,9 @@ fn for_children(
     let (new, old) = (new.directory()?, old.directory()?);
     // A share may skip entries of a directory that changes while it is read.
     let names = fs::read_dir(path_of(&new))?.map(|entry| entry.map(|it| it.file_name()));
-    let names = names.collect::<io::Result<Vec<_>>>()?;
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    // A database must arrive before its journals.
+    names.sort_unstable();
     let mut names = names.iter().filter(|name| !is_reserved(name));
     names.try_for_each(|name| visit(EntryRef(&new, name), EntryRef(&old, name)))
 }

@@ -4,16 +4,18 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use bramble_images::Files;
-use rustix::fs::{AtFlags, Mode, StatxFlags, XattrFlags, fgetxattr, fsetxattr, mkdirat, statx};
+use rustix::fs::{Mode, XattrFlags, fgetxattr, fsetxattr, mkdirat};
 
 use super::root::EntryRef;
-use crate::tree::path_of;
+use crate::{
+    deletion::{Reason, delete},
+    tree::{self, path_of},
+};
 
 /// The name of the staged file or directory.
 pub(super) const ITEM: &str = "item";
@@ -96,12 +98,11 @@ fn is_abandoned(entry: EntryRef<'_>) -> bool {
 }
 
 fn remove(entry: EntryRef<'_>) {
-    if let Err(error) = bramble_durable::if_exists(fs::remove_dir_all(entry.path())) {
+    if let Err(error) = delete(&entry.path(), Reason::Scratch) {
         tracing::warn!(%error, "failed to delete staged files");
     }
 }
 
-fn mount_of(file: &File) -> io::Result<(u64, u64)> {
-    let mount = statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?.stx_mnt_id;
-    Ok((mount, file.metadata()?.dev()))
+fn mount_of(file: &File) -> io::Result<[u64; 3]> {
+    tree::mount_of(&path_of(file))
 }

@@ -7,7 +7,10 @@ use std::{
     path::Path,
 };
 
-use bramble_api_types::files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile};
+use bramble_api_types::{
+    files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile},
+    trash::TrashCause,
+};
 use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
 use bramble_images::{FileInfo, Files, UnpackOptions, decompressed};
@@ -15,6 +18,7 @@ use rustix::{fs::syncfs, io::Errno};
 
 use super::{
     access::{Owner, Owners, create_directories, inherit},
+    displaced::Displaced,
     error::{FileError, NOT_A_FILE, Result},
     merge::{Merge, rename_new},
     path::{DEPTH_MAX, VolumePath},
@@ -22,7 +26,11 @@ use super::{
     saved::{CHUNK_BYTES, Download, SavedFiles},
     staging::{ITEM, Staging},
 };
-use crate::{backup::OpenVolume, tree::path_of};
+use crate::{
+    backup::OpenVolume,
+    deletion::{Reason, delete},
+    tree::{self, path_of},
+};
 
 /// The existing file that a save may replace.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,18 +124,18 @@ impl VolumeFiles {
             }
             read => read?.1,
         };
-        let merge = Merge::new(&self.root);
+        let merge = self.merge(TrashCause::Overwrite, path);
         let outcome = self.commit(staging.item(), path, merge, || self.check(path, condition))?;
-        Ok(SavedFile { version, warnings: outcome.warnings })
+        Ok(SavedFile { version, warnings: outcome.warnings, trash: outcome.trash })
     }
 
-    /// Merges a complete tar archive into a directory, and returns warnings.
+    /// Merges a complete tar archive into a directory.
     pub fn extract(
         &self,
         path: &VolumePath,
         archive: impl Read,
         owners: Owners,
-    ) -> Result<Vec<String>> {
+    ) -> Result<SavedFile> {
         let path = &self.root.resolve(path)?;
         let staging = self.stage(path)?;
         fs::create_dir(staging.item().path())?;
@@ -150,11 +158,12 @@ impl VolumeFiles {
             }
             _ => (staging.item(), path.clone()),
         };
-        let merge = Merge { owners, ..Merge::new(&self.root) };
-        warnings.extend(self.commit(item, &path, merge, || Ok(()))?.warnings);
+        let merge = Merge { owners, ..self.merge(TrashCause::Overwrite, &path) };
+        let outcome = self.commit(item, &path, merge, || Ok(()))?;
+        warnings.extend(outcome.warnings);
         // The owners of new files were set after the first flush.
         syncfs(&staging.directory)?;
-        Ok(warnings)
+        Ok(SavedFile { warnings, trash: outcome.trash, ..SavedFile::default() })
     }
 
     /// Copies a file or directory of a backup to the path `to`.
@@ -170,8 +179,37 @@ impl VolumeFiles {
         let warnings = backup.extract(from, &staging, &self.volume)?;
         syncfs(&staging.directory)?;
         let outcome = RestoredFiles { warnings, ..RestoredFiles::default() };
-        let merge = Merge { is_restore: true, existing, outcome, ..Merge::new(&self.root) };
+        let merge =
+            Merge { is_restore: true, existing, outcome, ..self.merge(TrashCause::Restore, to) };
         self.commit(staging.item(), to, merge, || Ok(()))
+    }
+
+    /// Moves the files of an item of the trash back. `path` is the one in its record.
+    pub fn restore_from_trash(&self, key: &str, path: &VolumePath) -> Result<RestoredFiles> {
+        let mut item = self.volume.trash().find(key)?.ok_or(FileError::Missing)?;
+        let _lock = item.lock()?;
+        let saved = Root::open(&item.files()?)?;
+        // The journals of a database are beside it.
+        let is_whole = self.root.only.is_some() || saved.directory(path).is_ok();
+        let from = path.parent().filter(|_| !is_whole).unwrap_or_else(|| path.clone());
+        let parent = saved.parent(&from)?;
+        let mut files = EntryRef(&parent, from.name());
+        let to = self.root.resolve_parent(&from)?;
+        let staging = self.stage(&to)?;
+        let changed = self.root.resolve_parent(path)?;
+        // A merge of several steps works on a copy, so that an interruption leaves the item whole.
+        let is_one_rename = item.record.cause == TrashCause::Deletion
+            && self.check(&changed, &Condition::Absent).is_ok()
+            && tree::mount_of(&path_of(&parent))? == tree::mount_of(&staging.path())?;
+        if !is_one_rename {
+            let source = item.data().join(&from.0);
+            tree::sync::copy(&source, &staging.item().path(), || false)?;
+            files = staging.item();
+        }
+        let merge = Merge { is_restore: true, ..self.merge(TrashCause::Undo, &changed) };
+        let outcome = self.commit(files, &to, merge, || Ok(()))?;
+        item.delete()?;
+        Ok(outcome)
     }
 
     /// Creates a directory and its missing parents.
@@ -197,18 +235,28 @@ impl VolumeFiles {
         Ok(target.sync_all().and_then(|()| source.sync_all())?)
     }
 
-    /// Deletes a file, a symbolic link itself, or a directory.
-    pub fn remove(&self, path: &VolumePath, is_recursive: bool) -> Result<()> {
+    /// Deletes a file, a symbolic link itself, or a directory. Returns the entry of the trash that has
+    /// it, unless the deletion `is_permanent` or the directory was empty.
+    pub fn remove(
+        &self,
+        path: &VolumePath,
+        is_recursive: bool,
+        is_permanent: bool,
+    ) -> Result<Option<String>> {
         let lock = self.lock()?;
         let path = self.removable(path, &lock)?;
         let parent = self.root.parent(&path)?;
-        let entry = EntryRef(&parent, path.name()).path();
-        match (entry.symlink_metadata()?.is_dir(), is_recursive) {
-            (true, true) => fs::remove_dir_all(entry)?,
-            (true, false) => fs::remove_dir(entry)?,
-            (false, _) => fs::remove_file(entry)?,
+        let entry = EntryRef(&parent, path.name());
+        let mut displaced = Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
+        if entry.path().symlink_metadata()?.is_dir() && !is_recursive {
+            fs::remove_dir(entry.path())?;
+        } else if is_permanent {
+            delete(&entry.path(), Reason::Requested)?;
+        } else {
+            displaced.take(entry, &path.0)?;
         }
-        Ok(parent.sync_all()?)
+        parent.sync_all()?;
+        Ok(displaced.finish()?)
     }
 
     /// Sets the owner of a path. Symbolic links below it are changed, not followed.
@@ -252,6 +300,10 @@ impl VolumeFiles {
         }
     }
 
+    fn merge(&self, cause: TrashCause, path: &VolumePath) -> Merge<'_> {
+        Merge::new(&self.root, Displaced::new(&self.volume, &self.root, cause, path))
+    }
+
     fn stage(&self, path: &VolumePath) -> Result<Staging> {
         self.volume.check_writable()?;
         Ok(Staging::near(&self.root.nearest(path)?, &self.root.directory, &self.volume.scratch())?)
@@ -276,7 +328,9 @@ impl VolumeFiles {
         };
         let entry = EntryRef(&parent, path.name());
         merge.check(item, entry, &path.0)?;
-        if merge.existing == Existing::Replace {
+        // A program that has a database open would keep writing to the replaced file.
+        let database = merge.databases.first().filter(|_| self.volume.is_in_use(&lock)).cloned();
+        if merge.existing == Existing::Replace && database.is_none() {
             merge.mounted = self.mounts_at(entry, &lock, Path::is_file)?;
         }
         if !merge.mounted.is_empty() {
@@ -288,7 +342,15 @@ impl VolumeFiles {
             .mounted
             .extend(entry.status()?.filter(|_| self.root.only.is_some()).as_ref().map(identity));
         check()?;
-        merge.apply(item, entry, &path.0)?;
+        if let Some(database) = database {
+            self.volume.while_stopped(lock, || merge.apply(item, entry, &path.0))??;
+            merge.outcome.warnings.push(format!(
+                "the volume's containers were restarted, because /{} is a database",
+                database.display()
+            ));
+        } else {
+            merge.apply(item, entry, &path.0)?;
+        }
         Ok(merge.outcome)
     }
 

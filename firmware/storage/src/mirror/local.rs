@@ -13,7 +13,11 @@ use bramble_drbd::{Content, DriverError, Link, Replica};
 use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
-use crate::tree_copy;
+use crate::{
+    deletion::{Reason, delete},
+    trash::Trash,
+    tree_copy,
+};
 
 const REPLICAS: &str = "replicas";
 const RECORD: &str = "copy.json";
@@ -58,6 +62,14 @@ pub(super) struct LocalCopy {
 }
 
 impl LocalCopy {
+    /// Copies the volume's files and its trash out of the mounted image.
+    pub(super) fn export(&self, name: &str, epoch: u64) -> io::Result<()> {
+        self.directory.export(name, epoch, |image, plain| {
+            tree_copy::copy(image, plain)?;
+            Trash::new(&self.layout).export(image)
+        })
+    }
+
     pub(super) fn new(layout: &Layout, id: VolumeId, minor: u16) -> Self {
         let root = layout.data_dir().join(REPLICAS).join(id.to_string());
         let replica = Replica { directory: root.join("drbd"), minor: minor.into() };
@@ -199,7 +211,7 @@ impl LocalCopy {
         self.down()?;
         self.directory.unlink(record.as_ref().map_or(name, |it| &it.name), continues_here)?;
         self.replica.remove()?;
-        if if_exists(fs::remove_dir_all(&self.root))?.is_some() {
+        if delete(&self.root, Reason::Retired)? {
             self.root.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
         }
         Ok(())

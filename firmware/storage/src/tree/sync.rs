@@ -19,8 +19,12 @@ use rustix::fs::{
 
 pub(crate) use super::content::Pace;
 use super::{
-    MAX_DEPTH, content::Buffers, copy_attributes, kind, locate, names, open, path_of, remove,
-    status, status_of,
+    MAX_DEPTH, content::Buffers, copy_attributes, kind, locate, names, open, path_of, status,
+    status_of,
+};
+use crate::{
+    deletion::{Reason, delete},
+    free_space,
 };
 
 /// Bounds memory. The next pass compares further entries by content.
@@ -59,6 +63,18 @@ struct Progress<'a, 'b> {
     claimed: BTreeSet<u64>,
     /// The entry that caused an error.
     failed: Option<PathBuf>,
+}
+
+/// Copies and flushes a file or tree that nothing writes to. It fails before the disk is full, unless
+/// `grow` makes room.
+pub(crate) fn copy(source: &Path, copy: &Path, grow: impl FnMut() -> bool) -> io::Result<()> {
+    let parent = copy.parent().unwrap_or(copy);
+    // Opened first, so that the flush reports every write error since.
+    let disk = File::open(parent)?;
+    let pass =
+        Pass { source, copy, skips: &|_| false, unchanged: &[], flushed_after: Duration::ZERO };
+    pass.run(&mut free_space::pace(parent.to_owned(), grow))?;
+    Ok(rustix::fs::syncfs(disk)?)
 }
 
 impl Pass<'_> {
@@ -134,7 +150,7 @@ impl Progress<'_, '_> {
             for name in names(to)? {
                 let name = name?;
                 if status(from, &name)?.is_none() {
-                    remove(&path_of(to).join(name))?;
+                    delete(&path_of(to).join(name), Reason::Scratch)?;
                 }
             }
         }
@@ -142,7 +158,7 @@ impl Progress<'_, '_> {
             let name = name?;
             let path = path.join(&name);
             if (self.pass.skips)(&path) {
-                remove(&path_of(to).join(name))?;
+                delete(&path_of(to).join(name), Reason::Scratch)?;
             } else if let Err(error) = self.entry((from, &name), (to, &name), &path) {
                 self.failed.get_or_insert(path);
                 return Err(error);
@@ -174,7 +190,7 @@ impl Progress<'_, '_> {
             return Ok(false);
         };
         if copy.is_none_or(|copy| copy.stx_ino != first.stx_ino) {
-            remove(&path_of(to.0).join(to.1))?;
+            delete(&path_of(to.0).join(to.1), Reason::Scratch)?;
             linkat(&parent, name, to.0, to.1, AtFlags::empty())?;
         }
         Ok(true)
@@ -197,7 +213,7 @@ impl Progress<'_, '_> {
 }
 
 fn create(from: &File, source: &Statx, (parent, name): EntryRef<'_>) -> io::Result<()> {
-    remove(&path_of(parent).join(name))?;
+    delete(&path_of(parent).join(name), Reason::Scratch)?;
     let device = makedev(source.stx_rdev_major, source.stx_rdev_minor);
     Ok(match kind(source) {
         FileType::Directory => mkdirat(parent, name, Mode::RWXU),

@@ -101,6 +101,8 @@ fn start_reporting_controllers(
     );
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
     let (backups, warn) = (backups::local(control), reporter("backups"));
+    let sweeper = backups.clone().sweep_trash(warner("trash"));
+    tasks.spawn(async move { Ok(sweeper.await) });
     tasks.spawn(async move { Ok(backups.run(warn).await) });
     let (context, current, warn) = (Arc::clone(control), agent.clone(), reporter("replication"));
     tasks.spawn(async move {

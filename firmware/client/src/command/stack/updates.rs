@@ -59,7 +59,7 @@ pub enum Updates {
         /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
-        /// Delete it, and the files of failed updates, to free their space
+        /// Delete it to free its space; the files of failed updates are in `bramble trash`
         #[arg(long)]
         discard: bool,
     },

@@ -20,7 +20,7 @@ impl Replacement {
     /// A staging directory among the node's volumes, wherever `target` is. It is never switched.
     pub fn detached(layout: &Layout, target: &Path, key: &str) -> Self {
         let staging = layout.volumes().join(format!("{KEPT_PREFIX}{key}"));
-        Self { staging, target: target.to_owned(), home: None }
+        Self { staging, target: target.to_owned(), home: None, moved: None }
     }
 
     /// Whether this is the name of the staging directory of a host path.

@@ -39,7 +39,7 @@ fn a_switch_and_an_undo_can_be_repeated_after_a_restart() {
     let kinds = [
         Replacement::of_volume(&layout, "db", Some("1")).unwrap(),
         Replacement::of_path(&layout, "/bind", &base.path().join("bind"), Some("1")).unwrap(),
-        Replacement { staging: target.join(HIDDEN_PREFIX), target, home: None },
+        Replacement { staging: target.join(HIDDEN_PREFIX), target, home: None, moved: None },
     ];
     for replacement in kinds {
         for before in [None, Some("old")] {

@@ -3,6 +3,7 @@
 //! Each job can be repeated, because its progress is in the staging directory.
 
 mod discard;
+mod displaced;
 mod revert;
 mod space;
 mod store;
@@ -68,7 +69,8 @@ impl Backups {
         let volume = volume.boxed().await?;
         let (staging, repositories) =
             (volume.replacement.clone(), volume.repositories().boxed().await);
-        let store = Arc::new(Store { layout, name, key, staging, excluded, repositories });
+        let labels = volume.part.labels.clone();
+        let store = Arc::new(Store { layout, name, labels, key, staging, excluded, repositories });
         Ok(Checkpoint { volume, store })
     }
 
@@ -152,7 +154,7 @@ impl Checkpoint {
     }
 
     /// Puts the checkpoint in place, and returns notes for the user. With `is_disposable`, the
-    /// displaced files are deleted if the disk is short of space.
+    /// displaced files go to the trash now. Otherwise they are kept when the checkpoint is discarded.
     pub async fn revert(&self, is_disposable: bool) -> Result<Vec<String>> {
         if !self.store.is_copied() {
             return Ok(Vec::new());
@@ -164,12 +166,23 @@ impl Checkpoint {
             self.volume.stop_users(&held).boxed().await?;
             self.on_disk("put back the checkpoint", move |store| {
                 let _held = held;
-                store.revert(is_disposable)
+                store.revert()
             })
             .await?;
             self.volume.backups.engine.supervisor().recheck_volumes();
         }
-        let notes = self.on_disk("read the checkpoint", Store::revert_notes).await?;
+        let mut notes = Vec::new();
+        if is_disposable {
+            let moved = self.on_disk("use the trash", |store| {
+                let _lock = store.lock()?;
+                store.set_aside(false)
+            });
+            notes = match moved.await {
+                Err(error @ BackupError::Unavailable(_)) => return Err(error),
+                // The stack must start anyway. Discarding the checkpoint tries again.
+                result => result.unwrap_or_else(|error| vec![format!("warning: {error}")]),
+            };
+        }
         Ok([notes, self.resume().await?].concat())
     }
 
@@ -265,7 +278,7 @@ impl Checkpoint {
         let directory = self.store.staging.file("");
         let grow =
             self.volume.growth().waiter(directory.clone(), Handle::current(), cancel.clone());
-        let mut pace = space::pace(directory, grow);
+        let mut pace = crate::free_space::pace(directory, grow);
         move |bytes| match cancel.is_cancelled() {
             true => Err(io::Error::other("cancelled")),
             false => pace(bytes),

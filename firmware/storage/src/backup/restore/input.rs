@@ -28,7 +28,7 @@ const UNTOUCHED_MODE: u32 = 0o1701;
 
 /// The data of one volume.
 pub enum RestoreInput {
-    /// None: another volume's dump fills it.
+    /// None: the trash or another volume's dump fills it.
     Nothing,
     /// An archive or a dump, from a blocking reader.
     Stream(Box<dyn Read + Send>),

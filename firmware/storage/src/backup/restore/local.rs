@@ -1,16 +1,22 @@
 //! The restore of one volume by its own node, for when there is no application to coordinate or no
 //! cluster that could. It changes the data with one rename, so it needs no undo.
 
-use std::{io::Read, slice, time::Duration};
+use std::{
+    io::{self, Read},
+    slice,
+    time::Duration,
+};
 
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId, operation::RestorePart,
+    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId,
+    operation::{RestorePart, RestoreSource},
 };
+use bramble_containers::LockedVolume;
 use bramble_planner::backup::Lineage;
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
-use super::{Loader, RestoreInput};
+use super::{Loader, RestoreInput, StagedVolume};
 use crate::backup::{
     context::Backups,
     error::{BackupError, Result},
@@ -20,8 +26,44 @@ use crate::backup::{
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The result of [`Backups::restore_alone`].
+#[derive(Debug)]
+pub struct RestoredVolume {
+    /// Whether the volume was created.
+    pub is_new: bool,
+    /// The entry of the trash with its previous files.
+    pub trash: Option<String>,
+}
+
+impl StagedVolume {
+    /// Switches from inside the trash, because a restart deletes this staging directory. Returns the
+    /// ID of the entry.
+    async fn switch_into_trash(&mut self, held: LockedVolume) -> Result<Option<String>> {
+        if self.part.existing.is_none() {
+            return self.switch(held).await.map(|()| None);
+        }
+        let exchange = self.exchange();
+        let staged = self.on_disk("use the trash", move |_| {
+            let mut item = exchange.stage_in_trash()?.ok_or(io::ErrorKind::NotFound)?;
+            Ok((item.lock()?, item))
+        });
+        let (_lock, item) = staged.await?;
+        let entry = item.record.entry().to_owned();
+        self.replacement = self.replacement.with_files(item.data());
+        let switched = self.switch(held).await;
+        if switched.is_err() {
+            self.on_disk("delete the staged files", move |staging| {
+                let has_previous = staging.has_begun_switch()? && staging.is_switched()?;
+                if has_previous { Ok(()) } else { item.delete() }
+            })
+            .await?;
+        }
+        switched.map(|()| Some(entry))
+    }
+}
+
 impl Backups {
-    /// Restores a volume, and returns whether it is new. Of `part`, it needs the name, the source and
+    /// Restores a volume. Of `part`, it needs the name, the source and
     /// the volume to replace. The caller must not cancel this, or stopped containers stay stopped.
     pub async fn restore_alone(
         &self,
@@ -29,13 +71,17 @@ impl Backups {
         input: Box<dyn Read + Send>,
         may_stop: bool,
         starts_empty: bool,
-    ) -> Result<bool> {
+    ) -> Result<RestoredVolume> {
         let part = self.complete(part).await?;
         let loader = match part.source.is_dump() {
             true => Some(self.standalone_loader(&part.name).await?),
             false => None,
         };
-        let volume = self.staged_volume(part, None).await?;
+        let input = match part.source {
+            RestoreSource::Trash { .. } => RestoreInput::Nothing,
+            _ => RestoreInput::Stream(input),
+        };
+        let mut volume = self.staged_volume(part, None).await?;
         // Restores of one volume share a staging directory, so they take turns until it is deleted.
         let _guard = self
             .state
@@ -49,7 +95,7 @@ impl Backups {
             volume.require_unused().await?;
         }
         let restored = async {
-            for warning in volume.stage(RestoreInput::Stream(input)).await? {
+            for warning in volume.stage(input).await? {
                 tracing::warn!(volume = volume.part.name, "{warning}");
             }
             volume.stop_users(&held).await?;
@@ -57,13 +103,13 @@ impl Backups {
                 let all = slice::from_ref(&volume);
                 volume.growth().retry(|| Box::pin(volume.load(&loader, all, starts_empty))).await?;
             }
-            volume.switch(held).await
+            volume.switch_into_trash(held).await
         };
         let restored = restored.boxed().await;
         if let Err(error) = volume.clean(restored.is_ok()).await {
             tracing::warn!(volume = volume.part.name, %error, "failed to clean up after a restore");
         }
-        restored.map(|()| volume.part.existing.is_none())
+        restored.map(|trash| RestoredVolume { is_new: volume.part.existing.is_none(), trash })
     }
 
     /// Waits until the cluster has recorded a restored volume or bind as usable.

@@ -1,17 +1,55 @@
 //! Stopping a volume's containers while its files are replaced.
 
-use std::{fs, time::Duration};
+use std::{fs, sync::Arc, time::Duration};
 
 use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
+use bramble_engine::Container;
 use tokio::time::timeout;
 
 use super::StagedVolume;
-use crate::backup::error::{BackupError, Result, cannot};
+use crate::backup::{
+    context::Backups,
+    error::{BackupError, Result, cannot},
+};
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// Lists the standalone containers to restart. Services replace their own tasks.
 const STOPPED: &str = "stopped";
+
+impl Backups {
+    /// Shuts down the tasks that use a volume, and returns the standalone containers that do.
+    pub(in crate::backup) async fn stop_tasks(
+        &self,
+        held: &LockedVolume,
+    ) -> Result<Vec<Arc<Container>>> {
+        let users = held.users().await;
+        let name = held.name();
+        let mut standalone = self.engine.list();
+        standalone
+            .retain(|container| users.contains(&container.state.run) && container.is_running());
+        if let Some(container) = standalone.iter().find(|container| container.host.auto_remove) {
+            return Err(BackupError::Conflict(format!(
+                "container {} uses volume {name} and was started with --rm, so it cannot be \
+                 restarted: stop it first",
+                container.name
+            )));
+        }
+        for task in self.cluster.tasks() {
+            if users.contains(&task.container) {
+                self.cluster.stop_task(task.id).await?;
+            }
+        }
+        Ok(standalone)
+    }
+
+    pub(in crate::backup) async fn wait_until_unused(held: &LockedVolume) -> Result<()> {
+        let name = held.name();
+        timeout(STOP_TIMEOUT, held.wait_until_unused()).await.map_err(|_| {
+            BackupError::Conflict(format!("timed out stopping the containers of volume {name}"))
+        })
+    }
+}
 
 impl StagedVolume {
     /// Fails if a running container uses the volume.
@@ -37,23 +75,8 @@ impl StagedVolume {
     }
 
     pub(super) async fn stop_users(&self, held: &LockedVolume) -> Result<()> {
-        let (backups, users, name) = (&self.backups, held.users().await, held.name());
-        let mut standalone = backups.engine.list();
-        standalone
-            .retain(|container| users.contains(&container.state.run) && container.is_running());
-        if let Some(container) = standalone.iter().find(|container| container.host.auto_remove) {
-            return Err(BackupError::Conflict(format!(
-                "container {} uses volume {name} and was started with --rm, so it cannot be \
-                 restarted: stop it first",
-                container.name
-            )));
-        }
-        for task in backups.cluster.tasks() {
-            if users.contains(&task.container) {
-                backups.cluster.stop_task(task.id).await?;
-            }
-        }
-        for container in standalone {
+        let backups = &self.backups;
+        for container in backups.stop_tasks(held).await? {
             let list = format!("{}{}\n", self.stopped().await?, container.id);
             self.on_disk("record the stopped containers", move |staging| {
                 bramble_durable::write(&staging.file(STOPPED), list.as_bytes())
@@ -62,9 +85,7 @@ impl StagedVolume {
             let stopped = Box::pin(backups.engine.stop(container.id, None, None)).await;
             stopped.map_err(cannot(format!("stop container {}", container.name)))?;
         }
-        timeout(STOP_TIMEOUT, held.wait_until_unused()).await.map_err(|_| {
-            BackupError::Conflict(format!("timed out stopping the containers of volume {name}"))
-        })
+        Backups::wait_until_unused(held).await
     }
 
     /// The volume must no longer be held.

@@ -15,6 +15,7 @@ use bramble_durable::if_exists;
 use rustix::fs::{FallocateFlags, fallocate, syncfs};
 
 use super::DIRECTORIES;
+use crate::deletion::{self, Reason};
 use crate::tree_copy;
 
 /// Has a subdirectory for each of [`DIRECTORIES`], with the files in `data`.
@@ -28,11 +29,11 @@ pub(super) fn copy(layout: &Layout, from: &Path, to: &Path, binds: &[String]) ->
         return Err(io::Error::other(format!("the destination already has files in {name}")));
     }
     let staging = to.join(STAGING);
-    if_exists(fs::remove_dir_all(&staging))?;
+    deletion::delete(&staging, Reason::Scratch)?;
     DirBuilder::new().recursive(true).mode(0o700).create(&staging)?;
     let staged = stage(layout, from, &staging, binds);
     if staged.is_err() {
-        drop(fs::remove_dir_all(&staging));
+        drop(deletion::delete(&staging, Reason::Scratch));
     }
     staged
 }
@@ -78,13 +79,13 @@ pub(super) fn finish(root: &Path) -> io::Result<()> {
     for name in DIRECTORIES {
         if_exists(bramble_durable::rename(&staging.join(name).join("data"), &root.join(name)))?;
     }
-    fs::remove_dir_all(staging)
+    deletion::delete(&staging, Reason::Scratch).map(drop)
 }
 
 /// Deletes the original of a move.
 pub(super) fn delete(root: &Path) -> io::Result<()> {
     for name in DIRECTORIES {
-        if_exists(fs::remove_dir_all(root.join(name)))?;
+        deletion::delete(&root.join(name), Reason::Moved)?;
     }
     let parent = File::open(root.parent().unwrap_or(root))?;
     if root.file_name().is_some_and(|name| name.to_string_lossy().starts_with(DATA_DISK_PREFIX)) {
@@ -95,5 +96,5 @@ pub(super) fn delete(root: &Path) -> io::Result<()> {
 
 /// Deletes a copy that was staged but never became current.
 pub(super) fn discard(root: &Path) -> io::Result<()> {
-    if_exists(fs::remove_dir_all(root.join(STAGING))).map(drop)
+    deletion::delete(&root.join(STAGING), Reason::Scratch).map(drop)
 }

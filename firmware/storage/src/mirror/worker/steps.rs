@@ -82,9 +82,7 @@ impl Worker {
                 self.lock(None).await?;
                 self.may_have_export = true;
                 let epoch = replication.epoch;
-                self.spawn(move |it| {
-                    Ok(it.directory.export(&copy.name, epoch, crate::tree_copy::copy)?)
-                })
+                self.spawn(move |local| Ok(local.export(&copy.name, epoch)?))
             }
         })
     }

@@ -26,7 +26,7 @@ export function CheckpointCard({ name, epoch }) {
   /** @type {() => Promise<boolean>} */
   const discard = () => confirm({
     title: `Discard the checkpoint of ${name}?`,
-    losses: ['The copy of the data from before the last update', 'The files of failed updates'],
+    losses: ['The copy of the data from before the last update'],
     action: 'Discard',
     run: () => del(path).then(checkpoint.reload),
   });

@@ -1,42 +1,27 @@
 //! Deletes a checkpoint, after handing the files that it displaced to the administrator.
 
-use std::{
-    ffi::OsStr,
-    fs, io,
-    os::unix::ffi::OsStrExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{ffi::OsStr, fs, io, os::unix::ffi::OsStrExt, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{
-    Labels, has_shared_options,
-    operation::{DISPLACED_LABEL, RestorePart},
+    has_shared_options,
+    operation::{RestorePart, RestoreSource},
 };
 use bramble_containers::Replacement;
 use bramble_durable::if_exists;
 use futures_util::FutureExt;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
     Checkpoint,
-    revert::{DROPPED, IRREPLACEABLE},
-    space,
-    store::{BEGUN, REVERTED, SEALED, Store, staging_key},
+    store::{BEGUN, SEALED, Store, staging_key},
 };
-use crate::{
-    backup::{
-        context::{Backups, on_thread},
-        error::{BackupError, Result},
-        restore::{StagedVolume, failed},
-    },
-    tree::{self, sync::Pass},
+use crate::backup::{
+    context::{Backups, on_thread},
+    error::{BackupError, Result},
+    restore::{StagedVolume, failed},
 };
 
 /// Holds the directory of a volume with bind options, which outlives the volume.
 const LOCATION: &str = "location";
-/// Marks displaced files that the administrator has received.
-const KEPT: &str = "kept";
 
 impl Backups {
     /// Deletes a checkpoint, and returns notes for the user. With `keeps_displaced`, the files that
@@ -54,7 +39,11 @@ impl Backups {
             layout,
             name: part.name.clone(),
             key: key.clone(),
-            excluded: Vec::new(),
+            labels: part.labels.clone(),
+            excluded: match &part.source {
+                RestoreSource::Checkpoint(excluded) => excluded.iter().map(PathBuf::from).collect(),
+                _ => Vec::new(),
+            },
             repositories: Vec::new(),
         };
         let stores = on_thread(move || {
@@ -64,7 +53,14 @@ impl Backups {
         let mut notes = Vec::new();
         for store in stores.await? {
             let (backups, part, replacement) = (self.clone(), part.clone(), store.staging.clone());
-            let volume = StagedVolume { backups, part, directory: None, replacement, _visit: None };
+            let volume = StagedVolume {
+                backups,
+                part,
+                directory: None,
+                replacement,
+                key: None,
+                _visit: None,
+            };
             let checkpoint = Checkpoint { volume, store: Arc::new(store) };
             notes.extend(checkpoint.discard(keeps_displaced).boxed().await?);
         }
@@ -101,71 +97,21 @@ impl Store {
         bramble_durable::write(&own.file(LOCATION), target.as_os_str().as_bytes())
     }
 
-    pub(super) fn discard(&self, keeps_displaced: bool) -> io::Result<Option<String>> {
+    pub(super) fn discard(&self, keeps_displaced: bool) -> io::Result<Vec<String>> {
         let (Some(_lock), staging) = (if_exists(self.lock())?, &self.staging) else {
-            return Ok(None);
+            return Ok(Vec::new());
         };
         if self.is_half_reverted()? {
             let path = staging.file("");
             let reason = format!("a rollback is unfinished, and {} holds data", path.display());
             return Err(io::Error::other(reason));
         }
-        let has_displaced =
-            staging.has(SEALED)? && staging.has(REVERTED)? && !staging.has(DROPPED)?;
-        let keeps = has_displaced && (keeps_displaced || staging.has(IRREPLACEABLE)?);
-        let location = keeps.then(|| self.keep_displaced()).transpose().map_err(|error| {
-            let path = staging.previous();
-            let reason = format!("cannot move the newer files out of {}: {error}", path.display());
-            io::Error::new(error.kind(), reason)
-        })?;
+        let notes = self.set_aside(keeps_displaced)?;
         // Remove the marker first, so that no later job trusts a partly deleted checkpoint.
         bramble_durable::remove_file(&staging.file(BEGUN))?;
         bramble_durable::remove_file(&staging.file(SEALED))?;
         staging.discard()?;
-        Ok(location.map(|location| format!("the newer files of {} are in {location}", self.name)))
-    }
-
-    /// Preserves the displaced files, and returns their new location.
-    pub(super) fn keep_displaced(&self) -> io::Result<String> {
-        let (staging, suffix) = (&self.staging, format!(".newer-{:.8}", self.key));
-        if !staging.file("").file_name().is_some_and(Replacement::is_staging) {
-            let name = format!("{:.200}{suffix}", self.name);
-            return self.keep_as_volume(&name).map(|()| format!("volume {name}"));
-        }
-        let (target, own) = (staging.target(), staging.target().file_name().unwrap_or_default());
-        let name = format!("{:.60}{suffix}", own.to_string_lossy());
-        // The sibling of a mount point is on another disk, or in memory.
-        let (path, location) = match staging.is_inside() {
-            true => (target.join(&name), format!("its subdirectory {name}")),
-            false => {
-                let path = target.with_file_name(name);
-                let mounted = path.strip_prefix(self.layout.paths()).unwrap_or(&path);
-                let location = Path::new("/").join(mounted).display().to_string();
-                (path, location)
-            }
-        };
-        if staging.previous().try_exists()? {
-            renameat_with(CWD, staging.previous(), CWD, &path, RenameFlags::NOREPLACE)?;
-        }
-        path.parent().map_or(Ok(()), bramble_durable::sync_directory).map(|()| location)
-    }
-
-    fn keep_as_volume(&self, name: &str) -> io::Result<()> {
-        let new = Replacement::of_volume(&self.layout, name, Some(&format!("newer-{}", self.key)))?;
-        if !self.staging.has(KEPT)? {
-            if !new.has(BEGUN)? {
-                if self.layout.volumes().join(name).try_exists()? {
-                    return Err(io::Error::other(format!("volume {name} already exists")));
-                }
-                let labels = Labels::from([(DISPLACED_LABEL.to_owned(), self.name.clone())]);
-                new.begin(&self.layout, labels).and_then(|()| new.mark(BEGUN))?;
-            }
-            if !new.has(SEALED)? {
-                transfer(&self.staging.previous(), &new).and_then(|()| new.mark(SEALED))?;
-            }
-            new.switch().and_then(|()| self.staging.mark(KEPT))?;
-        }
-        new.discard()
+        Ok(notes)
     }
 
     fn at_recorded_location(&self) -> io::Result<Option<Self>> {
@@ -176,20 +122,4 @@ impl Store {
         let staging = Replacement::of_path(&self.layout, &self.name, &path, Some(&key))?;
         Ok(Some(Self { staging, ..self.clone() }))
     }
-}
-
-/// Stages `source` unless an earlier attempt has moved it.
-fn transfer(source: &Path, new: &Replacement) -> io::Result<()> {
-    if !source.try_exists()? {
-        return Ok(());
-    }
-    let copy = &new.files();
-    match fs::rename(source, copy) {
-        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
-        renamed => return renamed,
-    }
-    let (disk, skips) = (fs::File::open(new.file(""))?, &|_: &Path| false);
-    let pass = Pass { source, copy, skips, unchanged: &[], flushed_after: Duration::ZERO };
-    pass.run(&mut space::pace(new.file(""), || false)).inspect_err(|_| drop(tree::remove(copy)))?;
-    Ok(rustix::fs::syncfs(disk)?)
 }

@@ -2,12 +2,10 @@
 
 use std::{fs::File, io, path::Path};
 
-use super::{
-    space::is_short,
-    store::{BALLASTS, EXCLUDED, REVERTED, SEALED, Store},
-};
+use super::store::{BALLASTS, EXCLUDED, REVERTED, SEALED, Store};
 use crate::{
     backup::holdings::carry_over,
+    deletion::{Reason, delete},
     tree::{self, listing},
 };
 
@@ -15,20 +13,17 @@ use crate::{
 const CARRIED: &str = "carried";
 /// Marks displaced files that may hold the only copy of something from before the update.
 pub(super) const IRREPLACEABLE: &str = "irreplaceable";
-/// Marks displaced files that were deleted for their space.
-pub(super) const DROPPED: &str = "dropped";
 
-/// A step of a revert. The flag is set if the displaced files are disposable.
-type Step = fn(&Store, bool) -> io::Result<()>;
+/// A step of a revert.
+type Step = fn(&Store) -> io::Result<()>;
 
 /// After an interruption, all steps run again.
-pub(super) const STEPS: [Step; 6] = [
-    |store, _| BALLASTS.iter().try_for_each(|name| tree::remove(&store.staging.file(name))),
-    |store, _| store.staging.switch(),
-    |store, _| store.carry(),
-    Store::make_room,
-    |store, _| store.staging.restore_delivery_record(),
-    |store, _| store.staging.mark(REVERTED),
+pub(super) const STEPS: [Step; 5] = [
+    |store| BALLASTS.iter().try_for_each(|name| store.drop_ballast(name)),
+    |store| store.staging.switch(),
+    Store::carry,
+    |store| store.staging.restore_delivery_record(),
+    |store| store.staging.mark(REVERTED),
 ];
 
 /// Moves the checkpoints of bind mounts inside a directory to its replacement. Returns `false` if
@@ -44,36 +39,23 @@ pub(in crate::backup::restore) fn carry_checkpoints(old: &Path, new: &Path) -> i
 impl Store {
     /// Frees space for the list of stopped containers.
     pub(super) fn prepare_stop(&self) -> io::Result<()> {
-        tree::remove(&self.staging.file(BALLASTS[0]))
+        self.drop_ballast(BALLASTS[0])
     }
 
     /// No container may be using the volume.
-    pub(super) fn revert(&self, is_disposable: bool) -> io::Result<()> {
+    pub(super) fn revert(&self) -> io::Result<()> {
         let _lock = self.lock()?;
         if !self.staging.has(SEALED)? {
             return Err(io::Error::other("it is incomplete"));
         } else if self.staging.has(REVERTED)? {
             return Ok(());
         }
-        STEPS.iter().try_for_each(|step| step(self, is_disposable))
+        STEPS.iter().try_for_each(|step| step(self))
     }
 
     pub(super) fn is_half_reverted(&self) -> io::Result<bool> {
         let staging = &self.staging;
         Ok(staging.has(SEALED)? && staging.has_begun_switch()? && !staging.has(REVERTED)?)
-    }
-
-    pub(super) fn revert_notes(&self) -> io::Result<Vec<String>> {
-        let mut notes = Vec::new();
-        for (marker, text) in [
-            (DROPPED, "were deleted, because the disk was almost full"),
-            (IRREPLACEABLE, "will be kept, because excluded files may be among them"),
-        ] {
-            if self.staging.has(marker)? {
-                notes.push(format!("the newer files of {} {text}", self.name));
-            }
-        }
-        Ok(notes)
     }
 
     fn carry(&self) -> io::Result<()> {
@@ -99,11 +81,7 @@ impl Store {
         staging.mark(CARRIED)
     }
 
-    fn make_room(&self, is_disposable: bool) -> io::Result<()> {
-        let staging = &self.staging;
-        if is_disposable && !staging.has(IRREPLACEABLE)? && is_short(staging.target())? {
-            staging.mark(DROPPED)?;
-        }
-        if staging.has(DROPPED)? { tree::remove(&staging.previous()) } else { Ok(()) }
+    fn drop_ballast(&self, name: &str) -> io::Result<()> {
+        delete(&self.staging.file(name), Reason::Scratch).map(drop)
     }
 }

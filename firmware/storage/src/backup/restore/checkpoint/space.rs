@@ -9,20 +9,17 @@ use std::{
 };
 
 use bramble_cluster::MAX_REPLICATED_SIZE;
-use rustix::fs::{StatVfs, statvfs};
+use rustix::fs::statvfs;
 use serde::{Deserialize, Serialize};
 
 use super::store::{BALLAST_BYTES, Store};
 use crate::{
-    backup::spool::reserve,
+    free_space::{RESERVE_INODES, lacks_inodes, spare_bytes},
     tree::{self, MAX_DEPTH, sync::INODE_BYTES},
 };
 
 /// A request waits for the count. If it is too low, the pre-copy fails, also before anything stops.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bytes written between two checks of the free space.
-const CHECK_BYTES: u64 = 512 << 10;
-const RESERVE_INODES: u64 = 128;
 /// With less than this, or than a hundredth of a small disk, writes are about to fail.
 const FULL_BYTES: u64 = 8 << 20;
 const FULL_INODES: u64 = 8;
@@ -89,30 +86,6 @@ impl Store {
     }
 }
 
-/// Whether a file system is down to its reserve.
-pub(super) fn is_short(path: &Path) -> io::Result<bool> {
-    let space = statvfs(path)?;
-    Ok(spare_bytes(&space) == 0 || lacks_inodes(&space, RESERVE_INODES))
-}
-
-/// Keeps a copy out of the reserve. Calls `grow` before each check, until it returns false.
-pub(super) fn pace(
-    directory: PathBuf,
-    mut grow: impl FnMut() -> bool,
-) -> impl FnMut(u64) -> io::Result<()> {
-    let (mut unchecked, mut may_grow) = (0, true);
-    move |bytes| {
-        unchecked += bytes;
-        if unchecked >= CHECK_BYTES {
-            (unchecked, may_grow) = (0, may_grow && grow());
-            if is_short(&directory)? {
-                return Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is almost full"));
-            }
-        }
-        Ok(())
-    }
-}
-
 /// How much an image can grow in whole steps.
 fn growth(size: u64, spare: u64) -> u64 {
     let step = |size: &u64| {
@@ -121,15 +94,6 @@ fn growth(size: u64, spare: u64) -> u64 {
     };
     let gains = std::iter::successors(Some(size), step).map(|larger| larger - size);
     gains.take_while(|gain| *gain <= spare).last().unwrap_or(0)
-}
-
-fn spare_bytes(space: &StatVfs) -> u64 {
-    space.f_bavail.saturating_mul(space.f_frsize).saturating_sub(reserve(space))
-}
-
-/// Some file systems have no limit, and report zero.
-const fn lacks_inodes(space: &StatVfs, desired: u64) -> bool {
-    space.f_files > 0 && space.f_ffree < desired
 }
 
 fn refusal(reason: &str) -> io::Error {

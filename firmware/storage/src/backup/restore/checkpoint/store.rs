@@ -45,6 +45,7 @@ pub(super) struct Store {
     pub(super) layout: Layout,
     /// The volume's name, or the path of a bind mount.
     pub(super) name: String,
+    pub(super) labels: Labels,
     pub(super) key: String,
     pub(super) staging: Replacement,
     /// Relative paths; the empty one is the whole volume.

@@ -68,7 +68,15 @@ impl Fixture {
             _ => ("/srv/db", Replacement::of_path(&layout, "/srv/db", &bind, Some(&key))),
         };
         let (name, key, staging) = (name.to_owned(), "1".to_owned(), staging.unwrap());
-        let store = Store { layout, name, key, staging, excluded: vec![], repositories: vec![] };
+        let store = Store {
+            layout,
+            name,
+            labels: Default::default(),
+            key,
+            staging,
+            excluded: vec![],
+            repositories: vec![],
+        };
         Self { store, disk, _base: base }
     }
 

@@ -13,6 +13,7 @@ use std::{
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{super::space, CLOCK_TICK, Fixture, Kind, SESSION, TREE, tree};
+use crate::deletion::{Reason, delete};
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
@@ -35,7 +36,7 @@ impl Random {
         let open = || File::options().write(true).create(true).truncate(false).open(&path);
         match self.below(12) {
             0 | 1 => fs::create_dir_all(&path),
-            2 => crate::tree::remove(&path),
+            2 => delete(&path, Reason::Scratch).map(drop),
             3 => fs::rename(&path, other),
             4..=6 => fs::hard_link(&path, other),
             7 => symlink(other, &path),
@@ -86,7 +87,7 @@ fn the_seal_is_exact_after_concurrent_changes_and_interruptions() {
     };
     for seed in 0..30 {
         let mut random = Random(seed);
-        roots.iter().try_for_each(|root| crate::tree::remove(root)).unwrap();
+        roots.iter().try_for_each(|root| delete(root, Reason::Scratch).map(drop)).unwrap();
         change(&mut random, 600);
         store.begin().unwrap();
         thread::sleep(CLOCK_TICK);
@@ -123,7 +124,7 @@ fn every_kind_of_file_and_change_is_restored() {
     fixture.write("samba", "migrated");
     fixture.precopy();
     assert_eq!(fixture.seal(), 0);
-    fixture.store.revert(false).unwrap();
+    fixture.store.revert().unwrap();
     assert_eq!(tree("describe", &fixture.path("")), expected);
 }
 
@@ -171,7 +172,7 @@ fn a_directory_that_becomes_a_link_is_not_followed() {
         let mut swap = |_| {
             steps -= 1;
             if steps == 0 {
-                fs::remove_dir_all(fixture.path("directory"))?;
+                delete(&fixture.path("directory"), Reason::Scratch)?;
                 symlink(fixture.disk.join("srv"), fixture.path("directory"))?;
             }
             Ok(())

@@ -8,8 +8,11 @@ use std::{
 use bramble_containers::Replacement;
 use rustix::mount::mount_bind;
 
-use super::{super::revert::STEPS, Fixture, Kind, Store, staging_key};
-use crate::tree_copy;
+use super::{
+    super::revert::{IRREPLACEABLE, STEPS},
+    Fixture, Kind, Store, staging_key,
+};
+use crate::{trash::Trash, tree_copy};
 
 const KINDS: [Kind; 4] = [Kind::Named, Kind::Replicated, Kind::Directory, Kind::MountPoint];
 
@@ -19,6 +22,10 @@ fn kept(fixture: &Fixture, kind: Kind) -> PathBuf {
         Kind::Directory => fixture.disk.join("srv/db.newer-1"),
         Kind::MountPoint => fixture.path("db.newer-1"),
     }
+}
+
+fn trashed(fixture: &Fixture) -> PathBuf {
+    Trash::new(&fixture.store.layout).find("1-0").unwrap().unwrap().files().unwrap()
 }
 
 fn nested(fixture: &Fixture, path: &str) -> Store {
@@ -49,28 +56,29 @@ fn a_revert_can_be_interrupted_after_any_step() {
         record.iter().for_each(|path| fs::write(path, "new").unwrap());
         assert_eq!(store.concerns().unwrap(), [""; 0]);
 
-        STEPS[..steps].iter().try_for_each(|step| step(store, true)).unwrap();
+        STEPS[..steps].iter().try_for_each(|step| step(store)).unwrap();
         assert!(steps == 1 || store.discard(false).is_err());
         for _ in 0..2 {
-            store.revert(true).unwrap();
+            store.revert().unwrap();
             assert_eq!(old.map(|name| fixture.read(name)), ["old"; 3], "{kind:?}, {steps}");
             assert_eq!(new.map(|name| fixture.read(name)), ["old", "new", "new"]);
         }
         assert!(record.is_none_or(|path| fs::read(path).unwrap() == b"old"));
-        assert_eq!(store.revert_notes().unwrap(), [""; 0]);
+        assert!(!store.staging.has(IRREPLACEABLE).unwrap());
         if steps % 2 == 0 {
             store.keep_displaced().unwrap();
         }
-        assert!(store.discard(true).unwrap().unwrap().ends_with("db.newer-1"));
+        assert!(store.discard(true).unwrap()[0].contains("db.newer-1; to undo"));
+        assert_eq!(trashed(&fixture), kept(&fixture, kind));
         assert_eq!(fs::read(kept(&fixture, kind).join("row")).unwrap(), b"new");
-        assert!(!store.staging.file("").exists() && store.discard(true).unwrap().is_none());
+        assert!(!store.staging.file("").exists() && store.discard(true).unwrap().is_empty());
     }
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_revert_works_without_free_blocks_or_inodes() {
-    for (kind, is_disposable) in KINDS.into_iter().zip([true, false, false, true]) {
+    for kind in KINDS {
         let fixture = Fixture::new(kind);
         fixture.write("row", "old");
         fixture.seal();
@@ -86,13 +94,16 @@ fn a_revert_works_without_free_blocks_or_inodes() {
             fixture.store.prepare_stop().unwrap();
         }
         drop(log);
-        fixture.store.revert(is_disposable).unwrap();
+        fixture.store.revert().unwrap();
         assert_eq!(fixture.read("row"), "old");
-        assert_eq!(fixture.store.staging.previous().exists(), !is_disposable);
         if kind == Kind::Replicated {
             fixture.store.discard(true).expect_err("the newer files do not fit");
             assert_eq!(fs::read(fixture.store.staging.previous().join("row")).unwrap(), b"new");
         }
+        assert!(fixture.store.discard(false).unwrap()[1].contains("almost full"), "{kind:?}");
+        assert_eq!(fs::read(trashed(&fixture).join("row")).unwrap(), b"new");
+        let is_in_image = trashed(&fixture).starts_with(fixture.disk.join("run/replica-mounts/1"));
+        assert_eq!(is_in_image, kind == Kind::Replicated);
     }
 }
 
@@ -107,7 +118,7 @@ fn media_that_the_new_version_moved_is_reported_and_kept() {
     symlink("library", fixture.path("media")).unwrap();
     let concern = "1 excluded file of db was changed or removed (\"media/photo\")";
     assert_eq!(fixture.store.concerns().unwrap(), [concern]);
-    fixture.store.revert(true).and_then(|()| fixture.store.discard(false)).unwrap();
+    fixture.store.revert().and_then(|()| fixture.store.discard(false)).unwrap();
     assert_eq!(fs::read(kept(&fixture, Kind::Named).join("library/photo")).unwrap(), b"only copy");
 }
 
@@ -139,8 +150,8 @@ fn the_checkpoint_of_a_file_stays_out_of_its_parents_copies_and_survives_its_rev
     tree_copy::copy_with_checkpoints(&fixture.path(""), &whole).unwrap();
     let copies = [fixture.store.staging.files(), plain.join("data"), whole.join("data")];
     assert_eq!(copies.map(count), [1, 1, 2]);
-    fixture.store.revert(true).and_then(|()| fixture.store.discard(false)).unwrap();
-    file.revert(false).and_then(|()| file.discard(true)).unwrap();
+    fixture.store.revert().and_then(|()| fixture.store.discard(false)).unwrap();
+    file.revert().and_then(|()| file.discard(true)).unwrap();
     assert_eq!(
         [fixture.read("app/config"), fixture.read("app/config.newer-1")],
         ["first", "second"]

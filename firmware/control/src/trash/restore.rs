@@ -1,0 +1,170 @@
+//! Restores an entry. Whole volumes return in an ordinary restore operation, together with the
+//! definition of their stack, so what they displace goes to the trash in turn.
+
+use std::sync::Arc;
+
+use bramble_api_types::{
+    operation::OperationStatus,
+    stack_backup::StackManifest,
+    trash::{TrashRestore, TrashRestored},
+};
+use bramble_cluster::{ClusterState, Feature, operation::Restore};
+use bramble_planner::trash::{TrashedVolume, operation_of, plan_restore};
+use futures_util::FutureExt;
+
+use super::{
+    jobs::Job,
+    survey::{Entry, Item, Survey},
+};
+use crate::{
+    Control, ControlError,
+    backups::stack::definition,
+    operations,
+    stacks::{stored::require_images, transaction::Transaction},
+    volumes::files::VolumeFile,
+};
+
+const DATA_ONLY: &str = "add --data-only to restore the data under the current definition";
+
+/// Restores an entry by its ID or ID prefix. Runs on the leader, or on a node that is in no cluster.
+pub async fn restore(
+    control: &Arc<Control>,
+    id: &str,
+    request: &TrashRestore,
+) -> Result<TrashRestored, ControlError> {
+    let survey = Survey::take(control).await;
+    let entry = survey.find(id)?;
+    let state = control.cluster.state();
+    let item = &entry.items[0];
+    let key = item.record.key.clone();
+    let job = match (item.record.path.clone(), state.cluster()) {
+        (Some(path), _) => Job::RestoreFiles { key, file: destination(&state, item, path)? },
+        (None, None) if entry.items.len() == 1 => {
+            Job::RestoreVolume { key, name: item.record.volume.clone() }
+        }
+        (None, None) => return Err(ControlError::Standalone),
+        (None, Some(_)) => {
+            require_complete(&state, &survey, entry, request)?;
+            let operation = Some(start(control, entry, request).boxed().await?);
+            return Ok(TrashRestored { operation, ..TrashRestored::default() });
+        }
+    };
+    job.run_on(control, item.node).await
+}
+
+/// The place of single files, whose volume may have been converted or moved since.
+fn destination(
+    state: &ClusterState,
+    item: &Item,
+    path: String,
+) -> Result<VolumeFile, ControlError> {
+    let mut name = &item.record.volume;
+    if let Some(converted) = state.volume_for_path(name)
+        && converted.path() == Some(name.as_str())
+    {
+        name = &converted.copy.name;
+    }
+    if state.volumes().local(name, item.node).is_none()
+        && state.volumes().named(name).next().is_some()
+    {
+        let host = state.hostname(item.node);
+        return Err(ControlError::Conflict(format!(
+            "the previous files of volume {name} have stayed on {host}: run `bramble volume move \
+             {name} {host}` first, or download them with `bramble trash cat`"
+        )));
+    }
+    Ok(VolumeFile { volume: name.clone(), path })
+}
+
+fn require_complete(
+    state: &ClusterState,
+    survey: &Survey,
+    entry: &Entry,
+    request: &TrashRestore,
+) -> Result<(), ControlError> {
+    entry.items.iter().try_for_each(|item| state.check_volume_unlocked(&item.record.volume))?;
+    let missing = entry.missing(state);
+    let is_unknown = entry.record().has_operation
+        && operation_of(state, &entry.id).is_none()
+        && !survey.warnings.is_empty();
+    if request.partial || (missing.is_empty() && !is_unknown) {
+        return Ok(());
+    }
+    let reasons = missing.iter().map(|name| format!("the data of {name} was not found"));
+    Err(ControlError::Conflict(format!(
+        "entry {} is incomplete ({}): try again when all nodes are up, or add --partial to restore \
+         the rest; nothing was changed",
+        entry.id,
+        Vec::from_iter(reasons.chain(survey.warnings.iter().cloned())).join("; ")
+    )))
+}
+
+async fn start(
+    control: &Control,
+    entry: &Entry,
+    request: &TrashRestore,
+) -> Result<OperationStatus, ControlError> {
+    let mut state = ClusterState::clone(&control.cluster.state());
+    state.require(Feature::Trash)?;
+    let volumes = Vec::from_iter(entry.distinct_items().map(|item| TrashedVolume {
+        name: item.record.volume.clone(),
+        labels: item.record.labels.clone(),
+        node: item.node,
+        key: item.record.key.clone(),
+    }));
+    let mut work = Restore::default();
+    let mut notes = Vec::new();
+    if !request.data_only
+        && let Some(manifest) = changed_definition(&state, entry)?
+    {
+        let stack = &manifest.contents.stack;
+        require_images(control, &manifest.spec).await.map_err(|error| {
+            ControlError::Conflict(format!(
+                "cannot restore stack {stack}: {error}; pull or load that image, or {DATA_ONLY}"
+            ))
+        })?;
+        let names = volumes.iter().map(|volume| volume.name.clone()).collect();
+        let planned =
+            Transaction::plan_restore(control, stack, manifest.spec, &manifest.external, names);
+        let (deployment, warnings) = planned.boxed().await?;
+        if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
+            crate::ingress::enable(control).await?;
+        }
+        notes.push(format!("stack {stack} returns to the definition that belongs to this data"));
+        notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+        state =
+            control.cluster.state().after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+        work.deployment = Some(Box::new(deployment));
+    }
+    let mut operation =
+        plan_restore(&state, &entry.id, &volumes, work).map_err(ControlError::Conflict)?;
+    operation.progress.splice(..0, notes);
+    let id = operations::id_or_new(request.operation.as_deref())?;
+    operations::start(control, id, vec![operation]).await
+}
+
+/// The definition that belongs to an entry's data, unless its stack has that now.
+fn changed_definition(
+    state: &ClusterState,
+    entry: &Entry,
+) -> Result<Option<StackManifest>, ControlError> {
+    if !entry.record().has_operation {
+        return Ok(None);
+    }
+    let unknown = || {
+        ControlError::Conflict(format!(
+            "the cluster does not have the definition that belongs to entry {}: {DATA_ONLY}",
+            entry.id
+        ))
+    };
+    let displaced =
+        operation_of(state, &entry.id).and_then(|operation| operation.displaced.as_ref());
+    let displaced = displaced.ok_or_else(unknown)?;
+    let Some(stack) = &displaced.stack else { return Ok(None) };
+    // The parser's message could quote a secret.
+    let saved: StackManifest =
+        serde_json::from_slice(&displaced.manifest).map_err(|_| unknown())?;
+    let current = definition::manifest(state, stack);
+    let json = |manifest: &StackManifest| serde_json::to_value(&manifest.spec).ok();
+    Ok((json(&saved) != json(&current)).then_some(saved))
+}

@@ -1,0 +1,172 @@
+//! Collects the files that one change deletes or overwrites in an item of the trash.
+//!
+//! The item has the layout of its volume, and is created when it gets its first file.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use bramble_api_types::trash::TrashCause;
+use bramble_durable::sync_directory;
+use rustix::fs::{AtFlags, Mode, fstatfs, linkat, mkdirat, renameat, syncfs};
+
+use super::{
+    access::if_supported,
+    error::{FileError, Result},
+    path::{VolumePath, text_of},
+    root::{EntryRef, Root},
+};
+use crate::{
+    backup::OpenVolume,
+    deletion::{Reason, delete},
+    trash::{Item, Record},
+    tree::{self, copy_attributes, path_of},
+};
+
+const TMPFS_MAGIC: i128 = 0x0102_1994;
+
+#[derive(Debug)]
+pub(super) struct Displaced<'a> {
+    volume: &'a OpenVolume,
+    root: &'a Root,
+    cause: TrashCause,
+    /// The file or directory that is being changed.
+    path: VolumePath,
+    item: Option<LockedItem>,
+    has_files: bool,
+}
+
+#[derive(Debug)]
+struct LockedItem {
+    item: Item,
+    data: File,
+    _lock: File,
+}
+
+impl<'a> Displaced<'a> {
+    pub(super) fn new(
+        volume: &'a OpenVolume,
+        root: &'a Root,
+        cause: TrashCause,
+        path: &VolumePath,
+    ) -> Self {
+        Self { volume, root, cause, path: path.clone(), item: None, has_files: false }
+    }
+
+    /// Moves an entry out of the volume. `path` is its path there.
+    pub(super) fn take(&mut self, entry: EntryRef<'_>, path: &Path) -> Result<()> {
+        if self.is_in_memory(entry)? {
+            return Ok(delete(&entry.path(), Reason::Requested).map(drop)?);
+        }
+        let parent = self.parent(entry, path).map_err(refusal)?;
+        renameat(entry.0, entry.1, &parent, entry.1)?;
+        self.has_files = true;
+        Ok(parent.sync_all()?)
+    }
+
+    /// Keeps a file that is about to be replaced, by a hard link unless its inode `is_rewritten`.
+    pub(super) fn keep(
+        &mut self,
+        entry: EntryRef<'_>,
+        path: &Path,
+        is_rewritten: bool,
+    ) -> Result<()> {
+        if self.is_in_memory(entry)? {
+            return Ok(());
+        }
+        let parent = self.parent(entry, path).map_err(refusal)?;
+        let kept = EntryRef(&parent, entry.1);
+        let link = || linkat(entry.0, entry.1, kept.0, kept.1, AtFlags::empty());
+        if kept.status()?.is_some() {
+            return Ok(());
+        } else if is_rewritten || link().is_err() {
+            // FAT and some shares have no hard links.
+            let Ok(file) = entry.file() else { return self.take(entry, path) };
+            self.copy(&file, kept).map_err(refusal)?;
+        }
+        self.has_files = true;
+        Ok(())
+    }
+
+    /// Flushes the item, and returns the ID of its entry.
+    pub(super) fn finish(&self) -> io::Result<Option<String>> {
+        let Some(locked) = &self.item else { return Ok(None) };
+        syncfs(&locked.data)?;
+        Ok(Some(locked.item.record.entry().to_owned()))
+    }
+
+    fn copy(&self, file: &File, to: EntryRef<'_>) -> io::Result<()> {
+        let mut copy = bramble_durable::PendingFile::create(&to.path())?;
+        io::copy(&mut self.volume.pace(file, to.0), &mut copy)?;
+        if_supported(copy_attributes(file, copy.file()))?;
+        copy.commit()
+    }
+
+    /// A volume in memory has no trash, which would take its space and vanish with it.
+    fn is_in_memory(&self, entry: EntryRef<'_>) -> io::Result<bool> {
+        Ok(i128::from(fstatfs(entry.0)?.f_type) == TMPFS_MAGIC
+            && tree::mount_of(&path_of(entry.0))? != tree::mount_of(&self.volume.scratch())?)
+    }
+
+    /// Opens the directory in the item that receives `path`.
+    fn parent(&mut self, entry: EntryRef<'_>, path: &Path) -> io::Result<File> {
+        let locked = match self.item.take() {
+            Some(locked) => locked,
+            None => self.create(entry)?,
+        };
+        let mut directory = self.item.insert(locked).data.try_clone()?;
+        let mut original = VolumePath::default();
+        for name in path.parent().into_iter().flatten() {
+            original.0.push(name);
+            let is_new = EntryRef(&directory, name).status()?.is_none();
+            if is_new {
+                mkdirat(&directory, name, Mode::from_raw_mode(0o755))?;
+            }
+            directory = EntryRef(&directory, name).directory()?;
+            if is_new && let Ok(model) = self.root.directory(&original) {
+                if_supported(copy_attributes(&model, &directory))?;
+            }
+        }
+        Ok(directory)
+    }
+
+    fn create(&self, entry: EntryRef<'_>) -> io::Result<LockedItem> {
+        let top = self.volume.path.canonicalize()?;
+        let directory: PathBuf = path_of(entry.0).canonicalize()?;
+        // Beside the volume if possible, where its containers do not see it.
+        let mut fallbacks =
+            Vec::from_iter(directory.ancestors().filter(|path| path.starts_with(&top)));
+        fallbacks.extend(top.parent());
+        fallbacks.reverse();
+        let path = Some(format!("/{}", text_of(self.path.0.as_os_str())));
+        let record = Record { path, ..Record::single(self.volume.name(), self.cause)? };
+        let mut item = self.volume.trash().create(record, &directory, &fallbacks)?;
+        let _lock = item.lock()?;
+        let data = item.data();
+        fs::create_dir(&data).inspect_err(|_| drop(item.delete()))?;
+        data.parent().map_or(Ok(()), sync_directory)?;
+        Ok(LockedItem { data: File::open(item.files()?)?, item, _lock })
+    }
+}
+
+impl Drop for Displaced<'_> {
+    fn drop(&mut self) {
+        if let Some(locked) = self.item.as_ref().filter(|_| !self.has_files)
+            && let Err(error) = locked.item.delete()
+        {
+            tracing::warn!(%error, "failed to delete an empty item in the trash");
+        }
+    }
+}
+
+fn refusal(error: io::Error) -> FileError {
+    match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => error.into(),
+        _ => FileError::Conflict(format!(
+            "the trash cannot keep it ({error}): free some space, or delete it with `bramble volume \
+             files rm --permanent`"
+        )),
+    }
+}

@@ -1,0 +1,174 @@
+//! Whatever a command replaces returns from the trash, and that can be undone in turn.
+
+use crate::{disk_volumes::LoopDisk, project::Project};
+
+const FILES: &str = "bramble volume files";
+const CAUSES: &str = "bramble trash ls --format '{{.Application}} {{.Cause}}'";
+const VOLUMES: &str = "../1/data/volumes";
+
+/// The command that an output recommends for an undo. It prints its own advice to standard output.
+#[track_caller]
+fn advice(output: &str) -> String {
+    let command = output.split('`').find(|text| text.starts_with("bramble trash restore"));
+    format!("{} 2>&1", command.unwrap_or_else(|| panic!("no advice in: {output}")))
+}
+
+fn define(project: &Project, keys: &str) {
+    let policy = "deploy: {update_config: {monitor: 1s}, restart_policy: {delay: 100ms}}";
+    let app = format!("image: busybox, volumes: ['rows:/rows', 'files:/files'], {policy}, {keys}");
+    let volumes = "volumes: {rows: {}, files: {}}";
+    project.write("compose.yaml", &format!("services: {{app: {{{app}}}}}\n{volumes}"));
+}
+
+fn exec(project: &Project, line: &str) -> String {
+    project.run(&format!("bramble exec shop_app sh -c '{line}'"))
+}
+
+#[tier::core]
+fn a_restore_is_undone_with_its_revision_and_a_failed_undo_keeps_the_entry() {
+    let project = &Project::new(1);
+    let state = || exec(project, "echo $VERSION $(cat /files/a /rows/a)");
+    define(project, "environment: [VERSION=1]");
+    project.run("bramble stack deploy shop");
+    exec(project, "echo saved | tee /files/a /rows/a");
+    project.run("bramble stack backup shop --to safe:");
+    define(project, "environment: [VERSION=2]");
+    project.run("bramble stack deploy shop");
+    let inode = exec(project, "echo newer >/files/a; echo newer >/rows/a; stat -c %i /rows/a");
+    let undo = advice(&project.run("bramble stack restore shop --overwrite 2>&1"));
+    assert_eq!(state(), "1 saved saved");
+    assert_eq!(project.run(CAUSES), "shop restore");
+    exec(project, "echo later >/rows/a");
+
+    // The first volume is switched, and the second cannot be renamed.
+    let second = format!("{VOLUMES}/shop_rows/data");
+    let blocked = format!("trap 'chattr -i {second}' EXIT; chattr +i {second} && {undo}");
+    project.refused(&blocked, "shop_rows: cannot replace the volume's files");
+    project.await_output("docker service ls", "1/1");
+    assert_eq!(state(), "1 saved later");
+    let read = "bramble trash cat $(bramble trash ls -q):a --volume shop_files";
+    assert_eq!(project.run(read), "newer");
+
+    let redo = advice(&project.run(&undo));
+    assert_eq!(state(), "2 newer newer");
+    assert_eq!(exec(project, "stat -c %i /rows/a"), inode, "nothing was copied");
+    assert_eq!(project.run(CAUSES), "shop undo");
+    project.run(&redo);
+    assert_eq!(state(), "1 saved later");
+    project.refused("bramble trash empty", "--yes");
+    project.run("bramble trash empty --yes");
+    assert_eq!(project.run(&format!("ls -A {VOLUMES}")), "safe\nshop_files\nshop_rows");
+}
+
+#[tier::core]
+fn the_work_of_a_failed_trial_returns_and_excluded_files_stay() {
+    let project = &Project::new(1);
+    define(project, "environment: [VERSION=1]");
+    project.run("bramble stack deploy shop");
+    exec(project, "mkdir /files/media; touch /files/media/film /rows/old");
+    define(project, "command: sh -c 'echo fetched >/rows/mail; exit 1'");
+    let update = "bramble stack update shop -c compose.yaml --exclude /files/media";
+    let output = project.refused(update, "shop_rows is in the trash, with 1 file added");
+    assert_eq!(project.run(CAUSES), "shop failed-update");
+    let state = || exec(project, "echo $VERSION /files/media/* /rows/*");
+    assert_eq!(state(), "1 /files/media/film /rows/old");
+    let redo = advice(&project.run(&format!("{} --data-only", advice(&output))));
+    assert_eq!(state(), "1 /files/media/film /rows/mail /rows/old");
+    project.run(&redo);
+    assert_eq!(state(), "1 /files/media/film /rows/old");
+}
+
+#[tier::core]
+fn deleted_and_overwritten_files_return_on_every_kind_of_volume() {
+    let project = &Project::new(1);
+    let host = tempfile::tempdir().unwrap();
+    let bind = host.path().join("bind").display().to_string();
+    let disk = LoopDisk::plug_in(project, "disk");
+    project.run(&format!(
+        "mkdir {bind} && docker volume create -o type=ext4 -o device={} disk && \
+         bramble service create --name shop_app --mount src=plain,dst=/plain \
+         --mount src=disk,dst=/disk --mount type=bind,src={bind},dst=/bind busybox",
+        disk.path
+    ));
+    project.write("new", "new\n");
+    for (volume, top) in [("plain", "/plain"), ("disk", "/disk"), (&bind, "/bind")] {
+        exec(project, &format!("cd {top}; mkdir -p a/b; echo old >a/b/c; chown -R 70 a"));
+        let state = || exec(project, &format!("cd {top}; echo $(cat a/b/c; stat -c %u a a/b/c)"));
+        let undo = advice(&project.run(&format!("bramble volume cp new {volume}:a/b/c 2>&1")));
+        let redo = advice(&project.run(&undo));
+        assert_eq!(state(), "old 70 70");
+        project.run(&redo);
+        let undo = advice(&project.run(&format!("{FILES} rm -r {volume}:a 2>&1")));
+        assert_eq!(state(), "");
+        project.run(&undo);
+        assert_eq!(state(), "new 70 70");
+        project.run("bramble trash empty --yes");
+        project.run(&format!("{FILES} rm -r --permanent {volume}:a"));
+        assert_eq!(project.run("bramble trash ls -q"), "");
+        assert_eq!(exec(project, &format!("ls -A {top} | grep -v lost+found; true")), "");
+    }
+
+    // No service uses this volume, so its node restores it without an operation.
+    project.run("bramble volume cp new idle:first && bramble volume backup idle --to idle.tar");
+    project.run("bramble volume cp new idle:second");
+    let undo = advice(&project.run("bramble volume restore idle idle.tar 2>&1"));
+    assert_eq!(project.run(&format!("{FILES} ls -q idle:")), "first");
+    project.await_output("bramble volume ls", "idle");
+    project.run(&undo);
+    assert_eq!(project.run(&format!("{FILES} ls -q idle:")), "first\nsecond");
+}
+
+#[tier::core]
+fn a_database_is_replaced_while_its_application_is_stopped_and_keeps_its_journal() {
+    let project = &Project::new(1);
+    let live = format!("{VOLUMES}/app/data");
+    project.run(&format!(
+        "docker volume create app && sqlite3 other.db 'create table t as select 1' && \
+         sqlite3 {live}/db 'pragma journal_mode=wal' '.dbconfig no_ckpt_on_close on' \
+         'create table t as select 2' && test -s {live}/db-wal && \
+         docker run -d --name app -v app:/app busybox sh -c 'exec sleep 1d </app/db'"
+    ));
+    let await_open = || project.await_output("docker exec app readlink /proc/1/fd/0", "/app/db");
+    let state = || {
+        await_open();
+        project.run(&format!(
+            "docker exec app readlink /proc/1/fd/0; sqlite3 {live}/db 'select * from t'"
+        ))
+    };
+    await_open();
+    let output = project.run("bramble volume cp other.db app:db 2>&1");
+    assert_eq!(state(), "/app/db\n1");
+    project.run(&advice(&output));
+    assert_eq!(state(), "/app/db\n2");
+}
+
+#[tier::wide]
+fn an_entry_with_a_node_that_is_down_is_incomplete_until_it_returns() {
+    let mut project = Project::new(2);
+    project.node = project.lab.leader(1).unwrap();
+    let other = 3 - project.node;
+    let services = [1, 2].map(|node| {
+        let placement =
+            format!("deploy: {{placement: {{constraints: [node.hostname==board{node}]}}}}");
+        format!("app{node}: {{image: busybox, volumes: ['v{node}:/data'], {placement}}}")
+    });
+    let volumes = "volumes: {v1: {}, v2: {}}";
+    project.write("compose.yaml", &format!("services: {{{}}}\n{volumes}", services.join(", ")));
+    let files = "../1/data/volumes/shop_v1/data/a ../2/data/volumes/shop_v2/data/a";
+    project.run(&format!("bramble stack deploy shop && echo saved | tee {files}"));
+    project
+        .run(&format!("bramble stack backup shop --to board1/safe: && echo newer | tee {files}"));
+    let undo = advice(&project.run("bramble stack restore shop --overwrite 2>&1"));
+    project.lab.kill(other);
+    project.await_output("docker node ls", "Down");
+    let listing = project.run("bramble trash 2>&1");
+    assert!(listing.contains(&format!("the trash of board{other} may have more")), "{listing}");
+    project.refused(&undo, &format!("the data of shop_v{other} was not found"));
+    assert_eq!(project.run(&format!("sort -u {files}")), "saved");
+    project.lab.start(other);
+    project.lab.wait_until_ready();
+    project.await_output("docker service ls | grep -c 1/1", "2");
+    project.node = other;
+    project.run(&undo);
+    assert_eq!(project.run(&format!("sort -u {files}")), "newer");
+}
