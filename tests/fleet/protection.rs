@@ -176,3 +176,23 @@ fn an_application_runs_after_its_one_time_step_has_finished() {
     let status = project.lab.get(1, "/bramble/protection").unwrap();
     assert_eq!(status["Applications"][0]["IsRunning"], true, "{status}");
 }
+
+#[tier::core]
+fn an_ambiguous_container_path_leaves_nothing_out() {
+    let project = Project::new(1);
+    project.write(
+        "compose.yml",
+        "services:
+  db: {image: busybox, command: sleep 1d, stop_grace_period: 1s, volumes: ['rows:/data']}
+  web: {image: busybox, command: sleep 1d, stop_grace_period: 1s, volumes: ['pages:/data']}
+volumes: {rows: {}, pages: {}}",
+    );
+    project.run("bramble stack deploy -c compose.yml shop");
+    let protect = "bramble stack protect shop --no-replication --to board1/backups:";
+    for option in ["--cache", "--exclude"] {
+        project.refused(&format!("{protect} {option} /data"), "name one of shop_pages, shop_rows");
+    }
+    let plan = project.run(&format!("{protect} --cache pages --dry-run"));
+    assert!(plan.contains("shop_rows on board1: back up"), "{plan}");
+    assert!(plan.contains("cache: not kept"), "{plan}");
+}

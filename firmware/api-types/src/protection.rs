@@ -70,6 +70,8 @@ pub struct PlannedData {
     pub bytes: u64,
     /// The space that a new copy takes on each of two nodes.
     pub size: u64,
+    /// Whether the node ran out of time to count, so that the sizes and times are lower bounds.
+    pub is_partial: bool,
 }
 
 /// The response of `GET /bramble/protection`.

@@ -12,6 +12,7 @@ use bramble_cluster::{
     VolumeCommand,
 };
 use bramble_planner::{
+    data::names::{Selection, select},
     protection::{
         applications,
         plan::{self, Action, Facts, Plan},
@@ -169,22 +170,9 @@ fn policy(
         backup: merged(request.backup, inherited),
         ..old.cloned().unwrap_or_default()
     };
-    let names = |references: &[String]| -> Result<BTreeSet<String>, ControlError> {
-        let mut all = BTreeSet::new();
-        for name in references {
-            let found = plan::resolve(state, stack, name);
-            if found.is_empty() {
-                return Err(ControlError::BadRequest(format!(
-                    "stack {stack} has no mount `{name}`: expected a volume name, a bind source or a \
-                     path in a container"
-                )));
-            }
-            all.extend(found);
-        }
-        Ok(all)
-    };
-    let (excluded, caches) = (names(&request.exclude)?, names(&request.caches)?);
-    let included = names(&request.include)?;
+    let excluded = selected(state, stack, &request.exclude, true)?;
+    let caches = selected(state, stack, &request.caches, true)?;
+    let included = selected(state, stack, &request.include, false)?;
     let repeated = &(&excluded & &caches) | &(&included & &(&excluded | &caches));
     if let Some(name) = repeated.first() {
         return Err(ControlError::BadRequest(format!(
@@ -213,10 +201,38 @@ fn policy(
     Ok(policy)
 }
 
+/// The data that arguments name. An ambiguous one may add protection, but never removes it.
+fn selected(
+    state: &ClusterState,
+    stack: &str,
+    entries: &[String],
+    is_left_out: bool,
+) -> Result<BTreeSet<String>, ControlError> {
+    let mut all = BTreeSet::new();
+    for entry in entries {
+        let Selection { names, is_ambiguous } = select(state, stack, entry);
+        if names.is_empty() {
+            return Err(ControlError::BadRequest(format!(
+                "stack {stack} has no mount `{entry}`: expected a volume name, a bind source or a \
+                 path in a container"
+            )));
+        }
+        if is_ambiguous && is_left_out {
+            let choices = Vec::from_iter(names).join(", ");
+            return Err(ControlError::BadRequest(format!(
+                "`{entry}` is ambiguous: name one of {choices}"
+            )));
+        }
+        all.extend(names);
+    }
+    Ok(all)
+}
+
 fn facts(survey: Survey) -> Facts {
     let mut facts = Facts::default();
     for (node, report) in survey.reports {
         facts.free.insert(node, report.free);
+        facts.partial.extend(report.partial.into_iter().map(|name| (node, name)));
         for (name, (bytes, is_file)) in report.sizes {
             facts.files.extend(is_file.then(|| (node, name.clone())));
             facts.sizes.insert((node, name), bytes);
@@ -236,7 +252,8 @@ fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan 
         };
         let node = state.node(item.node).map(|node| node.description.hostname.clone());
         let (name, action, bytes) = (item.name.clone(), action.to_owned(), item.bytes);
-        PlannedData { name, node: node.unwrap_or_default(), action, bytes, size }
+        let is_partial = facts.partial.contains(&(item.node, name.clone()));
+        PlannedData { name, node: node.unwrap_or_default(), action, bytes, size, is_partial }
     });
     let items = Vec::from_iter(items);
     let converted = || items.iter().filter(|item| item.size > 0);
@@ -248,8 +265,9 @@ fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan 
     let refusal = if let Some(item) = silent {
         format!("{} is on {}, which does not respond", item.name, state.hostname(item.node))
     } else if let Some((node, bytes)) = plan.shortage {
+        let bound = if converted().any(|item| item.is_partial) { "at least " } else { "" };
         format!(
-            "{} needs {} MiB more free space: free it, leave media out with --exclude, or use \
+            "{} needs {bound}{} MiB more free space: free it, leave media out with --exclude, or use \
              --no-replication",
             state.hostname(node),
             bytes.div_ceil(1 << 20)

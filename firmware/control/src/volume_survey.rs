@@ -1,6 +1,7 @@
 //! Queries every node for its volumes, and for directories that bind mounts have left on it.
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     fs,
     path::{Path, PathBuf},
@@ -24,7 +25,7 @@ use crate::{
 /// Only nodes use this route. The response holds driver options, which can contain passwords.
 pub const ROUTE: &str = "/bramble/volume-survey";
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node counts files. A larger tree is reported as smaller than it is.
+/// How long a node counts files. A larger tree is listed in [`Report::partial`].
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(7);
 /// How many directories a node searches for suffixes, shallowest first.
 const SEARCHED_DIRECTORIES: usize = 2_000;
@@ -55,6 +56,8 @@ pub struct Report {
     pub paths: Vec<FoundPath>,
     /// The space that each measured name needs, if it exists, and whether it is a single file.
     pub sizes: BTreeMap<String, (u64, bool)>,
+    /// The names whose size is a lower bound, because not all files were counted in time.
+    pub partial: BTreeSet<String>,
     /// The free bytes on the data disk.
     pub free: u64,
     pub unwritable: Vec<Unwritable>,
@@ -194,14 +197,8 @@ pub async fn report(control: &Control, query: Query) -> Report {
         measured.extend(
             binds.filter_map(|name| Some((name.clone(), host_path(&layout, name.as_ref())?))),
         );
-        Report {
-            volumes,
-            sizes: measure(measured),
-            paths: find(&layout, query),
-            free,
-            would_skip,
-            ..Report::default()
-        }
+        let sizes = measure(measured, MEASURE_TIMEOUT);
+        Report { volumes, paths: find(&layout, query), free, would_skip, ..sizes }
     })
     .await
 }
@@ -213,15 +210,24 @@ pub(crate) async fn is_supplied(control: &Control, volume: &Volume) -> bool {
         && control.engine.volumes().identity(&volume.name).await.is_ok_and(|it| it.epoch == 0)
 }
 
-fn measure(locations: BTreeMap<String, PathBuf>) -> BTreeMap<String, (u64, bool)> {
-    let share = MEASURE_TIMEOUT / u32::try_from(locations.len()).unwrap_or(u32::MAX).max(1);
+/// A report that has only the sizes.
+fn measure(locations: BTreeMap<String, PathBuf>, limit: Duration) -> Report {
+    let share = limit / u32::try_from(locations.len()).unwrap_or(u32::MAX).max(1);
     let mut deadline = Instant::now();
-    let sizes = locations.into_iter().filter_map(|(name, path)| {
+    let mut report = Report::default();
+    for (name, path) in locations {
         deadline += share;
-        let bytes = footprint(&path, || Instant::now() < deadline);
-        (path.is_dir() || path.is_file()).then(|| (name, (bytes, path.is_file())))
-    });
-    sizes.collect()
+        let has_time = Cell::new(true);
+        let bytes = footprint(&path, || {
+            has_time.set(Instant::now() < deadline);
+            has_time.get()
+        });
+        if path.is_dir() || path.is_file() {
+            report.partial.extend((!has_time.get()).then(|| name.clone()));
+            report.sizes.insert(name, (bytes, path.is_file()));
+        }
+    }
+    report
 }
 
 fn summary(paths: &[PathBuf]) -> String {
@@ -275,4 +281,19 @@ fn describe(source: &Path, location: PathBuf) -> Option<FoundPath> {
 
 fn is_empty_directory(path: &Path) -> bool {
     fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_that_runs_out_of_time_is_partial() {
+        let locations = BTreeMap::from([("file".to_owned(), std::env::current_exe().unwrap())]);
+        let complete = measure(locations.clone(), Duration::from_secs(600));
+        assert!(complete.partial.is_empty());
+        let interrupted = measure(locations, Duration::ZERO);
+        assert!(interrupted.partial.contains("file"));
+        assert!(interrupted.sizes["file"].0 < complete.sizes["file"].0);
+    }
 }

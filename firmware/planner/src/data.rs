@@ -4,6 +4,8 @@
 //! a directory above or below it. Standalone containers and host processes are not in the cluster
 //! state, so an empty result does not prove that the data is unused.
 
+pub mod names;
+
 use std::collections::BTreeSet;
 
 use bramble_cluster::{ClusterState, DataSource, NodeId, Service, ServiceMode, Slot};

@@ -16,7 +16,10 @@ use bramble_cluster::{
     ClusterState, Command, Feature, ServiceMode, StackDeployment, UpdateSettings, limits,
     operation::{Operation, OperationCommand, Rollback, Update},
 };
-use bramble_planner::operation::update::{Coverage, plan_rollback, resolve};
+use bramble_planner::{
+    data::names::resolve,
+    operation::update::{Coverage, plan_rollback},
+};
 
 use crate::{Control, ControlError, backups::stack::definition, stacks::rollback};
 

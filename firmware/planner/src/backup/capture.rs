@@ -10,6 +10,7 @@ use bramble_cluster::{
 };
 
 use super::offsite::current_volume;
+use crate::data::names::is_full_name;
 
 /// Volumes that must be consistent with each other.
 #[derive(Debug, Default)]
@@ -224,11 +225,13 @@ pub fn redirects_errors(command: &str) -> bool {
 pub fn label_warnings(state: &ClusterState, service: &Service) -> Vec<String> {
     let mounts = &service.spec.task.container.mounts;
     let data = Vec::from_iter(service.spec.mounted_data(service.id, Slot::Replica(1)));
-    let names = data.iter().map(|data| &data.name).chain(mounts.iter().map(|mount| &mount.target));
+    let is_known = |entry: &str| {
+        data.iter().any(|data| is_full_name(&data.name, data.mount, entry))
+            || mounts.iter().any(|mount| is_same(entry, &mount.target))
+    };
     let mut warnings = Vec::new();
     for label in [BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL] {
-        let unknown =
-            entries(service, label).filter(|entry| !names.clone().any(|name| is_same(entry, name)));
+        let unknown = entries(service, label).filter(|entry| !is_known(entry));
         warnings.extend(unknown.map(|entry| format!("`{entry}` in {label} matches no mount")));
     }
     let is_unused = method(&service.spec.labels, true) != Method::Files
@@ -251,8 +254,7 @@ pub fn label_warnings(state: &ClusterState, service: &Service) -> Vec<String> {
 
 /// Whether a label lists a mount by its volume name, bind source or container path.
 fn is_listed(service: &Service, label: &str, source: &DataSource<'_>) -> bool {
-    entries(service, label)
-        .any(|entry| is_same(entry, &source.name) || is_same(entry, &source.mount.target))
+    entries(service, label).any(|entry| is_full_name(&source.name, source.mount, entry))
 }
 
 fn entries<'a>(service: &'a Service, label: &str) -> impl Iterator<Item = &'a str> {

@@ -13,7 +13,7 @@ use bramble_cluster::{
 };
 
 pub use self::{
-    coverage::{Coverage, EXCLUDE_LABEL, resolve},
+    coverage::{Coverage, EXCLUDE_LABEL},
     trial::{Observation, Sample, Trial, baseline, probed_ports},
 };
 use super::{Next, restore::Progress};

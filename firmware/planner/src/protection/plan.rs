@@ -1,14 +1,10 @@
 //! What protecting a stack would do, and what would still tie it to one node.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::Path,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, DIRECTORY_LABEL, Entry, NodeId,
-    PATH_LABEL, PathImport, ProtectionCommand, Role, Service, Slot, StackPolicy, Timestamp, Volume,
-    is_within, managed_size,
+    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, Entry, NodeId, PathImport,
+    ProtectionCommand, Role, Service, StackPolicy, Timestamp, Volume, is_within, managed_size,
 };
 
 use super::{applications, choose_target};
@@ -28,6 +24,8 @@ pub struct Facts {
     pub sizes: BTreeMap<(NodeId, String), u64>,
     /// The paths among them that are single files.
     pub files: BTreeSet<(NodeId, String)>,
+    /// The sizes that are lower bounds, because the node ran out of time to count.
+    pub partial: BTreeSet<(NodeId, String)>,
     /// The free bytes on each node's data disk.
     pub free: BTreeMap<NodeId, u64>,
 }
@@ -77,28 +75,6 @@ pub struct Plan {
     pub ties: Vec<String>,
     /// A node without space for the copies, and the bytes that it lacks.
     pub shortage: Option<(NodeId, u64)>,
-}
-
-/// The volumes and paths of a stack that a user's argument selects: a name, a bind source, a
-/// relative directory or a path in a container.
-pub fn resolve(state: &ClusterState, stack: &str, word: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for service in state.services_of(stack) {
-        let slots = state.tasks_of(service.id).map(|task| task.slot).chain([Slot::Replica(1)]);
-        for data in slots.flat_map(|slot| service.spec.mounted_data(service.id, slot)) {
-            let labels = [DIRECTORY_LABEL, PATH_LABEL].map(|label| data.mount.label(label));
-            let short = data.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
-            let mut names = labels
-                .into_iter()
-                .chain([short])
-                .flatten()
-                .chain([&*data.name, &data.mount.target]);
-            if !data.is_remote && names.any(|name| Path::new(name) == Path::new(word)) {
-                found.insert(data.name.clone());
-            }
-        }
-    }
-    found
 }
 
 /// The volume names and paths for which [`plan`] needs [`Facts`].

@@ -211,12 +211,17 @@ async fn wait(
 fn render(plan: &ProtectionPlan) -> Result<String> {
     let mut text = String::new();
     for item in &plan.items {
+        let bound = if item.is_partial { "at least " } else { "" };
         let action = match item.action.as_str() {
             "replicate" => {
-                format!("replicate {} in {}", binary_size(item.bytes), binary_size(item.size))
+                format!(
+                    "replicate {bound}{} in {bound}{}",
+                    binary_size(item.bytes),
+                    binary_size(item.size)
+                )
             }
             "replicated" => "already replicated".to_owned(),
-            "backup" => format!("back up {}", binary_size(item.bytes)),
+            "backup" => format!("back up {bound}{}", binary_size(item.bytes)),
             "exclude" => "excluded: no copy and no backup".to_owned(),
             _ => "cache: not kept".to_owned(),
         };
@@ -227,13 +232,22 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
     let time = |seconds| short_duration(Duration::from_secs(seconds));
     if plan.downtime_seconds > 0 {
         let size = binary_size(plan.items.iter().map(|item| item.size).sum());
+        let is_partial = plan.items.iter().any(|item| item.is_partial && item.size > 0);
+        let bound = if is_partial { "at least " } else { "" };
+        let estimate = if is_partial { "at least" } else { "about" };
         writeln!(
             text,
-            "Copies:   {size} here and on {}, in sync after about {}",
+            "Copies:   {bound}{size} here and on {}, in sync after {estimate} {}",
             plan.second_node,
             time(plan.sync_seconds)
         )?;
-        writeln!(text, "Downtime: one stop of about {}", time(plan.downtime_seconds))?;
+        writeln!(text, "Downtime: one stop of {estimate} {}", time(plan.downtime_seconds))?;
+        if is_partial {
+            writeln!(
+                text,
+                "Space:    not all files were counted: check that both nodes have enough"
+            )?;
+        }
     }
     if plan.items.iter().any(|item| item.size > 0 && item.name.starts_with('/')) {
         writeln!(
@@ -256,4 +270,24 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
         writeln!(text, "Failover: no\n  {}", plan.ties.join("\n  "))?;
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_api_types::protection::PlannedData;
+
+    use super::*;
+
+    #[test]
+    fn a_partial_count_is_shown_as_a_lower_bound() {
+        for is_partial in [false, true] {
+            let action = "replicate".to_owned();
+            let items = vec![PlannedData { action, size: 1, is_partial, ..PlannedData::default() }];
+            let plan = ProtectionPlan { items, downtime_seconds: 20, ..ProtectionPlan::default() };
+            let text = render(&plan).unwrap();
+            for phrase in ["replicate at least", "after at least", "stop of at least", "Space:"] {
+                assert_eq!(text.contains(phrase), is_partial, "{text}");
+            }
+        }
+    }
 }

@@ -1,27 +1,24 @@
 //! Which data a checkpoint holds, and which applications must stop for it.
 
-use std::{
-    collections::BTreeSet,
-    path::{Component, Path},
-};
+use std::{collections::BTreeSet, path::Path};
 
 use bramble_cluster::{
-    ClusterState, DIRECTORY_LABEL, MountedData, PATH_LABEL, Service, Slot, Volume,
+    ClusterState, Service, Slot, Volume,
     operation::{Operation, RestorePart, RestoreSource, Update, Work},
 };
 
 use super::exposure;
 use crate::{
-    data::other_writers,
+    data::{
+        names::{DataPath, relative, resolve, resolve_in},
+        other_writers,
+    },
     operation::parts::{current, part_for, users},
     volumes::changes::data_of,
 };
 
 /// The service label that lists mounts, or directories in them, which checkpoints leave out.
 pub const EXCLUDE_LABEL: &str = "bramble.update.exclude";
-
-/// A volume or bind source, and a relative path in it.
-type DataPath = (String, String);
 
 /// The data that a stack update can roll back.
 #[derive(Debug, Clone, Default)]
@@ -128,12 +125,6 @@ impl Coverage {
     }
 }
 
-/// Resolves a user's argument: a volume, bind source, relative directory or path in a container, or
-/// a directory below one.
-pub fn resolve(state: &ClusterState, stack: &str, entry: &str) -> BTreeSet<DataPath> {
-    state.services_of(stack).flat_map(|service| resolve_in(state, service, entry)).collect()
-}
-
 pub(super) fn operation(state: &ClusterState, work: Update) -> Operation {
     let mut operation =
         Operation { stacks: [work.change.stack.clone()].into(), ..Operation::default() };
@@ -193,40 +184,4 @@ fn labelled_exclusions(state: &ClusterState, stack: &str) -> Result<BTreeSet<Dat
         }
     }
     Ok(excluded_paths)
-}
-
-/// With nested mounts, the innermost has the files.
-fn resolve_in(state: &ClusterState, service: &Service, entry: &str) -> Vec<DataPath> {
-    let stack = service.spec.stack().unwrap_or_default();
-    let mounted = data_of(state, service.id, &service.spec);
-    let found = Vec::from_iter(
-        mounted.iter().filter_map(|(_, data)| Some((inside(data, stack, entry)?, &data.name))),
-    );
-    let nearest = found.iter().map(|((depth, _), _)| *depth).min();
-    found
-        .into_iter()
-        .filter(|((depth, _), _)| Some(*depth) == nearest)
-        .map(|((_, path), name)| (name.clone(), path))
-        .collect()
-}
-
-/// How far `entry` is below a name of the mount, and its path in the volume.
-fn inside(data: &MountedData<'_>, stack: &str, entry: &str) -> Option<(usize, String)> {
-    let short = data.name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_'));
-    let roots =
-        [Some(&*data.name), short, data.mount.label(DIRECTORY_LABEL), data.mount.label(PATH_LABEL)];
-    let mut names = roots
-        .into_iter()
-        .flatten()
-        .map(|root| (root, ""))
-        .chain([(&*data.mount.target, data.subpath)]);
-    names.find_map(|(name, subpath)| {
-        let rest = Path::new(entry).strip_prefix(name).ok()?;
-        let is_below = rest.components().all(|part| matches!(part, Component::Normal(_)));
-        is_below.then(|| (rest.components().count(), relative(&Path::new(subpath).join(rest))))
-    })
-}
-
-fn relative(path: &Path) -> String {
-    path.to_string_lossy().trim_matches('/').to_owned()
 }

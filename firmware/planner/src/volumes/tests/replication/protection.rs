@@ -7,6 +7,7 @@ use bramble_cluster::{
 
 use super::*;
 use crate::{
+    data::names::{is_full_name, select},
     operation::{RestorePlanner, VolumeToRestore},
     protection::plan::{Action, Facts, Plan, plan},
 };
@@ -179,4 +180,35 @@ fn a_volume_that_no_service_mounts_is_restored_beside_its_stack() {
     let planned =
         RestorePlanner::new(&site.world.state, None).plan(&[requested], Restore::default());
     assert_eq!(planned.unwrap().parts()[0].node, id(2));
+}
+
+#[test]
+fn a_container_path_is_ambiguous_only_if_it_means_different_data() {
+    let mut site = Site::capable();
+    site.deploy(member("db", &["shop_rows", "shared", "/3"]));
+    site.deploy(member("web", &["thumbnails", "shared", "logs", "uploads"]));
+    for (entry, expected, is_ambiguous) in [
+        ("/0", "shop_rows thumbnails", true),
+        ("/1/", "shared", false),
+        ("/3", "/3", false),
+        ("rows", "shop_rows", false),
+        ("/0/inner", "", false),
+    ] {
+        let found = select(&site.world.state, "shop", entry);
+        assert_eq!(found.is_ambiguous, is_ambiguous, "{entry}");
+        assert_eq!(Vec::from_iter(found.names).join(" "), expected, "{entry}");
+    }
+}
+
+#[test]
+fn a_bind_source_still_names_its_mount_after_the_conversion() {
+    let (mut site, service) = Site::shop(&["shop_rows", PATH]);
+    site.request(policy());
+    site.converge();
+    let state = &site.world.state;
+    assert_eq!(Vec::from_iter(select(state, "shop", PATH).names), [PATH_VOLUME]);
+    let mounts = &state.service(service).unwrap().spec.task.container.mounts;
+    assert!(is_full_name(PATH_VOLUME, &mounts[1], PATH));
+    assert!(!is_full_name(PATH_VOLUME, &mounts[1], "/opt/app/inner"));
+    assert!(!is_full_name("shop_rows", &mounts[0], "rows"));
 }
