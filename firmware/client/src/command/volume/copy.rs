@@ -58,7 +58,10 @@ impl Endpoint {
     async fn find(client: &Client, text: &str) -> Result<Self> {
         if let Some((bind, path)) = text.split_once(':').filter(|_| text.starts_with('/'))
             && !Path::new(text).exists()
-            && lookup::all(client, None).await?.iter().any(|it| it.name == split_node(bind).1)
+            && lookup::all(client, None)
+                .await?
+                .iter()
+                .any(|volume| lookup::has_name(volume, split_node(bind).1))
         {
             return Ok(Self::in_volume(bind, path));
         }

@@ -7,6 +7,7 @@ use bramble_api_types::{
     replication::{Replication, ReplicationState},
     volume::ListedVolume,
 };
+use bramble_cluster::{PATH_LABEL, is_within, path_labels};
 use hyper::{Method, Response, body::Incoming};
 
 use crate::{
@@ -51,7 +52,7 @@ impl VolumeRef {
         name: &str,
         node: Option<&str>,
     ) -> Result<Self> {
-        let found = named(client, name, node).await?;
+        let found = removable(all(client, node).await?, name, node)?;
         match found.as_slice() {
             [it] if it.status == "superseded"
                 && replication(it).is_some()
@@ -143,7 +144,15 @@ pub(super) fn require(
     name: &str,
     node: Option<&str>,
 ) -> Result<Vec<ListedVolume>> {
+    let mut roots = volumes.iter().filter_map(converted_path);
+    let above = roots.find(|root| is_within(name, root)).map(str::to_owned);
     let found = matching(volumes, name);
+    if let Some(root) = above.filter(|_| found.is_empty()) {
+        bail!(
+            "{name} is part of the volume for {root}: its files are at `{root}:{}`",
+            &name[root.len()..]
+        );
+    }
     match (found.is_empty(), node) {
         (false, _) => Ok(found),
         (true, Some(node)) => bail!("no such volume on node {node}: {name}"),
@@ -151,8 +160,43 @@ pub(super) fn require(
     }
 }
 
-/// The volumes with this name or, if there are none, this full or short ID.
+/// [`require`] for a removal. A converted path could mean the unused original directory, so it never
+/// selects the volume with the current files.
+fn removable(
+    mut volumes: Vec<ListedVolume>,
+    name: &str,
+    node: Option<&str>,
+) -> Result<Vec<ListedVolume>> {
+    if volumes.iter().any(|volume| volume.name == name) {
+        volumes.retain(|volume| volume.name == name);
+    }
+    if let Some(volume) = volumes.iter().find(|volume| converted_path(volume) == Some(name)) {
+        bail!(
+            "the current files of {name} are in volume {}: to delete them, use that name",
+            volume.name
+        );
+    }
+    require(volumes, name, node)
+}
+
+/// The bind source whose files have moved into a volume. A copy or an unfinished import has none.
+fn converted_path(volume: &ListedVolume) -> Option<&str> {
+    let path = volume.labels.get(PATH_LABEL)?;
+    let expected = path_labels(&volume.name, path, false);
+    let is_original = expected.iter().all(|(key, value)| volume.labels.get(key) == Some(value));
+    is_original.then_some(path.as_str())
+}
+
+/// Whether this is the volume's name, or the bind source that it stands for.
+pub(super) fn has_name(volume: &ListedVolume, name: &str) -> bool {
+    volume.name == name || converted_path(volume) == Some(name)
+}
+
+/// The volumes that stand for this bind source, or else have this name, or else this full or short ID.
 pub(super) fn matching(mut volumes: Vec<ListedVolume>, name: &str) -> Vec<ListedVolume> {
+    let converted = volumes.iter().find(|volume| converted_path(volume) == Some(name));
+    let converted = converted.map(|volume| volume.name.clone());
+    let name = converted.as_deref().unwrap_or(name);
     let is_name = volumes.iter().any(|volume| volume.name == name);
     volumes.retain(|volume| if is_name { volume.name == name } else { is_id(&volume.id, name) });
     volumes
@@ -260,6 +304,21 @@ mod tests {
         assert!(
             choose(&offline).unwrap_err().to_string().contains("unreachable: bring the node back")
         );
+    }
+
+    #[test]
+    fn a_converted_path_selects_its_volume_except_for_removal() {
+        let labels = path_labels("path.opt.app", "/opt/app", false);
+        let converted = ListedVolume { name: "path.opt.app".into(), labels, ..volume("pi-1", &[]) };
+        let copy = ListedVolume { name: "copy".into(), ..converted.clone() };
+        let outdated = ListedVolume { name: "/opt/app".into(), ..volume("pi-2", &[]) };
+        let listed = vec![copy, converted, outdated];
+        assert_eq!(matching(listed.clone(), "/opt/app"), listed[1..2]);
+        assert_eq!(removable(listed.clone(), "/opt/app", None).unwrap(), listed[2..]);
+        let error = removable(listed[..2].to_vec(), "/opt/app", None).unwrap_err().to_string();
+        assert!(error.contains("in volume path.opt.app"), "{error}");
+        let error = require(listed, "/opt/app/db", None).unwrap_err().to_string();
+        assert!(error.contains("`/opt/app:/db`"), "{error}");
     }
 
     #[test]

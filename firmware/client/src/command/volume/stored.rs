@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::volume::{BackupFile, BackupList, ListedVolume};
-use bramble_cluster::{BackupName, BackupTarget};
+use bramble_cluster::{BackupName, BackupTarget, path_volume_name};
 use bramble_planner::backup::{Candidate, Lineage, latest_of};
 use clap::Args;
 
@@ -49,6 +49,9 @@ impl Backups {
         ]);
         let stored = Stored::fetch(client, self.from.as_deref()).await?;
         let files = match &self.volume {
+            Some(path) if path.starts_with('/') => {
+                [stored.named(path), stored.named(&path_volume_name(path))].concat()
+            }
             Some(volume) => stored.named(volume),
             None => stored.files.iter().collect(),
         };

@@ -116,11 +116,16 @@ impl FileArgument {
         }
         let volumes = lookup::all(client, None).await?;
         let (node, name) = split_node(text);
-        if volumes.iter().any(|it| node.map_or(it.name == name, |node| lookup::is_on(it, node))) {
+        if volumes.iter().any(|volume| match node {
+            Some(node) => lookup::is_on(volume, node),
+            None => lookup::has_name(volume, name),
+        }) {
             return Ok(());
         }
         let mut splits = text.rmatch_indices('/').map(|(at, _)| (&text[..at], &text[at + 1..]));
-        match splits.find(|(volume, _)| volumes.iter().any(|it| it.name == *volume)) {
+        match splits
+            .find(|(volume, _)| volumes.iter().any(|listed| lookup::has_name(listed, volume)))
+        {
             Some((volume, path)) => bail!("expected VOLUME:PATH, as in `{volume}:{path}`"),
             None => Ok(()),
         }
