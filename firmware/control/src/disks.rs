@@ -13,7 +13,7 @@ use bramble_cluster::{
 };
 use bramble_planner::disks::unconfirmed_node;
 use bramble_storage::disks::{BOOT_DISK, DiskError};
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -106,7 +106,8 @@ pub async fn add(control: &Control, request: AddRequest) -> Result<(), ControlEr
             }
         })
     };
-    let results = join_all(ready(control).map(attempt)).await;
+    let ready = peer::others(control).into_iter().chain([control.cluster.node]);
+    let results = join_all(ready.map(attempt)).await;
     results.into_iter().collect::<Result<(), _>>()?;
     let set = DiskCommand::Set { name: name.clone(), disk: Box::new(disk), force: request.force };
     control.cluster.change(Command::Disk(set)).await?;
@@ -220,13 +221,11 @@ async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, Co
     }
 }
 
-fn ready(control: &Control) -> impl Iterator<Item = NodeId> {
-    peer::others(control).into_iter().chain([control.cluster.node])
-}
-
 async fn of_responding_nodes(control: &Control) -> Vec<(NodeId, NodeDisks)> {
-    let query = async |node| Some((node, of_node(control, node).await.ok()?));
-    let mut nodes = Vec::from_iter(join_all(ready(control).map(query)).await.into_iter().flatten());
+    let own = local(control).boxed();
+    let answers = peer::ask_all(control, &Call::get(NODE_ROUTE), own, LIST_TIMEOUT).await;
+    let found = answers.into_iter().filter_map(|answer| Some((answer.node, answer.result.ok()?)));
+    let mut nodes = Vec::from_iter(found);
     nodes.sort_by(|(_, one), (_, other)| one.node.cmp(&other.node));
     nodes
 }

@@ -14,7 +14,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{BackupName, BackupTarget, NodeId};
 use bramble_storage::backup::{StoredBackup, series_of, targets};
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use tokio::time::timeout;
 
 use super::{local, location, read_or_default};
@@ -53,10 +53,20 @@ pub(super) async fn search(
         (BTreeSet::new(), vec!["no leader listed the configured backup targets".to_owned()])
     });
     let mut all = BackupList { warnings, ..BackupList::default() };
-    let nodes = [control.cluster.node].into_iter().chain(others(control));
-    for list in join_all(nodes.map(|node| of_node(control, node, &requested, limit))).await {
-        all.backups.extend(list.backups);
-        all.warnings.extend(list.warnings);
+    let encoded = escape_component(&serde_json::json!(requested).to_string());
+    let call = Call::get(format!("/bramble/backups/local?targets={encoded}"));
+    let own = list_local(control, &requested).map(Ok).boxed();
+    let ready = others(control);
+    let mut answers = peer::ask_all(control, &call, own, limit).await;
+    // This node comes first, so that it reads the files on a share itself.
+    answers.sort_by_key(|answer| answer.node != control.cluster.node);
+    for answer in answers {
+        if let Ok(list) = answer.result {
+            all.backups.extend(list.backups);
+            all.warnings.extend(list.warnings);
+        } else if answer.node == control.cluster.node || ready.contains(&answer.node) {
+            all.warnings.push(format!("node {} did not list its backups", answer.hostname));
+        }
     }
     if let Some(only) = only {
         all.backups.retain(|file| {
@@ -150,26 +160,4 @@ pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) ->
         }
     }
     list
-}
-
-async fn of_node(
-    control: &Arc<Control>,
-    node: NodeId,
-    requested: &BTreeSet<String>,
-    limit: Duration,
-) -> BackupList {
-    let listed = timeout(limit, async {
-        if node == control.cluster.node {
-            return Some(list_local(control, requested).await);
-        }
-        let targets = escape_component(&serde_json::to_string(requested).ok()?);
-        let path = format!("/bramble/backups/local?targets={targets}");
-        peer::call(control, node, &Call::get(path)).await.ok()
-    });
-    listed.await.ok().flatten().unwrap_or_else(|| {
-        let map = control.node.network_map();
-        let name = map.nodes.get(&node).map_or_else(|| node.to_string(), |it| it.hostname.clone());
-        let warnings = vec![format!("node {name} did not list its backups")];
-        BackupList { warnings, ..BackupList::default() }
-    })
 }
