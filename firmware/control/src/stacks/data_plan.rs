@@ -188,6 +188,12 @@ impl Inventory<'_> {
                 ", which is right for a new application. Only if this is stack {other} under a new \
                  name, its"
             ),
+            Origin::SimilarStack(other) => {
+                return Some(format!(
+                    "{service}: {target} {condition} empty in {destination}, which is right for a \
+                     new application. The data of stack {other} stays in {source}"
+                ));
+            }
             Origin::Parent => ", and any earlier".to_owned(),
             Origin::Current | Origin::Removed => ", and the earlier".to_owned(),
         };

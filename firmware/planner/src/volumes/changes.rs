@@ -10,7 +10,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    ClusterState, MountedData, Service, ServiceId, ServiceMode, ServiceSpec, Slot, StackDeployment,
+    ClusterState, ImageName, MountedData, Service, ServiceId, ServiceMode, ServiceSpec, Slot,
+    StackDeployment,
 };
 
 use super::handover::has_same_repository;
@@ -41,8 +42,10 @@ pub enum Origin<'a> {
     Parent,
     /// A removed service of the stack used it.
     Removed,
-    /// A similar service of this other stack used it, so the stack may have been renamed.
+    /// This other stack uses it with the same image, so the stack may have been renamed.
     OtherStack(&'a str),
+    /// This other stack used it with another tag, or with an image that is no longer known.
+    SimilarStack(&'a str),
 }
 
 /// The data that the slots of a service mount. Read-only binds hold nothing that it wrote.
@@ -176,15 +179,16 @@ impl<'a> Search<'a> {
         let old_stack = spec.name.strip_prefix(stack).and_then(|key| user.strip_suffix(key));
         // A stack that is already deployed is not being renamed.
         let is_new = self.state.services_of(stack).next().is_none();
-        let other_stack = old_stack
-            .filter(|old_stack| is_new && has_same_rest(old_stack, stack))
-            .map(Origin::OtherStack);
+        let other_stack = old_stack.filter(|old_stack| is_new && has_same_rest(old_stack, stack));
         let is_renamed_service =
             user.starts_with(&format!("{stack}_")) && has_same_rest(user, &spec.name);
         match self.state.service_by_name(user) {
-            Some(running) => other_stack.filter(|_| has_same_repository(&running.spec, spec)),
+            Some(running) if !has_same_repository(&running.spec, spec) => None,
+            Some(running) if tagged_image(&running.spec) == tagged_image(spec) => {
+                other_stack.map(Origin::OtherStack)
+            }
             None if user == spec.name || is_renamed_service => Some(Origin::Removed),
-            None => other_stack,
+            _ => other_stack.map(Origin::SimilarStack),
         }
     }
 }
@@ -201,6 +205,10 @@ fn hidden<'a>(service: &Service, slot: Slot, new: &MountedData<'_>) -> Option<So
     let is_same = Path::new(&old.name).join(&subpath) == Path::new(&new.name).join(new.subpath);
     (!is_same && !has_same_target(&old, new) && !new.mount.is_read_only)
         .then(|| (old.name, subpath.to_string_lossy().into_owned(), Origin::Parent))
+}
+
+fn tagged_image(spec: &ServiceSpec) -> Option<String> {
+    Some(spec.task.container.image.name.parse::<ImageName>().ok()?.full())
 }
 
 fn has_same_target(one: &MountedData<'_>, other: &MountedData<'_>) -> bool {
