@@ -119,6 +119,35 @@ fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
 }
 
 #[tier::core]
+fn an_application_switches_to_the_newer_data_of_a_returned_node() {
+    let lab = with_one_manager(2);
+    volume(&lab, "create db --node board2");
+    let options = format!(
+        "{SCHEDULE} --label=com.docker.stack.namespace=shop --mount=src=db,dst=/db \
+         --mount=src=up,dst=/up"
+    );
+    assert_eq!(create_service(&lab, "app", &options, &[]), 2);
+    shell(&lab, 2, "app", "echo old | tee /db/row /up/file");
+    volume(&lab, "backup db --now");
+    volume(&lab, "backup up --now");
+    shell(&lab, 2, "app", "echo new | tee /db/row /up/file");
+    destroy(&lab, 2);
+    volume(&lab, "restore --latest --stack shop");
+    shell(&lab, 1, "app", "echo restored | tee /db/row /up/file");
+
+    lab.start(2);
+    let problems = || lab.get(1, "/bramble/problems").expect("a response").to_string();
+    lab.wait("the problem is raised", || problems().contains("back with newer data of shop"));
+    assert!(problems().contains("comes from a backup of"), "{}", problems());
+    lab.wait("the old task has stopped", || lab.docker(2, &["ps", "--quiet"]).trim().is_empty());
+    volume(&lab, "dismiss db --node board2");
+    lab.wait("the problem ends", || !problems().contains("newer_data"));
+    volume(&lab, "use db --all --node board2");
+    assert_eq!(shell(&lab, 2, "app", "cat /db/row /up/file"), "new\nnew");
+    assert_eq!(fs::read_to_string(data(&lab, 1, "up").join("file")).unwrap(), "restored\n");
+}
+
+#[tier::core]
 fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
     let lab = with_one_manager(2);
     let commands = [

@@ -72,6 +72,8 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/volumes/{name}/places", get(nodes_of))
         .read("/bramble/volumes/{name}/destination", get(destination))
         .change("/bramble/volumes/{name}/use", post(choose))
+        .change("/bramble/volumes/{name}/use-all", post(choose_all))
+        .change("/bramble/volumes/{name}/dismiss", post(dismiss))
         .change("/bramble/volumes/{name}/discard", post(discard))
         .read("/bramble/needed-volumes", get(needed))
         .read(status::ROUTE, get(replication::list))
@@ -227,6 +229,20 @@ async fn choose(
 ) -> Result<StatusCode, ApiError> {
     catalog::choose(&control, &id, parameters.get("replaces")).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn choose_all(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<Vec<String>>, ApiError> {
+    Ok(Json(catalog::choose_all(&control, &id).await?))
+}
+
+async fn dismiss(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<Vec<String>>, ApiError> {
+    Ok(Json(catalog::dismiss(&control, &id).await?))
 }
 
 async fn discard(

@@ -201,8 +201,8 @@ pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState,
 pub use time::{Timestamp, Version};
 pub use update_settings::{UpdateSettings, UpdateWindow};
 pub use volume::{
-    DIRECTORY_LABEL, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState, VolumeSurvey,
-    VolumeUser,
+    DIRECTORY_LABEL, Divergence, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState,
+    VolumeSurvey, VolumeUser,
     catalog::Volumes,
     command::{MigrationStep, VolumeCommand, VolumeReport},
     mounted::{MountedData, OVERLAP_LABEL},

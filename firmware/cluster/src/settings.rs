@@ -7,7 +7,7 @@ mod app_sources;
 use std::{fmt, time::Duration};
 
 use bramble_units::{DurationSyntax, parse_duration};
-use jiff::tz::TimeZoneDatabase;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
 
 pub use self::app_sources::AppSource;
@@ -78,6 +78,14 @@ impl Settings {
     /// The name of the time zone.
     pub fn time_zone(&self) -> &str {
         self.get(TIME_ZONE).unwrap_or("UTC")
+    }
+
+    /// A time in the cluster's zone, for messages: `2027-01-01 03:00:00 CET`.
+    pub fn local_time(&self, time: Timestamp) -> String {
+        let zone = TimeZoneDatabase::bundled().get(self.time_zone()).unwrap_or(TimeZone::UTC);
+        let milliseconds = i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
+        let time = jiff::Timestamp::from_millisecond(milliseconds).unwrap_or(jiff::Timestamp::MAX);
+        time.to_zoned(zone).strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
     }
 
     /// The time zone, then its predecessors with the millisecond at which each was replaced, newest

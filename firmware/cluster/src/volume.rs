@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use self::replication::{Replication, RetiredCopy};
-use crate::{Labels, NodeId, Slot, Version, VolumeId};
+use crate::{Labels, NodeId, Slot, Timestamp, Version, VolumeId};
 
 /// The label of a volume that holds a stack's relative directory. Its value is the relative path.
 pub const DIRECTORY_LABEL: &str = "bramble.directory";
@@ -51,6 +51,17 @@ pub struct Volume {
     pub replication: Option<Replication>,
     /// Why the last conversion or growth was aborted; empty if it was not.
     pub replication_error: String,
+    /// Set if it was superseded while its node was down, until the administrator chooses a copy.
+    pub divergence: Option<Divergence>,
+}
+
+/// When services went on without a volume, which may hold writes that no other copy has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Divergence {
+    /// When its node went down.
+    pub offline_at: Timestamp,
+    /// When it was replaced or discarded.
+    pub replaced_at: Timestamp,
 }
 
 /// One copy of a volume on a node's disk.

@@ -9,6 +9,7 @@
 //! - A service that is only starting, updating or moving has no problem.
 //! - Only [`Problem::detail`] can quote a container's output.
 
+mod newer_data;
 mod node;
 mod remedy;
 mod service;
@@ -153,6 +154,7 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let mut findings = service::findings(state, now);
     findings.extend(state.nodes().values().filter_map(|it| node::finding(state, now, it)));
     findings.extend(state.volumes().all().values().filter_map(|it| volume::finding(state, it)));
+    findings.extend(newer_data::findings(state));
     findings.extend(warning::findings(state));
     target::attribute(state, &mut findings);
     let mut problems = group(findings);

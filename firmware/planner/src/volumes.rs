@@ -2,6 +2,7 @@
 //! does with its disk.
 
 pub mod changes;
+pub mod choice;
 pub mod edits;
 pub mod handover;
 pub mod initial_node;

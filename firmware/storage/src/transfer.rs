@@ -22,7 +22,7 @@ pub enum ReceiveError {
     #[error("failed to read the volume stream")]
     Stream(#[from] io::Error),
     /// The name belongs to another volume.
-    #[error("the destination already has a volume of that name: remove it if it is not needed")]
+    #[error("the destination already has a volume of that name, which may hold newer data")]
     Taken,
     /// The archive could not be unpacked.
     #[error(transparent)]

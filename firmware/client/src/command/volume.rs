@@ -1,6 +1,7 @@
 //! `bramble volume …`
 
 mod backup;
+mod choice;
 mod clone;
 mod copy;
 mod files;
@@ -78,6 +79,16 @@ pub enum Volume {
     /// Switch services to one of several volumes with the same name; nothing is deleted
     Use {
         /// Volume name or ID
+        volume: String,
+        /// Also switch to the application's other superseded copies on that node
+        #[arg(long)]
+        all: bool,
+        #[command(flatten)]
+        on: OnNode,
+    },
+    /// Keep an application's current data after a node has returned with newer; nothing is deleted
+    Dismiss {
+        /// Name or ID of one of the returned volumes
         volume: String,
         #[command(flatten)]
         on: OnNode,
@@ -175,7 +186,9 @@ impl Volume {
                 }
                 Ok(())
             }
-            Self::Use { volume, on } => switch(client, &volume, on.node.as_deref()).await,
+            Self::Dismiss { volume, on } => choice::dismiss(client, &volume, &on).await,
+            Self::Use { volume, all: true, on } => choice::use_all(client, &volume, &on).await,
+            Self::Use { volume, on, .. } => switch(client, &volume, on.node.as_deref()).await,
             Self::Discard { volume, on } => discard(client, &volume, on.node.as_deref()).await,
             Self::Replicate(replicate) => replicate.run(client).await,
             Self::Promote(promote) => promote.run(client).await,

@@ -58,7 +58,8 @@ impl ClusterState {
             | Intent::RollBackService(_)
             | Intent::StopOrStartStack(_)
             | Intent::Deploy(_)
-            | Intent::ReplaceVolume(_) => Ok(()),
+            | Intent::ReplaceVolume(_)
+            | Intent::ReplaceVolumes(_) => Ok(()),
         }
     }
 
@@ -104,6 +105,7 @@ impl ClusterState {
                 services.try_for_each(|(id, spec)| self.check_service_unlocked(*id, spec))
             }
             Intent::ReplaceVolume(id) => volume(id),
+            Intent::ReplaceVolumes(switches) => switches.keys().copied().try_for_each(volume),
             Intent::Move { ids, .. } => ids.iter().copied().try_for_each(volume),
             Intent::Unrestricted
             | Intent::StartOperations(_)

@@ -22,6 +22,7 @@ pub(super) enum Intent<'a> {
     StopOrStartStack(&'a str),
     Deploy(&'a StackDeployment),
     ReplaceVolume(VolumeId),
+    ReplaceVolumes(&'a BTreeMap<VolumeId, VolumeId>),
     StartOperations(&'a [Operation]),
     Move {
         ids: &'a BTreeSet<VolumeId>,
@@ -127,6 +128,7 @@ impl<'a> Intent<'a> {
             VolumeCommand::Remove { id, .. }
             | VolumeCommand::Use { id, .. }
             | VolumeCommand::Discard { id } => Self::ReplaceVolume(*id),
+            VolumeCommand::UseAll(switches) => Self::ReplaceVolumes(switches),
             VolumeCommand::StartMigration { ids, to } => Self::Move { ids, to: *to },
             VolumeCommand::Replication(command) => match command {
                 ReplicationCommand::Enable { id, .. } => Self::Replicate(*id),
@@ -138,6 +140,7 @@ impl<'a> Intent<'a> {
             },
             VolumeCommand::Track
             | VolumeCommand::Report(..)
+            | VolumeCommand::Dismiss(..)
             | VolumeCommand::StepMigration { .. } => Self::Unrestricted,
         }
     }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Kind, NodeId, Outcome, Rejection, Slot, Volume, VolumeCommand, VolumeId,
-    VolumeState, VolumeUser, rejection::check_version,
+    Applied, ClusterState, Divergence, Feature, Kind, NodeId, NodeState, Outcome, Rejection, Slot,
+    Volume, VolumeCommand, VolumeId, VolumeState, VolumeUser, rejection::check_version,
 };
 
 impl ClusterState {
@@ -27,6 +27,19 @@ impl ClusterState {
             }
             VolumeCommand::Replication(command) => self.apply_replication(command, stamp)?,
             VolumeCommand::Use { id, replaces } => self.use_volume(*id, *replaces, stamp)?,
+            VolumeCommand::UseAll(switches) => {
+                let mut next = self.clone();
+                for (id, replaced) in switches {
+                    next.idle_volume(*replaced)?;
+                    next.use_volume(*id, Some(*replaced), stamp)?;
+                }
+                *self = next;
+            }
+            VolumeCommand::Dismiss(ids) => {
+                for id in ids {
+                    self.volumes.change(*id, stamp.version, |volume| volume.divergence = None);
+                }
+            }
             VolumeCommand::Discard { id } => self.discard_volume(*id, stamp)?,
             VolumeCommand::StartMigration { ids, to } => self.start_migration(ids, *to, stamp)?,
             VolumeCommand::StepMigration { started, step } => {
@@ -115,10 +128,20 @@ impl ClusterState {
         if is_gone && volume.users.iter().all(&leaves) {
             return self.volumes.remove(volume.copy.id);
         }
+        let divergence = volume.divergence.or_else(|| self.divergence_of(volume, stamp));
         self.volumes.change(volume.copy.id, stamp.version, |volume| {
             volume.users.retain(|user| !leaves(user));
             volume.is_superseded = volume.users.is_empty();
+            volume.divergence = divergence.filter(|_| volume.is_superseded);
         });
+    }
+
+    /// Logs of earlier releases must replay to the same state, so this needs every member's support.
+    fn divergence_of(&self, volume: &Volume, stamp: Stamp) -> Option<Divergence> {
+        let status = &self.member(volume.node)?.status;
+        let is_left_behind = status.state == NodeState::Down && !volume.users.is_empty();
+        (is_left_behind && self.supports(Feature::Trash))
+            .then_some(Divergence { offline_at: status.since, replaced_at: stamp.at })
     }
 
     /// A node's host name, or its ID if it was removed.

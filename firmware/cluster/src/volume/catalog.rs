@@ -231,7 +231,10 @@ impl Volumes {
     }
 
     /// Inserts or replaces a volume. Its users must not be bound to another of the same name.
-    pub(crate) fn put(&mut self, volume: Volume) {
+    pub(crate) fn put(&mut self, mut volume: Volume) {
+        if !volume.is_superseded {
+            volume.divergence = None;
+        }
         let id = volume.copy.id;
         self.remove(id);
         let index = self.names.entry(volume.copy.name.clone()).or_default();

@@ -49,6 +49,10 @@ pub enum VolumeCommand {
     },
     /// Changes replicated volumes.
     Replication(ReplicationCommand),
+    /// Switches services to each key from its value, for all volumes or for none.
+    UseAll(BTreeMap<VolumeId, VolumeId>),
+    /// Records that services stay on the copies that superseded these volumes, which are kept.
+    Dismiss(BTreeSet<VolumeId>),
 }
 
 /// A step of a migration.

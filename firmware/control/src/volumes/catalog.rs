@@ -9,7 +9,7 @@ use bramble_cluster::{
 pub use bramble_planner::volumes::edits::obstacle;
 use bramble_planner::{
     references::references,
-    volumes::{best_node_for, edits::copy_obstacle},
+    volumes::{best_node_for, choice::Choice, edits::copy_obstacle},
 };
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
@@ -37,6 +37,33 @@ pub async fn choose(
     let known = |id: &str| by_id(&state, id).map(|volume| volume.copy.id);
     let (id, replaces) = (known(id)?, replaces.map(known).transpose()?);
     control.cluster.change(Command::Volume(VolumeCommand::Use { id, replaces })).await.map(drop)
+}
+
+/// Switches an application to its superseded copies on the node of this one. Returns their names.
+pub async fn choose_all(control: &Control, id: &str) -> Result<Vec<String>, ControlError> {
+    let state = control.cluster.state();
+    let choice = choice_of(&state, id)?;
+    control.cluster.change(Command::Volume(choice.switch())).await?;
+    Ok(choice.names())
+}
+
+/// Leaves an application's superseded copies on the node of this one unused. Returns their names.
+pub async fn dismiss(control: &Control, id: &str) -> Result<Vec<String>, ControlError> {
+    let state = control.cluster.state();
+    let choice = choice_of(&state, id)?;
+    control.cluster.change(Command::Volume(choice.dismiss())).await?;
+    Ok(choice.names())
+}
+
+fn choice_of<'a>(state: &'a ClusterState, id: &str) -> Result<Choice<'a>, ControlError> {
+    state.require(Feature::Trash)?;
+    let volume = by_id(state, id)?;
+    Choice::of(state, volume).ok_or_else(|| {
+        ControlError::Conflict(format!(
+            "no service uses another copy in place of volume {} on {}: see `bramble volume ls`",
+            volume.copy.name, volume.hostname
+        ))
+    })
 }
 
 /// Gives up a volume, so that its services may start with a new one.

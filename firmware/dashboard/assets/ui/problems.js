@@ -26,7 +26,10 @@ const PAGES = {
   prune_images: () => href('images'),
 };
 /** The remedies in pages/problems/remedies.js, which loads on demand. */
-const COMMANDS = ['restart_service', 'rollback_service', 'rollback_stack', 'back_up_volume', 'activate_node'];
+const COMMANDS = [
+  'restart_service', 'rollback_service', 'rollback_stack', 'back_up_volume', 'activate_node', 'use_copies',
+  'dismiss_copies',
+];
 
 /** Several restores share one button, and one button always opens a page. @type {(all: Remedy[]) => Remedy[]} */
 function arrange(all) {

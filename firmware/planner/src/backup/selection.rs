@@ -41,6 +41,11 @@ impl Lineage {
         }
     }
 
+    /// The stored backup that the volume was last filled from.
+    pub fn last_backup(&self) -> Option<BackupName> {
+        BackupName::parse(self.0.first()?)
+    }
+
     /// Whether the volume was restored in place of `volume`.
     pub fn includes(&self, volume: VolumeId) -> bool {
         self.0.contains(&volume.to_string())

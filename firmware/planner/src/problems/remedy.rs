@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct Remedy {
     /// The action.
     pub action: Action,
-    /// The action's target: a node's ID, or another object's name.
+    /// The action's target: the ID of a node or of a volume's copy, or another object's name.
     pub target: String,
     /// The text of its button.
     pub label: String,
@@ -36,6 +36,10 @@ pub enum Action {
     RestoreVolume,
     /// Run a volume's scheduled backup.
     BackUpVolume,
+    /// Switch an application to its copies on a node that has returned.
+    UseCopies,
+    /// Leave those copies unused.
+    DismissCopies,
     /// Remove a node from the cluster.
     RemoveNode,
     /// Let a node run tasks again.
@@ -64,6 +68,8 @@ impl Remedy {
                 (&format!("Find backups of {name}"), format!("volume backups {word}"))
             }
             Action::BackUpVolume => ("Back up now", format!("volume backup {word} --now")),
+            Action::UseCopies => ("Use the returned data", format!("volume use {word} --all")),
+            Action::DismissCopies => ("Keep the current data", format!("volume dismiss {word}")),
             Action::RemoveNode => ("Remove the node", format!("node rm {word}")),
             Action::ActivateNode => {
                 (&format!("Activate {name}"), format!("node update --availability active {word}"))

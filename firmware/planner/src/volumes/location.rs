@@ -7,8 +7,8 @@ use bramble_cluster::{
     Timestamp, VOLUME_LABEL, Volume, VolumeState, Volumes,
 };
 
-use super::replication::requests::blockage;
 pub(crate) use super::wait::Wait;
+use super::{choice::reunion_advice, replication::requests::blockage};
 use crate::{
     backup::protection::{is_beside, labelled_target},
     scheduler::filter::meets,
@@ -176,7 +176,10 @@ impl<'a> Locator<'a> {
                 )));
             }
             if nodes.is_empty() {
-                let remedy = if other.starts_with('/') && first.copy.is_path() {
+                let remedy = if let Some(advice) = reunion_advice(self.state, first, other, others)
+                {
+                    advice
+                } else if other.starts_with('/') && first.copy.is_path() {
                     format!("copy the files and run `bramble volume use {other} --node {host}`")
                 } else if other.starts_with('/') {
                     let node = others.first().and_then(|node| self.state.node(*node));

@@ -35,7 +35,10 @@ pub enum MoveError {
     #[error("bind mount {0} cannot be moved: copy its files into a named volume first")]
     Bind(String),
     /// The name is taken on the node.
-    #[error("node {1} already has a volume {0}: remove it first if it is not needed")]
+    #[error(
+        "node {1} already has a volume {0}, which may hold newer data: switch to it with `bramble \
+         volume use {0} --node {1}`, or choose another node"
+    )]
     Taken(String, String),
     /// The node cannot hold a replicated volume.
     #[error("DRBD is unavailable on {0}: {1}")]

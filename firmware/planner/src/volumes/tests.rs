@@ -1,5 +1,6 @@
 mod capture;
 mod changes;
+mod choice;
 mod colocation;
 mod disks;
 mod handover;

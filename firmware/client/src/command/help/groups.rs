@@ -41,7 +41,7 @@ const STACK: &[Group] = &[
 const VOLUME: &[Group] = &[
     ("Everyday commands", &["ls", "files", "cp", "inspect", "create", "rm"]),
     ("Backups", &["backup", "backups", "restore", "accept-target"]),
-    ("Migration and recovery", &["move", "clone", "use", "discard"]),
+    ("Migration and recovery", &["move", "clone", "use", "dismiss", "discard"]),
     ("Replication", &["replicate", "verify", "repair", "promote"]),
 ];
 

@@ -5,7 +5,7 @@ import { service } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { updateNode } from '../nodes/actions.js';
 import { restart, rollBack } from '../services/actions.js';
-import { backUp } from '../storage/actions.js';
+import { backUp, dismissCopies, switchToCopies } from '../storage/actions.js';
 import { findVolume } from '../storage/model.js';
 
 /** @type {(key: string) => Promise<void>} */
@@ -28,5 +28,7 @@ export default {
   rollback_service: (name) => rollBack(requireService(name)),
   rollback_stack: (name) => navigate(`${href('stacks', name)}?rollback=1`),
   back_up_volume: (name, subject) => backUpVolume(subject.id || name),
+  use_copies: (id, { name }) => switchToCopies(id, `Use the returned data of ${name}?`),
+  dismiss_copies: (id, { name }) => dismissCopies(id, `Keep the current data of ${name}?`),
   activate_node: (id) => updateNode(id, () => ({ Availability: 'active' })),
 };

@@ -108,8 +108,44 @@ function restoreOffsite(volume) {
 const namesakes = (volume, storage) =>
   storage.Volumes.filter((other) => other !== volume && other.Name === volume.Name);
 
+/** @type {(id: string, title: string) => Promise<boolean>} */
+export function switchToCopies(id, title) {
+  return confirm({
+    title,
+    message: 'The application restarts on all of its copies on that node. No files are merged or deleted: '
+      + 'the current data stays listed under Storage, where you can switch back.',
+    action: 'Use these copies',
+    run: () => post(url`/bramble/volumes/${id}/use-all`),
+  });
+}
+
+/** @type {(id: string, title: string) => Promise<boolean>} */
+export function dismissCopies(id, title) {
+  return confirm({
+    title,
+    message: 'The returned copies stay listed under Storage, where you can browse them or switch to them.',
+    action: 'Keep the current data',
+    danger: false,
+    run: () => post(url`/bramble/volumes/${id}/dismiss`),
+  });
+}
+
+/**
+ * Whether a service needs another superseded copy on the same node to run on this one.
+ * @type {(volume: Volume, storage: Storage) => boolean}
+ */
+function hasCompanions(volume, storage) {
+  /** @type {(copy: Volume) => string[]} */
+  const services = (copy) =>
+    copy.Status === 'superseded' ? namesakes(copy, storage).flatMap(({ Services }) => Services) : [];
+  const own = services(volume);
+  return storage.Volumes.some((other) =>
+    other.ID !== volume.ID && other.NodeID === volume.NodeID && services(other).some((name) => own.includes(name)));
+}
+
 /** @type {(volume: Volume, storage: Storage) => Promise<boolean>} */
 function switchTo(volume, storage) {
+  if (hasCompanions(volume, storage)) return switchToCopies(volume.ID, `Use the data on ${volume.Hostname}?`);
   return confirm({
     title: `Use ${displayName(volume)} on ${volume.Hostname}?`,
     message: 'Its services restart on this copy. No files are merged or deleted.',

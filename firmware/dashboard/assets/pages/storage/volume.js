@@ -27,7 +27,7 @@ function Notices({ volume }) {
       Its services wait. Bring back ${Status === 'missing' ? 'its disk' : Hostname}, restore a backup, or discard it.
     <//>`}
     ${Status === 'superseded' && html`<${Notice} title="Services no longer use this copy">
-      It was replaced or discarded. Its files stay until you remove them.
+      It was replaced or discarded, and may have changes that no other copy has. Its files stay until you remove them.
     <//>`}
     ${BackupWarning && html`<${Notice} tone="bad" title="Backups are failing">${errorText(BackupWarning)}<//>`}
     ${BackupRisk && html`<${Notice} tone="warning" title="The backups do not protect this volume">
