@@ -162,6 +162,20 @@ fn temporary_volumes_and_read_only_binds_count_as_data() {
     assert_eq!(loss(&project, "player"), "nothing");
 }
 
+#[tier::core]
+fn a_read_only_bind_is_mounted_only_where_it_has_content() {
+    let project = Project::new(2);
+    let mount = "/srv/bramble-library:/films";
+    project.lab.docker(2, &["run", "--rm", "-v", mount, "busybox", "touch", "/films/one"]);
+    let service = format!("{{image: busybox, volumes: ['{mount}:ro'], deploy: {{replicas: 2}}}}");
+    project.write("compose.yml", &format!("services: {{app: {service}}}"));
+    project.run("bramble stack deploy -c compose.yml player");
+    assert_eq!(project.run("docker service ps player_app --format '{{.Node}}' | uniq"), "board2");
+    assert_eq!(project.run("bramble exec player_app.1 ls /films"), "one");
+    project.run("test ! -e ../1/data/paths/srv/bramble-library");
+    project.await_output("bramble rehearse --lose board2", "/srv/bramble-library");
+}
+
 /// `stack protect` and `stack test-failover` wait for this.
 #[tier::core]
 fn an_application_runs_after_its_one_time_step_has_finished() {

@@ -205,6 +205,7 @@ pub use volume::{
     VolumeSurvey, VolumeUser,
     catalog::Volumes,
     command::{MigrationStep, VolumeCommand, VolumeReport},
+    input::{InputReports, InputState},
     mounted::{MountedData, OVERLAP_LABEL},
     path::{FILE_LABEL, PATH_LABEL, path_labels, path_volume_name},
     replication::{

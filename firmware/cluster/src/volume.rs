@@ -9,16 +9,20 @@
 
 pub(crate) mod catalog;
 pub(crate) mod command;
+pub(crate) mod input;
 pub(crate) mod mounted;
 pub(crate) mod path;
 pub(crate) mod replication;
 pub(crate) mod source;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use self::replication::{Replication, RetiredCopy};
+use self::{
+    input::InputReports,
+    replication::{Replication, RetiredCopy},
+};
 use crate::{Labels, NodeId, Slot, Timestamp, Version, VolumeId};
 
 /// The label of a volume that holds a stack's relative directory. Its value is the relative path.
@@ -146,6 +150,8 @@ pub struct VolumeSurvey {
     pub retired: BTreeSet<RetiredCopy>,
     /// The volume names and paths that a policy marks as caches. No slot is bound to them.
     pub caches: BTreeSet<String>,
+    /// The read-only bind sources that no service writes to, and which nodes have them.
+    pub inputs: BTreeMap<String, InputReports>,
 }
 
 impl Volume {

@@ -17,7 +17,8 @@ pub use self::replicated::VolumeOutcome;
 use self::sandbox::Sandbox;
 use crate::{
     prefetch::{has_source_for, sources},
-    volumes::data_name,
+    scheduler::filter::inputs::absent_input,
+    volumes::{data_name, inputs},
 };
 
 /// The simulated outcome of losing some nodes.
@@ -155,7 +156,8 @@ impl Rehearsal {
                     }
                 },
                 (Some(to), Some(claim)) if was_lost || claim.cause != TaskCause::Balanced => {
-                    let without = left_behind(before, task);
+                    let without = left_behind(before, task)
+                        .or_else(|| absent_input(before, &task.spec, to).map(str::to_owned));
                     self.moves.push(Move { origin, to, without });
                     self.images.extend(missing_image(after, task, claim));
                 }
@@ -246,6 +248,13 @@ fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume
                 name: name.to_owned(),
                 service: service.spec.name.clone(),
             }));
+        }
+    }
+    for service in state.services().values() {
+        for &node in lost {
+            for name in inputs::lost_with(state, service, node, lost) {
+                volumes.insert(LostVolume { node, name, service: service.spec.name.clone() });
+            }
         }
     }
     volumes.into_iter().collect()

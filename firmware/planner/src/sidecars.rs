@@ -13,7 +13,7 @@ use bramble_cluster::{
 
 use crate::{
     draft::Draft,
-    scheduler::filter::meets,
+    scheduler::filter::{inputs::finds_inputs, meets},
     view::{Group, View},
     volumes::location::{Location, Locator, Wait},
 };
@@ -130,6 +130,7 @@ fn suitable_nodes(view: &View<'_>, service: &Service) -> Result<BTreeSet<NodeId>
     let locator = Locator { state, volumes: &view.volumes, service, spec, slot: Slot::Replica(1) };
     let Location { required, .. } = locator.locate(view.now)?;
     let nodes = state.task_nodes().filter(|node| meets(node, spec)).map(|node| node.id);
+    let nodes = nodes.filter(|id| finds_inputs(state, service, *id));
     Ok(nodes.filter(|id| required.as_ref().is_none_or(|(nodes, _)| nodes.contains(id))).collect())
 }
 

@@ -6,6 +6,7 @@ pub mod choice;
 pub mod edits;
 pub mod handover;
 pub mod initial_node;
+pub mod inputs;
 pub(crate) mod location;
 mod migration;
 pub mod mirror;
@@ -27,6 +28,9 @@ use crate::{draft::Draft, view::View};
 /// Starts tracking, advances migrations, and forgets new volumes that their node cannot create.
 pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
     let state = view.state;
+    if let Some(command) = inputs::survey_command(state) {
+        draft.last_command(Command::Volume(command));
+    }
     if !state.volumes().is_tracked() {
         let has_data = state.services().values().any(|service| service.spec.task.writes_data());
         if has_data && state.supports(Feature::Volumes) {

@@ -1,14 +1,14 @@
 //! The operations on this node's volumes that the planner requests.
 
-use std::{io, path::Path};
+use std::{collections::BTreeMap, io, path::Path};
 
-use bramble_cluster::{Labels, NetworkMap, NodeId, VolumeCopy, chain, path_on_node};
+use bramble_cluster::{InputState, Labels, NetworkMap, NodeId, VolumeCopy, chain, path_on_node};
 use bramble_containers::{
     ANONYMOUS_LABEL, CreateVolumeError, HoldError, LockedVolume, VolumeError, VolumeIdentity,
     create_host_path, is_disk_missing, probe_volume,
 };
 use bramble_engine::{Engine, Event};
-use bramble_planner::volumes::{LocalCopy, paths_to_probe};
+use bramble_planner::volumes::{LocalCopy, inputs, paths_to_probe};
 use bramble_threads::blocking;
 
 use crate::transfer::Outgoing;
@@ -86,6 +86,23 @@ impl Disk {
             copies.extend(kept);
         }
         (copies, warnings)
+    }
+
+    /// The inputs whose state on this node differs from the one in the map.
+    pub(crate) async fn changed_inputs(&self, map: &NetworkMap) -> BTreeMap<String, InputState> {
+        let mut changed = BTreeMap::new();
+        let Some(survey) = &map.survey else { return changed };
+        for (path, reports) in &survey.inputs {
+            let recorded = reports.get(&self.node).copied();
+            let previous = recorded.unwrap_or_default();
+            // An I/O error is no evidence that the content is gone.
+            let found = self.probe(path).await;
+            let state = found.map_or(previous, |copy| inputs::observe(previous, copy.as_ref()));
+            if recorded != Some(state) {
+                changed.insert(path.clone(), state);
+            }
+        }
+        changed
     }
 
     pub(crate) async fn create(&self, copy: VolumeCopy, options: Labels) -> Result<(), DiskError> {

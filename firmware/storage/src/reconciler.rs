@@ -60,6 +60,8 @@ impl Reconciler {
         let mut directory = DirectoryWatch::new(&self.disk.engine.supervisor().layout().volumes())
             .inspect_err(|error| tracing::warn!(%error, "failed to watch the volumes; polling"))
             .ok();
+        let watcher = bramble_threads::spawn(self.clone().watch_inputs(maps.clone()));
+        let _watcher = AbortOnDropHandle::new(watcher);
         let mut memory = Memory::default();
         loop {
             let map = Arc::clone(&maps.borrow_and_update());
@@ -77,6 +79,29 @@ impl Reconciler {
                 Some(Ok(())) = OptionFuture::from(directory.as_mut().map(|it| it.changed())) => {}
                 Some(()) = OptionFuture::from(pause.map(sleep)) => {}
                 else => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Reports which read-only bind sources have content. Files arrive without notice, so it polls.
+    async fn watch_inputs(self, mut maps: watch::Receiver<Arc<NetworkMap>>) {
+        loop {
+            let map = Arc::clone(&maps.borrow_and_update());
+            let has_inputs = map.survey.as_ref().is_some_and(|survey| !survey.inputs.is_empty());
+            let mut pause = has_inputs.then_some(POLL_INTERVAL);
+            let found = self.disk.changed_inputs(&map).await;
+            if !found.is_empty() {
+                let report = VolumeCommand::ReportInputs { node: self.disk.node, found };
+                if let Err(error) = (self.propose)(report).await {
+                    tracing::debug!(error, "failed to report read-only bind sources");
+                    pause = Some(RETRY_INTERVAL);
+                }
+            }
+            let differs = |new: &Arc<NetworkMap>| new.survey != map.survey;
+            tokio::select! {
+                true = async { maps.wait_for(differs).await.is_ok() } => {}
+                Some(()) = OptionFuture::from(pause.map(sleep)) => {}
+                else => return,
             }
         }
     }

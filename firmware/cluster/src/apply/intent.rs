@@ -140,6 +140,8 @@ impl<'a> Intent<'a> {
             },
             VolumeCommand::Track
             | VolumeCommand::Report(..)
+            | VolumeCommand::SurveyInputs(..)
+            | VolumeCommand::ReportInputs { .. }
             | VolumeCommand::Dismiss(..)
             | VolumeCommand::StepMigration { .. } => Self::Unrestricted,
         }

@@ -1,6 +1,7 @@
 //! Commands about volumes.
 
 mod binding;
+mod inputs;
 mod migration;
 mod replication;
 mod report;
@@ -20,6 +21,8 @@ impl ClusterState {
         match command {
             VolumeCommand::Track => self.track_volumes(stamp),
             VolumeCommand::Report(report) => self.report_volumes(report, stamp)?,
+            VolumeCommand::SurveyInputs(paths) => self.survey_inputs(paths),
+            VolumeCommand::ReportInputs { node, found } => self.report_inputs(*node, found)?,
             VolumeCommand::Remove { id, version } => {
                 check_version(Kind::Volume, id, *version, self.idle_volume(*id)?.version)?;
                 self.retire_volume(*id)?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::VolumeCopy;
+use super::{VolumeCopy, input::InputState};
 use crate::{NodeId, ReplicationCommand, Version, VolumeId};
 
 /// A change to volumes. Variants are only ever appended.
@@ -49,6 +49,15 @@ pub enum VolumeCommand {
     },
     /// Changes replicated volumes.
     Replication(ReplicationCommand),
+    /// Sets the read-only bind sources that nodes look for. Requires [`crate::Feature::Trash`].
+    SurveyInputs(BTreeSet<String>),
+    /// Records what a node has at some of those paths.
+    ReportInputs {
+        /// The node.
+        node: NodeId,
+        /// The states that have changed, by path.
+        found: BTreeMap<String, InputState>,
+    },
     /// Switches services to each key from its value, for all volumes or for none.
     UseAll(BTreeMap<VolumeId, VolumeId>),
     /// Records that services stay on the copies that superseded these volumes, which are kept.

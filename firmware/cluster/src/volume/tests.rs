@@ -27,6 +27,7 @@ fn catalog() -> Volumes {
         names: ["v1".into()].into(),
         retired: [].into(),
         caches: [].into(),
+        inputs: [].into(),
     });
     catalog.surveyed_at = at(8);
     catalog.answers.insert(node_id(1), Version(7));

@@ -7,6 +7,7 @@ use bramble_cluster::{
 };
 
 use super::{Rehearsal, is_current, left_behind, rehearse};
+use crate::volumes::inputs;
 
 /// The effect of a node's loss on a service, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +46,7 @@ pub fn survival(
             let effects = [
                 effect_on_tasks(state, &rehearsal, service, node.id),
                 effect_on_replicated_volumes(state, &rehearsal, service),
+                effect_on_inputs(state, service, node.id),
             ];
             for (verdict, text) in effects.into_iter().flatten() {
                 if worst.get(&service.id).is_none_or(|known| known.verdict < verdict) {
@@ -55,6 +57,16 @@ pub fn survival(
         }
     }
     worst
+}
+
+/// The only copy of an input can be on a node that runs none of the service's tasks.
+fn effect_on_inputs(
+    state: &ClusterState,
+    service: &Service,
+    lost: NodeId,
+) -> Option<(Verdict, String)> {
+    let path = inputs::lost_with(state, service, lost, &BTreeSet::from([lost])).pop()?;
+    Some((Verdict::Stops, format!("the only copy of {path} is unavailable")))
 }
 
 /// The loss of the second copy can block writes, although no task runs on its node.

@@ -10,7 +10,7 @@ use bramble_cluster::{
     TaskState, Timestamp, Volume,
 };
 
-use super::filter::group_obstacle;
+use super::filter::{group_obstacle, inputs::finds_inputs};
 use crate::{
     draft::Draft,
     orchestrator::{
@@ -207,7 +207,9 @@ impl<'a> Group<'a> {
             let is_on_node =
                 claims(state, service).any(|it| it.node == Some(node.id) && it.is_alive());
             let can_stay = is_on_node && node.state != NodeState::Down && !node.is_leaving;
-            (node.accepts_tasks() || can_stay) && group_obstacle(node, &[service]).is_none()
+            (node.accepts_tasks() || can_stay)
+                && group_obstacle(node, &[service]).is_none()
+                && (can_stay || finds_inputs(state, service, node.id))
         });
         let nodes = usable.map(|node| node.id).collect();
         let mut group = Self { services: vec![service], nodes, ..Self::default() };

@@ -1,10 +1,12 @@
 //! Filters the nodes that can run a task, with a human-readable reason for each rejection.
 
+pub(crate) mod inputs;
+
 use std::{collections::BTreeMap, ops::Range};
 
 use bramble_cluster::{
     Availability, ClusterState, Constraint, ConstraintOperator, Node, NodeState, Platform,
-    PortProtocol, Resources, Role, Service, Slot, TaskSpec, UpdateOrder, counted,
+    PortProtocol, Resources, Role, Service, Slot, TaskSpec, UpdateOrder, VOLUME_LABEL, counted,
 };
 
 use super::task_counts::TaskCounts;
@@ -30,6 +32,8 @@ enum Refusal<'a> {
     Device(usize),
     /// It has not mounted this disk or share.
     Disk(&'a str),
+    /// It lacks the content of this read-only bind source.
+    Input(&'a str),
     /// It cannot join one of the task's encrypted networks.
     Encryption,
     /// The slot's last task still uses its local volume there.
@@ -130,6 +134,10 @@ impl<'a> Demand<'a> {
             let is_stop_first = service.spec.update.order == UpdateOrder::StopFirst;
             if lacks_encryption(node_info, spec) {
                 Some(Refusal::Encryption)
+            } else if let Some(path) = inputs::absent_input(node_info.cluster, spec, node_info.id)
+                && inputs::needs_inputs(service)
+            {
+                Some(Refusal::Input(path))
             } else if is_stop_first && in_slot > 0 && spec.writes_data() {
                 Some(Refusal::Volume)
             } else if spec.resources.reserved_memory_bytes > free.memory_bytes {
@@ -348,6 +356,10 @@ fn describe(
             None => format!("{subject_is} ineligible"),
         },
         Refusal::Disk(name) => format!("disk {name} is not mounted on {nodes}"),
+        Refusal::Input(path) => format!(
+            "{path} is missing or empty on {nodes} (copy the files there, or set the label \
+             {VOLUME_LABEL}=leave)"
+        ),
         Refusal::Encryption => {
             format!("its encrypted network needs WireGuard, which is missing on {nodes}")
         }

@@ -11,7 +11,10 @@ pub(crate) use super::wait::Wait;
 use super::{choice::reunion_advice, replication::requests::blockage};
 use crate::{
     backup::protection::{is_beside, labelled_target},
-    scheduler::filter::meets,
+    scheduler::filter::{
+        inputs::{await_inputs, finds_inputs},
+        meets,
+    },
 };
 
 /// `docker stack deploy` creates services one by one. New data of a stack is placed once no service
@@ -49,6 +52,7 @@ impl<'a> Locator<'a> {
         if let Some(outage) = disks.find_map(|(name, disk)| self.state.disk_outage(name, disk)) {
             return Err(Wait::Outage(outage));
         }
+        await_inputs(self.state, self.service, self.spec)?;
         let sources = self.volumes.sources(self.service, self.spec, self.slot);
         let Some(first) = sources.first() else { return Ok(Location::default()) };
         if !self.volumes.is_tracked() {
@@ -355,7 +359,9 @@ impl<'a> Locator<'a> {
             names.extend(others.into_iter().map(|source| source.name));
             let spec = &service.spec.task;
             nodes.retain(|node| {
-                meets(node, spec) && self.state.unmounted_disk(node, spec).is_none()
+                meets(node, spec)
+                    && self.state.unmounted_disk(node, spec).is_none()
+                    && finds_inputs(self.state, service, node.id)
             });
         }
         let held = names.iter().flat_map(|name| self.volumes.named(name)).filter(|it| {

@@ -5,6 +5,7 @@ mod colocation;
 mod disks;
 mod handover;
 mod initial_node;
+mod inputs;
 mod offsite;
 mod replication;
 
@@ -32,11 +33,13 @@ use crate::{
 struct Site {
     world: World,
     disks: BTreeMap<(NodeId, String), VolumeCopy>,
+    /// The paths that nodes find only when they look for inputs.
+    inputs: BTreeMap<(NodeId, String), VolumeCopy>,
 }
 
 impl Site {
     fn untracked() -> Self {
-        Self { world: World::new(3), disks: BTreeMap::new() }
+        Self { world: World::new(3), disks: BTreeMap::new(), inputs: BTreeMap::new() }
     }
 
     fn new() -> Self {
@@ -81,10 +84,23 @@ impl Site {
                 let (seen, copies) = (map.generation.version, self.copies(node));
                 let report = VolumeReport { node, seen, copies, failures: [].into() };
                 self.world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+                self.report_inputs(node);
             }
         }
         let state = &self.world.state;
         assert_eq!(snapshot::decode(&snapshot::encode(state)).unwrap(), *state);
+    }
+
+    fn report_inputs(&mut self, node: NodeId) {
+        let mut found = BTreeMap::new();
+        for (path, reports) in &self.world.state.volumes().survey().inputs {
+            let previous = reports.get(&node).copied().unwrap_or_default();
+            let copy = self.inputs.get(&(node, path.clone()));
+            found.insert(path.clone(), super::inputs::observe(previous, copy));
+        }
+        if !found.is_empty() {
+            self.world.apply(vec![Command::Volume(VolumeCommand::ReportInputs { node, found })]);
+        }
     }
 
     fn deploy(&mut self, spec: ServiceSpec) -> ServiceId {

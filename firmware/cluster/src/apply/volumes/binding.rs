@@ -74,7 +74,8 @@ impl ClusterState {
         let retired = self.volumes.survey.retired.clone();
         let policies = self.protection().into_iter().flat_map(|it| it.stacks.values());
         let caches = policies.flat_map(|policy| policy.caches.clone()).collect();
-        let survey = VolumeSurvey { version: stamp.version, names, retired, caches };
+        let inputs = self.volumes.survey.inputs.clone();
+        let survey = VolumeSurvey { version: stamp.version, names, retired, caches, inputs };
         self.volumes.survey = Arc::new(survey);
         self.volumes.surveyed_at = stamp.at;
     }

@@ -7,7 +7,10 @@ use bramble_cluster::{
 
 use crate::{
     draft::Draft,
-    scheduler::{colocation::peer_volumes, filter::group_obstacle},
+    scheduler::{
+        colocation::peer_volumes,
+        filter::{group_obstacle, inputs::finds_inputs},
+    },
     timing::REBUILD_AFTER,
     view::{NodeInfo, View},
     volumes::migration::companions,
@@ -61,6 +64,7 @@ impl<'a> Placement<'a> {
         };
         let can_follow = self.replicated().all(is_current)
             && group_obstacle(node, &writers).is_none()
+            && writers.iter().all(|service| finds_inputs(state, service, node.id))
             && !writers.iter().any(is_tied);
         (is_lost || can_follow).then_some(node.id)
     }
@@ -204,6 +208,7 @@ impl<'a> Placement<'a> {
 
     fn can_run(&self, node: &NodeInfo<'_>) -> bool {
         group_obstacle(node, &self.services).is_none()
+            && self.services.iter().all(|service| finds_inputs(self.view.state, service, node.id))
     }
 
     fn replicated(&self) -> impl Iterator<Item = &Volume> {
