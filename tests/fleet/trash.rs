@@ -55,6 +55,12 @@ fn a_restore_is_undone_with_its_revision_and_a_failed_undo_keeps_the_entry() {
     assert_eq!(project.run(CAUSES), "shop undo");
     project.run(&redo);
     assert_eq!(state(), "1 saved later");
+
+    project.run("bramble volume backup shop_rows --to rows.tar");
+    let undo = advice(&project.run("bramble volume restore shop_rows rows.tar --stop 2>&1"));
+    project.run("bramble stack deploy shop");
+    project.refused(&undo, "may not suit the data in shop_files");
+    assert_eq!(state(), "2 saved later");
     project.refused("bramble trash empty", "--yes");
     project.run("bramble trash empty --yes");
     assert_eq!(project.run(&format!("ls -A {VOLUMES}")), "safe\nshop_files\nshop_rows");
@@ -101,6 +107,9 @@ fn deleted_and_overwritten_files_return_on_every_kind_of_volume() {
         let undo = advice(&project.run(&format!("{FILES} rm -r {volume}:a 2>&1")));
         assert_eq!(state(), "");
         project.run(&undo);
+        assert_eq!(state(), "new 70 70");
+        let undo = advice(&project.run(&format!("{FILES} rm {volume}:a/b/c 2>&1")));
+        project.run(&format!("{FILES} rm -r {volume}:a && {undo}"));
         assert_eq!(state(), "new 70 70");
         project.run("bramble trash empty --yes");
         project.run(&format!("{FILES} rm -r --permanent {volume}:a"));

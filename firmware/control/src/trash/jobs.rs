@@ -64,6 +64,14 @@ impl Job {
         match self {
             Self::Delete(key) => result.warnings.extend(backups.delete_from_trash(&key).await?),
             Self::RestoreFiles { key, file } => {
+                let name = &file.volume;
+                if !name.starts_with('/') && control.engine.volumes().find(name).await.is_none() {
+                    let host = control.node.facts().description.hostname.clone();
+                    return Err(ControlError::Conflict(format!(
+                        "volume {name} was removed: run `bramble volume create {name} --node \
+                         {host}` first, or download the files with `bramble trash cat`"
+                    )));
+                }
                 let restored = file.run(control, "restore", move |files, path| {
                     files.restore_from_trash(&key, path)
                 });

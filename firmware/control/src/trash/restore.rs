@@ -8,8 +8,14 @@ use bramble_api_types::{
     stack_backup::StackManifest,
     trash::{TrashRestore, TrashRestored},
 };
-use bramble_cluster::{ClusterState, Feature, operation::Restore};
-use bramble_planner::trash::{TrashedVolume, operation_of, plan_restore};
+use bramble_cluster::{
+    ClusterState, Feature,
+    operation::{Operation, Restore},
+};
+use bramble_planner::{
+    protection::applications,
+    trash::{TrashedVolume, operation_of, plan_restore},
+};
 use futures_util::FutureExt;
 
 use super::{
@@ -90,10 +96,12 @@ fn require_complete(
     if request.partial || (missing.is_empty() && !is_unknown) {
         return Ok(());
     }
+    let remedy =
+        if survey.warnings.is_empty() { "" } else { "try again when all nodes are up, or " };
     let reasons = missing.iter().map(|name| format!("the data of {name} was not found"));
     Err(ControlError::Conflict(format!(
-        "entry {} is incomplete ({}): try again when all nodes are up, or add --partial to restore \
-         the rest; nothing was changed",
+        "entry {} is incomplete ({}): {remedy}add --partial to restore the rest; \
+         nothing was changed",
         entry.id,
         Vec::from_iter(reasons.chain(survey.warnings.iter().cloned())).join("; ")
     )))
@@ -138,9 +146,40 @@ async fn start(
     }
     let mut operation =
         plan_restore(&state, &entry.id, &volumes, work).map_err(ControlError::Conflict)?;
+    if !request.partial {
+        require_matching_data(&control.cluster.state(), entry, &operation)?;
+    }
     operation.progress.splice(..0, notes);
     let id = operations::id_or_new(request.operation.as_deref())?;
     operations::start(control, id, vec![operation]).await
+}
+
+/// Refuses to take back a later deployment while volumes that it may have migrated keep their data.
+fn require_matching_data(
+    state: &ClusterState,
+    entry: &Entry,
+    planned: &Operation,
+) -> Result<(), ControlError> {
+    let deployment = planned.restore().and_then(|work| work.deployment.as_ref());
+    let Some((deployment, origin)) = deployment.zip(operation_of(state, &entry.id)) else {
+        return Ok(());
+    };
+    let stack = deployment.name.as_str();
+    let has_changed = state
+        .services_of(stack)
+        .any(|service| service.spec_version > origin.version && !service.spec.mode.is_job());
+    let volumes = applications(state).remove(stack).unwrap_or_default();
+    let mut kept = Vec::from_iter(volumes.iter().map(|volume| volume.copy.name.as_str()));
+    kept.retain(|name| !planned.parts().iter().any(|part| part.overlaps(name)));
+    if !has_changed || kept.is_empty() {
+        return Ok(());
+    }
+    Err(ControlError::Conflict(format!(
+        "stack {stack} has changed since, and its earlier definition may not suit the data in {}, \
+         which is not in the entry: {DATA_ONLY}, or --partial to restore the definition anyway; \
+         nothing was changed",
+        kept.join(", ")
+    )))
 }
 
 /// The definition that belongs to an entry's data, unless its stack has that now.

@@ -191,7 +191,13 @@ impl VolumeFiles {
         let saved = Root::open(&item.files()?)?;
         // The journals of a database are beside it.
         let is_whole = self.root.only.is_some() || saved.directory(path).is_ok();
-        let from = path.parent().filter(|_| !is_whole).unwrap_or_else(|| path.clone());
+        let mut from = path.parent().filter(|_| !is_whole).unwrap_or_else(|| path.clone());
+        // Missing directories return from the item too, with their owners and modes.
+        while let Some(above) = from.parent()
+            && self.check(&above, &Condition::Absent).is_ok()
+        {
+            from = above;
+        }
         let parent = saved.parent(&from)?;
         let mut files = EntryRef(&parent, from.name());
         let to = self.root.resolve_parent(&from)?;
