@@ -12,7 +12,7 @@ use std::{
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{super::space, CLOCK_TICK, Fixture, Kind, SESSION, TREE, tree};
+use super::{CLOCK_TICK, Fixture, Kind, SESSION, TREE, tree};
 use crate::deletion::{Reason, delete};
 
 fn hash(value: impl Hash) -> u64 {
@@ -194,7 +194,9 @@ fn a_copy_that_does_not_fit_leaves_space() {
     let (store, space) = (&fixture.store, fixture.store.measure(None).unwrap());
     assert!(space.needed > space.free && !store.staging.file("").exists(), "{space:?}");
     store.begin().unwrap();
-    let error = store.precopy(SESSION, &mut space::pace(fixture.path(""), || false)).unwrap_err();
+    let error = store
+        .precopy(SESSION, &mut crate::free_space::pace(fixture.path(""), || false))
+        .unwrap_err();
     assert_eq!((error.kind(), store.is_full().unwrap()), (io::ErrorKind::StorageFull, false));
 }
 
