@@ -134,7 +134,7 @@ fn an_empty_replacement_cluster_does_not_hide_the_real_backup() {
     assert!(select(&backups(&all), "", "new").unwrap_err().contains("no finished backup"));
     (0..2).for_each(|day| back_up(&mut all, "old", day, &settings()));
     assert_eq!(select(&backups(&all), "", "new").unwrap().sequence, 2);
-    back_up(&mut all, "new", 3, &settings());
+    back_up_volumes(&mut all, "new", 3, &settings(), &[]);
     assert!(select(&backups(&all), "", "new").unwrap_err().contains("several clusters"));
     assert_eq!(select(&backups(&all), "m001", "new").unwrap().sequence, 1);
     assert!(select(&backups(&all), "m", "new").is_err());
