@@ -122,6 +122,7 @@ fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
 fn an_application_switches_to_the_newer_data_of_a_returned_node() {
     let lab = with_one_manager(2);
     volume(&lab, "create db --node board2");
+    volume(&lab, "create up --node board2");
     let options = format!(
         "{SCHEDULE} --label=com.docker.stack.namespace=shop --mount=src=db,dst=/db \
          --mount=src=up,dst=/up"
