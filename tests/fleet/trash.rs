@@ -75,6 +75,8 @@ fn the_work_of_a_failed_trial_returns_and_excluded_files_stay() {
     define(project, "command: sh -c 'echo fetched >/rows/mail; exit 1'");
     let update = "bramble stack update shop -c compose.yaml --exclude /files/media";
     let output = project.refused(update, "shop_rows is in the trash, with 1 file added");
+    let restored = output.lines().find(|line| line.starts_with("the rollback restored "));
+    assert!(restored.is_some_and(|line| line.contains("shop_rows")), "{output}");
     assert_eq!(project.run(CAUSES), "shop failed-update");
     let state = || exec(project, "echo $VERSION /files/media/* /rows/*");
     assert_eq!(state(), "1 /files/media/film /rows/old");

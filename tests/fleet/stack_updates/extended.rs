@@ -145,5 +145,8 @@ fn each_update_sends_one_notification() {
     journal.publish("works");
     project.run(UPDATE);
     let titles = ["The update of journal failed", "Stack journal was updated"];
-    assert!(inbox.expect(&project.lab, &titles)[0]["message"].to_string().contains("3 times"));
+    let message = inbox.expect(&project.lab, &titles)[0]["message"].to_string();
+    for phrase in ["3 times", "the rollback restored ", "added or changed during the trial"] {
+        assert!(message.contains(phrase), "{message}");
+    }
 }

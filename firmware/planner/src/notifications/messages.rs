@@ -6,7 +6,10 @@ use bramble_cluster::{
     operation::{Operation, Phase, Work},
 };
 
-use crate::problems::{Problem, Severity};
+use crate::{
+    operation::update::rollback_report,
+    problems::{Problem, Severity},
+};
 
 const TITLE_BYTES: usize = 200;
 /// With a title and a link, this fits Discord's 2,000 characters and ntfy's 4,096 bytes.
@@ -67,9 +70,10 @@ fn stack_result(operation: &Operation) -> Option<Message> {
         None => (MessageEvent::Updated, format!("Stack {stack} was updated")),
     };
     let error = operation.error.as_deref().map(without_details);
-    let body = error.as_deref().unwrap_or("The new version is running.");
+    let outcome = error.as_deref().unwrap_or("The new version is running.");
+    let body = format!("{outcome}\n\n{}", list(rollback_report(operation)));
     let key = format!("stack_update/{}", operation.id);
-    Some(message(event, &key, &title, body, &["stacks", stack, tab]))
+    Some(message(event, &key, &title, &body, &["stacks", stack, tab]))
 }
 
 fn os_result(rollout: &OsRollout) -> Option<Message> {
@@ -118,4 +122,27 @@ fn list<'a>(mut lines: impl Iterator<Item = &'a str>) -> String {
 fn truncate(text: &str, bytes: usize) -> String {
     let ellipsis = if text.len() > bytes { "…" } else { "" };
     format!("{}{ellipsis}", &text[..text.floor_char_boundary(bytes)])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_update_reports_its_rollback_without_the_applications_output() {
+        let displaced = "db is in the trash, with 2 files; run `bramble trash restore 0123`";
+        let restored = "the rollback restored db, and no other data";
+        let operation = Operation {
+            work: Work::Update(Default::default()),
+            error: Some("app is unhealthy: password".to_owned()),
+            progress: ["warning: password", displaced, restored].map(str::to_owned).into(),
+            ..Operation::default()
+        };
+        assert_eq!(
+            stack_result(&operation).unwrap().body,
+            format!(
+                "app is unhealthy. The dashboard has the details.\n\n- {restored}\n- {displaced}"
+            )
+        );
+    }
 }

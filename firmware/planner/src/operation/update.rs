@@ -18,6 +18,9 @@ pub use self::{
 };
 use super::{Next, restore::Progress};
 
+/// Begins the result that names the volumes which a failed update has restored.
+const RESTORED: &str = "the rollback restored ";
+
 pub(super) fn next(progress: &Progress<'_>, work: &Update) -> Next {
     let cleaning =
         || progress.reachable_job(PartAction::Clean).filter(|_| has_expired(progress, work));
@@ -90,6 +93,14 @@ pub fn question(operation: &Operation) -> Option<String> {
     ))
 }
 
+/// The results that say what a rollback has restored, and where the newer files are. Unlike other
+/// messages, they never quote an application's output.
+pub(crate) fn rollback_report(operation: &Operation) -> impl Iterator<Item = &str> {
+    let lines = || operation.progress.iter().map(String::as_str);
+    let displaced = lines().filter(|line| line.contains("`bramble trash restore "));
+    lines().filter(|line| line.starts_with(RESTORED)).chain(displaced)
+}
+
 /// Neither a verdict nor a rollback is possible without all of the data.
 fn outage(progress: &Progress<'_>, work: &Update) -> Option<Next> {
     let is_awaited = |part: &&RestorePart| {
@@ -118,10 +129,19 @@ fn has_expired(progress: &Progress<'_>, work: &Update) -> bool {
     work.kept_until <= Some(progress.now) || !work.parts.iter().any(exists)
 }
 
+/// The result of a failed update. One that has failed before its trial has restored nothing.
+fn restored_volumes(operation: &Operation, work: &Update) -> Option<String> {
+    let was_tried = work.checkpoint == operation.id && work.taken_at != Timestamp::default();
+    let copied = work.parts.iter().filter(|part| part.is_copied());
+    let names = Vec::from_iter(copied.map(|part| part.name.as_str()));
+    (was_tried && !names.is_empty())
+        .then(|| format!("{RESTORED}{}{}, and no other data", names.join(", "), work.exceptions()))
+}
+
 fn finish(progress: &Progress<'_>, work: &Update) -> Next {
     let (operation, stack) = (progress.operation, &work.change.stack);
     match &operation.error {
-        Some(_) => progress.finish_with(Vec::new()),
+        Some(_) => progress.finish_with(Vec::from_iter(restored_volumes(operation, work))),
         None if work.checkpoint == operation.id => Next::enter(Phase::Finished),
         None => progress.finish_with(vec![format!(
             "stack {stack} has the images and data of its checkpoint{}",
