@@ -12,7 +12,10 @@ mod load;
 mod pull;
 mod push;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use axum::{
     Json,
@@ -32,7 +35,7 @@ use bramble_control::{
         catalog::{self, CatalogImage, Scope},
         edit::{self, Edit},
         inventory::{self, LocalImage},
-        removal::{self, NEEDED_ROUTE},
+        removal::{self, CHECKPOINTS_ROUTE, NEEDED_ROUTE},
         resolve, save,
         selection::{self, FILTERS},
         usage,
@@ -72,6 +75,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/images/usage", get(list_usage))
         .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
+        .read(CHECKPOINTS_ROUTE, get(checkpoint_images))
         .and_on(Target::LeaderIfAny)
         .read("/distribution/{*path}", get(distribution))
 }
@@ -228,6 +232,10 @@ async fn pulled_tags(
 
 async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
     Json(removal::needed(&control.cluster.state()))
+}
+
+async fn checkpoint_images(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, String>> {
+    Json(removal::checkpoint_images(&control.cluster.state()))
 }
 
 /// `GET /system/df`. `?type=` selects parts of it.

@@ -1,9 +1,9 @@
 //! Removes and prunes images, on all nodes that hold them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::image::{DeletedImage, ImagesPruned};
-use bramble_cluster::{ClusterState, Digest, ImageName};
+use bramble_cluster::{ClusterState, Digest, ImageName, NetworkMap};
 use bramble_planner::references::references;
 
 use super::{
@@ -17,6 +17,8 @@ use crate::{
 
 /// The leader's route for [`needed`].
 pub const NEEDED_ROUTE: &str = "/bramble/images/needed";
+/// The leader's route for [`checkpoint_images`].
+pub const CHECKPOINTS_ROUTE: &str = "/bramble/images/checkpoints";
 /// The length of an ID in Docker's messages.
 const ID_DIGITS: usize = 12;
 
@@ -31,7 +33,7 @@ pub async fn remove(
     let edit = plan(&image, name, is_forced)?;
     if edit.is_removed
         && !is_forced
-        && let Some(stack) = checkpoint_with(control, &edit.digest)
+        && let Some(stack) = checkpoint_with(control, &edit.digest).await?
     {
         return Err(ControlError::Conflict(format!(
             "conflict: unable to delete {} (must be forced) - image is needed by the checkpoint of \
@@ -43,14 +45,39 @@ pub async fn remove(
     Ok(report(&edit))
 }
 
-/// The stack that needs an image for a rollback with data. A worker does not know of any, so the
-/// rollback checks its images too.
-fn checkpoint_with(control: &Control, digest: &str) -> Option<String> {
-    let image: Digest = digest.parse().ok()?;
-    let state = control.cluster.state();
+/// The stack that needs an image for a rollback with data. A worker asks the leader, but only about
+/// an image that the cluster requires, so that it can remove the others without a quorum.
+async fn checkpoint_with(control: &Control, digest: &str) -> Result<Option<String>, ControlError> {
+    let local = || checkpoint_images(&control.cluster.state());
+    let map = control.node.network_map();
+    let is_required = digest.parse::<Digest>().is_ok_and(|image| {
+        map.images.get(&NetworkMap::REQUIRED_IMAGES).is_some_and(|images| images.contains(&image))
+    });
+    let is_worker = control.membership.state() == MembershipState::Member
+        && control.cluster.state().cluster().is_none();
+    if !is_worker || !is_required {
+        return Ok(local().remove(digest));
+    }
+    match leader::run(control, Call::get(CHECKPOINTS_ROUTE), async { Ok(local()) }).await {
+        Ok(mut stacks) => Ok(stacks.remove(digest)),
+        Err(error) => Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {} (must be forced) - failed to ask the leader whether a \
+             checkpoint needs the image: {error}",
+            short(digest)
+        ))),
+    }
+}
+
+/// The digests of the images that checkpoints need, each with one of their stacks.
+pub fn checkpoint_images(state: &ClusterState) -> BTreeMap<String, String> {
     let updates = state.operations().filter_map(|operation| operation.update());
-    let mut kept = updates.filter(|update| !update.change.objects.is_empty());
-    Some(kept.find(|update| update.previous_images.contains(&image))?.change.stack.clone())
+    let mut stacks = BTreeMap::new();
+    for update in updates.filter(|update| !update.change.objects.is_empty()) {
+        for image in &update.previous_images {
+            stacks.insert(image.to_string(), update.change.stack.clone());
+        }
+    }
+    stacks
 }
 
 /// Removes the images that no container or service uses. Tagged images are kept unless the filters
