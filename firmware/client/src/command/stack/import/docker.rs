@@ -190,6 +190,14 @@ impl Container {
     }
 }
 
+impl Listed {
+    /// The name that an import gives its service by default.
+    pub(super) fn imported_name(&self) -> Option<String> {
+        let service = self.labels.get("com.docker.compose.service")?;
+        Some(format!("{}_{service}", self.labels.get(PROJECT_LABEL)?))
+    }
+}
+
 impl Config {
     pub(super) fn variables(&self) -> BTreeMap<&str, &str> {
         self.env.iter().filter_map(|it| it.split_once('=')).collect()

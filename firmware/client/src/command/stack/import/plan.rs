@@ -61,7 +61,7 @@ impl Plan {
                 .await?;
         project.keep_settings(&mut overrides, &mut warnings);
         let mounts = Mounts::find(docker, &project, &options.skip, &mut overrides).await?;
-        warnings.extend(hazards::find(docker, &project, &mounts).await?);
+        warnings.extend(hazards::find(client, docker, &project, &mounts).await?);
 
         let architecture = project.members[0].image.architecture.clone();
         let mut request =
