@@ -135,6 +135,26 @@ fn lose_in_each_phase(choose: impl Fn(&Journal) -> u8) {
 }
 
 #[tier::deep]
+fn a_worker_keeps_the_image_of_a_checkpoint() {
+    let mut project = Project::new(2);
+    project.run("docker node demote board2");
+    for version in [1, 2] {
+        project.write("app/Dockerfile", &format!("FROM busybox\nRUN echo {version} >/version"));
+        project.run(&format!("docker build -t app:{version} app"));
+        let app = format!("{{image: 'app:{version}', volumes: ['data:/data']}}");
+        let compose = format!("services: {{app: {app}}}\nvolumes: {{data: {{}}}}");
+        project.write(&format!("{version}.yaml"), &compose);
+    }
+    project.run("bramble stack deploy shop -c 1.yaml");
+    project.run("bramble stack update shop -c 2.yaml --monitor 1s");
+    project.node = 2;
+    // The old task's container is removed in the background.
+    project.await_output("docker rmi app:1", "needed by the checkpoint of stack shop");
+    project.run("bramble stack rollback shop --with-data --yes");
+    assert_eq!(project.run("bramble exec shop_app cat /version"), "1");
+}
+
+#[tier::deep]
 fn each_update_sends_one_notification() {
     let journal = Journal::deploy(Project::new(1));
     let project = &journal.project;

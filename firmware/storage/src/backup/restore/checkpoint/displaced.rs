@@ -90,11 +90,11 @@ impl Store {
         // The files are safe even if they cannot be counted.
         let changes = match count_changes(&path, self.staging.target()) {
             Ok(count) => {
-                format!("they differ from the restored data in {}; ", counted(count, "file"))
+                format!(", with {} added or changed,", counted(count, "file"))
             }
             Err(_) => String::new(),
         };
-        let note = format!("the newer files of {} are in {name}; {changes}{advice}", self.name);
+        let note = format!("the newer files of {}{changes} are in {name}; {advice}", self.name);
         let place = Place::Kept { path: path.canonicalize()?, name };
         Trash::new(&self.layout).refer_to(record, place)?;
         self.staging.mark(LISTED).map(|()| vec![note])
