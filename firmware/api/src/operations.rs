@@ -16,6 +16,7 @@ use bramble_control::{
         jobs::{self, Job, JobFailure, JobOutput},
         restore, update,
     },
+    peer::NodeRequest,
 };
 
 use crate::{
@@ -71,7 +72,7 @@ async fn run_job(
     body: Body,
 ) -> Result<Json<Result<JobOutput, JobFailure>>, ApiError> {
     let job = Job::decode(&body::bytes(body, JOB_BYTES).await?)?;
-    Ok(Json(job.run(control).await))
+    Ok(Json(job.run(&control).await?))
 }
 
 async fn accept(
@@ -86,5 +87,5 @@ async fn run_update_job(
     body: Body,
 ) -> Result<Json<update::jobs::JobResponse>, ApiError> {
     let job = update::jobs::Job::decode(&body::bytes(body, JOB_BYTES).await?)?;
-    Ok(Json(job.run(control).await?))
+    Ok(Json(job.run(&control).await?))
 }

@@ -10,6 +10,7 @@ use axum::{
 use bramble_api_types::trash::{TrashDeleted, TrashListing, TrashRestore, TrashRestored};
 use bramble_control::{
     Control, ControlError, backups,
+    peer::NodeRequest,
     trash::{self, jobs},
 };
 use bramble_storage::backup::NodeTrash;
@@ -62,5 +63,5 @@ async fn run_job(
     State(control): State<Arc<Control>>,
     JsonBody(job): JsonBody<jobs::Job>,
 ) -> Result<Json<TrashRestored>, ApiError> {
-    Ok(Json(job.run(control).await?))
+    Ok(Json(job.run(&control).await?))
 }

@@ -74,6 +74,11 @@ impl Call {
         call.header(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))
     }
 
+    /// A `POST` request with a body in the cluster's wire format.
+    pub fn post_encoded(path: &str, body: &impl Serialize) -> Self {
+        Self { body: bramble_cluster::format::encode(body).into(), ..Self::new(Method::POST, path) }
+    }
+
     /// Adds a header.
     pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.insert(name, value);

@@ -6,7 +6,7 @@ mod volumes;
 use bramble_cluster::Metric;
 use tokio::sync::Semaphore;
 
-use crate::{Control, health, peer::query_all};
+use crate::{Control, health, peer::ask_others};
 
 /// The route on which a node serves [`local`] to other nodes.
 pub const ROUTE: &str = "/bramble/metrics";
@@ -22,10 +22,12 @@ pub async fn of_cluster<T>(
 ) -> T {
     // The semaphore is never closed.
     let _permit = SCRAPES.acquire().await;
-    let (own, others) = tokio::join!(local, query_all::<Vec<Metric>>(control, ROUTE));
+    let (own, others) = tokio::join!(local, ask_others::<Vec<Metric>>(control, ROUTE));
     let map = control.node.network_map();
     let mut all = Vec::new();
-    for (node, mut metrics) in others.into_iter().chain([(control.cluster.node, own)]) {
+    // Nothing is summed, so a node that fails leaves a gap in its own series.
+    let others = others.into_iter().filter_map(|answer| Some((answer.node, answer.result.ok()?)));
+    for (node, mut metrics) in others.chain([(control.cluster.node, own)]) {
         let hostname = map.nodes.get(&node).map(|it| it.hostname.clone());
         let hostname = hostname.unwrap_or_else(|| control.node.facts().description.hostname);
         for sample in metrics.iter_mut().flat_map(|metric| &mut metric.samples) {

@@ -1,12 +1,14 @@
 //! Requests to the APIs of other nodes.
 
+mod answers;
+mod request;
+
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use bramble_api_types::stack::ErrorLocation;
 use bramble_cluster::NodeId;
 use bramble_http::Body;
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
 use http_body_util::{BodyExt, Limited};
 use hyper::{
     HeaderMap, Request, Response, StatusCode,
@@ -18,6 +20,10 @@ use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
 
+pub use self::{
+    answers::{NodeAnswer, ask_all, ask_each, ask_others},
+    request::NodeRequest,
+};
 pub use crate::call::{BodyError, Call, REGISTRY_AUTH, stream_body};
 
 /// Names the node that forwarded a request. Such a request is not forwarded again.
@@ -32,7 +38,7 @@ const RESPONSE_BYTES: usize = 8 * JSON_BYTES;
 /// How often a node that has not responded is checked for being down.
 const LIVENESS_INTERVAL: Duration = Duration::from_secs(25);
 /// How long a query of several nodes waits for each.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The length of the IDs that `node ls` prints. A shorter prefix may be a mistyped hostname, and
 /// requests can reboot a node.
 const ID_PREFIX_MIN: usize = 12;
@@ -44,17 +50,6 @@ pub enum Lost {
     NotSent,
     /// It may have arrived.
     NoResponse,
-}
-
-/// One node's part of [`ask_all`].
-#[derive(Debug)]
-pub struct NodeAnswer<T> {
-    /// The node.
-    pub node: NodeId,
-    /// Its host name.
-    pub hostname: String,
-    /// Its answer, or why there is none.
-    pub result: Result<T, ControlError>,
 }
 
 /// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
@@ -163,47 +158,6 @@ pub async fn call<T: DeserializeOwned>(
     json(open(control, node, call).await?).await
 }
 
-/// Asks all nodes concurrently, and returns a result for each, also for those that are down. `own` is
-/// this node's answer.
-pub async fn ask_all<T: DeserializeOwned>(
-    control: &Control,
-    request: &Call,
-    own: BoxFuture<'_, Result<T, ControlError>>,
-    limit: Duration,
-) -> Vec<NodeAnswer<T>> {
-    let map = control.node.network_map();
-    let mut nodes = BTreeSet::from_iter(map.nodes.keys().copied());
-    nodes.insert(control.cluster.node);
-    let mut own = Some(own);
-    let mut answers = Vec::new();
-    for node in nodes {
-        let own = own.take_if(|_| node == control.cluster.node);
-        let known = map.nodes.get(&node);
-        let hostname = match known {
-            Some(known) => known.hostname.clone(),
-            None => control.node.facts().description.hostname.clone(),
-        };
-        let is_ready = known.is_some_and(|known| known.is_ready);
-        answers.push(async move {
-            let answer = match own {
-                Some(own) => timeout(limit, own).await.ok(),
-                None if is_ready => timeout(limit, call(control, node, request)).await.ok(),
-                None => None,
-            };
-            let silent =
-                || Err(ControlError::Unavailable(format!("node {hostname} did not answer")));
-            NodeAnswer { node, result: answer.unwrap_or_else(silent), hostname }
-        });
-    }
-    join_all(answers).await
-}
-
-/// Reads JSON from all other nodes concurrently. Nodes that fail are left out.
-pub async fn query_all<T: DeserializeOwned>(control: &Control, path: &str) -> Vec<(NodeId, T)> {
-    let query = |node| async move { Some((node, query_one(control, node, path).await?)) };
-    join_all(others(control).into_iter().map(query)).await.into_iter().flatten().collect()
-}
-
 /// Reads JSON from one node; `None` if it fails or is slow.
 pub async fn query_one<T: DeserializeOwned>(
     control: &Control,
@@ -267,8 +221,11 @@ async fn buffer(body: Incoming) -> Result<Bytes, ControlError> {
 
 /// Parses a successful response. An empty body is read as `null`.
 pub async fn json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ControlError> {
-    let body = success(response).await?;
-    let body = if body.is_empty() { b"null" } else { &body[..] };
+    parse_json(&success(response).await?)
+}
+
+fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, ControlError> {
+    let body = if body.is_empty() { b"null".as_slice() } else { body };
     serde_json::from_slice(body).map_err(|error| ControlError::internal(&error))
 }
 

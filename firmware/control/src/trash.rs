@@ -13,7 +13,10 @@ use bramble_api_types::trash::{TrashDeleted, TrashListing};
 
 pub use self::restore::restore;
 use self::{jobs::Job, survey::Survey};
-use crate::{Control, ControlError, leader, peer::Call};
+use crate::{
+    Control, ControlError, leader,
+    peer::{Call, NodeRequest},
+};
 
 /// The route of [`list_here`] on the leader.
 pub const ENTRIES_ROUTE: &str = "/bramble/trash-entries";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Control, ControlError, lookup, peer::query_all, usage_history::UsageReport};
+use crate::{Control, ControlError, lookup, peer::ask_others, usage_history::UsageReport};
 
 /// The last hour of a service. Every node is queried, because the task history may not go back that
 /// far. A node that is down, slow or too old is named if it has a task of the service.
@@ -13,9 +13,9 @@ pub async fn of_service(control: &Control, name: &str) -> Result<UsageReport, Co
     let mut report = control.usage.of_service(service);
     missing.remove(&control.cluster.node);
     let path = format!("/bramble/node/usage?service={service}");
-    for (node, share) in query_all::<UsageReport>(control, &path).await {
-        if report.merge(&share) {
-            missing.remove(&node);
+    for answer in ask_others::<UsageReport>(control, &path).await {
+        if answer.result.is_ok_and(|share| report.merge(&share)) {
+            missing.remove(&answer.node);
         }
     }
     let nodes = missing.into_iter().filter_map(|node| state.node(node));

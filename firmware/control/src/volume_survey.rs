@@ -12,13 +12,12 @@ use bramble_api_types::{initial_data::SUPPLIED_LABEL, stack::SentFiles};
 use bramble_cluster::{Labels, NodeId, NodeState, TaskId, has_shared_options};
 use bramble_compose::deploy::inode_identity;
 use bramble_containers::{Layout, Unwritable, Volume, footprint, host_path};
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 use crate::{
-    Control,
+    Control, ControlError,
     peer::{self, Call},
 };
 
@@ -110,17 +109,16 @@ impl Survey {
     /// Runs on the leader.
     pub async fn take(control: &Control, query: &Query) -> Self {
         let state = control.cluster.state();
-        let nodes: Vec<_> = state.task_nodes().filter(|node| !node.has_left).collect();
-        let mut requests = Vec::new();
-        for node in &nodes {
-            requests
-                .push(timeout(TIMEOUT, survey_node(control, node.id, node.status.state, query)));
-        }
+        let nodes =
+            Vec::from_iter(state.task_nodes().filter(|node| !node.has_left).map(|node| node.id));
+        let answers = peer::ask_each(control, nodes, TIMEOUT, |node| {
+            survey_node(control, node, query).boxed()
+        });
         let mut survey = Self::default();
-        for (report, node) in join_all(requests).await.into_iter().zip(nodes) {
-            match report.ok().flatten() {
-                Some(report) => drop(survey.reports.insert(node.id, report)),
-                None => survey.unreachable.push(node.description.hostname.clone()),
+        for answer in answers.await {
+            match answer.result {
+                Ok(report) => drop(survey.reports.insert(answer.node, report)),
+                Err(_) => survey.unreachable.push(answer.hostname),
             }
         }
         survey
@@ -134,21 +132,21 @@ impl Survey {
 pub(crate) async fn survey_node(
     control: &Control,
     node: NodeId,
-    state: NodeState,
     query: &Query,
-) -> Option<Report> {
+) -> Result<Report, ControlError> {
     if node == control.cluster.node {
-        return Some(report(control, query.clone()).await);
+        return Ok(report(control, query.clone()).await);
     }
-    if state == NodeState::Down {
-        return None;
+    if control.cluster.state().node(node).is_none_or(|known| known.status.state == NodeState::Down)
+    {
+        return Err(peer::unavailable(control, node));
     }
-    let response = peer::open(control, node, &Call::post(ROUTE, query)).await.ok()?;
+    let response = peer::open(control, node, &Call::post(ROUTE, query)).await?;
     if response.status() == StatusCode::NOT_FOUND {
-        let report = peer::query_one(control, node, "/volumes").await.unwrap_or_default();
-        return Some(Report { is_outdated: true, ..report });
+        let report: Report = peer::call(control, node, &Call::get("/volumes")).await?;
+        return Ok(Report { is_outdated: true, ..report });
     }
-    peer::json(response).await.ok()
+    peer::json(response).await
 }
 
 /// Surveys this node.

@@ -13,9 +13,10 @@ use bramble_api_types::offsite::{OffsiteRequest, OffsiteSettings, OffsiteStatus}
 use bramble_control::{
     Control,
     backups::offsite::{self, Events, jobs::SaveJob},
+    peer::NodeRequest,
 };
-use bramble_storage::backup::offsite::SavedGroup;
 
+use super::stack::run_job;
 use crate::{
     body::JsonBody,
     error::ApiError,
@@ -33,7 +34,7 @@ pub(super) fn routes() -> Routes {
         .change("/bramble/offsite/verify", post(verify))
         .change("/bramble/offsite/restore", post(restore))
         .and_on(Target::Local)
-        .change("/bramble/offsite/jobs/save", post(save_job))
+        .change(SaveJob::ROUTE, post(run_job::<SaveJob>))
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Json<OffsiteStatus> {
@@ -75,11 +76,4 @@ async fn restore(
     JsonBody(request): JsonBody<OffsiteRequest>,
 ) -> Response {
     progress(Events::of(|events| offsite::restore(control, request, events)))
-}
-
-async fn save_job(
-    State(control): State<Arc<Control>>,
-    JsonBody(job): JsonBody<SaveJob>,
-) -> Result<Json<SavedGroup>, ApiError> {
-    Ok(Json(job.run(&control).await?))
 }

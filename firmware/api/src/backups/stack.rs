@@ -17,9 +17,10 @@ use bramble_control::{
         self, BARRIER_ROUTE, location,
         stack::{
             self, Inventories,
-            jobs::{Capture, Finish, Job, Prepare},
+            jobs::{Capture, Finish, Prepare},
         },
     },
+    peer::NodeRequest,
     transfers::{reader, streamed},
 };
 use bramble_storage::backup::{Arrival, StackFile};
@@ -94,7 +95,7 @@ async fn receive(
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn run_job<J: Job>(
+pub(super) async fn run_job<J: NodeRequest>(
     State(control): State<Arc<Control>>,
     JsonBody(job): JsonBody<J>,
 ) -> Result<Json<J::Output>, ApiError> {

@@ -89,6 +89,31 @@ async fn a_volume_is_replaced_only_while_it_is_unavailable() {
 }
 
 #[tokio::test]
+async fn a_node_that_does_not_answer_is_not_reported_as_empty() {
+    let world = World::new(2);
+    for mut node in [1, 2].map(admission) {
+        node.description.capabilities = SchemaCapabilities::own().clone();
+        world.apply(vec![Command::AdmitNode(Box::new(node))]);
+    }
+    world.node(2).post("/volumes/create", &json!({"Name": "db"})).await;
+    let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
+    let copies = vec![VolumeCopy { id, name: "db".to_owned(), ..VolumeCopy::default() }];
+    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
+    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    world.disconnect(2);
+
+    let storage = world.node(1).get("/bramble/storage").await.json();
+    assert_eq!(storage["Volumes"][0]["Name"], "db", "{storage}");
+    assert_eq!(storage["Volumes"][0]["NeedsRestore"], false);
+    assert!(storage["Warnings"].to_string().contains("board2 did not report"), "{storage}");
+    for path in ["/containers/other/json", "/images/other/json"] {
+        let response = world.node(1).get(path).await;
+        assert_eq!(response.status, 404, "{path}");
+        assert!(response.message().contains("board2 did not answer"), "{path}");
+    }
+}
+
+#[tokio::test]
 async fn a_generated_recovery_key_is_found_in_a_file_that_windows_saved() {
     let world = World::new(1);
     let (node, path) = (world.node(1), "/bramble/cluster/recovery-key/check");

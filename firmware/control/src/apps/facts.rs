@@ -44,8 +44,9 @@ pub(super) async fn gather(
 /// The ports that standalone containers publish, which only their nodes know.
 async fn container_ports(control: &Control) -> Vec<u16> {
     let mut ports = Vec::new();
-    let others = peer::query_all::<Vec<Value>>(control, "/containers/json").await;
-    for container in others.iter().flat_map(|(_, containers)| containers) {
+    let others = peer::ask_others::<Vec<Value>>(control, "/containers/json").await;
+    // A node that is down must not prevent an installation, and a port conflict loses no data.
+    for container in others.into_iter().filter_map(|answer| answer.result.ok()).flatten() {
         if container["Labels"]["com.docker.swarm.task.id"].is_null() {
             let listed = container["Ports"].as_array().into_iter().flatten();
             ports.extend(listed.filter_map(|it| u16::try_from(it["PublicPort"].as_u64()?).ok()));

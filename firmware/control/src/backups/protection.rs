@@ -52,6 +52,7 @@ pub struct Coverage {
 pub(crate) struct Protection {
     /// A file appears once for each node that sees it.
     pub(super) stored: BackupList,
+    /// A node that did not answer has no entry, and the media of its volumes are unknown.
     sources: BTreeMap<NodeId, BTreeMap<String, SourceFacts>>,
     coverage: Coverage,
 }
@@ -102,12 +103,17 @@ impl Protection {
         let (stored, own, others, coverage) = tokio::join!(
             Box::pin(stored::search(control, None, limit)),
             timeout(limit, Box::pin(backups.source_facts())),
-            peer::query_all(control, SOURCES_ROUTE),
+            peer::ask_others::<BTreeMap<String, SourceFacts>>(control, SOURCES_ROUTE),
             timeout(limit, Box::pin(leader::run(control, Call::get(COVERAGE_ROUTE), of_leader))),
         );
-        let own = (control.cluster.node, own.unwrap_or_default());
+        let mut sources = BTreeMap::from_iter(own.ok().map(|facts| (control.cluster.node, facts)));
+        for answer in others {
+            if let Ok(facts) = answer.result {
+                sources.insert(answer.node, facts);
+            }
+        }
         let coverage = coverage.ok().and_then(Result::ok).unwrap_or_default();
-        Self { stored, sources: others.into_iter().chain([own]).collect(), coverage }
+        Self { stored, sources, coverage }
     }
 
     /// Assesses a volume's protection against the loss of its disk.
@@ -129,7 +135,12 @@ impl Protection {
             }
             let was_saved = volume.backup.as_ref().is_some_and(|last| !last.made_at.is_empty())
                 || self.newest_file(volume, no_loss, true).is_some();
-            was_saved.then(|| "no backup on another disk is reachable".to_owned())
+            was_saved.then(|| match volume.node.parse::<NodeId>() {
+                Ok(node) if volume.is_available() && !self.sources.contains_key(&node) => {
+                    format!("its backups cannot be checked: {} did not answer", volume.hostname)
+                }
+                _ => "no backup on another disk is reachable".to_owned(),
+            })
         });
     }
 

@@ -54,15 +54,22 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
         listing::list(control, Scope { is_local: false, has_unlisted: true }),
         Protection::survey(control),
         local(control),
-        peer::query_all::<LocalReport>(control, LOCAL_ROUTE),
+        peer::ask_others::<LocalReport>(control, LOCAL_ROUTE),
     );
     listed.iter_mut().for_each(|volume| protection.assess(volume));
     let BackupList { mut backups, mut warnings } = match only {
         Some(only) => stored::list(control, Some(only)).await,
         None => stored::distinct(protection.stored),
     };
-    let nodes = others.into_iter().chain([(control.cluster.node, own)]);
-    let nodes: BTreeMap<_, _> = nodes.map(|(node, report)| (node.to_string(), report)).collect();
+    let mut nodes = BTreeMap::from([(control.cluster.node.to_string(), own)]);
+    for answer in others {
+        if answer.has_failed_unexpectedly(control) {
+            warnings
+                .push(format!("node {} did not report whether its backups fail", answer.hostname));
+        } else if let Ok(report) = answer.result {
+            nodes.insert(answer.node.to_string(), report);
+        }
+    }
     let rules = rules(control).await.unwrap_or_else(|error| {
         warnings.push(format!("cannot read the backup schedules: {error}"));
         BTreeMap::new()

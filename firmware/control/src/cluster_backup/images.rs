@@ -27,12 +27,13 @@ pub async fn own_images(control: &Control, state: &[u8]) -> Result<Vec<OwnImage>
     let references = References::of_backup(&backup.content);
     let mut ready = peer::others(control);
     ready.insert(0, control.cluster.node);
-    let mut lists: BTreeMap<_, Vec<inventory::LocalImage>> =
-        peer::query_all(control, NODE_ROUTE).await.into_iter().collect();
-    lists.insert(control.cluster.node, inventory::list(control).await);
-    // A node that sent no list is either slow, or has failed and is not marked down yet.
-    for node in ready.clone() {
-        if !lists.contains_key(&node)
+    let mut lists = BTreeMap::from([(control.cluster.node, inventory::list(control).await)]);
+    for answer in peer::ask_others::<Vec<inventory::LocalImage>>(control, NODE_ROUTE).await {
+        let node = answer.node;
+        // A node that sent no list is either slow, or has failed and is not marked down yet.
+        if let Ok(list) = answer.result {
+            lists.insert(node, list);
+        } else if ready.contains(&node)
             && peer::open(control, node, &Call::get("/_ping")).await.is_err()
         {
             ready.retain(|other| *other != node);

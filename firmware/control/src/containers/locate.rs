@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bramble_api_types::{escape_component, task::Task};
 use bramble_cluster::{NetworkMap, NodeId};
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
@@ -40,11 +40,21 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
         return Ok(node.filter(|node| *node != control.cluster.node));
     }
     // The map has neither exited nor standalone containers.
-    let query = |node| async move { has_container(control, node, name).await.then_some(node) };
-    let found = join_all(peer::others(control).into_iter().map(query)).await;
-    let found: Vec<NodeId> = found.into_iter().flatten().collect();
+    let answers = peer::ask_each(control, peer::others(control), SEARCH_TIMEOUT, |node| {
+        has_container(control, node, name).boxed()
+    });
+    let answers = answers.await;
+    let holders = answers.iter().filter(|answer| matches!(answer.result, Ok(true)));
+    let found: Vec<NodeId> = holders.map(|answer| answer.node).collect();
     match found.as_slice() {
-        [] => Ok(None),
+        [] => match answers.iter().find(|answer| answer.result.is_err()) {
+            // The status stays 404, on which `docker inspect` tries other kinds of object.
+            Some(answer) => Err(ControlError::Missing(format!(
+                "No such container: {name}; node {} did not answer and may have it",
+                answer.hostname
+            ))),
+            None => Ok(None),
+        },
         [node] => Ok(Some(*node)),
         several => {
             let hostname = |node| map.nodes.get(node).map(|it| it.hostname.as_str());
@@ -95,8 +105,7 @@ async fn node_from_leader(control: &Control, map: &NetworkMap, name: &str) -> Op
 }
 
 /// Whether another node has a container.
-async fn has_container(control: &Control, node: NodeId, name: &str) -> bool {
+async fn has_container(control: &Control, node: NodeId, name: &str) -> Result<bool, ControlError> {
     let call = Call::get(format!("/containers/{}/json", escape_component(name)));
-    let response = timeout(SEARCH_TIMEOUT, peer::open(control, node, &call)).await;
-    matches!(response, Ok(Ok(response)) if response.status() == StatusCode::OK)
+    Ok(peer::open(control, node, &call).await?.status() == StatusCode::OK)
 }

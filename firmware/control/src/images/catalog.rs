@@ -69,15 +69,37 @@ impl CatalogImage {
     }
 }
 
-/// Lists the images in a scope.
-pub async fn list(control: &Control, scope: Scope) -> Vec<CatalogImage> {
-    let (local, others) = match scope {
-        Scope::Node => (inventory::list(control).await, Vec::new()),
-        Scope::Cluster => {
-            tokio::join!(inventory::list(control), peer::query_all(control, NODE_ROUTE))
+struct Survey {
+    images: Vec<CatalogImage>,
+    /// The host name of a ready node whose images are unknown.
+    unanswered: Option<String>,
+}
+
+impl Survey {
+    async fn take(control: &Control, scope: Scope) -> Self {
+        let (local, others) = match scope {
+            Scope::Node => (inventory::list(control).await, Vec::new()),
+            Scope::Cluster => tokio::join!(
+                inventory::list(control),
+                peer::ask_others::<Vec<LocalImage>>(control, NODE_ROUTE)
+            ),
+        };
+        let mut lists = vec![(control.cluster.node, local)];
+        let mut unanswered = None;
+        for answer in others {
+            if answer.has_failed_unexpectedly(control) {
+                unanswered = Some(answer.hostname);
+            } else if let Ok(images) = answer.result {
+                lists.push((answer.node, images));
+            }
         }
-    };
-    merge(std::iter::once((control.cluster.node, local)).chain(others).collect())
+        Self { images: merge(lists), unanswered }
+    }
+}
+
+/// Lists the images in a scope. A node that fails is not among the holders, so it keeps its copies.
+pub async fn list(control: &Control, scope: Scope) -> Vec<CatalogImage> {
+    Survey::take(control, scope).await.images
 }
 
 /// The image with this name, digest or unique ID prefix.
@@ -86,7 +108,14 @@ pub async fn get(
     scope: Scope,
     name: &str,
 ) -> Result<CatalogImage, ControlError> {
-    find(&list(control, scope).await, &control.node.network_map(), name).cloned()
+    let Survey { images, unanswered } = Survey::take(control, scope).await;
+    match (find(&images, &control.node.network_map(), name).cloned(), unanswered) {
+        // The status stays 404, on which Docker's clients pull the image.
+        (Err(error @ ControlError::NoSuchImage { .. }), Some(host)) => Err(ControlError::Missing(
+            format!("{error}; node {host} did not answer and may have it"),
+        )),
+        (found, _) => found,
+    }
 }
 
 /// The repositories whose names contain `term`, sorted. Docker Hub's search is not part of the

@@ -7,12 +7,16 @@ use bramble_cluster::{
     ClusterState, Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain,
 };
 use bramble_images::{Credentials, RegistryError, Resolved};
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
 use super::{NODE_ROUTE, stored_logins};
-use crate::{Control, ControlError, lookup, peer, services::request};
+use crate::{
+    Control, ControlError, lookup,
+    peer::{self, Call},
+    services::request,
+};
 
 /// How long a registry may take to resolve a name.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,15 +47,14 @@ pub(crate) async fn overrides_registry(
     if control.images.pulled_tags(image.digest).await.contains(&tag) {
         return false;
     }
-    let path = format!("{NODE_ROUTE}/{}/pulled", image.digest);
-    let mut queries = Vec::new();
-    for node in peer::others(control) {
-        if image.holders.contains(&node) {
-            let query = peer::query_one::<BTreeSet<String>>(control, node, &path);
-            queries.push(timeout(HOLDER_TIMEOUT, query));
-        }
-    }
-    !join_all(queries).await.into_iter().flatten().flatten().any(|tags| tags.contains(&tag))
+    let call = Call::get(format!("{NODE_ROUTE}/{}/pulled", image.digest));
+    let mut holders = peer::others(control);
+    holders.retain(|node| image.holders.contains(node));
+    let answers = peer::ask_each(control, holders, HOLDER_TIMEOUT, |node| {
+        peer::call::<BTreeSet<String>>(control, node, &call).boxed()
+    });
+    // An image of unknown origin counts as the user's own, which a pull must not replace.
+    !answers.await.into_iter().any(|answer| answer.result.is_ok_and(|tags| tags.contains(&tag)))
 }
 
 /// The credentials for a service's image: its own, or else the cluster's. Runs on the leader.

@@ -19,7 +19,9 @@ use super::{
     jobs::{Job, JobFailure, JobOutput},
     update::steps,
 };
-use crate::{Control, ControlError, backups::offsite, leader_loop, stacks::rollback};
+use crate::{
+    Control, ControlError, backups::offsite, leader_loop, peer::NodeRequest, stacks::rollback,
+};
 
 /// How often a waiting operation checks its deadlines, and a failed request is repeated.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -146,6 +148,7 @@ impl Driver<'_> {
                         Some(work) => steps::act(self.control, work, (part, action), node).boxed(),
                         None => Job::new(&self.control.cluster.state(), operation, part, action)
                             .run_on(self.control, node)
+                            .map(|answer| answer.map_err(JobFailure::unanswered).flatten())
                             .boxed(),
                     };
                     let JobFailure { error, is_unreadable, may_pass } = match job.await {

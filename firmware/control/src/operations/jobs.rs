@@ -8,18 +8,18 @@ use std::{io::Read, sync::Arc};
 
 use bramble_api_types::trash::undo_advice;
 use bramble_cluster::{
-    ClusterState, NodeId, OperationId, VolumeCopy, format,
+    ClusterState, OperationId, VolumeCopy, format,
     operation::{Operation, PartAction, Restore, RestorePart, RestoreSource},
 };
 use bramble_storage::backup::{RestoreInput, StagedVolume, offsite::SavedVolume};
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use self::loader::LoaderTask;
 use crate::{
     Control, ControlError,
     backups::{local, offsite::jobs::reading_setup, stored},
-    peer::{self, Call},
+    peer::{Call, NodeRequest},
     volumes,
 };
 
@@ -54,6 +54,43 @@ pub struct JobFailure {
     pub(super) may_pass: bool,
 }
 
+impl JobFailure {
+    /// The failure of a job whose node returned no result.
+    pub(super) fn unanswered(error: ControlError) -> Self {
+        Self { error: error.to_string(), is_unreadable: false, may_pass: true }
+    }
+}
+
+impl NodeRequest for Job {
+    const ROUTE: &'static str = ROUTE;
+    type Output = Result<JobOutput, JobFailure>;
+
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        let control = Arc::clone(control);
+        let is_staging = self.action == PartAction::Stage;
+        let task = bramble_threads::spawn(async move {
+            let turns = &control.backups.restores;
+            let mut turn = turns.take(self.operation, self.action == PartAction::Clean).await;
+            match self.action {
+                PartAction::Stage | PartAction::Load => {
+                    turn.run_long(Box::pin(self.act(&control))).await
+                }
+                _ => Box::pin(self.act(&control)).await,
+            }
+        });
+        let result = task.await.map_err(|error| ControlError::internal(&error)).flatten();
+        Ok(result.map_err(|error| JobFailure {
+            error: error.to_string(),
+            is_unreadable: is_staging && error.status() != StatusCode::CONFLICT,
+            may_pass: error.status() == StatusCode::SERVICE_UNAVAILABLE,
+        }))
+    }
+
+    fn to_call(&self) -> Call {
+        Call::post_encoded(ROUTE, self)
+    }
+}
+
 impl Job {
     pub(super) fn new(
         state: &ClusterState,
@@ -82,42 +119,6 @@ impl Job {
     /// Parses a request's body.
     pub fn decode(body: &[u8]) -> Result<Self, ControlError> {
         format::decode(body).map_err(|error| ControlError::invalid(&error))
-    }
-
-    pub(super) async fn run_on(
-        self,
-        control: &Arc<Control>,
-        node: NodeId,
-    ) -> Result<JobOutput, JobFailure> {
-        if node == control.cluster.node {
-            return self.run(Arc::clone(control)).await;
-        }
-        let call = Call { body: format::encode(&self).into(), ..Call::new(Method::POST, ROUTE) };
-        peer::call(control, node, &call).await.unwrap_or_else(|error| {
-            Err(JobFailure { error: error.to_string(), is_unreadable: false, may_pass: true })
-        })
-    }
-
-    /// Runs the job on this node.
-    pub async fn run(self, control: Arc<Control>) -> Result<JobOutput, JobFailure> {
-        let is_staging = self.action == PartAction::Stage;
-        let task = bramble_threads::spawn(async move {
-            let turns = &control.backups.restores;
-            let mut turn = turns.take(self.operation, self.action == PartAction::Clean).await;
-            match self.action {
-                PartAction::Stage | PartAction::Load => {
-                    turn.run_long(Box::pin(self.act(&control))).await
-                }
-                _ => Box::pin(self.act(&control)).await,
-            }
-        });
-        task.await.map_err(|error| ControlError::internal(&error)).flatten().map_err(|error| {
-            JobFailure {
-                error: error.to_string(),
-                is_unreadable: is_staging && error.status() != StatusCode::CONFLICT,
-                may_pass: error.status() == StatusCode::SERVICE_UNAVAILABLE,
-            }
-        })
     }
 
     async fn act(&self, control: &Arc<Control>) -> Result<JobOutput, ControlError> {

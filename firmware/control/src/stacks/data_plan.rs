@@ -104,6 +104,13 @@ pub(super) async fn require_volumes(
     if !missing.is_empty() {
         let survey = Survey::take(control, &Query::default()).await;
         missing.retain(|name| survey.volumes().all(|volume| volume.name != *name));
+        if let (Some(name), Some(host)) = (missing.first(), survey.unreachable.first()) {
+            return Err(ControlError::Conflict(format!(
+                "volume {name} no longer exists, unless it is on node {host}, which did not \
+                 answer: wait for that node, restore it with `bramble volume restore {name} \
+                 --latest`, or start empty with `bramble volume create {name}`"
+            )));
+        }
     }
     let remedies = missing.iter().map(|name| {
         format!(

@@ -8,7 +8,7 @@ use bramble_cluster::{Cluster, Command, UnlockKey, Version};
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use crate::{Control, ControlError, peer::query_all, random::random};
+use crate::{Control, ControlError, peer::ask_others, random::random};
 
 /// The prefix of every unlock key.
 const PREFIX: &str = "SWMKEY-1-";
@@ -91,10 +91,16 @@ async fn until_stored(control: &Control) -> Result<(), ControlError> {
     let (version, started) = (control.cluster.state().version(), Instant::now());
     while started.elapsed() < STORE_TIMEOUT {
         let voters = control.cluster.leadership.borrow().voters.clone();
-        let others = query_all::<LockStatus>(control, STATUS_PATH).await;
-        let statuses = others.into_iter().chain([(control.cluster.node, status(control))]);
-        let has_key = |it: &LockStatus| it.is_kept && it.version >= version;
-        let count = statuses.filter(|(node, it)| voters.contains(node) && has_key(it)).count();
+        let others = ask_others::<LockStatus>(control, STATUS_PATH).await;
+        let has_key = |status: &LockStatus| status.is_kept && status.version >= version;
+        let mut count =
+            usize::from(voters.contains(&control.cluster.node) && has_key(&status(control)));
+        for answer in others {
+            // Only a confirmation counts towards the quorum.
+            count += usize::from(
+                voters.contains(&answer.node) && answer.result.as_ref().is_ok_and(has_key),
+            );
+        }
         if count > voters.len() / 2 {
             return Ok(());
         }

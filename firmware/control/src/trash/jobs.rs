@@ -3,18 +3,11 @@
 use std::{io, sync::Arc};
 
 use bramble_api_types::trash::TrashRestored;
-use bramble_cluster::{
-    NodeId,
-    operation::{RestorePart, RestoreSource},
-};
+use bramble_cluster::operation::{RestorePart, RestoreSource};
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Control, ControlError, backups,
-    peer::{self, Call},
-    volumes::files::VolumeFile,
-};
+use crate::{Control, ControlError, backups, peer::NodeRequest, volumes::files::VolumeFile};
 
 /// `GET` lists a node's items, and `POST` runs a [`Job`].
 pub const ROUTE: &str = "/bramble/trash-items";
@@ -40,24 +33,18 @@ pub enum Job {
     },
 }
 
-impl Job {
-    /// Runs the job on this node.
-    pub async fn run(self, control: Arc<Control>) -> Result<TrashRestored, ControlError> {
+impl NodeRequest for Job {
+    const ROUTE: &'static str = ROUTE;
+    type Output = TrashRestored;
+
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        let control = Arc::clone(control);
         let task = bramble_threads::spawn(async move { self.act(&control).boxed().await });
         task.await.map_err(|error| ControlError::internal(&error))?
     }
+}
 
-    pub(super) async fn run_on(
-        self,
-        control: &Arc<Control>,
-        node: NodeId,
-    ) -> Result<TrashRestored, ControlError> {
-        if node == control.cluster.node {
-            return self.run(Arc::clone(control)).await;
-        }
-        peer::call(control, node, &Call::post(ROUTE, &self)).await
-    }
-
+impl Job {
     async fn act(self, control: &Arc<Control>) -> Result<TrashRestored, ControlError> {
         let backups = backups::local(control);
         let mut result = TrashRestored::default();

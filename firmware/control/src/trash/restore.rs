@@ -26,6 +26,7 @@ use crate::{
     Control, ControlError,
     backups::stack::definition,
     operations,
+    peer::NodeRequest,
     stacks::{stored::require_images, transaction::Transaction},
     volumes::files::VolumeFile,
 };

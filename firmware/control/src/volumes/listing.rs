@@ -37,11 +37,17 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         if is_local {
             Vec::new()
         } else {
-            peer::query_all::<Vec<ListedVolume>>(control, "/bramble/volumes").await
+            peer::ask_others::<Vec<ListedVolume>>(control, "/bramble/volumes").await
         }
     };
     let (mut all, others) = tokio::join!(local(control), others);
-    all.extend(others.into_iter().flat_map(|(_, volumes)| volumes));
+    let mut unanswered = Vec::new();
+    for answer in others {
+        match answer.result {
+            Ok(volumes) => all.extend(volumes),
+            Err(_) => unanswered.push(answer.node.to_string()),
+        }
+    }
     if has_unlisted {
         let (map, listed) =
             (control.node.network_map(), BTreeSet::from_iter(all.iter().map(|it| it.id.clone())));
@@ -50,7 +56,8 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         let unlisted = records.filter(|it| !listed.contains(&it.copy.id.to_string()));
         // The map of this node may still have a volume that another has just deleted.
         let is_deleted = |it: &ListedVolume| {
-            it.replication.is_none()
+            !unanswered.contains(&it.node)
+                && it.replication.is_none()
                 && it.status == "ready"
                 && it.services.is_empty()
                 && !it.name.starts_with('/')

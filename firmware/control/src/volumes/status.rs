@@ -9,9 +9,12 @@ use bramble_api_types::{
 use bramble_cluster::{ClusterState, NodeId, NodeState, Volume, VolumeId};
 use bramble_planner::health::Condition;
 pub use bramble_storage::mirror::MirrorStatus;
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 
-use crate::{Control, peer};
+use crate::{
+    Control, ControlError,
+    peer::{self, Call},
+};
 
 /// The route on which the leader serves [`list`].
 pub const ROUTE: &str = "/bramble/replicated-volumes";
@@ -50,14 +53,27 @@ pub(crate) async fn select(
 pub async fn observe(control: &Control, state: &ClusterState, volumes: &[&Volume]) -> Observations {
     let nodes: BTreeSet<NodeId> =
         volumes.iter().flat_map(|it| it.nodes()).filter(|node| is_ready(state, *node)).collect();
-    let query = |node: NodeId| async move {
-        let copies = match node == control.cluster.node {
-            true => local(control),
-            false => peer::query_one(control, node, LOCAL_ROUTE).await.unwrap_or_default(),
-        };
-        copies.into_iter().map(|(id, status)| ((id, node), status)).collect::<Vec<_>>()
-    };
-    join_all(nodes.into_iter().map(query)).await.into_iter().flatten().collect()
+    let answers = peer::ask_each(control, Vec::from_iter(nodes), peer::QUERY_TIMEOUT, |node| {
+        of_node(control, node).boxed()
+    });
+    let mut observed = Observations::new();
+    for answer in answers.await {
+        // Without an observation, a copy has the status that the catalog records.
+        for (id, status) in answer.result.unwrap_or_default() {
+            observed.insert((id, answer.node), status);
+        }
+    }
+    observed
+}
+
+async fn of_node(
+    control: &Control,
+    node: NodeId,
+) -> Result<Vec<(VolumeId, MirrorStatus)>, ControlError> {
+    match node == control.cluster.node {
+        true => Ok(local(control)),
+        false => peer::call(control, node, &Call::get(LOCAL_ROUTE)).await,
+    }
 }
 
 /// The status of a volume, which may be a plain one.

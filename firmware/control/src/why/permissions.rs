@@ -52,8 +52,8 @@ fn task_with_mounts(state: &ClusterState, subject: Subject) -> Option<&Task> {
 async fn of_task(control: &Control, state: &ClusterState, task: &Task) -> Option<Vec<Fact>> {
     let (node, query) =
         (state.node(task.node?)?, Query { task: Some(task.id.to_string()), ..Query::default() });
-    let report = timeout(TIMEOUT, survey_node(control, node.id, node.status.state, &query)).await;
-    let found = report.ok()??.unwritable.into_iter();
+    let report = timeout(TIMEOUT, survey_node(control, node.id, &query)).await;
+    let found = report.ok()?.ok()?.unwritable.into_iter();
     Some(found.filter_map(|it| describe(state, task, &node.description.hostname, &it)).collect())
 }
 

@@ -140,8 +140,10 @@ impl DashboardCertificate {
         // The other nodes are known only from the network map.
         let map = control.node.network_map();
         let node = map.nodes.get(&view.leader)?;
-        let others = peer::query_all::<Option<StoredCertificate>>(control, PATH).await;
-        view.choose(own, others.into_iter().filter_map(|it| it.1).collect(), &node.hostname)
+        let others = peer::ask_others::<Option<StoredCertificate>>(control, PATH).await;
+        // A node that fails may never return, and a new certificate costs only a browser warning.
+        let offered = others.into_iter().filter_map(|answer| answer.result.ok().flatten());
+        view.choose(own, offered.collect(), &node.hostname)
     }
 }
 

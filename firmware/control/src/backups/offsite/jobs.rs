@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bramble_cluster::{ImageName, NodeId, OffsiteRepository};
+use bramble_cluster::{ImageName, OffsiteRepository};
 use bramble_images::Progress;
 use bramble_recovery::RecoveryKey;
 use bramble_storage::backup::{
@@ -16,7 +16,7 @@ use crate::{
     Control, ControlError,
     backups::{coordinator::parse_ids, local},
     images::{ensure_local, pull},
-    peer::{self, Call},
+    peer::NodeRequest,
 };
 
 /// A repository and the cluster that uses it.
@@ -96,25 +96,17 @@ impl Remote {
     }
 }
 
-impl SaveJob {
+impl NodeRequest for SaveJob {
+    const ROUTE: &'static str = "/bramble/offsite/jobs/save";
+    type Output = SavedGroup;
+
     /// Runs the job on this node. Cancelling it resumes the services.
-    pub async fn run(self, control: &Arc<Control>) -> Result<SavedGroup, ControlError> {
+    async fn run(self, control: &Arc<Control>) -> Result<SavedGroup, ControlError> {
         let setup = self.remote.setup(control).await?;
         let volumes = parse_ids(&self.volumes)?;
         let Self { max_pause, participant, skips_dumps, .. } = self;
         Ok(local(control)
             .save_offsite(&setup, &volumes, max_pause, participant, skips_dumps)
             .await?)
-    }
-
-    pub(super) async fn run_on(
-        self,
-        control: &Arc<Control>,
-        node: NodeId,
-    ) -> Result<SavedGroup, ControlError> {
-        if node == control.cluster.node {
-            return self.run(control).await;
-        }
-        peer::call(control, node, &Call::post("/bramble/offsite/jobs/save", &self)).await
     }
 }

@@ -5,29 +5,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use bramble_cluster::{BackupTarget, NodeId};
 use bramble_storage::backup::{Inventory, Participant, StackFile, StoredVolume};
 use hyper::{Request, StatusCode};
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 
 use super::stored::{Header, file_path, hostname};
 use crate::{
     Control, ControlError,
     backups::{coordinator::parse_ids, local, location},
-    peer::{self, Call},
+    peer::{self, NodeRequest},
     transfers::{Chunks, reader},
 };
-
-/// A request that any node can run.
-pub trait Job: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// Its route.
-    const ROUTE: &'static str;
-    /// Its response.
-    type Output: Serialize + DeserializeOwned + Send;
-
-    /// Runs it on this node.
-    fn run(
-        self,
-        control: &Arc<Control>,
-    ) -> impl Future<Output = Result<Self::Output, ControlError>> + Send;
-}
 
 /// Opens a target for writing, and lists it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,7 +37,7 @@ pub struct Finish {
     pub(super) keep: Option<usize>,
 }
 
-impl Job for Prepare {
+impl NodeRequest for Prepare {
     const ROUTE: &'static str = "/bramble/stack-backups/jobs/prepare";
     type Output = Inventory<Header>;
 
@@ -60,7 +46,7 @@ impl Job for Prepare {
     }
 }
 
-impl Job for Capture {
+impl NodeRequest for Capture {
     const ROUTE: &'static str = "/bramble/stack-backups/jobs/capture";
     type Output = BTreeMap<String, StoredVolume>;
 
@@ -70,7 +56,7 @@ impl Job for Capture {
     }
 }
 
-impl Job for Finish {
+impl NodeRequest for Finish {
     const ROUTE: &'static str = "/bramble/stack-backups/jobs/finish";
     type Output = ();
 
@@ -83,16 +69,12 @@ impl Job for Finish {
 }
 
 /// Runs a job on a node, and names the node in an error.
-pub(super) async fn run_on<J: Job>(
+pub(super) async fn run_on<J: NodeRequest>(
     control: &Arc<Control>,
     node: NodeId,
     job: J,
 ) -> Result<J::Output, ControlError> {
-    let result = match node == control.cluster.node {
-        true => job.run(control).await,
-        false => peer::call(control, node, &Call::post(J::ROUTE, &job)).await,
-    };
-    result.map_err(|error| {
+    job.run_on(control, node).await.map_err(|error| {
         let cause = match error.status() {
             StatusCode::NOT_IMPLEMENTED => "its release has no stack backups: update it".to_owned(),
             _ => error.to_string(),

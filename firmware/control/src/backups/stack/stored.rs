@@ -14,9 +14,9 @@ use bramble_api_types::{
 };
 use bramble_cluster::{BackupTarget, Digest, NodeId};
 use bramble_storage::backup::{Inventory, MANIFEST_BYTES, StackFile};
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
-use tokio::{io::AsyncReadExt, time::timeout};
+use tokio::io::AsyncReadExt;
 use tokio_util::io::StreamReader;
 
 use super::ROUTE;
@@ -27,7 +27,7 @@ use crate::{
         stored::{LIST_TIMEOUT, is_at, parse_all, wanted_targets},
     },
     cluster_backup::OwnImage,
-    peer::{self, Call},
+    peer::{self, Call, NodeAnswer},
     transfers::{Chunks, async_reader, streamed},
 };
 
@@ -53,11 +53,16 @@ pub async fn list(
     only: Option<BackupTarget>,
 ) -> StackBackupList {
     let (requested, mut warnings) = wanted_targets(control, only.as_ref()).await;
-    let nodes = [control.cluster.node].into_iter().chain(peer::others(control));
+    let targets = escape_component(&serde_json::json!(requested).to_string());
+    let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
+    let own = list_local(control, &requested).map(Ok).boxed();
+    let ready = peer::others(control);
+    let answers = peer::ask_all(control, &call, own, LIST_TIMEOUT).await;
     let mut locations = BTreeMap::<String, Views>::new();
-    for (node, listed) in join_all(nodes.map(|node| of_node(control, node, &requested))).await {
-        let host = hostname(control, node);
-        warnings.extend(listed.is_none().then(|| format!("node {host} did not list its backups")));
+    for NodeAnswer { node, hostname: host, result: listed } in answers {
+        if listed.is_err() && (node == control.cluster.node || ready.contains(&node)) {
+            warnings.push(format!("node {host} did not list its backups"));
+        }
         for (location, inventory) in listed.unwrap_or_default() {
             let is_at_target = |only: &BackupTarget| is_at(control, node, &location, only);
             match inventory {
@@ -196,19 +201,6 @@ fn holders(
         Ok((file.clone(), node.to_string()))
     });
     holders.collect()
-}
-
-async fn of_node(
-    control: &Arc<Control>,
-    node: NodeId,
-    requested: &BTreeSet<String>,
-) -> (NodeId, Option<Inventories>) {
-    if node == control.cluster.node {
-        return (node, Some(list_local(control, requested).await));
-    }
-    let targets = escape_component(&serde_json::json!(requested).to_string());
-    let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
-    (node, timeout(LIST_TIMEOUT, peer::call(control, node, &call)).await.ok().and_then(Result::ok))
 }
 
 async fn open(

@@ -17,14 +17,13 @@ use futures_util::{
     FutureExt,
     future::{join_all, try_join_all},
 };
-use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Control, ControlError,
     backups::local,
     operations::jobs::images,
-    peer::{self, Call},
+    peer::{Call, NodeRequest},
 };
 
 /// The route of [`Job::run`]. The body is in the cluster's wire format.
@@ -87,14 +86,12 @@ pub(super) async fn on_parts(
     try_join_all(requests).await
 }
 
-impl Job {
-    /// Parses a request's body.
-    pub fn decode(body: &[u8]) -> Result<Self, ControlError> {
-        format::decode(body).map_err(|error| ControlError::invalid(&error))
-    }
+impl NodeRequest for Job {
+    const ROUTE: &'static str = ROUTE;
+    type Output = JobResponse;
 
-    /// Runs the job on this node.
-    pub async fn run(self, control: Arc<Control>) -> Result<JobResponse, ControlError> {
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        let control = Arc::clone(control);
         let task = bramble_threads::spawn(async move {
             match self {
                 Self::Pull(task) => pull(&control, &task).boxed().await,
@@ -107,26 +104,19 @@ impl Job {
         task.await.map_err(|error| ControlError::internal(&error))?
     }
 
-    pub(super) fn of_part(work: &Update, index: usize, job: PartJob) -> Self {
-        Self::Part(work.checkpoint, index, Box::new(work.parts[index].clone()), job)
+    fn to_call(&self) -> Call {
+        Call::post_encoded(ROUTE, self)
+    }
+}
+
+impl Job {
+    /// Parses a request's body.
+    pub fn decode(body: &[u8]) -> Result<Self, ControlError> {
+        format::decode(body).map_err(|error| ControlError::invalid(&error))
     }
 
-    /// An error has status 503 if another attempt may succeed.
-    pub(super) async fn run_on(
-        self,
-        control: &Arc<Control>,
-        node: NodeId,
-    ) -> Result<JobResponse, ControlError> {
-        if node == control.cluster.node {
-            return self.run(Arc::clone(control)).await;
-        }
-        let call = Call { body: format::encode(&self).into(), ..Call::new(Method::POST, ROUTE) };
-        let unreachable = |error: ControlError| ControlError::Unavailable(error.to_string());
-        let response = peer::open(control, node, &call).await.map_err(unreachable)?;
-        match response.status() {
-            StatusCode::OK => peer::json(response).await.map_err(unreachable),
-            _ => peer::json(response).await,
-        }
+    pub(super) fn of_part(work: &Update, index: usize, job: PartJob) -> Self {
+        Self::Part(work.checkpoint, index, Box::new(work.parts[index].clone()), job)
     }
 }
 

@@ -25,6 +25,7 @@ use super::jobs::{Job, JobResponse, PartJob, on_parts};
 use crate::{
     Control, ControlError,
     operations::jobs::{JobFailure, JobOutput},
+    peer::NodeRequest,
     stacks::rollback,
 };
 

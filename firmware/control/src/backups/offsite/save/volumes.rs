@@ -16,6 +16,7 @@ use super::Draft;
 use crate::{
     ControlError,
     backups::{coordinator, offsite::jobs::SaveJob},
+    peer::NodeRequest,
 };
 
 /// Ends the upload of an application that hangs. A retry reuses what it has uploaded.
