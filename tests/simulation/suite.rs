@@ -99,7 +99,7 @@ fn a_replicated_volume_has_one_writer_loses_nothing_and_recovers() {
     println!("{counts:?}");
     for step in [
         "Claim", "Drop", "Add", "Fail", "Released", "Resized", "Exported", "Promote", "Revert",
-        "Verified", "Discard",
+        "Verified", "Discard", "Distrust", "Preserve",
     ] {
         assert!(end - first < 40 || counts.contains_key(step), "no {step} was committed");
     }

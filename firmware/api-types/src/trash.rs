@@ -80,6 +80,10 @@ pub enum TrashCause {
     Overwrite,
     /// Files were deleted.
     Deletion,
+    /// A container with data outside its mounts was removed.
+    Container,
+    /// A copy of a replicated volume was overwritten from one that was unverified or stale.
+    Resync,
 }
 
 /// The request of `POST /bramble/trash/{id}/restore`.

@@ -71,6 +71,8 @@ pub enum Feature {
     Trash,
     /// The conflict table, as a part of `apply`.
     ConflictTable,
+    /// The record that a replicated volume was claimed with an unverified copy.
+    UnverifiedClaims,
 }
 
 /// A member's release lacks a feature.
@@ -115,6 +117,9 @@ impl Feature {
                 reason: Some(StatusReason::Unhealthy),
             },
             Self::ConflictTable => Command::ConflictTable,
+            Self::UnverifiedClaims => {
+                Command::Volume(ReplicationStep::Distrust.at(VolumeId::from_random(0), 0))
+            }
             Self::NodeNames => Command::RenameNode(NodeId::from_random(0), String::new()),
             Self::Settings => {
                 let settings = crate::settings::Settings([Default::default()].into());
@@ -187,6 +192,7 @@ impl fmt::Display for Feature {
             Self::Notifications => "notifications",
             Self::StatusReasons => "status reasons",
             Self::ConflictTable => "the conflict table",
+            Self::UnverifiedClaims => "unverified claims",
             Self::NodeNames => "renaming and rejecting nodes",
             Self::Settings => "cluster settings",
             Self::LocalCa => "the local CA",

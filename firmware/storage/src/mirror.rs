@@ -6,6 +6,7 @@
 //! shared pool, and nothing would be left to thaw it.
 
 mod local;
+mod preservation;
 mod status;
 mod worker;
 

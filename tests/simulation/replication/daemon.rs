@@ -76,6 +76,9 @@ impl Site {
         if let Step::Propose(proposal) = step {
             return self.request(copy_index, proposal, basis);
         }
+        if step == Step::Preserve {
+            self.count(&step);
+        }
         let outcome = self.execute(copy_index, &step, basis).ok_or_else(|| "I/O error".to_owned());
         self.hosts[host].daemon.workers[index].memory.record(&step, basis, outcome, now);
     }
@@ -192,7 +195,7 @@ impl Site {
                 });
                 it.plain = None;
             }
-            Step::Release => host.detach(index),
+            Step::Release | Step::Preserve => host.detach(index),
             Step::Reset => {
                 it.image.as_mut()?.is_consistent = false;
                 host.detach(index);

@@ -170,6 +170,11 @@ impl Replication {
         self.integrity.as_ref()?.requested
     }
 
+    /// Whether the primary has claimed while a verification was due, and none has finished since.
+    pub fn is_claim_unverified(&self) -> bool {
+        self.pending_verification().is_some_and(|requested| requested <= self.claimed)
+    }
+
     /// The unresolved difference between the copies.
     pub fn mismatch(&self) -> Option<&Mismatch> {
         self.integrity.as_ref()?.mismatch.as_ref()

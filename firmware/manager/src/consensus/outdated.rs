@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ClusterState, Command, Feature, MountKind, Node, NodeId, Rejection,
+    ClusterState, Command, Feature, MountKind, Node, NodeId, Rejection, ReplicationCommand,
+    ReplicationStep, VolumeCommand,
     format::{self, FormatError, SchemaCapabilities},
     validate,
 };
@@ -13,7 +14,7 @@ use bramble_cluster::{
 pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<usize, Rejection> {
     let others: Vec<&Node> =
         state.nodes().values().map(AsRef::as_ref).filter(has_other_capabilities).collect();
-    if others.is_empty() {
+    if others.is_empty() && !commands.iter().any(is_distrust) {
         return BTreeMap::new();
     }
     let refusals = commands.iter().enumerate().filter_map(|(index, command)| {
@@ -36,6 +37,13 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
                 index,
                 Rejection::Outdated { board: hostname, unknown: unknown.to_owned() },
             ));
+        }
+        if is_distrust(command)
+            && let Some(node) = state.node_without(Feature::UnverifiedClaims)
+        {
+            let board = node.description.hostname.clone();
+            let unknown = Feature::UnverifiedClaims.to_string();
+            return Some((index, Rejection::Outdated { board, unknown }));
         }
         let used = format::used(command);
         let refusal = others.iter().find_map(|node| {
@@ -70,4 +78,10 @@ fn has_volume_template(command: &Command) -> bool {
 /// Whether a node's schema capabilities differ from this firmware's.
 fn has_other_capabilities(node: &&Node) -> bool {
     node.description.capabilities != *SchemaCapabilities::own()
+}
+
+/// The node that proposes this step cannot check its feature, for which offline members count too.
+const fn is_distrust(command: &Command) -> bool {
+    let Command::Volume(VolumeCommand::Replication(command)) = command else { return false };
+    matches!(command, ReplicationCommand::Step { step: ReplicationStep::Distrust, .. })
 }

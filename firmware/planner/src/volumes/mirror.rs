@@ -5,6 +5,7 @@
 //! alone, `Mount` and `Resume`, therefore each consume a proposal that this daemon saw commit.
 
 mod memory;
+mod preservation;
 mod upkeep;
 
 use std::time::Duration;
@@ -134,12 +135,14 @@ pub enum Step {
     Verify,
     /// Find the files that differ, and propose `Verified`.
     Report,
+    /// Copy the files of this stale, disconnected copy to the trash. It may be detached afterwards.
+    Preserve,
 }
 
 impl Step {
     /// Whether it can block on a frozen volume, and so must run beside the steps that thaw it.
     pub const fn is_slow(&self) -> bool {
-        matches!(self, Self::Release | Self::Export | Self::Report)
+        matches!(self, Self::Release | Self::Export | Self::Report | Self::Preserve)
     }
 }
 
@@ -266,7 +269,8 @@ impl Situation<'_> {
             return Some(Step::Down);
         }
         if !replication.is_mounted && replication.nominee.is_none() {
-            return Some(Step::Propose(ReplicationStep::Mounted(image.id)));
+            let mounted = Step::Propose(ReplicationStep::Mounted(image.id));
+            return Some(self.distrust().unwrap_or(mounted));
         }
         self.abort()
             .or_else(|| self.export(image))
@@ -297,6 +301,9 @@ impl Situation<'_> {
         // An in-sync copy never connects: the primary must drop it first.
         if self.copy.is_in_sync {
             return self.prepare_verification().or_else(|| self.compare(device));
+        }
+        if let Some(step) = self.preserve(device) {
+            return Some(step);
         }
         // Between two secondaries, DRBD would resync from a crashed primary even if it is stale.
         if self.volume.node == self.node || !self.replication.is_mounted || self.awaits_growth() {

@@ -56,7 +56,7 @@ pub(super) struct Record {
 #[derive(Debug, Clone)]
 pub(super) struct LocalCopy {
     root: PathBuf,
-    layout: Layout,
+    pub(super) layout: Layout,
     pub(super) replica: Replica,
     pub(super) directory: ReplicatedDirectory,
 }

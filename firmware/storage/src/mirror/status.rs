@@ -36,6 +36,9 @@ pub struct MirrorStatus {
     /// How long its disk has had pending requests and completed none.
     #[serde(skip)]
     pub stall: Duration,
+    /// Whether a recent resync from an unverified copy has left no entry in the trash.
+    #[serde(skip)]
+    pub is_unpreserved: bool,
 }
 
 /// The states of all copies on this node. Clones share them.
@@ -59,6 +62,7 @@ impl MirrorStatus {
             used_percent: usage.map(|usage| usage.percent),
             is_read_only: usage.is_some_and(|usage| usage.is_read_only),
             stall,
+            is_unpreserved: false,
         }
     }
 
@@ -73,6 +77,9 @@ impl MirrorStatus {
              and reboot the node to repair it"
         } else if self.used_percent >= Some(FULL_PERCENT) {
             "it is full: delete files, or free space on both of its nodes so that it can grow"
+        } else if self.is_unpreserved {
+            "an unverified copy has replaced this node's, whose files did not fit in the trash or \
+             were unreadable: check the data, and restore damaged files from a backup"
         } else {
             return None;
         })

@@ -38,6 +38,8 @@ const BACKOFF_STEPS: u32 = 10;
 /// After this, the outcome of a proposal is unknown and the step is decided again. It is short
 /// because the lost peer may have been the leader, and grows with each failure to suit slow disks.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How long a node warns that it could not preserve a copy.
+const UNPRESERVED_WARNING: Duration = Duration::from_secs(86_400);
 
 /// The error is a message for the operator.
 type Outcome<T = ()> = Result<T, String>;
@@ -71,6 +73,8 @@ pub(super) struct Worker {
     /// Whether the result of an export may be on the disk.
     may_have_export: bool,
     deleted: Option<RetiredCopy>,
+    /// When the copy could not be preserved before a resync.
+    unpreserved_at: Option<Instant>,
     /// The number of failures in a row, and the last one.
     failures: u32,
     error: String,
@@ -111,6 +115,7 @@ impl Worker {
             hold: None,
             may_have_export: true,
             deleted: None,
+            unpreserved_at: None,
             failures: 0,
             error: String::new(),
         }
@@ -214,6 +219,9 @@ impl Worker {
         {
             self.record = None;
         }
+        if *step == Step::Preserve && outcome.is_err() {
+            self.unpreserved_at = Some(Instant::now());
+        }
         if matches!(step, Step::Resize(_)) {
             self.gauges = Gauges::default();
         }
@@ -235,7 +243,9 @@ impl Worker {
             false => self.gauges = Gauges::default(),
         }
         let status = MirrorStatus::new(status.as_ref(), self.gauges.usage, self.gauges.stall());
-        self.mirrors.set(self.id, Some(MirrorStatus { error, ..status }));
+        let is_unpreserved =
+            self.unpreserved_at.is_some_and(|time| time.elapsed() < UNPRESERVED_WARNING);
+        self.mirrors.set(self.id, Some(MirrorStatus { error, is_unpreserved, ..status }));
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use std::{fs::File, os::unix::fs::FileExt, path::Path, time::Instant};
 
-use super::expect_output;
+use super::{DIRECTORY, deploy_directory, expect_output, list_files};
 use crate::{
     faulty_card::Disk,
     replication::{
@@ -29,6 +29,68 @@ fn a_group_survives_corrupt_hung_and_full_disks() {
         cluster.audit();
         cluster.wait_for_voters();
     }
+}
+
+#[tier::deep]
+fn an_unverified_copy_leaves_the_files_that_it_overwrites_in_the_trash() {
+    let mut cluster = Cluster::start(fresh_seed());
+    deploy_directory(&cluster, 1);
+    cluster.bramble(&format!("volume replicate {DIRECTORY} --size 32m"));
+    let good = verified_primary(&cluster);
+    let damaged = cluster.other(good);
+    let write = format!("echo {} | tr a-z A-Z >photo.jpg; sync", PHOTO.to_lowercase());
+    cluster.shell(good, &format!("enter_files && {write}"));
+    let read = "enter_files && cat photo.jpg";
+
+    println!("both nodes lose power, and the damaged secondary returns first");
+    assert_eq!(verified_primary(&cluster), good);
+    cluster.cut_power(good);
+    cluster.cut_power(damaged);
+    damage_photo(cluster.boards[&damaged].card().path());
+    let entry = return_first(&mut cluster, damaged);
+    assert!(cluster.shell(damaged, read).starts_with('?'));
+    cluster.bramble(&format!("volume move {DIRECTORY} {}", name(good)));
+    assert_eq!(verified_primary(&cluster), good);
+    cluster.bramble(&format!("trash restore {entry}"));
+    assert_eq!(cluster.shell(verified_primary(&cluster), read), PHOTO);
+
+    println!("both nodes lose power, and the primary returns first");
+    cluster.cut_power(damaged);
+    cluster.cut_power(good);
+    assert_ne!(return_first(&mut cluster, good), entry);
+    assert_eq!(cluster.shell(good, read), PHOTO);
+}
+
+/// Lets `node` serve the directory before the other one starts. Returns the ID of the newest entry
+/// of a resync, which must have the intact photo.
+fn return_first(cluster: &mut Cluster, node: u8) -> String {
+    cluster.power_on(node);
+    assert_eq!(list_files(cluster).0, node);
+    cluster.repair();
+    assert_eq!(verified_primary(cluster), node);
+    let entry = cluster.until("the trash has the overwritten copy", || {
+        let listing = cluster.get(node, "/bramble/trash");
+        let entry = listing["Entries"].as_array()?.iter().find(|entry| {
+            entry["Cause"] == "resync" && entry["Items"][0]["Hostname"] != name(node)
+        })?;
+        entry["ID"].as_str().map(str::to_owned)
+    });
+    let photo = cluster.bramble(&format!("trash cat {entry}:photo.jpg"));
+    assert!(photo.contains(PHOTO), "{photo}");
+    entry
+}
+
+/// Waits until the directory has two equal copies, and returns the node that serves it.
+fn verified_primary(cluster: &Cluster) -> u8 {
+    cluster.until("the directory is healthy", || cluster.healthy_epoch());
+    cluster.wait_for_voters();
+    cluster.wait("the directory is verified", || {
+        let status = cluster.status(1, DIRECTORY);
+        status["State"] == "healthy"
+            && status["IsVerifying"] == false
+            && status["VerifiedAt"].is_string()
+    });
+    list_files(cluster).0
 }
 
 /// Waits until all volumes are verified, and returns the primary.

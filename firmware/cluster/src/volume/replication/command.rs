@@ -116,6 +116,9 @@ pub enum ReplicationStep {
     Grow(u64),
     /// The node has chosen this size for an import.
     Fit(u64),
+    /// The primary has claimed with a copy that is unverified or stale. This requests a verification
+    /// as of that claim. See [`crate::Feature::UnverifiedClaims`].
+    Distrust,
 }
 
 impl ReplicationStep {

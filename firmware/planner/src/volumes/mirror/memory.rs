@@ -51,6 +51,12 @@ pub struct Memory {
     pub(super) uncached_at: Duration,
     /// The request whose verification was started on the current connection.
     pub(super) verifying: Option<u64>,
+    /// How often `Distrust` has failed since the last mount.
+    pub(super) distrust_failures: u32,
+    /// Whether the copy was unmounted cleanly, so that its next resync carries only new writes.
+    pub(super) has_released: bool,
+    /// The claim under which the copy may be resynced without being preserved first.
+    pub(super) followed_claim: Option<u64>,
     attempts: u32,
     failures: u32,
 }
@@ -72,6 +78,7 @@ impl Memory {
         if let Step::Resize(size) = step {
             self.last_resize = Some((*size, now));
         }
+        self.record_preservation(step, basis, outcome.is_ok());
         match outcome {
             Ok(()) => self.succeeded(step, basis, now),
             Err(reason) => self.failed(step, basis, reason, now),
@@ -92,6 +99,25 @@ impl Memory {
             self.failures = 0;
         } else {
             (self.uncached, self.verifying) = (None, None);
+        }
+    }
+
+    fn record_preservation(&mut self, step: &Step, basis: &Replication, has_succeeded: bool) {
+        match step {
+            Step::Propose(ReplicationStep::Distrust) if !has_succeeded => {
+                self.distrust_failures += 1;
+            }
+            Step::Mount { .. } => {
+                self.distrust_failures = 0;
+                self.has_released = false;
+            }
+            Step::Release => self.has_released = has_succeeded,
+            // A failure counts too: staying on one copy is a greater risk than the resync.
+            Step::Preserve | Step::Connect { .. } => {
+                self.followed_claim = Some(basis.claimed);
+                self.has_released = false;
+            }
+            _ => {}
         }
     }
 
@@ -126,6 +152,7 @@ impl Memory {
             Step::Disconnect | Step::Resume | Step::Release | Step::Down | Step::Reset => {
                 (self.peer, self.connects) = (None, 0);
             }
+            Step::Preserve => self.connects = 0,
             Step::Resize(size) => self.resized = *size,
             Step::Export => self.exported = Some(epoch),
             Step::Import | Step::Create | Step::Mount { .. } | Step::Enlarge(_) => {

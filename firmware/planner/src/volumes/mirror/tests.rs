@@ -229,3 +229,74 @@ fn devices_grow_only_while_disconnected_and_before_they_reconnect() {
         assert!(matches!(node.step(), Some(Step::Connect { .. })));
     }
 }
+
+const FOLLOW: Step = Step::Connect { peer: CopyId::from_random(PRIMARY), discard: true };
+
+impl Node {
+    /// Records the primary's claim in epoch 5, and the epoch of a pending verification.
+    fn after_claim(mut self, requested: Option<u64>) -> Self {
+        let integrity = bramble_cluster::Integrity { requested, ..Default::default() };
+        self.record().integrity = Some(integrity);
+        self.replica(SECONDARY).is_in_sync = false;
+        self.replica(SECONDARY).has_data = true;
+        self.device().link = Link::StandAlone;
+        self
+    }
+
+    fn before_mounted(mut self) -> Self {
+        self.record().is_mounted = false;
+        self.device().is_primary = true;
+        self.device().is_mounted = true;
+        self
+    }
+}
+
+#[test]
+fn only_an_unverified_or_forced_primary_distrusts_its_claim() {
+    let distrust = Step::Propose(Proposal::Distrust);
+    let mounted = Step::Propose(Proposal::Mounted(copy(PRIMARY)));
+    let mut verified = Node::new(PRIMARY).after_claim(None).before_mounted();
+    verified.takes(&mounted, false);
+    verified.record().forced = Some(verified.id);
+    verified.takes(&distrust, true);
+    Node::rebooted(PRIMARY).after_claim(Some(5)).before_mounted().takes(&mounted, true);
+
+    let mut refused = Node::rebooted(PRIMARY).after_claim(None).before_mounted();
+    for _ in 0..3 {
+        refused.takes(&distrust, false);
+    }
+    refused.takes(&mounted, true);
+}
+
+#[test]
+fn a_copy_is_preserved_once_for_each_unverified_claim() {
+    for succeeds in [true, false] {
+        let mut node = Node::rebooted(SECONDARY).after_claim(Some(5));
+        for claimed in [5, 8] {
+            node.record().claimed = claimed;
+            node.record().is_mounted = false;
+            node.device().link = Link::Connecting;
+            node.takes(&Step::Disconnect, true);
+            node.device().link = Link::StandAlone;
+            assert_eq!(node.step(), None);
+            node.record().is_mounted = true;
+            node.takes(&Step::Preserve, succeeds);
+            node.takes(&FOLLOW, true);
+        }
+    }
+}
+
+#[test]
+fn a_harmless_resync_preserves_nothing() {
+    for requested in [None, Some(6)] {
+        Node::rebooted(SECONDARY).after_claim(requested).takes(&FOLLOW, true);
+    }
+    let mut incomplete = Node::rebooted(SECONDARY).after_claim(Some(5));
+    incomplete.device().is_inconsistent = true;
+    incomplete.takes(&FOLLOW, true);
+
+    let mut released = Node::rebooted(SECONDARY).after_claim(Some(5));
+    released.memory.record(&Step::Release, &Replication::default(), Ok(()), Duration::ZERO);
+    released.takes(&FOLLOW, false);
+    released.takes(&FOLLOW, true);
+}

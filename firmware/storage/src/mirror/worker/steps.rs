@@ -13,7 +13,10 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{Outcome, Worker, propose, random};
 use crate::{
     disk::DiskError,
-    mirror::local::{CopyError, LocalCopy, Record},
+    mirror::{
+        local::{CopyError, LocalCopy, Record},
+        preservation::preserve,
+    },
 };
 
 const SIGKILL: i32 = 9;
@@ -78,6 +81,10 @@ impl Worker {
             Step::DropCache => self.spawn(|it| Ok(it.replica.drop_cache()?)),
             Step::Verify => self.spawn(|it| Ok(it.replica.verify()?)),
             Step::Report => self.report(replication.epoch),
+            Step::Preserve => {
+                let claim = replication.claimed;
+                self.spawn(move |local| preserve(local, &copy, claim))
+            }
             Step::Export => {
                 self.lock(None).await?;
                 self.may_have_export = true;
@@ -221,6 +228,7 @@ pub(super) fn describe(step: &Step) -> String {
         Step::DropCache => "drop the image's cache",
         Step::Verify => "start a verification",
         Step::Report => "report the verification",
+        Step::Preserve => "copy the files to the trash",
     };
     text.to_owned()
 }

@@ -89,6 +89,7 @@ pub(super) fn take(
         Step::Revert => it.revert()?,
         Step::Grow(size) => it.grow(*size)?,
         Step::Fit(size) => it.fit(*size)?,
+        Step::Distrust => it.distrust()?,
     }
     Ok(Volume { replication: Some(it.next), ..it.volume })
 }

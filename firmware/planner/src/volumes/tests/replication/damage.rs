@@ -157,3 +157,25 @@ fn a_mismatch_keeps_both_copies_until_one_is_chosen() {
         assert_eq!((site.nodes(service), gap(&site)), (vec![kept], None));
     }
 }
+
+#[test]
+fn a_claim_stays_unverified_until_the_copies_are_compared() {
+    for was_pending in [false, true] {
+        let (mut site, _) = Site::mirrored(&["a"]);
+        site.assert_rejects(site.step("a", Step::Distrust), "not ready");
+        if was_pending {
+            take(&mut site, "a", Step::Verify);
+        }
+        assert!(!site.record("a").is_claim_unverified());
+        site.world.fail_node(2);
+        site.run();
+        take(&mut site, "a", Step::Claim(image(1)));
+        assert_eq!(site.record("a").is_claim_unverified(), was_pending);
+        take(&mut site, "a", Step::Distrust);
+        take(&mut site, "a", Step::Mounted(image(1)));
+        assert!(site.record("a").is_claim_unverified());
+        site.world.record_heartbeat(2);
+        site.replicate();
+        assert!(site.record("a").is_redundant() && !site.record("a").is_claim_unverified());
+    }
+}

@@ -12,6 +12,13 @@ impl Transition<'_> {
         Ok(())
     }
 
+    pub(super) fn distrust(&mut self) -> Checked {
+        ensure(!self.next.is_mounted, WRONG_PHASE)?;
+        let claimed = self.next.claimed;
+        self.integrity()?.requested = Some(claimed);
+        Ok(())
+    }
+
     pub(super) fn compared(&mut self) -> Checked {
         ensure(
             self.next.is_redundant() && self.next.pending_verification().is_some(),
