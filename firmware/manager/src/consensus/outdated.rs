@@ -14,7 +14,7 @@ use bramble_cluster::{
 pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<usize, Rejection> {
     let others: Vec<&Node> =
         state.nodes().values().map(AsRef::as_ref).filter(has_other_capabilities).collect();
-    if others.is_empty() && !commands.iter().any(is_distrust) {
+    if others.is_empty() {
         return BTreeMap::new();
     }
     let refusals = commands.iter().enumerate().filter_map(|(index, command)| {
