@@ -1,4 +1,4 @@
-//! The only place in this crate that deletes directory trees, which `clippy.toml` enforces.
+//! The only place in this crate that deletes files and trees, which `clippy.toml` enforces.
 //!
 //! That nobody seems to need the data is not among the reasons: such data goes to the trash.
 
@@ -19,6 +19,10 @@ pub(crate) enum Reason {
     Requested,
     /// They have left the trash.
     Emptied,
+    /// They are backups that their retention rule no longer keeps.
+    Expired,
+    /// A short-lived container wrote them, and its service has reached its limit of entries.
+    Repeated,
 }
 
 /// Deletes a file or a tree, and returns whether it existed. Blocks.
@@ -30,4 +34,13 @@ pub(crate) fn delete(path: &Path, reason: Reason) -> io::Result<bool> {
     }
     let removed = if found.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     Ok(if_exists(removed)?.is_some())
+}
+
+/// Deletes a file if it exists, and flushes its directory. Never deletes a tree. Blocks.
+#[expect(clippy::disallowed_methods, reason = "this is the one place")]
+pub(crate) fn delete_file(path: &Path, reason: Reason) -> io::Result<()> {
+    if reason != Reason::Scratch {
+        tracing::debug!(?path, ?reason, "deleting a file");
+    }
+    bramble_durable::remove_file(path)
 }

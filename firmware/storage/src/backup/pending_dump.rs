@@ -12,6 +12,7 @@ use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
 };
+use crate::deletion::{Reason, delete_file};
 
 /// How long this node may take to mount a replicated volume.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -33,7 +34,7 @@ impl Backups {
             Some(path) => {
                 let change = move || match is_awaiting {
                     true => bramble_durable::write(&path, b""),
-                    false => bramble_durable::remove_file(&path),
+                    false => delete_file(&path, Reason::Scratch),
                 };
                 on_thread(move || change().map_err(cannot("record the volume's state"))).await?;
             }

@@ -22,6 +22,7 @@ use rustix::{
 
 pub use self::stacks::{Inventory, MANIFEST_BYTES, StackFile};
 use super::spool::copy_within_reserve;
+use crate::deletion::{Reason, delete_file};
 
 const TEMPORARY_SUFFIX: &str = ".unfinished";
 /// Another volume's temporary file counts as abandoned after this long without a write.
@@ -136,12 +137,12 @@ impl Repository {
             drop(file);
             Ok(StoredBackup { name: self.publish(&temporary, name)?, bytes })
         });
-        let stored = stored.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        let stored = stored.inspect_err(|_| drop(delete_file(&temporary, Reason::Scratch)))?;
         if let Some(volume) = stored.name.volume {
             let (names, pinned) = (self.names()?, self.pinned()?);
             let old = expired(&names, volume, keep).into_iter().map(ToString::to_string);
             for file in old.filter(|file| !pinned.contains(file)) {
-                bramble_durable::remove_file(&self.path(&file))?;
+                delete_file(&self.path(&file), Reason::Expired)?;
             }
         }
         Ok(stored)
@@ -177,7 +178,7 @@ impl Repository {
             let age = entry.metadata().ok().and_then(|it| it.modified().ok()?.elapsed().ok());
             if (volume.is_some() && volume == current.volume) || age > Some(STALE_AFTER) {
                 // The next backup tries again.
-                let _ = fs::remove_file(entry.path());
+                let _ = delete_file(&entry.path(), Reason::Scratch);
             }
         }
     }

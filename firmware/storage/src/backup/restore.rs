@@ -38,6 +38,7 @@ use super::{
     error::{BackupError, Result, cannot},
     holdings::carry_over,
 };
+use crate::deletion::{Reason, delete_file};
 
 /// Marks a complete and verified backup in the staging directory.
 const STAGED: &str = "staged";
@@ -233,7 +234,7 @@ impl StagedVolume {
                 entry = carry_own_files(staging, &repositories).and(Ok(exchange.commit()?));
             }
             // Remove the marker first, so that no late job mistakes the rest for a complete backup.
-            bramble_durable::remove_file(&staging.file(STAGED))?;
+            delete_file(&staging.file(STAGED), Reason::Scratch)?;
             staging.discard().and(entry)
         });
         let entry = cleaned.await?;

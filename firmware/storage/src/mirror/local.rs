@@ -14,7 +14,7 @@ use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    deletion::{Reason, delete},
+    deletion::{Reason, delete, delete_file},
     trash::Trash,
     tree_copy,
 };
@@ -219,7 +219,7 @@ impl LocalCopy {
 
     fn allocate(&self, size: u64, content: Content) -> Result<(), CopyError> {
         bramble_durable::create_dir_all(&self.root)?;
-        bramble_durable::remove_file(&self.root.join(RECORD))?;
+        delete_file(&self.root.join(RECORD), Reason::Scratch)?;
         self.replica.remove()?;
         Ok(self.replica.create(size, content)?)
     }

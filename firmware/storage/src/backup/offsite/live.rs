@@ -20,9 +20,12 @@ use super::{
     restic::{ListedFile, Restic, Summary},
     snapshot_path,
 };
-use crate::backup::{
-    context::on_thread,
-    error::{BackupError, Result, cannot},
+use crate::{
+    backup::{
+        context::on_thread,
+        error::{BackupError, Result, cannot},
+    },
+    deletion::{Reason, delete_file},
 };
 
 /// Covers the granularity of file times.
@@ -133,6 +136,8 @@ impl Volume {
         };
         let since = since.to_string_lossy().parse().unwrap_or(i64::MIN);
         self.files.touch_changed(since).map_err(cannot("scan the volume"))?;
-        fs::remove_file(&self.marker).map(|()| true).map_err(cannot("remove the backup's marker"))
+        delete_file(&self.marker, Reason::Scratch)
+            .map(|()| true)
+            .map_err(cannot("remove the backup's marker"))
     }
 }

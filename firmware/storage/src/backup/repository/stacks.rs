@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    fs::{self, OpenOptions},
+    fs::OpenOptions,
     io::{self, Read},
     os::unix::fs::OpenOptionsExt,
 };
@@ -13,7 +13,10 @@ use bramble_planner::backup::{StackRecord, expired_stack_files};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Repository, rename_unless_taken};
-use crate::backup::spool::copy_within_reserve;
+use crate::{
+    backup::spool::copy_within_reserve,
+    deletion::{Reason, delete_file},
+};
 
 const MANIFEST_SUFFIX: &str = ".stack.json";
 const IMAGE_SUFFIX: &str = ".oci.tar";
@@ -115,7 +118,7 @@ impl Repository {
             }
             bramble_durable::sync_directory(&self.path(""))
         });
-        let _ = fs::remove_file(&path);
+        let _ = delete_file(&path, Reason::Scratch);
         stored
     }
 
@@ -125,7 +128,7 @@ impl Repository {
         // A manifest must not make retention delete anything but backups in this directory.
         let own = self.sizes()?;
         let mut files = expired.iter().filter(|file| own.contains_key(*file));
-        files.try_for_each(|file| bramble_durable::remove_file(&self.path(file)))
+        files.try_for_each(|file| delete_file(&self.path(file), Reason::Expired))
     }
 
     /// The files that stack backups need.

@@ -8,9 +8,12 @@ use bramble_engine::Container;
 use tokio::time::timeout;
 
 use super::StagedVolume;
-use crate::backup::{
-    context::Backups,
-    error::{BackupError, Result, cannot},
+use crate::{
+    backup::{
+        context::Backups,
+        error::{BackupError, Result, cannot},
+    },
+    deletion::{Reason, delete_file},
 };
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -104,7 +107,7 @@ impl StagedVolume {
     /// Keeps a later job from starting containers that a user has stopped since.
     pub(super) async fn forget_users(&self) -> Result<()> {
         self.on_disk("record the restarted containers", |staging| match staging.has(STOPPED)? {
-            true => bramble_durable::remove_file(&staging.file(STOPPED)),
+            true => delete_file(&staging.file(STOPPED), Reason::Scratch),
             false => Ok(()),
         })
         .await

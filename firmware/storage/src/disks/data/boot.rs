@@ -18,9 +18,12 @@ use bramble_host::{
 use rustix::mount::{MountFlags, mount, mount_bind};
 
 use super::{DIRECTORIES, Location, Record, UNUSABLE, relocation};
-use crate::disks::{
-    DiskError, failed,
-    mounts::{self, Mounts},
+use crate::{
+    deletion::{Reason, delete_file},
+    disks::{
+        DiskError, failed,
+        mounts::{self, Mounts},
+    },
 };
 
 /// Long enough for a hard disk behind a hub to spin up.
@@ -38,7 +41,7 @@ pub fn attach(layout: &Layout, pulse: &mut dyn FnMut()) -> Vec<String> {
         Err(error) => Err(DiskError::Failed(format!("{} is unreadable: {error}", super::RECORD))),
     };
     let marked = match attached {
-        Ok(()) => bramble_durable::if_exists(fs::remove_file(layout.diskless_marker())).map(drop),
+        Ok(()) => delete_file(&layout.diskless_marker(), Reason::Scratch),
         Err(error) => {
             warnings.push(format!(
                 "the data disk is unavailable, so tasks that store data wait: {error}"

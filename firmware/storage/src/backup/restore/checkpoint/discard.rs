@@ -14,10 +14,13 @@ use super::{
     Checkpoint,
     store::{BEGUN, SEALED, Store, staging_key},
 };
-use crate::backup::{
-    context::{Backups, on_thread},
-    error::{BackupError, Result},
-    restore::{StagedVolume, failed},
+use crate::{
+    backup::{
+        context::{Backups, on_thread},
+        error::{BackupError, Result},
+        restore::{StagedVolume, failed},
+    },
+    deletion::{Reason, delete_file},
 };
 
 /// Holds the directory of a volume with bind options, which outlives the volume.
@@ -108,8 +111,8 @@ impl Store {
         }
         let notes = self.set_aside(keeps_displaced)?;
         // Remove the marker first, so that no later job trusts a partly deleted checkpoint.
-        bramble_durable::remove_file(&staging.file(BEGUN))?;
-        bramble_durable::remove_file(&staging.file(SEALED))?;
+        delete_file(&staging.file(BEGUN), Reason::Scratch)?;
+        delete_file(&staging.file(SEALED), Reason::Scratch)?;
         staging.discard()?;
         Ok(notes)
     }

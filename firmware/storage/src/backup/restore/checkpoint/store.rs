@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     backup::holdings::is_repository_file,
+    deletion::{Reason, delete_file},
     tree::{
         listing,
         sync::{CLOCK_TICK, Pace, Pass},
@@ -231,7 +232,7 @@ impl Store {
     /// Removes the index, because it would not describe the copy after an interrupted pass.
     fn take_index(&self, session: Option<&str>) -> io::Result<Vec<u64>> {
         let bytes = if_exists(fs::read(self.staging.file(INDEX)))?.unwrap_or_default();
-        bramble_durable::remove_file(&self.staging.file(INDEX))?;
+        delete_file(&self.staging.file(INDEX), Reason::Scratch)?;
         let entries = session.and_then(|session| bytes.strip_prefix(session.as_bytes()));
         let (entries, _) = entries.unwrap_or_default().as_chunks();
         Ok(entries.iter().copied().map(u64::from_le_bytes).collect())

@@ -13,7 +13,7 @@ use std::{
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{CLOCK_TICK, Fixture, Kind, SESSION, TREE, tree};
-use crate::deletion::{Reason, delete};
+use crate::deletion::{Reason, delete, delete_file};
 
 fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
@@ -180,7 +180,7 @@ fn a_directory_that_becomes_a_link_is_not_followed() {
         fixture.store.begin().and_then(|()| fixture.store.precopy(SESSION, &mut swap)).unwrap();
         let copy = fixture.store.staging.files().join("directory");
         assert!(copy.is_symlink() || fs::read(copy.join("row")).unwrap_or_default() != b"outside");
-        fs::remove_file(fixture.path("directory"))
+        delete_file(&fixture.path("directory"), Reason::Scratch)
             .and_then(|()| fixture.store.discard(false))
             .unwrap();
     }
