@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{
     Json,
-    extract::{Path, State},
+    extract::{Path, RawQuery, State},
     routing::{delete, get, post},
 };
 use bramble_api_types::trash::{TrashDeleted, TrashListing, TrashRestore, TrashRestored};
@@ -55,8 +55,12 @@ async fn restore(
     Ok(Json(trash::restore(&control, &id, &request).await?))
 }
 
-async fn items(State(control): State<Arc<Control>>) -> Result<Json<NodeTrash>, ApiError> {
-    Ok(Json(backups::local(&control).list_trash().await.map_err(ControlError::from)?))
+async fn items(
+    State(control): State<Arc<Control>>,
+    RawQuery(query): RawQuery,
+) -> Result<Json<NodeTrash>, ApiError> {
+    let measures = query.as_deref() != Some("sizes=false");
+    Ok(Json(backups::local(&control).list_trash(measures).await.map_err(ControlError::from)?))
 }
 
 async fn run_job(

@@ -32,7 +32,7 @@ pub async fn list(control: &Arc<Control>) -> TrashListing {
 
 /// [`list`] with this node's cluster state.
 pub async fn list_here(control: &Arc<Control>) -> TrashListing {
-    let Survey { entries, warnings } = Survey::take(control).await;
+    let Survey { entries, warnings } = Survey::with_sizes(control).await;
     let state = control.cluster.state();
     TrashListing { entries: entries.iter().map(|entry| entry.describe(&state)).collect(), warnings }
 }

@@ -38,13 +38,10 @@ pub(crate) fn walk(root: &Path, start: &Path, visitor: &mut Visitor<'_>) -> io::
 /// The relative paths of the checkpoints in a tree, which need not exist.
 pub(crate) fn checkpoints(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    if root.is_dir() {
-        walk(root, Path::new(""), &mut |path, _| {
-            let name = path.file_name().unwrap_or_default().as_bytes();
-            let is_checkpoint = name.starts_with(Files::CHECKPOINT_PREFIX.as_bytes());
-            found.extend(is_checkpoint.then(|| path.to_owned()));
-            Ok(!is_checkpoint)
-        })?;
+    if root.is_dir()
+        && let Some((parent, name)) = locate(root, Path::new(""))?
+    {
+        find_checkpoints(&parent, name, Path::new(""), &mut found)?;
     }
     Ok(found)
 }
@@ -93,6 +90,28 @@ fn visit(parent: &File, name: &OsStr, path: &Path, visitor: &mut Visitor<'_>) ->
         for name in names(&directory)? {
             let name = name?;
             visit(&directory, &name, &path.join(&name), visitor)?;
+        }
+    }
+    Ok(())
+}
+
+/// Reads only directories, because a system call for each file would delay every restore.
+fn find_checkpoints(
+    parent: &File,
+    name: &OsStr,
+    path: &Path,
+    found: &mut Vec<PathBuf>,
+) -> io::Result<()> {
+    let Some(directory) = open_directory(parent, name)? else { return Ok(()) };
+    let may_descend = path.iter().count() + 1 < MAX_DEPTH;
+    for entry in Dir::new(read(&directory)?)? {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        let may_be_directory = matches!(entry.file_type(), FileType::Directory | FileType::Unknown);
+        if name.as_bytes().starts_with(Files::CHECKPOINT_PREFIX.as_bytes()) {
+            found.push(path.join(name));
+        } else if may_descend && may_be_directory && name != "." && name != ".." {
+            find_checkpoints(&directory, name, &path.join(name), found)?;
         }
     }
     Ok(())

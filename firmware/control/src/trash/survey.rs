@@ -48,9 +48,19 @@ pub(super) struct Item {
 }
 
 impl Survey {
+    /// Does not wait for the sizes of new items.
     pub(super) async fn take(control: &Arc<Control>) -> Self {
-        let own = async { Ok(backups::local(control).list_trash().await?) }.boxed();
-        let answers = peer::ask_all(control, &Call::get(jobs::ROUTE), own, TIMEOUT).await;
+        Self::ask(control, false).await
+    }
+
+    pub(super) async fn with_sizes(control: &Arc<Control>) -> Self {
+        Self::ask(control, true).await
+    }
+
+    async fn ask(control: &Arc<Control>, measures: bool) -> Self {
+        let call = Call::get(format!("{}?sizes={measures}", jobs::ROUTE));
+        let own = async { Ok(backups::local(control).list_trash(measures).await?) }.boxed();
+        let answers = peer::ask_all(control, &call, own, TIMEOUT).await;
         let mut items = BTreeMap::<String, Vec<Item>>::new();
         let mut warnings = Vec::new();
         for NodeAnswer { node, hostname, result } in answers {

@@ -43,15 +43,15 @@ pub(super) struct OpenItem {
 }
 
 impl Backups {
-    /// Lists this node's trash.
-    pub async fn list_trash(&self) -> Result<NodeTrash> {
-        self.on_trash("read the trash", |trash| {
+    /// Lists this node's trash. With `measures`, it first counts the files of new items.
+    pub async fn list_trash(&self, measures: bool) -> Result<NodeTrash> {
+        self.on_trash("read the trash", move |trash| {
             let deadline = Instant::now() + LISTING_TIMEOUT;
             let mut listing = NodeTrash::default();
             for item in trash.items()? {
                 match item {
                     Ok(mut item) if item.is_listed(trash.needs_mount(&item)) => {
-                        if !matches!(item.record.place, Place::Hidden(_)) {
+                        if measures && !matches!(item.record.place, Place::Hidden(_)) {
                             item.record.bytes =
                                 item.record.bytes.or_else(|| item.measure(deadline));
                         }
