@@ -21,6 +21,7 @@ mod moment;
 pub mod offsite;
 mod open_volume;
 mod pending_dump;
+mod pending_start;
 mod repository;
 mod restore;
 mod scheduler;

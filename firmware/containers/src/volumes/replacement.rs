@@ -256,7 +256,7 @@ impl Replacement {
     }
 
     /// Puts the previous files back. No container may be using the volume.
-    pub(crate) fn undo(&self) -> io::Result<()> {
+    pub fn undo(&self) -> io::Result<()> {
         // An undo must also work on a full disk.
         File::create(self.file(UNDONE))?;
         sync_directory(&self.staging)?;

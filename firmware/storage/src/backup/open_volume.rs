@@ -109,6 +109,7 @@ impl OpenVolume {
         let standalone = self.runtime.block_on(self.backups.stop_tasks(&lock))?;
         let stopped = self.runtime.block_on(async {
             for container in &standalone {
+                self.backups.set_pending_start(&container.id.to_string(), true).await;
                 let stopped = engine.stop(container.id, None, None).boxed().await;
                 stopped.map_err(cannot(format!("stop container {}", container.name)))?;
             }
@@ -121,6 +122,7 @@ impl OpenVolume {
                 let error = cannot(format!("restart container {}", container.name))(error);
                 result = result.and(Err(error));
             }
+            self.runtime.block_on(self.backups.set_pending_start(&container.id.to_string(), false));
         }
         result
     }

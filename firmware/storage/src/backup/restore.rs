@@ -38,7 +38,10 @@ use super::{
     error::{BackupError, Result, cannot},
     holdings::carry_over,
 };
-use crate::deletion::{Reason, delete_file};
+use crate::{
+    deletion::{Reason, delete_file},
+    trash::Loan,
+};
 
 /// Marks a complete and verified backup in the staging directory.
 const STAGED: &str = "staged";
@@ -218,25 +221,8 @@ impl StagedVolume {
         let restarted = self.restart_users().boxed().await;
         let repositories = self.repositories().await;
         let exchange = self.exchange();
-        let cleaned = self.on_disk("clean up", move |staging| {
-            // A cluster that was recovered from an outdated log may not know of the switch.
-            if !is_committed && staging.may_hold_previous()? {
-                let path = staging.files();
-                return Err(io::Error::other(format!(
-                    "{} may hold the previous files",
-                    path.display()
-                )));
-            }
-            let mut entry = Ok(None);
-            let _loan = if is_committed { None } else { exchange.take_back()? };
-            if is_committed {
-                // Whatever cannot be carried goes to the trash with the rest.
-                entry = carry_own_files(staging, &repositories).and(Ok(exchange.commit()?));
-            }
-            // Remove the marker first, so that no late job mistakes the rest for a complete backup.
-            delete_file(&staging.file(STAGED), Reason::Scratch)?;
-            staging.discard().and(entry)
-        });
+        let cleaned =
+            self.on_disk("clean up", move |_| clean_up(&exchange, is_committed, &repositories));
         let entry = cleaned.await?;
         self.backups.engine.supervisor().recheck_volumes();
         if is_committed && self.part.existing.is_some() {
@@ -324,6 +310,35 @@ impl StagedVolume {
     }
 }
 
+/// The blocking part of [`StagedVolume::clean`].
+fn clean_up(
+    exchange: &Exchange,
+    is_committed: bool,
+    repositories: &[PathBuf],
+) -> io::Result<Option<String>> {
+    let staging = &exchange.staging;
+    if !is_committed && staging.may_hold_previous()? {
+        // An interrupted cleanup may have deleted the marker of the undo before that of the switch.
+        if !staging.has(STAGED)? && !Loan::is_open(staging)? {
+            return staging.discard().map(|()| None);
+        }
+        // A cluster that was recovered from an outdated log may not know of the switch.
+        let path = staging.files();
+        return Err(io::Error::other(format!("{} may hold the previous files", path.display())));
+    }
+    let mut entry = Ok(None);
+    let _loan = if is_committed { None } else { exchange.take_back()? };
+    if is_committed {
+        // Whatever cannot be carried goes to the trash with the rest.
+        entry = carry_own_files(staging, repositories).and(Ok(exchange.commit()?));
+    } else if let Err(error) = exchange.fence() {
+        tracing::warn!(%error, "failed to record the end of a restore in the trash");
+    }
+    // Remove the marker first, so that no late job mistakes the rest for a complete backup.
+    delete_file(&staging.file(STAGED), Reason::Scratch)?;
+    staging.discard().and(entry)
+}
+
 /// Moves the backups, checkpoints and trash among the replaced files to the restored ones.
 fn carry_own_files(staging: &Replacement, repositories: &[PathBuf]) -> io::Result<()> {
     for directory in repositories {
@@ -353,3 +368,7 @@ fn is_share(name: &str) -> BackupError {
          into a new volume and copy the files with `bramble volume cp`"
     ))
 }
+
+#[cfg(test)]
+#[cfg(feature = "system-tests")]
+mod tests;

@@ -143,9 +143,13 @@ impl Backups {
             let Record { age, bytes, .. } = item.record;
             item.record.age = new_age;
             let is_deletable = !item.is_absent() || item.record.age.is_abandoned();
-            if item.is_deleted() || (item.record.age.has_expired() && is_deletable) {
+            if item.is_deleted()
+                || item.holds_staged_files()
+                || (item.record.age.has_expired() && is_deletable)
+            {
                 return item.delete();
             }
+            item.confirm_switch()?;
             item.record.bytes = bytes.or_else(|| item.measure(Instant::now() + MEASURE_TIMEOUT));
             if item.record.age == age && item.record.bytes == bytes { Ok(()) } else { item.save() }
         })

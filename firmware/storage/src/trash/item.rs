@@ -3,7 +3,7 @@
 use std::{
     fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::DirBuilderExt,
+    os::unix::fs::{DirBuilderExt, MetadataExt},
     path::{Path, PathBuf},
     time::Instant,
 };
@@ -18,6 +18,8 @@ const DATA: &str = "data";
 const RECORD: &str = "item.json";
 /// The record's name once a deletion has begun. A rename also works on a full disk.
 const DELETED: &str = "deleted.json";
+/// Begins the name of a marker for a restore that has failed.
+const FENCE_PREFIX: &str = "ended-";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Item {
@@ -72,9 +74,38 @@ impl Item {
     pub(crate) fn is_listed(&self, needs_mount: bool) -> bool {
         let is_remote = needs_mount || matches!(self.record.place, Place::Hidden(_));
         !self.is_deleted()
+            && !self.holds_staged_files()
             && (is_remote
                 || self.record.lent_to.is_some()
                 || !matches!(if_exists(self.data().symlink_metadata()), Ok(None)))
+    }
+
+    /// Whether its restore has not switched, so that the volume still has its own files.
+    pub(crate) fn holds_staged_files(&self) -> bool {
+        self.record.staged_inode.is_some_and(|inode| {
+            self.data().symlink_metadata().is_ok_and(|found| found.ino() == inode)
+        })
+    }
+
+    /// Forgets the staged inode after a switch, because a copy of the item could get that number.
+    /// The caller holds the lock.
+    pub(crate) fn confirm_switch(&mut self) -> io::Result<()> {
+        let Some(inode) = self.record.staged_inode else { return Ok(()) };
+        if !self.data().symlink_metadata().is_ok_and(|found| found.ino() != inode) {
+            return Ok(());
+        }
+        self.record.staged_inode = None;
+        self.save()
+    }
+
+    /// Records that the restore with this staging key has ended. It needs no free block.
+    pub(crate) fn fence(&self, key: &str) -> io::Result<()> {
+        File::create(self.directory.join(format!("{FENCE_PREFIX}{key}")))?;
+        sync_directory(&self.directory)
+    }
+
+    pub(crate) fn is_fenced(&self, key: &str) -> io::Result<bool> {
+        self.directory.join(format!("{FENCE_PREFIX}{key}")).try_exists()
     }
 
     /// Makes a file or directory on the same mount the item's files.

@@ -36,6 +36,8 @@ pub struct Record {
     pub place: Place,
     /// The staging directory of a restore that may have taken the files.
     pub lent_to: Option<PathBuf>,
+    /// The inode of the staged files that a restore is about to exchange for the volume's.
+    pub staged_inode: Option<u64>,
 }
 
 /// Where an item's files are.

@@ -58,6 +58,7 @@ pub(super) fn start_controllers(
         tasks.spawn(health::host::watch(agent.clone(), warnings.clone()).map(Ok));
     }
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
+    tasks.spawn(health::layers::watch(control.images.clone(), warnings.clone()).map(Ok));
     tasks.spawn(bramble_node::usage::run(Arc::clone(control), agent.clone()).map(Ok));
     start_reporting_controllers(daemon, agent, warnings, control, tasks);
 }
@@ -101,8 +102,12 @@ fn start_reporting_controllers(
     );
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
     let (backups, warn) = (backups::local(control), reporter("backups"));
-    let sweeper = backups.clone().sweep_trash(warner("trash"));
-    tasks.spawn(async move { Ok(sweeper.await) });
+    let sweeper = backups.clone();
+    let warn_of_trash = warner("trash");
+    tasks.spawn(async move {
+        sweeper.finish_pending_starts().await;
+        Ok(sweeper.sweep_trash(warn_of_trash).await)
+    });
     tasks.spawn(async move { Ok(backups.run(warn).await) });
     let (context, current, warn) = (Arc::clone(control), agent.clone(), reporter("replication"));
     tasks.spawn(async move {

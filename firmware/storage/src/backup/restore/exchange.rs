@@ -1,7 +1,9 @@
 //! What a restore takes from the trash and puts there. Everything here blocks.
 
 use std::{
-    fs, io,
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -32,9 +34,21 @@ pub(super) struct Exchange {
     pub(super) staging: Replacement,
 }
 
+/// An item with the staged files of a restore. Its lock keeps the sweep from deleting them.
+pub(super) struct StagedItem {
+    pub(super) item: Item,
+    pub(super) lock: File,
+}
+
 impl Exchange {
     /// Creates the staging directory, and fills it if the data comes from the trash.
     pub(super) fn begin(&self, grow: impl FnMut() -> bool) -> io::Result<()> {
+        if let Some(key) = &self.key
+            && let Some(item) = self.source()?
+            && item.is_fenced(key)?
+        {
+            return Err(io::Error::other("the restore has already ended"));
+        }
         let mut loan = self.take_back()?;
         if self.is_undo() && loan.is_none() {
             return Err(io::Error::other("its files are no longer in this node's trash"));
@@ -78,8 +92,21 @@ impl Exchange {
 
     /// Moves the staged files into a new item. A switch from there puts the previous files in the
     /// trash with the same rename.
-    pub(super) fn stage_in_trash(&self) -> io::Result<Option<Item>> {
-        self.trash().put(self.record()?, &self.staging.files(), &self.staging.file(""))
+    pub(super) fn stage_in_trash(&self) -> io::Result<StagedItem> {
+        let files = self.staging.files();
+        let directory = self.staging.file("");
+        let staged_inode = Some(files.symlink_metadata()?.ino());
+        let record = Record { staged_inode, ..self.record()? };
+        let mut item = self.trash().create(record, &directory, directory.parent().as_slice())?;
+        let lock = item.lock()?;
+        item.receive(&files)?;
+        Ok(StagedItem { item, lock })
+    }
+
+    /// Keeps a deposed leader's late job from borrowing files that no later job would return.
+    pub(super) fn fence(&self) -> io::Result<()> {
+        let Some(key) = &self.key else { return Ok(()) };
+        self.source()?.map_or(Ok(()), |item| item.fence(key))
     }
 
     /// Puts the previous files in the trash after a commit, and returns the ID of their entry.

@@ -1,11 +1,7 @@
 //! The restore of one volume by its own node, for when there is no application to coordinate or no
 //! cluster that could. It changes the data with one rename, so it needs no undo.
 
-use std::{
-    io::{self, Read},
-    slice,
-    time::Duration,
-};
+use std::{io::Read, slice, time::Duration};
 
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId,
@@ -16,7 +12,7 @@ use bramble_planner::backup::Lineage;
 use futures_util::FutureExt;
 use tokio::time::{sleep, timeout};
 
-use super::{Loader, RestoreInput, StagedVolume};
+use super::{Loader, RestoreInput, StagedVolume, exchange::StagedItem};
 use crate::backup::{
     context::Backups,
     error::{BackupError, Result},
@@ -43,11 +39,8 @@ impl StagedVolume {
             return self.switch(held).await.map(|()| None);
         }
         let exchange = self.exchange();
-        let staged = self.on_disk("use the trash", move |_| {
-            let mut item = exchange.stage_in_trash()?.ok_or(io::ErrorKind::NotFound)?;
-            Ok((item.lock()?, item))
-        });
-        let (_lock, item) = staged.await?;
+        let staged = self.on_disk("use the trash", move |_| exchange.stage_in_trash());
+        let StagedItem { mut item, lock: _lock } = staged.await?;
         let entry = item.record.entry().to_owned();
         self.replacement = self.replacement.with_files(item.data());
         let switched = self.switch(held).await;
@@ -57,6 +50,10 @@ impl StagedVolume {
                 if has_previous { Ok(()) } else { item.delete() }
             })
             .await?;
+        } else if let Err(error) =
+            self.on_disk("use the trash", move |_| item.confirm_switch()).await
+        {
+            tracing::warn!(entry, %error, "failed to update an item in the trash");
         }
         switched.map(|()| Some(entry))
     }

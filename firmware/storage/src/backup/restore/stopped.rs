@@ -2,6 +2,7 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
+use bramble_cluster::operation::RestoreSource;
 use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
 use bramble_engine::Container;
@@ -85,6 +86,9 @@ impl StagedVolume {
                 bramble_durable::write(&staging.file(STOPPED), list.as_bytes())
             })
             .await?;
+            if self.is_local() {
+                backups.set_pending_start(&container.id.to_string(), true).await;
+            }
             let stopped = Box::pin(backups.engine.stop(container.id, None, None)).await;
             stopped.map_err(cannot(format!("stop container {}", container.name)))?;
         }
@@ -97,6 +101,9 @@ impl StagedVolume {
         for id in self.stopped().await?.lines() {
             let Ok(container) = engine.find(id) else { continue };
             let started = Box::pin(engine.start(container.id)).await;
+            if self.is_local() {
+                self.backups.set_pending_start(id, false).await;
+            }
             if let Err(error) = started {
                 result = Err(cannot(format!("restart container {}", container.name))(error));
             }
@@ -111,6 +118,11 @@ impl StagedVolume {
             false => Ok(()),
         })
         .await
+    }
+
+    /// Whether it belongs to no operation, so that nothing resumes it after a restart.
+    const fn is_local(&self) -> bool {
+        self.key.is_none() && !matches!(self.part.source, RestoreSource::Checkpoint(_))
     }
 
     async fn stopped(&self) -> Result<String> {

@@ -1,0 +1,187 @@
+//! Kills a process at each system call with which its restores change or flush a directory.
+
+use std::{env, fs, io, os::unix::process::ExitStatusExt, path::Path, process::Command};
+
+use bramble_cluster::{
+    VolumeId,
+    operation::{RestorePart, RestoreSource},
+};
+use bramble_containers::{Layout, Replacement};
+
+use super::{STAGED, clean_up, exchange::Exchange};
+use crate::trash::Trash;
+
+/// Holds the data directory in the process that is killed.
+const DATA_VARIABLE: &str = "KILLED_DATA_DIRECTORY";
+const SYSTEM_CALLS: &str =
+    "mkdir mkdirat rename renameat renameat2 unlink unlinkat rmdir fsync syncfs";
+const FILES: [&str; 2] = ["row", "photos/cat"];
+const SIGKILL: i32 = 9;
+
+/// The operation `first` restores a backup, and the others restore its entry.
+const JOBS: &[Job] = &[
+    Job::Stage("first"),
+    Job::Switch("first"),
+    Job::Commit("first"),
+    Job::Expect(&["backup", "original"]),
+    Job::Stage("cancelled"),
+    Job::Abort("cancelled"),
+    Job::StageLate("cancelled"),
+    Job::Expect(&["backup", "original"]),
+    Job::Stage("failed"),
+    Job::Switch("failed"),
+    Job::Undo("failed"),
+    Job::Abort("failed"),
+    Job::StageLate("failed"),
+    Job::Expect(&["backup", "original"]),
+    Job::Stage("last"),
+    Job::Switch("last"),
+    Job::Commit("last"),
+    Job::Expect(&["original", "backup"]),
+    Job::Empty,
+    Job::Expect(&["original"]),
+];
+
+#[derive(Debug, Clone, Copy)]
+enum Job {
+    Stage(&'static str),
+    StageLate(&'static str),
+    Switch(&'static str),
+    Undo(&'static str),
+    Commit(&'static str),
+    Abort(&'static str),
+    Empty,
+    /// Checks the result of [`versions`].
+    Expect(&'static [&'static str]),
+}
+
+impl Job {
+    fn run(self, layout: &Layout) -> io::Result<()> {
+        let of = |operation: &str| exchange(layout, Some(operation));
+        match self {
+            Self::Stage(operation) => stage(&of(operation))?,
+            Self::StageLate(operation) => assert!(stage(&of(operation)).is_err()),
+            Self::Switch(operation) => of(operation).staging.switch()?,
+            Self::Undo(operation) => of(operation).staging.undo()?,
+            Self::Commit(operation) => assert!(clean_up(&of(operation), true, &[])?.is_some()),
+            Self::Abort(operation) => assert!(clean_up(&of(operation), false, &[])?.is_none()),
+            Self::Empty => {
+                // This also reads every listed item, so a partly deleted one must not be listed.
+                assert_eq!(versions(layout)[0], "original");
+                for item in Trash::new(layout).items()? {
+                    item?.delete()?;
+                }
+            }
+            Self::Expect(expected) => assert_eq!(versions(layout), expected),
+        }
+        Ok(())
+    }
+}
+
+fn exchange(layout: &Layout, operation: Option<&str>) -> Exchange {
+    let existing = Some(VolumeId::from_random(1));
+    let mut part = RestorePart { name: "db".to_owned(), existing, ..RestorePart::default() };
+    if operation.is_some_and(|operation| operation != "first") {
+        part.source = RestoreSource::Trash { key: "first-0".to_owned(), holder: part.node };
+    }
+    let key = operation.map(|operation| format!("{operation}-0"));
+    let staging = Replacement::of_volume(layout, "db", key.as_deref()).unwrap();
+    Exchange { layout: layout.clone(), part, key, staging }
+}
+
+fn stage(exchange: &Exchange) -> io::Result<()> {
+    if exchange.staging.has(STAGED)? {
+        return Ok(());
+    }
+    exchange.begin(|| false)?;
+    if !matches!(exchange.part.source, RestoreSource::Trash { .. }) {
+        fill(&exchange.staging.files(), "backup");
+    }
+    exchange.staging.mark(STAGED)
+}
+
+fn fill(directory: &Path, version: &str) {
+    fs::create_dir_all(directory.join("photos")).unwrap();
+    for file in FILES {
+        fs::write(directory.join(file), version).unwrap();
+    }
+}
+
+/// The version of the live files, and then that of each listed item. All must be complete.
+fn versions(layout: &Layout) -> Vec<String> {
+    let items = Trash::new(layout).items().unwrap().into_iter().map(Result::unwrap);
+    let mut directories = vec![layout.volumes().join("db/data")];
+    directories
+        .extend(items.filter(|item| item.is_listed(false)).map(|item| item.files().unwrap()));
+    Vec::from_iter(directories.iter().map(|directory| {
+        let contents = FILES.map(|file| fs::read_to_string(directory.join(file)).unwrap());
+        assert_eq!(contents[0], contents[1]);
+        contents[0].clone()
+    }))
+}
+
+/// Runs the jobs that have not reported their success, as the leader does.
+fn resume(layout: &Layout) {
+    for (index, job) in JOBS.iter().enumerate() {
+        let report = layout.data_dir().join(format!("done-{index}"));
+        if !report.exists() {
+            job.run(layout).unwrap_or_else(|error| panic!("{job:?}: {error}"));
+            fs::write(report, "").unwrap();
+        }
+    }
+}
+
+/// Runs `work` in a new process of `test` once for each step, kills it there, and calls `recover`.
+fn kill_at_every_step(test: &str, work: fn(&Layout), recover: fn(&Layout)) {
+    let layout_in = |base: &Path| Layout::new(base.join("run"), base, "/");
+    if let Some(base) = env::var_os(DATA_VARIABLE) {
+        work(&layout_in(Path::new(&base)));
+        return;
+    }
+    let mut kills = 0;
+    for call in SYSTEM_CALLS.split(' ') {
+        for number in 1_u32.. {
+            // On a disk, each flush would wait for the writes of all other tests.
+            let base = tempfile::tempdir_in("/dev/shm").unwrap();
+            let layout = layout_in(base.path());
+            fill(&layout.volumes().join("db/data"), "original");
+            let mut strace = Command::new("strace");
+            strace.arg("-f").arg(format!("--trace=?{call}"));
+            strace.arg(format!("--inject=?{call}:signal=KILL:when={number}"));
+            strace.arg(env::current_exe().unwrap()).arg(test).env(DATA_VARIABLE, base.path());
+            let output = strace.output().expect("strace is installed");
+            println!("recovering from {call} number {number}");
+            recover(&layout);
+            if output.status.success() {
+                break;
+            }
+            assert_eq!(output.status.signal(), Some(SIGKILL), "{output:?}");
+            kills += 1;
+        }
+    }
+    assert!(kills > 20, "only {kills} steps were interrupted");
+}
+
+#[test]
+fn the_trash_survives_a_kill_at_every_step() {
+    kill_at_every_step("the_trash_survives_a_kill_at_every_step", resume, resume);
+}
+
+#[test]
+fn a_killed_local_restore_lists_only_displaced_files() {
+    let restore = |layout: &Layout| {
+        let mut exchange = exchange(layout, None);
+        stage(&exchange).unwrap();
+        let mut staged = exchange.stage_in_trash().unwrap();
+        exchange.staging = exchange.staging.with_files(staged.item.data());
+        exchange.staging.switch().unwrap();
+        staged.item.confirm_switch().unwrap();
+        clean_up(&exchange, true, &[]).unwrap();
+        assert_eq!(versions(layout), ["backup", "original"]);
+    };
+    // Nothing repeats such a restore.
+    kill_at_every_step("a_killed_local_restore_lists_only_displaced_files", restore, |layout| {
+        let found = versions(layout);
+        assert!(found == ["original"] || found == ["backup", "original"], "{found:?}");
+    });
+}
