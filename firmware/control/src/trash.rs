@@ -4,38 +4,25 @@
 //! be the reason why there is none.
 
 pub mod jobs;
+mod listing;
+mod reclaim;
 mod restore;
 mod survey;
 
 use std::sync::Arc;
 
-use bramble_api_types::trash::{TrashDeleted, TrashListing};
+use bramble_api_types::trash::TrashDeleted;
 
-pub use self::restore::restore;
 use self::{jobs::Job, survey::Survey};
+pub use self::{
+    listing::{ENTRIES_ROUTE, list, list_here},
+    reclaim::reclaim,
+    restore::restore,
+};
 use crate::{
     Control, ControlError, leader,
     peer::{Call, NodeRequest},
 };
-
-/// The route of [`list_here`] on the leader.
-pub const ENTRIES_ROUTE: &str = "/bramble/trash-entries";
-
-/// Lists the entries, from any node. A worker needs the leader to name their applications.
-pub async fn list(control: &Arc<Control>) -> TrashListing {
-    let here = async { Ok(list_here(control).await) };
-    match leader::run(control, Call::get(ENTRIES_ROUTE), here).await {
-        Ok(listing) => listing,
-        Err(_) => list_here(control).await,
-    }
-}
-
-/// [`list`] with this node's cluster state.
-pub async fn list_here(control: &Arc<Control>) -> TrashListing {
-    let Survey { entries, warnings } = Survey::with_sizes(control).await;
-    let state = control.cluster.state();
-    TrashListing { entries: entries.iter().map(|entry| entry.describe(&state)).collect(), warnings }
-}
 
 /// Deletes an entry by its ID or ID prefix, from any node.
 pub async fn delete(control: &Arc<Control>, id: &str) -> Result<TrashDeleted, ControlError> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    ClusterState, Labels, NodeId, Timestamp,
+    BackupKind, BackupName, ClusterState, Labels, NodeId, Timestamp,
     operation::{Operation, Restore, RestoreSource},
 };
 use serde::{Deserialize, Serialize};
@@ -88,6 +88,13 @@ pub fn displaced_volumes(operation: &Operation) -> impl Iterator<Item = &String>
         part.existing.is_some() && part.source != RestoreSource::Parent && part.is_copied()
     });
     parts.map(|part| &part.name)
+}
+
+/// Whether a backup is worth comparing with the files that left a volume at `displaced_at`.
+pub fn may_hold(backup: &BackupName, volume: &str, displaced_at: Timestamp) -> bool {
+    backup.kind == BackupKind::Files
+        && backup.stem == BackupName::stem_of(volume)
+        && backup.taken_at <= displaced_at
 }
 
 /// Plans the return of an entry's volumes. `state` includes the deployment of `work`.

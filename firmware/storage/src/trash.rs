@@ -9,7 +9,9 @@
 //! - An item's record is flushed before it receives files, and is deleted after them.
 //! - An item that is partly deleted is never listed or restored.
 
+mod comparison;
 mod item;
+mod layers;
 mod loan;
 mod record;
 
@@ -25,7 +27,7 @@ use bramble_durable::{if_exists, sync_directory};
 use bramble_images::Files;
 
 pub use self::record::{Place, Record};
-pub(crate) use self::{item::Item, loan::Loan};
+pub(crate) use self::{comparison::require_archived, item::Item, loan::Loan};
 use crate::{
     deletion::{Reason, delete},
     tree,

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    io,
+    io::{self, Read},
     time::{Duration, Instant},
 };
 
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     free_space::is_short,
-    trash::{Item, Place, Record, Trash},
+    trash::{Item, Place, Record, Trash, require_archived},
 };
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ impl Backups {
         .await
     }
 
-    /// Deletes an item at the owner's request. Returns a warning if its files remain.
+    /// Deletes an item before it expires. Returns a warning if its files remain.
     pub async fn delete_from_trash(&self, key: &str) -> Result<Option<String>> {
         let OpenItem { mut item, visit } = self.open_item(key).await?;
         self.on_trash("delete the entry", move |_| {
@@ -84,6 +84,29 @@ impl Backups {
                 Place::Hidden(_) | Place::Here => None,
             };
             item.delete().map(|()| warning)
+        })
+        .await
+    }
+
+    /// The IDs of the entries that take space on a nearly full disk of this node.
+    pub async fn crowding_entries(&self) -> Result<BTreeSet<String>> {
+        self.on_trash("read the trash", crowding_entries).await
+    }
+
+    /// Whether the disk of the data directory, which has the images, is nearly full.
+    pub async fn is_data_disk_short(&self) -> Result<bool> {
+        let directory = self.scratch();
+        on_thread(move || is_short(&directory).map_err(cannot("measure the free space"))).await
+    }
+
+    /// Fails unless a backup of files is intact and has everything that an item has.
+    pub async fn require_backed_up(&self, key: &str, backup: Box<dyn Read + Send>) -> Result<()> {
+        let OpenItem { mut item, visit } = self.open_item(key).await?;
+        self.on_trash("find the entry in the backup", move |_| {
+            let _visit = visit;
+            // The item is complete once its lock is free. The owner must not wait for the comparison.
+            drop(item.lock()?);
+            require_archived(&item.files()?, backup)
         })
         .await
     }
@@ -166,8 +189,7 @@ impl Backups {
     }
 }
 
-/// Asks the owner to decide about the entries on a nearly full disk.
-fn space_warning(trash: &Trash) -> io::Result<Option<String>> {
+fn crowding_entries(trash: &Trash) -> io::Result<BTreeSet<String>> {
     let mut entries = BTreeSet::new();
     for item in trash.items()?.into_iter().flatten() {
         let takes_space = !matches!(item.record.place, Place::Kept { .. });
@@ -175,7 +197,12 @@ fn space_warning(trash: &Trash) -> io::Result<Option<String>> {
             entries.insert(item.record.entry().to_owned());
         }
     }
-    let entries = Vec::from_iter(entries.into_iter().take(10)).join(", ");
+    Ok(entries)
+}
+
+/// Asks the owner to decide about the entries on a nearly full disk.
+fn space_warning(trash: &Trash) -> io::Result<Option<String>> {
+    let entries = Vec::from_iter(crowding_entries(trash)?.into_iter().take(10)).join(", ");
     Ok((!entries.is_empty()).then(|| {
         format!(
             "the trash has entries on a disk that is almost full ({entries}): check them with \

@@ -60,6 +60,7 @@ pub(super) fn start_controllers(
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
     tasks.spawn(health::layers::watch(control.images.clone(), warnings.clone()).map(Ok));
     tasks.spawn(bramble_node::usage::run(Arc::clone(control), agent.clone()).map(Ok));
+    tasks.spawn(bramble_control::trash::reclaim(Arc::clone(control)).map(Ok));
     start_reporting_controllers(daemon, agent, warnings, control, tasks);
 }
 
