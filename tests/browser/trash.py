@@ -25,6 +25,7 @@ def run(ui: Dashboard) -> None:
     for name in [ODD_NAME, "cache", "draft"]:
         ui.api("PUT", endpoint(name), b"remember")
     delete(ui, ODD_NAME)
+    expect(page.get_by_text("To undo this, restore entry")).to_be_visible()
     ui.open("#/storage")
     page.get_by_role("link", name="Trash", exact=True).click()
     link = page.get_by_role("table", name="Trash").get_by_role("link")

@@ -4,6 +4,7 @@ import { download } from '../../lib/api.js';
 import { bytes, dateTime } from '../../lib/format.js';
 import { navigate } from '../../lib/router.js';
 import { Checkbox, FormDialog, html, TextField, toast, useState } from '../../ui.js';
+import { entryOf, undoAdvice } from '../trash/undo.js';
 import { BackupPicker, RestoreDialog } from './backups.js';
 import { childOf, endpoint, linkTo, nameOf, parentOf, send } from './place.js';
 
@@ -84,7 +85,8 @@ function DeleteDialog({ place, entry, onGone, onClose }) {
   const [permanent, setPermanent] = useState(false);
   /** @type {() => Promise<void>} */
   const remove = async () => {
-    await send('DELETE', place, '', { query: { recursive, permanent } });
+    const trashed = entryOf(await send('DELETE', place, '', { query: { recursive, permanent } }));
+    if (trashed) toast(`Moved to the trash.${undoAdvice(trashed)}`);
     await onGone?.();
   };
   const subject = html`<code>${place.path}</code>${recursive && ' and everything in it'}`;

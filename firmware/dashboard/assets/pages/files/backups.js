@@ -7,6 +7,7 @@ import {
   Button, Dialog, Empty, FormDialog, html, Icon, Notice, Resource, SelectField, toast, useResource, useState,
 } from '../../ui.js';
 import { backupLocation, backupsOf, findVolume, isDumpBackup, volumeKey } from '../storage/model.js';
+import { undoAdvice } from '../trash/undo.js';
 import { isConflict, linkTo, nameOf, parentOf, send, sourceOf } from './place.js';
 
 /** @import {View} from '../../lib/types.js' */
@@ -66,15 +67,18 @@ export function RestoreDialog({ place, entry, onClose }) {
     { value: 'replace', label: 'Replace with the backup' },
     ...(isDirectory ? [{ value: 'keep', label: 'Restore only missing files' }] : []),
   ];
-  const hints = { both: `The backup is restored as ${to}.`, replace: 'The replaced files go to the trash.' };
+  const hints = {
+    both: `The backup is restored as ${to}.`,
+    replace: 'The replaced files go to the trash. Replacing an SQLite database restarts the containers that use it.',
+  };
   /** @type {() => Promise<boolean>} */
   const restore = async () => {
     const query = hasConflict ? (choice === 'both' ? { to } : { existing: choice }) : {};
     const origin = location.hash;
     try {
-      const { Restored, Warnings } = await (await send('POST', place, '/restore', { query })).json();
+      const { Restored, Trash, Warnings } = await (await send('POST', place, '/restore', { query })).json();
       const restored = isDirectory ? count(Restored, 'item') : nameOf(place);
-      toast(Restored > 0 ? `Restored ${restored}.` : 'Nothing was missing.');
+      toast(Restored > 0 ? `Restored ${restored}.${undoAdvice(Trash)}` : 'Nothing was missing.');
       for (const warning of Warnings) toast(errorText(warning), 'warning');
     } catch (error) {
       if (hasConflict || !isConflict(error)) throw error;

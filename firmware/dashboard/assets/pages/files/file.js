@@ -9,6 +9,7 @@ import {
   useState,
 } from '../../ui.js';
 import { decode, encodeLike, toBase64 } from '../stacks/encoding.js';
+import { undoAdvice } from '../trash/undo.js';
 import { describe, downloadEntry, menuOf } from './actions.js';
 import { RestoreDialog } from './backups.js';
 import { applicationsOf, Header } from './header.js';
@@ -90,12 +91,13 @@ function ConflictDialog({ place, mine, onReplace, onDiscard, onClose }) {
   <//>`;
 }
 
-/** @type {(props: {place: Place, warnings: string[]}) => View} */
-function Saved({ place, warnings }) {
+/** @type {(props: {place: Place, warnings: string[], trash?: string}) => View} */
+function Saved({ place, warnings, trash }) {
   const buttons = applicationsOf(place).map(({ name, restart }) => html`
     <${Button} small icon="rotate-cw" onClick=${restart}>Restart ${name}<//>`);
   return html`<div role="status"><${Notice} tone="good" title="Saved" actions=${buttons.length > 0 && buttons}>
     ${warnings.map(errorText).join(' ') || (buttons.length > 0 && 'It may take effect only after a restart.')}
+    ${undoAdvice(trash)}
   <//></div>`;
 }
 
@@ -104,7 +106,9 @@ export function FilePage({ place, listing: { Entry: entry, IsSingleFile }, open,
   const isSmall = entry.Kind === 'file' && entry.Size <= EDIT_LIMIT;
   const loaded = useResource(async (signal) => (isSmall ? read(place, signal) : null));
   // The first edit pins its base, so that a reload after an outage cannot hide a concurrent change.
-  const [edit, setEdit] = useState(/** @type {?{base: Content, text: string, warnings?: string[]}} */ (null));
+  const [edit, setEdit] = useState(
+    /** @type {?{base: Content, text: string, warnings?: string[], trash?: string}} */ (null),
+  );
   const base = edit?.base ?? loaded.data;
   const text = edit?.text ?? base?.text ?? '';
   const isText = base && base.encoding !== 'binary';
@@ -117,7 +121,7 @@ export function FilePage({ place, listing: { Entry: entry, IsSingleFile }, open,
     try {
       const saved = await (await send('PUT', place, '/content', { query: { version }, file: bytes.slice() })).json();
       const next = { ...base, text, bytes, version: saved.Version };
-      setEdit((latest) => ({ base: next, text: latest?.text ?? text, warnings: saved.Warnings }));
+      setEdit((latest) => ({ base: next, text: latest?.text ?? text, warnings: saved.Warnings, trash: saved.Trash }));
       reload();
     } catch (error) {
       if (!isConflict(error)) throw error;
@@ -139,7 +143,7 @@ export function FilePage({ place, listing: { Entry: entry, IsSingleFile }, open,
       <${Menu} label="Actions for ${nameOf(place)}" items=${menuOf(target, open)} />
     <//>
     ${save.error && html`<${Notice} tone="bad" title="The file was not saved">${save.error}<//>`}
-    ${edit?.warnings && !isDirty && html`<${Saved} place=${place} warnings=${edit.warnings} />`}
+    ${edit?.warnings && !isDirty && html`<${Saved} place=${place} warnings=${edit.warnings} trash=${edit.trash} />`}
     ${isText
       ? html`<${Text} path=${nameOf(place)} text=${text} onChange=${onChange} />`
       : html`<${Resource} of=${loaded}>${() => html`<${NotText} place=${place} entry=${entry} />`}<//>`}

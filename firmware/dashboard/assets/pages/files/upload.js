@@ -20,7 +20,9 @@ async function uploadOne(place, file, overwrite, transfer) {
   if (!overwrite && (await list(place, lookup).catch(() => null))) return false;
   const [path, options] = endpoint(place, '/content', { method: 'PUT', query: { overwrite } });
   try {
-    const { Warnings } = await (await upload(path, file, { ...options, ...transfer })).json();
+    const { Trash, Warnings } = await (await upload(path, file, { ...options, ...transfer })).json();
+    // Equal messages are shown once, however many files are replaced.
+    if (Trash) toast('To get a replaced file back, restore it under Storage, Trash.');
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     return true;
   } catch (error) {

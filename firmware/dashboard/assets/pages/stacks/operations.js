@@ -4,6 +4,7 @@ import { get, post, url } from '../../lib/api.js';
 import { capitalize, errorText, sentence } from '../../lib/format.js';
 import { now } from '../../lib/live.js';
 import { Ago, Button, confirm, html, Notice, signal, useEffect, useResource } from '../../ui.js';
+import { namesEntry, withoutCommand } from '../trash/undo.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -86,11 +87,12 @@ function OperationNotice({ operation }) {
     && html`<${Button} changes small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
   const running = Kind === 'update' ? updateActions(operation) : cancel;
   const action = State === 'running' ? running : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
-  const lines = [...Progress, ...Activity].map((line) => sentence(line.replace(/^warning:/, 'Warning:')));
+  const lines = [...Progress, ...Activity].map((line) => sentence(withoutCommand(line).replace(/^warning:/, 'Warning:')));
   return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>
     ${(Question || error) && html`<p>${errorText(Question || error)}</p>`}
     <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>
     ${lines.length > 0 && html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`}
+    ${Progress.some(namesEntry) && html`<p><a href="#/trash">Open the trash</a></p>`}
   <//>`;
 }
 

@@ -1,12 +1,13 @@
 // Restores volumes. The node that receives the data checks it, and switches the services of a lost volume.
 
-import { get, post, upload, url } from '../../lib/api.js';
+import { get, post, request, upload, url } from '../../lib/api.js';
 import { bytes, count, dateTime } from '../../lib/format.js';
 import { useLeaveGuard } from '../../lib/router.js';
 import {
   Button, Checkbox, confirm, FileField, FormDialog, html, Notice, SelectField, TextField, toast, useAction, useState,
 } from '../../ui.js';
 import { operationStarted } from '../stacks/operations.js';
+import { entryOf, undoAdvice } from '../trash/undo.js';
 import { UploadProgress } from './cells.js';
 import {
   backupKey, backupLocation, backupsOf, displayName, isDumpBackup, nodeOptions, requireUnchanged, usersOf, volumeKey,
@@ -30,20 +31,19 @@ const ORIGINS = [
 /** @type {(source: Source) => boolean} */
 const holdsDump = (source) => ('backup' in source ? isDumpBackup(source.backup) : source.isDump);
 
-/** @type {(name: string, source: Source, query: object, onProgress?: OnProgress) => Promise<any>} */
+/** @type {(name: string, source: Source, query: object, onProgress?: OnProgress) => Promise<Response>} */
 async function send(name, source, query, onProgress) {
   const path = url`/bramble/volumes/${name}/restore`;
   if ('backup' in source) {
     const { File: backup, Location: location, NodeID: holder } = source.backup;
-    return post(path, undefined, { query: { ...query, backup, location, holder } });
+    return request(path, { method: 'POST', query: { ...query, backup, location, holder } });
   }
   // The node takes any uncompressed input for a plain dump, and only the browser knows the file's name.
   if (source.isDump && /\.(gz|zst)$/i.test(source.file.name) && !(await isCompressed(source.file))) {
     throw new Error(`invalid dump: ${source.file.name} is not a gzip or zstd file; nothing was changed`);
   }
   const options = { method: 'POST', query: { ...query, dump: source.isDump }, onProgress };
-  const response = await upload(path, source.file, options);
-  return response.status === 204 ? null : response.json();
+  return upload(path, source.file, options);
 }
 
 /** @type {(file: File) => Promise<boolean>} */
@@ -60,11 +60,11 @@ async function isCompressed(file) {
 async function replace(volume, source, { node: chosen, onProgress }) {
   const node = chosen || (await get(url`/bramble/volumes/${volume.ID}/destination`));
   const query = { node, replaces: volume.ID, switch: true, load: true };
-  const replaced = await send(volume.Name, source, query, onProgress);
-  if (!replaced) {
+  const response = await send(volume.Name, source, query, onProgress);
+  if (response.status === 204) {
     throw new Error('that node runs an earlier release and did not switch the services: update it and restore again');
   }
-  return { isDumpPending: replaced.IsDumpPending };
+  return { isDumpPending: (await response.json()).IsDumpPending };
 }
 
 /** @type {(volumes: Volume[]) => Promise<boolean>} */
@@ -159,10 +159,12 @@ export function RestoreDialog({ volume, storage, backup = volume.LatestBackup ??
     if (first) throw new Error(`restore or discard ${first.Name} first: the service needs it to load this dump`);
     if (volume.IsAvailable) await requireUnchanged(volume);
     setShare(origin === 'file' ? 0 : 1);
-    const result = volume.IsAvailable
-      ? await send(volume.Name, source, { node: volume.NodeID, stop: true }, setShare)
-      : await replace(volume, source, { node, onProgress: setShare });
-    if (!result?.isDumpPending) return toast(`Restored ${volume.Name}`);
+    if (volume.IsAvailable) {
+      const response = await send(volume.Name, source, { node: volume.NodeID, stop: true }, setShare);
+      return toast(`Restored ${volume.Name}.${undoAdvice(entryOf(response))}`);
+    }
+    const { isDumpPending } = await replace(volume, source, { node, onProgress: setShare });
+    if (!isDumpPending) return toast(`Restored ${volume.Name}`);
     return toast('The dump is not loaded yet: restore the other volumes of its service, then a dump last', 'warning');
   };
   const fields = { volume, source, onChange: setSource };

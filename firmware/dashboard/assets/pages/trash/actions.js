@@ -5,6 +5,7 @@ import { dateTime, errorText } from '../../lib/format.js';
 import { Checkbox, confirm, FormDialog, html, toast, useState } from '../../ui.js';
 import { operationStarted } from '../stacks/operations.js';
 import { contentsOf } from './model.js';
+import { undoAdvice } from './undo.js';
 
 /** @import {View} from '../../lib/types.js' */
 /** @import {Entry} from './model.js' */
@@ -17,15 +18,21 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
   const { ID, Applications, CreatedAt, Stack, Items, Missing } = entry;
   const [isDataOnly, setDataOnly] = useState(false);
   const [isPartial, setPartial] = useState(false);
+  const [needsConsent, setNeedsConsent] = useState(false);
+  /** Only the leader can tell that a listed entry may be incomplete. @type {(error: unknown) => never} */
+  const offerPartial = (error) => {
+    if (errorText(error).includes('--partial')) setNeedsConsent(true);
+    throw error;
+  };
   /** @type {() => Promise<void>} */
   const restore = async () => {
     const body = { DataOnly: isDataOnly, Partial: isPartial };
-    const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body);
+    const { Operation, Trash, Warnings } = await post(url`/bramble/trash/${ID}/restore`, body).catch(offerPartial);
     if (Operation) {
       onStart(Operation.ID);
       operationStarted();
     } else {
-      toast(Trash ? 'Restored. The replaced data is now in the trash.' : 'Restored.');
+      toast(`Restored.${undoAdvice(Trash)}`);
     }
     for (const warning of Warnings) toast(errorText(warning), 'warning');
     await reload();
@@ -39,6 +46,8 @@ export function RestoreDialog({ entry, onStart, reload, onClose }) {
       hint="Otherwise, ${Stack} also returns to the images and settings that belong to this data." />`}
     ${Missing.length > 0 && html`<${Checkbox} label="Restore without the unreachable volumes" checked=${isPartial}
       hint="The data in ${Missing.join(', ')} may then not match the rest." onChange=${setPartial} />`}
+    ${Missing.length === 0 && needsConsent && html`<${Checkbox} label="Restore anyway (--partial)" checked=${isPartial}
+      hint="The other volumes keep their data, which may not match what is restored." onChange=${setPartial} />`}
   <//>`;
 }
 

@@ -1,7 +1,7 @@
 // Shows the plan for a stack's protection, and plans again after each choice.
 
 import { get, post, url } from '../../../lib/api.js';
-import { bytes, duration, errorText } from '../../../lib/format.js';
+import { bytes, capitalize, duration, errorText } from '../../../lib/format.js';
 import { afterTyping } from '../../../lib/hooks.js';
 import { clusterZone, initialZone, servicesOf } from '../../../lib/live.js';
 import { protection, protectionOf } from '../../../lib/protection.js';
@@ -14,7 +14,7 @@ import { protect } from './runs.js';
 
 /** @import {View} from '../../../lib/types.js' */
 /**
- * @typedef {{Name: string, Node: string, Action: string, Bytes: number, Size: number}} PlannedData
+ * @typedef {{Name: string, Node: string, Action: string, Bytes: number, Size: number, IsPartial: boolean}} PlannedData
  * @typedef {{Items: PlannedData[], SecondNode: string, ReplicationUnavailable: string, Schedule: string,
  *   Target: string, DowntimeSeconds: number, SyncSeconds: number, Ties: string[], Refusal: string}} Plan
  * @typedef {{mounts: Map<string, string>, replicate: ?boolean, schedule: ?string, target: ?string}} Choices
@@ -47,11 +47,12 @@ function requestOf({ mounts, replicate, schedule, target }) {
 }
 
 /** @type {(item: PlannedData) => string} */
-function outcomeOf({ Action, Bytes, Size }) {
+function outcomeOf({ Action, Bytes, Size, IsPartial }) {
+  const bound = IsPartial ? 'at least ' : '';
   return {
-    replicate: `${bytes(Bytes)}, replicated in ${bytes(Size)} and backed up`,
+    replicate: `${bound}${bytes(Bytes)}, replicated in ${bound}${bytes(Size)} and backed up`,
     replicated: 'already replicated, and backed up',
-    backup: `${bytes(Bytes)}, only backed up`,
+    backup: `${bound}${bytes(Bytes)}, only backed up`,
     exclude: 'lost with its node',
     cache: 'starts empty on another node',
   }[Action] ?? Action;
@@ -85,15 +86,17 @@ function Failover({ plan: { ReplicationUnavailable: reason, Ties, SecondNode } }
 function Effects({ plan, zone }) {
   const { Items, SecondNode, Schedule, Target, DowntimeSeconds, SyncSeconds, Refusal } = plan;
   const space = Items.reduce((sum, it) => sum + it.Size, 0);
+  const isPartial = Items.some((item) => item.IsPartial && item.Size > 0);
+  const estimate = isPartial ? 'at least' : 'about';
   const when = zone ? describeSchedule(Schedule, zone) : scheduleLabel(Schedule);
   const movesPaths = Items.some((it) => it.Size > 0 && it.Name.startsWith('/'));
   const beside = Items.find((it) => it.Action === 'backup' && Target === `${it.Node}/backups:`);
   return html`
     <${Facts} items=${[
       ['Second copy', SecondNode ? `On ${SecondNode}` : 'None'],
-      space > 0 && ['Space', `${bytes(space)} on each of two nodes`],
-      space > 0 && ['In sync after', `About ${duration(1000 * SyncSeconds)}`],
-      ['Downtime', DowntimeSeconds > 0 ? `One stop of about ${duration(1000 * DowntimeSeconds)}` : 'None'],
+      space > 0 && ['Space', `${isPartial ? 'At least ' : ''}${bytes(space)} on each of two nodes`],
+      space > 0 && ['In sync after', `${capitalize(estimate)} ${duration(1000 * SyncSeconds)}`],
+      ['Downtime', DowntimeSeconds > 0 ? `One stop of ${estimate} ${duration(1000 * DowntimeSeconds)}` : 'None'],
       ['Backups', Target ? `${when}, to ${Target}` : 'None'],
     ]} />
     ${movesPaths && html`<${Notice} title="Directories move into volumes">

@@ -16,7 +16,8 @@ export function CheckpointCard({ name, epoch }) {
       title: `Roll back ${name} with its data?`,
       message: html`<div class="column">
         <p>The checkpoint was taken <${Ago} time=${CreatedAt} />. The stack will lack everything written
-          to ${Volumes.join(', ')} since then. The newer files are kept separately.</p>
+          ${' '}to ${Volumes.join(', ')} since then. The newer files are kept separately,
+          ${' '}and you can undo this on the Trash page.</p>
         ${Warnings.map((text) => html`<${Notice} tone="warning">${errorText(text)}<//>`)}
       </div>`,
       action: 'Roll back',
