@@ -72,6 +72,20 @@ def cancel_restore(ui: Dashboard) -> None:
     expect_restore(ui, "album failed")
 
 
+def replace_shared_data(ui: Dashboard) -> None:
+    ui.deploy("uploader", COMPOSE.replace("{data: {}}", "{data: {external: true, name: album_data}}"))
+    write(ui, b"uploaded")
+    ui.open("#/stacks/album/backups")
+    ui.page.get_by_role("table", name="Stack backups").get_by_role("button", name="Restore").last.click()
+    expect(ui.dialog).to_contain_text("leaves album_data alone")
+    ui.dialog.get_by_label("Also replace album_data").check()
+    expect(ui.dialog).to_contain_text("album_data is used by uploader")
+    ui.confirm("Restore")
+    expect_restore(ui, "album, uploader finished")
+    expect(ui.page.get_by_role("link", name="Open the trash").first).to_be_visible()
+    assert read(ui, "album_data") == b"saved"
+
+
 def run(ui: Dashboard) -> None:
     ui.deploy("album", COMPOSE)
     write(ui, b"saved")
@@ -93,6 +107,7 @@ def run(ui: Dashboard) -> None:
     ui.confirm("Restore")
     expect_restore(ui, "album finished")
     assert read(ui, "album_data") == b"saved"
+    replace_shared_data(ui)
 
 
 if __name__ == "__main__":

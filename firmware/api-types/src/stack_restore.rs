@@ -34,3 +34,15 @@ pub struct StackRestore {
     /// The ID for the operation, so that the client can follow it if the response is lost.
     pub operation: Option<String>,
 }
+
+/// An element of the response of `POST /bramble/stacks/{name}/restore-plan`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SharedVolume {
+    /// Its name in the backup.
+    pub name: String,
+    /// Why it keeps its data unless `Replace` names it; `None` if it is restored anyway.
+    pub reason_to_keep: Option<String>,
+    /// The other applications that use it.
+    pub applications: Vec<String>,
+}

@@ -18,7 +18,7 @@ use bramble_api_types::{
         Accepted, Base, ImageUpdate, Layout, LayoutRequest, ListedStack, Revision, StackPlan,
         StackSources, StackSpec,
     },
-    stack_restore::StackRestore,
+    stack_restore::{SharedVolume, StackRestore},
 };
 use bramble_control::{
     Control, ControlError,
@@ -55,6 +55,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/stacks/{name}/export", get(export))
         .change("/bramble/stacks/{name}/rollback", post(roll_back))
         .change("/bramble/stacks/{name}/restore", post(restore))
+        .change("/bramble/stacks/{name}/restore-plan", post(preview_restore))
         .change("/bramble/stacks/{name}/stop", post(set_stopped::<true>))
         .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
         .change("/bramble/stacks/{name}/restart", post(restart))
@@ -150,6 +151,14 @@ async fn restore(
     JsonBody(request): JsonBody<StackRestore>,
 ) -> Response {
     progress(Events::of(|events| stacks::restore::start(control, name, request, events)))
+}
+
+async fn preview_restore(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<StackRestore>,
+) -> Result<Json<Vec<SharedVolume>>, ApiError> {
+    Ok(Json(stacks::restore::preview(&control, &name, &request).await?))
 }
 
 async fn spec(

@@ -17,7 +17,7 @@ use bramble_cluster::{
 
 pub use self::{
     request::{Destination, RestorePlanner, VolumeToRestore, applications},
-    shared_data::keep_shared_data,
+    shared_data::{Sharing, keep_shared_data, sharing},
 };
 
 /// The leader's next action for an operation.

@@ -154,6 +154,7 @@ fn read_only_credentials_cannot_change_stacks() {
         ("/bramble/stacks/{name}/export", Permission::Change),
         ("/bramble/stacks/{name}/rollback", Permission::Change),
         ("/bramble/stacks/{name}/restore", Permission::Change),
+        ("/bramble/stacks/{name}/restore-plan", Permission::Change),
         ("/bramble/stacks/{name}/stop", Permission::Change),
         ("/bramble/stacks/{name}/start", Permission::Change),
         ("/bramble/stacks/{name}/restart", Permission::Change),

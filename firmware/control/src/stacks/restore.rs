@@ -8,12 +8,12 @@ mod saved;
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use bramble_api_types::stack_restore::StackRestore;
+use bramble_api_types::stack_restore::{SharedVolume, StackRestore};
 use bramble_cluster::{
     ClusterState, Feature, STACK_LABEL, Service, Slot, StackDeployment, operation::Restore,
 };
 use bramble_planner::{
-    operation::{RestorePlanner, keep_shared_data},
+    operation::{RestorePlanner, keep_shared_data, sharing},
     protection::applications,
     volumes::changes::data_of,
 };
@@ -90,6 +90,28 @@ pub async fn start(
         notes,
     };
     restore::start(&control, request).await.map(drop)
+}
+
+/// The volumes of a backup that a restore leaves alone by default, or that other applications use.
+pub async fn preview(
+    control: &Arc<Control>,
+    name: &str,
+    request: &StackRestore,
+) -> Result<Vec<SharedVolume>, ControlError> {
+    if request.copy.is_some() {
+        return Ok(Vec::new());
+    }
+    let saved = Box::pin(saved::open(control, name, request)).await?.0;
+    let (_, after, _) = plan(control, name, &saved, request).await?;
+    let shared = saved.volumes.iter().filter_map(|volume| {
+        let found = sharing(&after, name, volume)?;
+        Some(SharedVolume {
+            name: volume.name.clone(),
+            reason_to_keep: found.reason_to_keep,
+            applications: Vec::from_iter(found.applications),
+        })
+    });
+    Ok(shared.collect())
 }
 
 /// The deployment of the saved definition, the state after it, and its warnings.

@@ -43,6 +43,27 @@ pub fn keep_shared_data(
     Ok(warnings)
 }
 
+/// How the restore of a volume concerns other applications.
+#[derive(Debug)]
+pub struct Sharing {
+    /// Why [`keep_shared_data`] leaves it alone unless it is named.
+    pub reason_to_keep: Option<String>,
+    /// The other applications that read or write it.
+    pub applications: BTreeSet<String>,
+}
+
+/// Describes an available volume that does not belong to `stack` alone. `state` has the restored
+/// definition.
+pub fn sharing(state: &ClusterState, stack: &str, requested: &VolumeToRestore) -> Option<Sharing> {
+    let volume = overwritten(state, requested)?;
+    let all = accesses(state, &volume.copy.name, volume.node);
+    let others = all.iter().filter(|access| !access.is_from(stack));
+    let applications = BTreeSet::from_iter(others.map(|access| access.application().to_owned()));
+    let reason_to_keep = reason_to_keep(state, stack, volume);
+    let is_shared = reason_to_keep.is_some() || !applications.is_empty();
+    is_shared.then_some(Sharing { reason_to_keep, applications })
+}
+
 /// The available volume that would get the data. The restore's plan refuses an ambiguous name.
 fn overwritten<'a>(state: &'a ClusterState, requested: &VolumeToRestore) -> Option<&'a Volume> {
     let converted = state.volume_for_path(&requested.name);

@@ -1,6 +1,6 @@
 // Backs up and restores whole stacks, on a stack's page and on the Storage page.
 
-import { get, url } from '../../lib/api.js';
+import { get, post, url } from '../../lib/api.js';
 import { bytes, dateTime, sentence } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { reloadProtection } from '../../lib/protection.js';
@@ -14,6 +14,7 @@ import { runStreamed } from '../storage/progress.js';
 import { PresetField } from '../storage/schedule.js';
 import { volumesOf } from './actions.js';
 import { operationStarted } from './operations.js';
+import { isReplaced, SharedData } from './shared-data.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -74,13 +75,20 @@ function RestoreDialog({ backup, location, onClose }) {
   const [copy, setCopy] = useState(`${stack}-copy`);
   const [progress, setProgress] = useState('');
   const [isEmpty, setEmpty] = useState(false);
+  const [chosen, setChosen] = useState(/** @type {string[]} */ ([]));
+  const source = { Backup: Name, Location: location || null };
+  /** @type {import('../../lib/hooks.js').Resource<import('./shared-data.js').SharedVolume[]>} */
+  const plan = useResource((signal) =>
+    post(url`/bramble/stacks/${stack}/restore-plan`, { ...source, Overwrite: true }, { signal }));
   const isCopy = mode === 'copy';
   const name = isCopy ? copy.trim() : stack;
   const isTaken = isCopy && (name === stack || exists(name));
   /** @type {() => Promise<void>} */
   const restore = async () => {
-    const choice = isCopy ? { As: name } : { Overwrite: true, Empty: isEmpty };
-    const body = { Backup: Name, Location: location || null, ...choice };
+    // The leader of an earlier release refuses even an empty list.
+    const named = chosen.length > 0 ? chosen : undefined;
+    const choice = isCopy ? { As: name } : { Overwrite: true, Empty: isEmpty, Replace: named };
+    const body = { ...source, ...choice };
     await runStreamed(url`/bramble/stacks/${stack}/restore`, { body }, setProgress);
     operationStarted();
     navigate(href('stacks', name));
@@ -89,9 +97,10 @@ function RestoreDialog({ backup, location, onClose }) {
     { value: 'original', label: `The original, ${stack}` },
     { value: 'copy', label: 'A copy with another name' },
   ];
-  const volumes = [...new Set(Volumes.map((volume) => volume.Name))].join(', ');
-  return html`<${FormDialog} title="Restore ${stack}" submit="Restore" danger=${!isCopy} disabled=${isTaken}
-    onSubmit=${restore} onClose=${onClose}>
+  const kept = (plan.data ?? []).filter((volume) => !isReplaced(volume, chosen)).map((volume) => volume.Name);
+  const volumes = [...new Set(Volumes.map((volume) => volume.Name))].filter((saved) => !kept.includes(saved)).join(', ');
+  return html`<${FormDialog} title="Restore ${stack}" submit="Restore" danger=${!isCopy}
+    disabled=${isTaken || (!isCopy && plan.isLoading)} onSubmit=${restore} onClose=${onClose}>
     <${SelectField} label="Restore as" value=${mode} options=${modes} onChange=${setMode} />
     ${isCopy ? html`
       <${TextField} label="Name" required value=${copy} onInput=${setCopy}
@@ -102,11 +111,13 @@ function RestoreDialog({ backup, location, onClose }) {
       <//>` : html`
       ${Volumes.some(isDumpBackup) && html`<${Checkbox} label="Load dumps into empty volumes" checked=${isEmpty}
         hint="Use this if the current database is damaged or of a newer version." onChange=${setEmpty} />`}
+      <${Resource} of=${plan}>${(shared) =>
+        html`<${SharedData} volumes=${shared} chosen=${chosen} onChange=${setChosen} />`}<//>
       <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be replaced">
         The stack ${exists(stack) ? 'restarts' : 'is deployed again'} with the settings and images of the backup.
         ${volumes && ` This replaces all data in ${volumes}.`}
-        ${volumes && ' The exception is available data that it only reads or that another application writes.'}
-        ${volumes && ' The replaced files go to the trash.'}
+        ${kept.length > 0 && ` It leaves ${kept.join(', ')} alone.`}
+        ${volumes && ' The replaced files go to the trash, where you can undo this.'}
         ${!isEmpty && Volumes.some(isDumpBackup) && ' Changes to a database that loads a dump may be lost.'}
       <//>`}
     ${progress && html`<${Progress} label=${progress} />`}

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use bramble_cluster::{STACK_LABEL, operation::Restore};
 
 use super::{Site, on, with};
-use crate::operation::{RestorePlanner, VolumeToRestore, keep_shared_data, update::Coverage};
+use crate::operation::{
+    RestorePlanner, VolumeToRestore, keep_shared_data, sharing, update::Coverage,
+};
 
 fn deploy(site: &mut Site, node: u128, stack: &str, sources: &[&str]) {
     let mut spec = on(node, with(&format!("{stack}_app"), 1, sources));
@@ -92,4 +94,16 @@ fn a_restore_names_the_applications_that_share_its_data() {
         operation.progress,
         ["warning: restoring family affects upload (writes), viewer (reads)"]
     );
+}
+
+#[test]
+fn a_preview_lists_shared_volumes_and_agrees_with_the_restore() {
+    for upload in ["family", "family:ro"] {
+        let site = pair(upload, &["own", "family"]);
+        let saved = backup(&site, &["own", "family"]);
+        assert!(sharing(&site.world.state, "viewer", &saved[0]).is_none());
+        let family = sharing(&site.world.state, "viewer", &saved[1]).unwrap();
+        assert_eq!(family.reason_to_keep.is_some(), restored(&site, &saved, &[]) == ["own"]);
+        assert_eq!(Vec::from_iter(family.applications), ["upload"]);
+    }
 }
