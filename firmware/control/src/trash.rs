@@ -19,10 +19,7 @@ pub use self::{
     reclaim::reclaim,
     restore::restore,
 };
-use crate::{
-    Control, ControlError, leader,
-    peer::{Call, NodeRequest},
-};
+use crate::{Control, ControlError, peer::NodeRequest};
 
 /// Deletes an entry by its ID or ID prefix, from any node.
 pub async fn delete(control: &Arc<Control>, id: &str) -> Result<TrashDeleted, ControlError> {
