@@ -1,5 +1,7 @@
 //! Whatever a command replaces returns from the trash, and that can be undone in turn.
 
+mod extended;
+
 use crate::{disk_volumes::LoopDisk, project::Project};
 
 const FILES: &str = "bramble volume files";
@@ -151,6 +153,31 @@ fn a_database_is_replaced_while_its_application_is_stopped_and_keeps_its_journal
     assert_eq!(state(), "/app/db\n1");
     project.run(&advice(&output));
     assert_eq!(state(), "/app/db\n2");
+}
+
+#[tier::core]
+fn a_container_that_was_stopped_for_a_change_starts_after_a_power_cut() {
+    let project = &Project::new(1);
+    // The container ignores the stop signal, so the copy waits until the power is cut.
+    project.write(
+        "app.sh",
+        "trap 'touch /app/stopping' TERM; echo run >>/app/runs\nwhile :; do sleep 0.1; done",
+    );
+    project.run("docker run -d --name app --stop-signal TERM --stop-timeout 100 -v app:/app busybox sh -c \"$(cat app.sh)\"");
+    project.await_output("docker exec app wc -l /app/runs", "1 /app/runs");
+    project
+        .run("sqlite3 other.db 'create table t as select 1' && bramble volume cp other.db app:db");
+    project.run("docker exec -d app sh -c 'exec sleep 1d </app/db'");
+    project.await_output("docker exec app sh -c 'ls -l /proc/*/fd/0'", "-> /app/db");
+    let mut copy =
+        project.command("bramble").args(["volume", "cp", "other.db", "app:db"]).spawn().unwrap();
+    project.await_output(&format!("ls {VOLUMES}/app/data"), "stopping");
+    project.lab.kill(1);
+    copy.kill().unwrap();
+    copy.wait().unwrap();
+    project.lab.start(1);
+    project.await_output("docker exec app wc -l /app/runs", "2 /app/runs");
+    project.run("docker rm -f app");
 }
 
 #[tier::wide]
