@@ -194,6 +194,10 @@ fn a_database_keeps_its_major_version_and_its_directory() {
     project.refused(&format!("{from_file} --prune"), incompatible);
     define("app", "image: 'db:old', environment: [PGDATA=/data/other]");
     project.refused(&from_file, "set PGDATA=/data/15");
+    let plan = || project.run("bramble stack deploy shop --dry-run 2>&1");
+    assert!(plan().contains("set PGDATA=/data/15"));
+    define("app", "image: 'db:major'");
+    assert!(plan().contains(incompatible));
     assert_eq!(project.run("docker service ps -q shop_app"), tasks);
 
     define("app", "image: 'db:moved', environment: [PGDATA=/data/15]");

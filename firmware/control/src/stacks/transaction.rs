@@ -15,13 +15,15 @@ use bramble_cluster::{
 use bramble_compose::deploy::is_same_tag;
 use bramble_images::Credentials;
 use bramble_planner::{health::is_failed_job, revision::closing_command};
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use hyper::StatusCode;
 
 use super::{
     data_plan,
     location::{about, rejected},
-    review, watched,
+    review,
+    updates::databases,
+    watched,
 };
 use crate::{
     Control, ControlError,
@@ -51,7 +53,10 @@ pub async fn submit(
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
         if is_check {
-            Ok(transaction.with_data_warnings(false).await.accepted)
+            let databases = transaction.database_warnings(&request.unbuilt).boxed().await;
+            let mut accepted = transaction.with_data_warnings(false).await.accepted;
+            accepted.warnings.extend(databases);
+            Ok(accepted)
         } else {
             transaction.commit().await
         }
@@ -204,6 +209,11 @@ impl<'a> Transaction<'a> {
             data_plan::warnings(self.control, &self.state, &self.deployment, is_rollback).await;
         self.accepted.warnings.extend(warnings);
         self
+    }
+
+    /// Describes the databases that may not find or open their files, unless their images are `unbuilt`.
+    async fn database_warnings(&self, unbuilt: &[String]) -> Vec<String> {
+        databases::warnings(self.control, &self.state, &self.deployment, unbuilt).await
     }
 
     /// Fails if the deployment would create a volume that it expects to find.

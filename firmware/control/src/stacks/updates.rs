@@ -1,7 +1,7 @@
 //! Finds and installs newer images for the tags that a stack uses. Runs on the leader.
 
 pub mod available;
-mod databases;
+pub(super) mod databases;
 mod entry;
 mod images;
 mod mounts;

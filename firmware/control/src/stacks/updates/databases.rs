@@ -3,6 +3,7 @@
 
 use bramble_api_types::container::write_image;
 use bramble_cluster::{ClusterState, ServiceSpec, StackDeployment, database::Server};
+use bramble_compose::deploy::is_same_tag;
 use bramble_images::ImageConfig;
 use bramble_planner::updates::databases::{Succession, successions};
 use futures_util::future::join_all;
@@ -13,14 +14,18 @@ use crate::Control;
 const VERSION_LABEL: &str = "org.opencontainers.image.version";
 
 /// Describes each database that may not find or open its files after a deployment.
-pub(super) async fn warnings(
+pub(in crate::stacks) async fn warnings(
     control: &Control,
     state: &ClusterState,
     deployment: &StackDeployment,
+    unbuilt: &[String],
 ) -> Vec<String> {
     let mut checks = Vec::new();
     for succession in successions(state, deployment) {
-        checks.push(warning(control, succession));
+        let image = &succession.new.task.container.image.name;
+        if !unbuilt.iter().any(|name| is_same_tag(name, image)) {
+            checks.push(warning(control, succession));
+        }
     }
     join_all(checks).await.into_iter().flatten().collect()
 }

@@ -101,7 +101,7 @@ impl<'a> Prepared<'a> {
         plan.mount_changes.extend(data_plan::leftovers(control, &state, deployment).boxed().await);
         if !awaits_builds(request) {
             plan.mount_changes
-                .extend(databases::warnings(control, &state, deployment).boxed().await);
+                .extend(databases::warnings(control, &state, deployment, &[]).boxed().await);
             plan.mount_changes.extend(
                 mounts::emptied(control, &state, deployment, update.plan.is_rolling).boxed().await,
             );
