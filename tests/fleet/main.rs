@@ -52,6 +52,7 @@ mod ingress;
 mod journey;
 mod lab;
 mod lan;
+mod layers;
 mod lifecycle;
 mod linux_host;
 mod local_ca;

@@ -26,6 +26,7 @@ use crate::{
     content::{Content, owning_rootfs},
     devices::{self, Devices},
     images::Images,
+    layers,
     links::linked,
     secrets_and_configs::{self, SecretsAndConfigs},
     task_tracker::tasks,
@@ -130,7 +131,11 @@ impl Jobs {
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
         let mut names = runtime.images.containers();
         names.retain(|name| name.starts_with(TASK_ROOTFS) && !live.contains(owning_rootfs(name)));
-        runtime.remove_rootfs(names).await;
+        // An earlier release has not described its layers.
+        for task in &assignment.tasks {
+            layers::describe(&runtime.images, &rootfs_name(task.id), task).await;
+        }
+        layers::remove(runtime, names).await;
         runtime.remove_unstarted(|owner| owner.task().is_some()).await;
         for task in assignment.tasks.iter().filter(|task| known.contains_key(&task.id.into())) {
             if let Err(error) = self.context.record_spec(task).await {
@@ -275,6 +280,7 @@ impl JobContext {
             self.network(&task)
         );
         let rootfs = rootfs.map_err(|error| chain(&error))?;
+        layers::describe(&self.runtime.images, &name, &task).await;
         let workload = Workload::new(task.id.into(), Owner::Task(task.id), spec, rootfs, network?);
         let node = self.map.borrow().nodes.get(&self.node.id).and_then(|node| node.ip);
         let gateway =
@@ -370,7 +376,7 @@ impl JobContext {
         let (rootfs, mut names) = (rootfs_name(id), self.runtime.images.containers());
         names.retain(|name| *name != rootfs && owning_rootfs(name) == rootfs);
         names.push(rootfs);
-        self.runtime.remove_rootfs(names).await;
+        layers::remove(&self.runtime, names).await;
     }
 
     /// Releases the network of an exited container.

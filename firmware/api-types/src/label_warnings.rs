@@ -41,6 +41,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.devices", &[Service]),
     ("bramble.directory", &[Volume]),
     ("bramble.directory-mode", &[Service, Volume]),
+    ("bramble.disposable", &[Container]),
     ("bramble.file", &[Volume]),
     ("bramble.host-ips", &[Service]),
     ("bramble.ingress", &[Service]),
@@ -113,6 +114,7 @@ fn warning(key: &str, target: LabelTarget) -> Option<String> {
     let position = match targets {
         _ if targets.contains(&target) => "",
         [Volume] => " on a volume",
+        [Container] => " on the container (`labels` in a Compose file)",
         _ => " on the service (`deploy.labels` in a Compose file)",
     };
     if key != *name {

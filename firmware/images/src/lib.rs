@@ -24,6 +24,7 @@
 //! blobs/sha256/<hex>  blobs
 //! layers/<hex>        unpacked layers, by diff ID
 //! containers/<id>/    one root file system each: image, upper, work, rootfs (mounted)
+//! retired-<number>/   the directory of a removed container whose writable layer is kept
 //! partial/<hex>       interrupted downloads, to be resumed
 //! caches/<name>/      cache mounts of builds
 //! steps/<hex>         the build cache, by step; losing an entry only costs time
@@ -87,6 +88,7 @@ mod unpack;
 mod upload;
 mod usage;
 mod workspace;
+mod writable_layer;
 mod writeback;
 
 pub use archive::archive_directory;
@@ -134,6 +136,7 @@ pub use unpack::UnpackError;
 pub use upload::{Upload, UploadError};
 pub use usage::Usage;
 pub use workspace::BuildWorkspace;
+pub use writable_layer::WritableLayer;
 
 use bramble_cluster::Digest;
 use bramble_threads::blocking;

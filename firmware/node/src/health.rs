@@ -4,6 +4,7 @@ pub mod clock;
 pub mod cluster;
 pub mod disk;
 pub mod host;
+pub mod layers;
 pub mod ports;
 pub mod power;
 pub mod subnets;

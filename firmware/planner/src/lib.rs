@@ -55,6 +55,7 @@ pub mod data;
 pub mod disks;
 pub mod health;
 pub mod ingress;
+pub mod layer;
 pub mod local_ca;
 pub mod node;
 pub mod node_changes;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bramble_api_types::{
     operation::OperationStatus,
     stack_backup::StackManifest,
-    trash::{TrashRestore, TrashRestored},
+    trash::{TrashCause, TrashRestore, TrashRestored},
 };
 use bramble_cluster::{
     ClusterState, Feature,
@@ -27,7 +27,7 @@ use crate::{
     backups::stack::definition,
     operations,
     peer::NodeRequest,
-    stacks::{stored::require_images, transaction::Transaction},
+    stacks::earlier::{Earlier, require_images},
     volumes::files::VolumeFile,
 };
 
@@ -43,6 +43,12 @@ pub async fn restore(
     let entry = survey.find(id)?;
     let state = control.cluster.state();
     let item = &entry.items[0];
+    if item.record.cause == TrashCause::Container {
+        return Err(ControlError::Conflict(format!(
+            "the files of entry {id} were in no volume: mount one at their path, download them with \
+             `bramble trash cat {id}:PATH | tar -x`, and upload them with `bramble volume cp`"
+        )));
+    }
     let key = item.record.key.clone();
     let job = match (item.record.path.clone(), state.cluster()) {
         (Some(path), _) => Job::RestoreFiles { key, file: destination(&state, item, path)? },
@@ -127,23 +133,18 @@ async fn start(
         && let Some(manifest) = changed_definition(&state, entry)?
     {
         let stack = &manifest.contents.stack;
-        require_images(control, &manifest.spec).await.map_err(|error| {
-            ControlError::Conflict(format!(
-                "cannot restore stack {stack}: {error}; pull or load that image, or {DATA_ONLY}"
-            ))
-        })?;
-        let names = volumes.iter().map(|volume| volume.name.clone()).collect();
-        let planned =
-            Transaction::plan_restore(control, stack, manifest.spec, &manifest.external, names);
-        let (deployment, warnings) = planned.boxed().await?;
-        if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
-            crate::ingress::enable(control).await?;
-        }
+        require_images(control, &manifest.spec, stack)
+            .await
+            .map_err(|error| ControlError::Conflict(format!("{error}, or {DATA_ONLY}")))?;
+        let volumes = volumes.iter().map(|volume| volume.name.clone()).collect();
+        let earlier =
+            Earlier { stack, spec: &manifest.spec, external: &manifest.external, volumes };
+        let planned = earlier.plan(control).await?;
+        planned.enable_ingress(control).await?;
         notes.push(format!("stack {stack} returns to the definition that belongs to this data"));
-        notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
-        state =
-            control.cluster.state().after_deployment(&deployment).map_err(|refusal| refusal.2)?;
-        work.deployment = Some(Box::new(deployment));
+        notes.extend(planned.warnings.iter().map(|warning| format!("warning: {warning}")));
+        state = planned.after;
+        work.deployment = Some(Box::new(planned.deployment));
     }
     let mut operation =
         plan_restore(&state, &entry.id, &volumes, work).map_err(ControlError::Conflict)?;

@@ -13,7 +13,11 @@ use super::{
     remedy::quoted,
     topic::{Scope, Topic},
 };
-use crate::{backup::protection::backup_node, why::text::cause_suffix};
+use crate::{
+    backup::protection::backup_node,
+    layer::{DISPOSABLE_LABEL, Layer, disposable_paths},
+    why::text::cause_suffix,
+};
 
 /// The engine label with a node's health warnings as JSON. [`PROBLEMS_LABEL`] has only their texts.
 pub const CONDITIONS_LABEL: &str = "board.conditions";
@@ -21,6 +25,8 @@ pub const CONDITIONS_LABEL: &str = "board.conditions";
 pub(super) const SHARED: &str = "cluster";
 /// The part of an object's name that a key includes.
 pub(super) const NAME_BYTES_MAX: usize = 300;
+/// The longest path that a remedy names.
+const PATH_BYTES_MAX: usize = 100;
 
 /// A health warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +58,13 @@ pub enum About {
     Certificate(String),
     /// A certificate has expired.
     ExpiredCertificate(String),
+    /// A service keeps data outside its mounts.
+    UnmountedData {
+        /// The service's name.
+        service: String,
+        /// The paths in its container.
+        paths: Vec<String>,
+    },
 }
 
 /// When warnings began. A new leader continues those of the previous one from this.
@@ -82,6 +95,13 @@ impl Warning {
 }
 
 impl About {
+    /// The data in a layer. A container chooses the paths, so long ones are left out.
+    pub fn unmounted_data(layer: Layer) -> Self {
+        let mut paths = layer.data;
+        paths.retain(|path| path.len() <= PATH_BYTES_MAX && !path.contains(','));
+        Self::UnmountedData { service: layer.service, paths }
+    }
+
     /// A warning about this.
     pub const fn warning(self, text: String) -> Warning {
         Warning { about: self, text }
@@ -161,6 +181,21 @@ fn current(state: &ClusterState) -> impl Iterator<Item = (&Node, Record)> {
     ready.flat_map(|node| records(node).into_iter().map(move |record| (&**node, record)))
 }
 
+/// The owner either mounts a volume at the paths, or declares that their files are not needed.
+fn mount_remedies(state: &ClusterState, name: &str, paths: &[String]) -> Vec<Remedy> {
+    let Some(service) = state.service_by_name(name) else { return Vec::new() };
+    let stack = service.spec.stack().filter(|stack| state.stacks().contains_key(*stack));
+    let mut remedies = Vec::from_iter(stack.map(|stack| Remedy::new(Action::EditStack, stack)));
+    if !paths.is_empty() {
+        let mut disposable = disposable_paths(&service.spec.task.container);
+        disposable.extend_from_slice(paths);
+        let label = format!("{DISPOSABLE_LABEL}={}", quoted(&disposable.join(",")));
+        let arguments = format!("service update --container-label-add {label} {}", quoted(name));
+        remedies.push(Remedy::inspect("Label the files as disposable", &arguments));
+    }
+    remedies
+}
+
 /// Earlier releases publish only text.
 fn records(node: &Node) -> Vec<Record> {
     let labels = &node.description.engine_labels;
@@ -184,6 +219,7 @@ impl Record {
             About::Unprotected(name) => ("backup_unprotected", name),
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
+            About::UnmountedData { service, .. } => ("unmounted_data", service),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
         }
     }
@@ -244,6 +280,12 @@ impl Record {
             (About::StackUpdate(_), _) => {
                 let remedy = show(&format!("stack updates {}", quoted(name)));
                 (stack("updates"), format!("Stack {name} was not updated"), remedy)
+            }
+            (About::UnmountedData { paths, .. }, _) => {
+                let subject = state.service_by_name(name).map(Subject::service);
+                let problem = new(subject.unwrap_or_else(|| Subject::node(node)));
+                let title = format!("Service {name} keeps data outside its mounts");
+                return Problem { title, remedies: mount_remedies(state, name, paths), ..problem };
             }
             (About::Certificate(_), _) => {
                 (certificate, format!("No new certificate for {name}"), show("ingress cert ls"))

@@ -45,9 +45,11 @@ pub(super) struct OpenItem {
 impl Backups {
     /// Lists this node's trash. With `measures`, it first counts the files of new items.
     pub async fn list_trash(&self, measures: bool) -> Result<NodeTrash> {
+        let uncollected = self.collect_layers().await.err().map(|error| error.to_string());
         self.on_trash("read the trash", move |trash| {
             let deadline = Instant::now() + LISTING_TIMEOUT;
             let mut listing = NodeTrash::default();
+            listing.errors.extend(uncollected);
             for item in trash.items()? {
                 match item {
                     Ok(mut item) if item.is_listed(trash.needs_mount(&item)) => {
@@ -117,6 +119,9 @@ impl Backups {
         let mut ages = BTreeMap::<String, Age>::new();
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
+            if let Err(error) = self.collect_layers().await {
+                tracing::warn!(%error, "failed to put a writable layer in the trash");
+            }
             let items = self.on_trash("read the trash", Trash::items).await.unwrap_or_default();
             let earlier = std::mem::take(&mut ages);
             for item in items.into_iter().flatten() {
@@ -147,6 +152,11 @@ impl Backups {
         let found = self.on_trash("read the trash", move |trash| trash.find(&wanted)).await?;
         let missing = || BackupError::NotFound(format!("this node's trash has no item {key}"));
         Ok(self.mount_item(found.ok_or_else(missing)?).await)
+    }
+
+    async fn collect_layers(&self) -> Result<()> {
+        let images = self.engine.runtime().images.clone();
+        self.on_trash("create an entry", move |trash| trash.collect_layers(&images)).await
     }
 
     /// If the mount fails, the item's files count as missing.

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use anyhow::Result;
+use bramble_planner::layer::is_transient;
 use serde_json::Value;
 
 use crate::{
@@ -14,9 +15,6 @@ use crate::{
     },
 };
 
-/// Changes below these paths are not user data.
-const TEMPORARY: [&str; 8] =
-    ["/dev", "/run", "/sbin/docker-init", "/tmp", "/var/cache", "/var/log", "/var/run", "/var/tmp"];
 /// Docker's code for a deleted path.
 const DELETED: u64 = 2;
 const PATHS_SHOWN: usize = 3;
@@ -105,10 +103,12 @@ fn writable_layer(container: &Container, changes: &Value) -> Option<String> {
         .filter_map(|it| Some((Path::new(it["Path"].as_str()?), it["Kind"] != DELETED)));
     let all = Vec::from_iter(all);
     let parents = BTreeSet::from_iter(all.iter().filter_map(|(path, _)| path.parent()));
-    let ignored =
-        Vec::from_iter(container.mounts.iter().map(|it| it.destination.as_str()).chain(TEMPORARY));
+    let ignored = Vec::from_iter(container.mounts.iter().map(|it| it.destination.as_str()));
     let written = all.iter().filter(|(path, exists)| {
-        *exists && !parents.contains(path) && !ignored.iter().any(|it| path.starts_with(it))
+        *exists
+            && !is_transient(path, false)
+            && !parents.contains(path)
+            && !ignored.iter().any(|it| path.starts_with(it))
     });
     let mut written = Vec::from_iter(written.map(|(path, _)| format!("{path:?}")));
     let more = written.len().saturating_sub(PATHS_SHOWN);

@@ -1,0 +1,33 @@
+//! Warns about data that the containers of stacks keep outside their mounts.
+
+use std::{convert::Infallible, time::Duration};
+
+use bramble_agent::layers_with_data;
+use bramble_images::ImageStore;
+use bramble_planner::problems::About;
+use tokio::time::{Instant, sleep};
+
+use super::HealthWarnings;
+
+const MIN_INTERVAL: Duration = Duration::from_secs(30);
+const MAX_INTERVAL: Duration = Duration::from_secs(3_600);
+/// A pause is this many times as long as the scan before it, which spares a slow card.
+const PAUSE_FACTOR: u32 = 200;
+/// Leaves space for the node's other warnings.
+const SERVICES_MAX: usize = 5;
+
+/// Scans the writable layers forever.
+pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> Infallible {
+    let mut pause = MIN_INTERVAL;
+    loop {
+        sleep(pause).await;
+        let started_at = Instant::now();
+        let layers = layers_with_data(&images).await;
+        pause = (started_at.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let current = layers.into_iter().take(SERVICES_MAX).map(|layer| {
+            let text = layer.warning();
+            About::unmounted_data(layer).warning(text)
+        });
+        warnings.report("layers", current.collect());
+    }
+}

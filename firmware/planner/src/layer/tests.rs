@@ -1,0 +1,62 @@
+//! Tests of the rule for data in writable layers.
+
+use std::path::Path;
+
+use bramble_cluster::{ContainerSpec, STACK_LABEL, Timestamp};
+
+use super::{BRIEF_LIFE, DISPOSABLE_LABEL, Layer, Piles, RECENT, RECENT_ENTRIES};
+
+const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
+
+/// The paths with data among small files. A pattern with `#` stands for ten of them.
+fn data(patterns: &str, disposable: &str) -> String {
+    let mut container = ContainerSpec::default();
+    container.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    container.labels.insert(DISPOSABLE_LABEL.to_owned(), disposable.to_owned());
+    let layer = Layer::new("shop_app", &container, START).unwrap();
+    let mut piles = Piles::default();
+    for pattern in patterns.split(' ') {
+        let count = if pattern.contains('#') { 10 } else { 1 };
+        for number in 0..count {
+            let name = pattern.replace('#', &number.to_string());
+            let file = Path::new(&name);
+            if !file.ancestors().any(|path| layer.ignores(path, path != file)) {
+                piles.add(file, 100);
+            }
+        }
+    }
+    piles.data().join(" ")
+}
+
+#[test]
+fn photos_uploads_and_databases_are_found_with_their_directories() {
+    assert_eq!(data("/photos/#.jpg", ""), "/photos");
+    assert_eq!(data("/app/uploads/#/original /app/settings.yml", ""), "/app/uploads");
+    assert_eq!(data("/var/lib/wiki/pages.db /var/lib/other/state", ""), "/var/lib/wiki");
+    assert_eq!(data("/notes.sqlite /wiki.js/a.JPG", ""), "/notes.sqlite /wiki.js");
+    assert_eq!(data("/usr/share/nginx/html/#.png", ""), "/usr/share/nginx/html");
+}
+
+#[test]
+fn the_files_of_an_ordinary_start_are_not_data() {
+    let files = "/tmp/#.jpg /run/# /var/cache/nginx/# /var/log/# /app/#.pid /app/out.log.# \
+        /app/__pycache__/# /root/.cache/#.db /usr/lib/# /usr/share/doc/#.pdf /var/lib/dpkg/# \
+        /app/node_modules/#/package.json /etc/ssl/# /app/#.conf /app/config.json /started-#";
+    assert_eq!(data(files, ""), "");
+}
+
+#[test]
+fn the_label_covers_only_the_paths_that_it_names() {
+    assert_eq!(data("/photos/#.jpg /photo/#.jpg /small/#.jpg", "/photo, /small/,"), "/photos");
+    assert_eq!(data("/photos/#.jpg", "/"), "");
+}
+
+#[test]
+fn a_crash_loop_does_not_fill_the_trash() {
+    let layer = Layer { created_at: START, ..Layer::default() };
+    let earlier = [START; RECENT_ENTRIES];
+    assert!(layer.is_kept(&earlier[1..], START));
+    assert!(!layer.is_kept(&earlier, START));
+    assert!(layer.is_kept(&earlier, START + BRIEF_LIFE));
+    assert!(Layer { created_at: START + RECENT, ..layer }.is_kept(&earlier, START + RECENT));
+}

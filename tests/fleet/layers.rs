@@ -1,0 +1,60 @@
+//! Data outside every mount is reported, and outlives its container.
+
+use crate::project::Project;
+
+const UPLOAD: &str = "bramble exec shop_app sh -c \
+    'mkdir -p /photos; for n in 0 1 2 3 4 5 6 7 8 9; do echo $n >/photos/$n.jpg; done'";
+const ENTRIES: &str = "bramble trash ls --format '{{.Application}}: {{.Contents}}'";
+const ENTRY: &str = "shop: container of shop_app:/photos";
+
+fn define(project: &Project, target: &str) {
+    let policy = "deploy: {update_config: {monitor: 1s}}";
+    let app = format!("image: busybox, volumes: ['photos:{target}'], {policy}");
+    let volumes = "volumes: {photos: {}}";
+    project.write("compose.yaml", &format!("services: {{app: {{{app}}}}}\n{volumes}"));
+}
+
+#[tier::core]
+fn photos_beside_a_mistyped_mount_return_from_the_trash() {
+    let project = &Project::new(1);
+    define(project, "/photo");
+    project.run("bramble stack deploy shop");
+    project.run(UPLOAD);
+    let status = project.run("bramble protection ls --format '{{.Loss}}: {{.Message}}'");
+    assert!(status.starts_with("everything: shop_app keeps files in /photos,"), "{status}");
+
+    define(project, "/photos");
+    project.run("bramble stack deploy shop");
+    project.await_output(ENTRIES, ENTRY);
+    let id = project.run("bramble trash ls -q");
+    project.refused(&format!("bramble trash restore {id}"), "bramble trash cat");
+    project.run(&format!("bramble trash cat {id}:/photos | tar -x"));
+    project.run("bramble volume cp photos/. shop_photos:");
+    let photos = project.run("bramble exec shop_app sh -c 'echo $(cat /photos/*.jpg)'");
+    assert_eq!(photos, "0 1 2 3 4 5 6 7 8 9");
+}
+
+mod extended {
+    use super::{ENTRIES, ENTRY, Project, UPLOAD, define};
+
+    #[tier::deep]
+    fn the_problem_names_the_directory_and_its_remedy_ends_it() {
+        let project = &Project::new(1);
+        define(project, "/photo");
+        project.run("bramble stack deploy shop");
+        project.run(UPLOAD);
+        project.await_output("bramble problems", "shop_app keeps files in /photos,");
+        let problems = project.run("bramble problems");
+        let remedy = problems.lines().find_map(|line| line.split("as disposable: ").nth(1));
+        project.run(remedy.expect("the problem has this remedy"));
+        project.await_output(ENTRIES, ENTRY);
+        assert_eq!(project.run("bramble trash cat $(bramble trash ls -q):photos/7.jpg"), "7");
+
+        project.await_output(&format!("{UPLOAD} && echo uploaded"), "uploaded");
+        let status = project.run("bramble protection ls");
+        assert!(!status.contains("keeps files"), "{status}");
+        project
+            .lab
+            .wait("the problem ends", || !project.run("bramble problems").contains("keeps files"));
+    }
+}
