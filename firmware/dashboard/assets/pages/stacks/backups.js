@@ -98,7 +98,8 @@ function RestoreDialog({ backup, location, onClose }) {
     { value: 'copy', label: 'A copy with another name' },
   ];
   const kept = (plan.data ?? []).filter((volume) => !isReplaced(volume, chosen)).map((volume) => volume.Name);
-  const volumes = [...new Set(Volumes.map((volume) => volume.Name))].filter((saved) => !kept.includes(saved)).join(', ');
+  const saved = new Set(Volumes.map((volume) => volume.Name));
+  const volumes = [...saved].filter((volume) => !kept.includes(volume)).join(', ');
   return html`<${FormDialog} title="Restore ${stack}" submit="Restore" danger=${!isCopy}
     disabled=${isTaken || (!isCopy && plan.isLoading)} onSubmit=${restore} onClose=${onClose}>
     <${SelectField} label="Restore as" value=${mode} options=${modes} onChange=${setMode} />

@@ -87,7 +87,8 @@ function OperationNotice({ operation }) {
     && html`<${Button} changes small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
   const running = Kind === 'update' ? updateActions(operation) : cancel;
   const action = State === 'running' ? running : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
-  const lines = [...Progress, ...Activity].map((line) => sentence(withoutCommand(line).replace(/^warning:/, 'Warning:')));
+  const lines = [...Progress, ...Activity]
+    .map((line) => sentence(withoutCommand(line).replace(/^warning:/, 'Warning:')));
   return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>
     ${(Question || error) && html`<p>${errorText(Question || error)}</p>`}
     <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>

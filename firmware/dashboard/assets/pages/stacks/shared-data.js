@@ -26,6 +26,7 @@ export function SharedData({ volumes, chosen, onChange }) {
   return html`
     ${volumes.filter((volume) => volume.ReasonToKeep).map(choice)}
     ${affected.length > 0 && html`<${Notice} tone="warning" title="Other applications get the restored data too">
-      <ul>${affected.map(({ Name, Applications }) => html`<li>${Name} is used by ${Applications.join(', ')}.</li>`)}</ul>
+      <ul>${affected.map(({ Name, Applications }) =>
+        html`<li>${Name} is used by ${Applications.join(', ')}.</li>`)}</ul>
     <//>`}`;
 }
