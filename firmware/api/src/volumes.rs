@@ -128,7 +128,9 @@ async fn remove(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (force, delete_backups) = (parameters.flag("force"), parameters.flag("delete-backups"));
-    volumes::remove(&control, &name, volumes::RemoveOptions { force, delete_backups }).await?;
+    let uses_trash = parameters.flag("trash");
+    let options = volumes::RemoveOptions { force, delete_backups, uses_trash };
+    volumes::remove(&control, &name, options).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -22,7 +22,7 @@ use bramble_cluster::{Labels, operation::DISPLACED_LABEL, plain_options, replica
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
 use bramble_planner::references::matches_volume;
-use bramble_storage::backup::Search;
+use bramble_storage::{backup::Search, trash::take_volume};
 
 use crate::{Control, ControlError, filters::Filters};
 
@@ -38,6 +38,8 @@ pub struct RemoveOptions {
     pub force: bool,
     /// The consent to delete the backups that the volume holds.
     pub delete_backups: bool,
+    /// Whether the files of a plain volume go to the trash.
+    pub uses_trash: bool,
 }
 
 /// Lists the volumes that pass the filters.
@@ -109,6 +111,13 @@ pub async fn remove(
     }
     if primary::remove(control, name).await? {
         return Ok(());
+    }
+    if options.uses_trash
+        && let Some(volume) = control.engine.volumes().find(name).await
+    {
+        let layout = control.engine.supervisor().layout().clone();
+        let taken = bramble_threads::blocking(move || take_volume(&layout, &volume)).await;
+        taken.map_err(|error| ControlError::internal(&error))?;
     }
     match delete(control, name).await {
         Ok(false) if !options.force => Err(missing(name)),

@@ -22,9 +22,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_containers::{Backing, Layout};
+use bramble_api_types::trash::TrashCause;
+use bramble_containers::{Backing, Layout, Volume};
 use bramble_durable::{if_exists, sync_directory};
 use bramble_images::Files;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub use self::record::{Place, Record};
 pub(crate) use self::{comparison::require_archived, item::Item, loan::Loan};
@@ -168,6 +170,29 @@ impl Trash {
         }
         Some(fs::read_link(home.join("data")).ok()?.parent()?.to_owned())
     }
+}
+
+/// Moves the files of an unused plain volume into a new entry, and leaves the volume empty. A volume
+/// with driver options is left alone, because its removal deletes no files.
+pub fn take_volume(layout: &Layout, volume: &Volume) -> io::Result<()> {
+    let home = layout.volumes().join(&volume.name);
+    if !volume.options.is_empty() || Backing::of(&home) != Backing::Plain {
+        return Ok(());
+    }
+    let files = home.join("data");
+    if fs::read_dir(&files)?.next().is_none() {
+        return Ok(());
+    }
+    let labels = volume.labels.clone();
+    let record = Record { labels, ..Record::single(&volume.name, TrashCause::Overwrite)? };
+    let mut item = Trash::new(layout).create(record, &home, &[])?;
+    let _lock = item.lock()?;
+    let data = item.data();
+    // With an exchange, the volume has a directory at every moment.
+    fs::create_dir(&data)?;
+    renameat_with(CWD, &files, CWD, &data, RenameFlags::EXCHANGE)?;
+    data.parent().map_or(Ok(()), sync_directory)?;
+    sync_directory(&home)
 }
 
 fn directories_in(home: &Path) -> io::Result<Vec<PathBuf>> {

@@ -5,8 +5,8 @@ use crate::{disks::Disk, project::Project};
 #[tier::deep]
 fn a_nearly_full_disk_gives_up_only_the_entries_that_a_backup_holds() {
     // The disk must outlive the lab.
-    let disk;
-    let project = Project::new(1);
+    let (disk, project);
+    project = Project::new(1);
     disk = Disk::attach(&project.lab, 1, 1_000);
     project.lab.wait_until_ready();
     project.write(

@@ -66,7 +66,7 @@ pub(super) async fn create(
         && let Err(error) = super::remove(
             control,
             name,
-            super::RemoveOptions { force: true, delete_backups: false },
+            super::RemoveOptions { force: true, delete_backups: false, uses_trash: false },
         )
         .await
     {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::initial_data::{DataVolume, SuppliedData};
+use bramble_api_types::initial_data::{DataState, DataVolume, SuppliedData};
 use bramble_images::{Files, TreeSummary};
 use bytes::Bytes;
 use flate2::CrcWriter;
@@ -123,6 +123,8 @@ impl Tree {
 /// Deletes a volume that no container uses.
 pub(in crate::command::stack) async fn remove(client: &Client, volume: &DataVolume) -> Result<()> {
     let query = Query::new().with("node", &volume.node).with_flag("force", true);
+    // An application may have written to a volume that is more than an unfinished upload.
+    let query = query.with_flag("trash", volume.state == DataState::Exists);
     client.delete(&format!("/bramble/volumes/{}", escape(&volume.volume)), &query).await
 }
 
