@@ -61,7 +61,7 @@ async fn free_space(
     if entries.is_empty() {
         return Ok(());
     }
-    let files = stored::list(control, None).boxed().await.backups;
+    let files = stored::reachable(control).boxed().await;
     while let Some(entry) = entries.pop() {
         if !backups.crowding_entries().await?.contains(&entry.id) {
             continue;
