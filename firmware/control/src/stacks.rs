@@ -5,6 +5,7 @@ mod build;
 mod data_plan;
 mod deployer;
 mod digests;
+pub(crate) mod earlier;
 pub mod initial_data;
 pub mod layout;
 mod location;

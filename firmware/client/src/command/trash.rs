@@ -4,8 +4,12 @@ mod entries;
 #[cfg(test)]
 mod tests;
 
-use anyhow::{Result, ensure};
-use bramble_api_types::trash::{TrashDeleted, TrashRestore, TrashRestored};
+use anyhow::{Context, Result, ensure};
+use bramble_api_types::{
+    operation::OperationStatus,
+    stack::ListedStack,
+    trash::{TrashDeleted, TrashRestore, TrashRestored},
+};
 use clap::{Args, Subcommand};
 use hyper::Method;
 
@@ -14,6 +18,7 @@ use super::{
     operation::Follower,
     output::{InspectFormat, ListFormat, print, print_objects, warn},
     prompt::is_confirmed,
+    stack::wait_until_running,
     undo,
     volume::{cat_trashed, list_trashed},
 };
@@ -141,7 +146,23 @@ async fn restore(
     }
     eprintln!("started operation {:.12}; it continues if this command is interrupted", follower.id);
     follower.finish().await?;
-    print(&format!("Restored {id}\n"))
+    print(&format!("Restored {id}\n"))?;
+    converge(client, &follower.id).await
+}
+
+/// Waits until the stacks of a finished operation run, except for those that are stopped.
+async fn converge(client: &Client, operation: &str) -> Result<()> {
+    let query = Query::new();
+    let status: OperationStatus =
+        client.get(&format!("/bramble/operations/{operation}"), &query).await?;
+    for stack in client.get::<Vec<ListedStack>>("/bramble/stacks", &query).await? {
+        if status.stacks.contains(&stack.name) && !stack.stopped {
+            wait_until_running(client, &stack.name, false).await.with_context(|| {
+                format!("the entry was restored, but stack {} is not running", stack.name)
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Tries every entry, even after a failure.

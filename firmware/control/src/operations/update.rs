@@ -18,7 +18,10 @@ use bramble_cluster::{
 };
 use bramble_planner::{
     data::names::resolve,
-    operation::update::{Coverage, plan_rollback},
+    operation::{
+        RestorePlanner,
+        update::{Coverage, plan_rollback},
+    },
 };
 
 use crate::{Control, ControlError, backups::stack::definition, stacks::rollback};
@@ -165,7 +168,9 @@ async fn checked_rollback(
     let mut warnings = steps::inspect(control, &operation).await?;
     rollback::require_checkpoint_images(control, &work).await?;
     warnings.extend(rollback::plan_checkpoint(control, &work).await?.1);
-    warnings.extend(sharers(&operation));
+    let planner = RestorePlanner::new(&state, None);
+    let restored = work.parts.iter().filter(|part| part.is_copied());
+    warnings.extend(restored.filter_map(|part| planner.affected(part, Some(stack))));
     Ok((operation, describe(&work, warnings)))
 }
 

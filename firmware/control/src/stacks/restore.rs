@@ -9,9 +9,7 @@ mod saved;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use bramble_api_types::stack_restore::{SharedVolume, StackRestore};
-use bramble_cluster::{
-    ClusterState, Feature, STACK_LABEL, Service, Slot, StackDeployment, operation::Restore,
-};
+use bramble_cluster::{ClusterState, Feature, STACK_LABEL, Service, Slot, operation::Restore};
 use bramble_planner::{
     operation::{RestorePlanner, keep_shared_data, sharing},
     protection::applications,
@@ -19,7 +17,7 @@ use bramble_planner::{
 };
 
 use self::saved::SavedStack;
-use super::{stored, transaction::Transaction};
+use super::earlier::{Earlier, Planned, require_images};
 use crate::{
     Control, ControlError,
     backups::offsite::Events,
@@ -48,7 +46,7 @@ pub async fn start(
     }
 
     // Refusals come before the import, which can take minutes.
-    let (_, after, _) = plan(&control, name, &saved, &request).await?;
+    let after = plan(&control, name, &saved, &request).await?.after;
     let dropped = dropped_data(&control.cluster.state(), &after, name, &saved);
     let kept = keep_shared_data(&after, name, &request.replace, &mut saved.volumes)
         .map_err(ControlError::BadRequest)?;
@@ -64,17 +62,11 @@ pub async fn start(
     saved.warnings.extend(kept.into_values());
     let imported = images.import_missing(&control, &events).await?;
     drop(images);
-    stored::require_images(&control, &saved.spec).await.map_err(|error| {
-        ControlError::Conflict(format!(
-            "cannot restore {}: {error}; pull or load that image first",
-            saved.origin
-        ))
-    })?;
+    require_images(&control, &saved.spec, &saved.origin).await?;
 
-    let (deployment, after, warnings) = plan(&control, name, &saved, &request).await?;
-    if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
-        crate::ingress::enable(&control).await?;
-    }
+    let planned = plan(&control, name, &saved, &request).await?;
+    planned.enable_ingress(&control).await?;
+    let Planned { deployment, after, warnings } = planned;
     let warnings = [unsaved_data(&after, name, &saved), dropped, saved.warnings, warnings].concat();
     let mut notes = vec![format!("using {}", saved.origin)];
     notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
@@ -102,7 +94,7 @@ pub async fn preview(
         return Ok(Vec::new());
     }
     let saved = Box::pin(saved::open(control, name, request)).await?.0;
-    let (_, after, _) = plan(control, name, &saved, request).await?;
+    let after = plan(control, name, &saved, request).await?.after;
     let shared = saved.volumes.iter().filter_map(|volume| {
         let found = sharing(&after, name, volume)?;
         Some(SharedVolume {
@@ -120,14 +112,13 @@ async fn plan(
     name: &str,
     saved: &SavedStack,
     request: &StackRestore,
-) -> Result<(StackDeployment, ClusterState, Vec<String>), ControlError> {
+) -> Result<Planned, ControlError> {
     let state = control.cluster.state();
     require_consent(&state, name, saved, request).map_err(ControlError::Conflict)?;
     let volumes = saved.volumes.iter().map(|volume| volume.name.clone()).collect();
-    let planned =
-        Transaction::plan_restore(control, name, saved.spec.clone(), &saved.external, volumes);
-    let (deployment, warnings) = Box::pin(planned).await?;
-    let after = state.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+    let earlier = Earlier { stack: name, spec: &saved.spec, external: &saved.external, volumes };
+    let planned = earlier.plan(control).await?;
+    let Planned { deployment, after, .. } = &planned;
     for (_, spec) in deployment.services.iter().filter(|(id, _)| state.service(*id).is_none()) {
         if mounts(spec).any(|mount| holds_data(mount) && source_of(mount).contains(".Service.ID")) {
             return Err(ControlError::Conflict(format!(
@@ -137,9 +128,9 @@ async fn plan(
         }
     }
     if request.copy.is_some() {
-        require_separate(&after, name).map_err(ControlError::Conflict)?;
+        require_separate(after, name).map_err(ControlError::Conflict)?;
     }
-    Ok((deployment, after, warnings))
+    Ok(planned)
 }
 
 /// An existing stack is replaced without `--overwrite` only if it is waiting for this data.

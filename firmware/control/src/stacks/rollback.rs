@@ -7,6 +7,7 @@ use bramble_cluster::{
 };
 
 use super::{
+    earlier,
     stored::{decode, find, require_images},
     transaction::Transaction,
 };
@@ -117,11 +118,7 @@ pub(crate) async fn require_checkpoint_images(
     work: &Update,
 ) -> Result<(), ControlError> {
     let spec = serde_json::from_slice(&work.change.objects).map_err(|_| unreadable())?;
-    require_images(control, &spec).await.map_err(|error| {
-        ControlError::Conflict(format!(
-            "cannot return to the checkpoint: {error}; pull or load that image first; nothing was changed"
-        ))
-    })
+    earlier::require_images(control, &spec, "the checkpoint").await
 }
 
 async fn plan_objects<'a>(

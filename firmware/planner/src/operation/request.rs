@@ -116,7 +116,8 @@ impl<'a> RestorePlanner<'a> {
             };
         }
         let stack = work.deployment.as_ref().map(|deployment| deployment.name.as_str());
-        operation.progress.extend(work.parts.iter().filter_map(|part| self.affected(part, stack)));
+        let affected = work.parts.iter().filter_map(|part| self.affected(part, stack));
+        operation.progress.extend(affected.map(|warning| format!("warning: {warning}")));
         operation.work = Work::Restore(work);
         operation.progress.extend(self.untouched(&operation));
         Ok(operation)
@@ -204,7 +205,7 @@ impl<'a> RestorePlanner<'a> {
     }
 
     /// A warning that names the applications which share a part, apart from the restored stack.
-    fn affected(&self, part: &RestorePart, stack: Option<&str>) -> Option<String> {
+    pub fn affected(&self, part: &RestorePart, stack: Option<&str>) -> Option<String> {
         let node = origin(self.state, part).map_or(part.node, |volume| volume.node);
         let mut writes = BTreeMap::<&str, bool>::new();
         for access in accesses(self.state, &part.name, node) {
@@ -216,7 +217,7 @@ impl<'a> RestorePlanner<'a> {
             format!("{name} ({})", if is_writer { "writes" } else { "reads" })
         }));
         let is_shared = if stack.is_some() { !names.is_empty() } else { names.len() > 1 };
-        is_shared.then(|| format!("warning: restoring {} affects {}", part.name, names.join(", ")))
+        is_shared.then(|| format!("restoring {} affects {}", part.name, names.join(", ")))
     }
 
     /// A warning if part of the application's data stays as it is.
