@@ -1,6 +1,9 @@
 //! `bramble stack restore`, from stack backups and off-site backups.
 
-use crate::offsite::site::{REPOSITORY, Site};
+use crate::{
+    offsite::site::{REPOSITORY, Site},
+    project::Project,
+};
 
 /// Has every kind of mount, and names that a copy must not share. It has no backup schedule,
 /// because the first scheduled backup would become the newest one in the middle of a test.
@@ -117,8 +120,62 @@ fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
     assert_eq!(read(site, "shop"), latest);
 }
 
+#[tier::core]
+fn the_backup_of_a_rejected_version_is_restored_only_by_name() {
+    let project = &Project::new(1);
+    let define = |version: u8| {
+        let app = format!(
+            "image: busybox, volumes: ['data:/data'], environment: [VERSION={version}], \
+             deploy: {{update_config: {{monitor: 1s}}, labels: ['bramble.backup.to=safe:']}}"
+        );
+        project
+            .write("compose.yaml", &format!("services: {{app: {{{app}}}}}\nvolumes: {{data: }}"));
+    };
+    let exec = |line: &str| project.run(&format!("bramble exec shop_app sh -c '{line}'"));
+    define(1);
+    project.run("bramble stack deploy shop");
+    exec("echo good >/data/row");
+    project.run("bramble stack backup shop");
+    define(2);
+    project.run("bramble stack update shop -c compose.yaml --monitor 1s");
+    exec("echo rejected >/data/row");
+    let rejected = project.run("bramble stack backup shop");
+    project.run("bramble stack rollback shop --with-data --yes");
+
+    assert_eq!(project.run("bramble volume files cat shop_data:row --latest"), "good");
+    exec("echo damaged >/data/row");
+    project.run("bramble stack restore shop --overwrite");
+    assert_eq!(exec("echo $VERSION $(cat /data/row)"), "1 good");
+    project.run(&format!("bramble stack restore shop --overwrite --backup {rejected}"));
+    assert_eq!(exec("echo $VERSION $(cat /data/row)"), "2 rejected");
+}
+
 mod extended {
-    use super::{REPOSITORY, SAVED, Site, deploy, read, remove, write};
+    use super::{Project, REPOSITORY, SAVED, Site, deploy, read, remove, write};
+
+    #[tier::deep]
+    fn a_trash_restore_fails_if_its_stack_does_not_run_and_can_still_be_undone() {
+        let project = &Project::new(1);
+        project.write(
+            "compose.yaml",
+            "services:
+  app:
+    image: busybox
+    command: sh -c 'test -e /data/broken && exit 1; exec sleep 1d'
+    volumes: ['data:/data']
+    deploy: {restart_policy: {delay: 100ms}}
+volumes: {data: {}}",
+        );
+        project.run("bramble stack deploy shop && bramble exec shop_app touch /data/good");
+        project.run("bramble stack backup shop --to safe:");
+        project.run("bramble exec shop_app touch /data/broken");
+        project.run("bramble stack restore shop --overwrite");
+        let restore = "bramble trash restore $(bramble trash ls -q)";
+        let output = project.refused(restore, "stack shop is not running");
+        let undo = output.split('`').find(|text| text.starts_with("bramble trash restore"));
+        project.run(undo.expect("the output says how to undo it"));
+        assert_eq!(project.run("bramble exec shop_app ls /data"), "good");
+    }
 
     #[tier::deep]
     fn an_offsite_backup_of_a_stack_that_started_empty_is_not_the_default() {
@@ -132,6 +189,8 @@ mod extended {
             "docker volume rm shop_data && {} && bramble offsite run",
             super::DEPLOY
         ));
+        let volume_restore = "bramble offsite restore --volume shop_data --overwrite";
+        project.refused(volume_restore, "shop_data was created again");
         let restore = "bramble stack restore shop --offsite --overwrite";
         let refusal = project.refused(restore, "shop_data was created again");
         let earlier = &refusal.split("--backup ").nth(1).unwrap()[..8];

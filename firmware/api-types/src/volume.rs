@@ -193,6 +193,10 @@ pub struct BackupFile {
     pub hostname: String,
     /// Its storage medium.
     pub medium: Medium,
+    /// Whether it has the data of a revision that was rolled back.
+    pub is_rolled_back: bool,
+    /// Whether its volume was removed or replaced.
+    pub is_orphaned: bool,
 }
 
 /// A backup that has just been stored.

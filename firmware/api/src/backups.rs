@@ -152,7 +152,7 @@ async fn list(
     parameters: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
     let only = parameters.get("location").map(location).transpose()?;
-    Ok(Json(stored::list(&control, only).await))
+    Ok(Json(backups::protection::list_backups(&control, only).await))
 }
 
 /// `GET /bramble/backups/local?targets=JSON`: this node's part of the list.

@@ -1,25 +1,25 @@
 //! Backup decisions: which volumes to back up, when, which files to delete and which to restore.
 
 mod capture;
-pub mod fresh_start;
+pub mod choice;
 pub mod offsite;
 pub mod protection;
 mod retention;
+pub mod rollbacks;
 mod rules;
 mod schedule;
 mod selection;
 
-pub use capture::{
-    Group, Method, dumped_names, groups, is_readable, label_warnings, method, redirects_errors,
-    stack_group,
-};
-pub use retention::{StackRecord, expired, expired_stack_files, next_sequence};
+pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
+pub use retention::{StackRecord, expired, expired_stack_files, next_sequence, outsized};
 pub use rules::{
     GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,
     service_rules, stack_keep, stack_targets, targets,
 };
 pub use schedule::{is_due, is_overdue, record_attempt};
 pub use selection::{Candidate, Lineage, latest, latest_of};
+
+pub use crate::data::treatment::{Method, dumped_names, method};
 
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,7 @@
 //!   repository.
 
 pub(super) mod files;
+mod history;
 pub mod jobs;
 mod manifest;
 mod restore;

@@ -19,13 +19,13 @@ use bramble_cluster::{
 };
 use bramble_planner::backup::{
     Candidate, Lineage, effective_labels, latest_of, offsite::descends_from, protection::Loss,
-    service_rules,
+    rollbacks::Rollbacks, service_rules,
 };
 use bramble_storage::backup::SourceFacts;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{local, stored};
+use super::{local, read_or_default, stored};
 use crate::{
     Control, leader,
     peer::{self, Call},
@@ -45,6 +45,7 @@ pub struct Coverage {
     offsite: BTreeMap<String, SurvivingBackup>,
     /// The volumes whose services cannot restore them from a dump.
     needs_files: BTreeSet<String>,
+    rollbacks: Rollbacks,
 }
 
 /// The backups of the cluster at one moment.
@@ -65,9 +66,25 @@ pub async fn assess(control: &Arc<Control>, volumes: &mut [ListedVolume]) {
     }
 }
 
+/// The backups on all nodes, oldest first, from any node. `only` restricts the list to one location,
+/// which no label needs to name.
+pub async fn list_backups(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupList {
+    let limit = stored::LIST_TIMEOUT;
+    let (mut list, recorded) = tokio::join!(
+        Box::pin(stored::search(control, only, limit)),
+        timeout(limit, Box::pin(read_or_default(control, COVERAGE_ROUTE, coverage))),
+    );
+    match recorded {
+        Ok(Ok(recorded)) => mark_rolled_back(&mut list, &recorded.rollbacks),
+        _ => list.warnings.push("no leader reported which backups were rolled back".to_owned()),
+    }
+    stored::distinct(list)
+}
+
 /// The leader's part of a survey.
 pub fn coverage(state: &ClusterState) -> Coverage {
     let (mut coverage, mut rules) = (Coverage::default(), BTreeMap::new());
+    coverage.rollbacks = Rollbacks::of(state);
     for (id, volume) in state.volumes().all() {
         let rules = rules.entry(volume.node).or_insert_with(|| service_rules(state, volume.node));
         let labels = effective_labels(rules, &volume.copy.name, &volume.copy.labels);
@@ -78,7 +95,11 @@ pub fn coverage(state: &ClusterState) -> Coverage {
         }
         let Some(offsite) = state.offsite() else { continue };
         let saved = offsite.report.volumes.iter().filter(|(id, _)| descends_from(volume, **id));
-        if let Some(read_at) = saved.map(|(_, read_at)| *read_at).max() {
+        let saved = saved.filter(|(id, read_at)| {
+            !coverage.rollbacks.rejects(&volume.copy.name, Some(**id), **read_at)
+        });
+        let newest = saved.map(|(_, read_at)| *read_at).max();
+        if let Some(read_at) = newest {
             let backup = SurvivingBackup {
                 kind: SurvivingBackup::OFFSITE.to_owned(),
                 name: offsite.report.history.file.clone(),
@@ -100,7 +121,7 @@ impl Protection {
     async fn survey_within(control: &Arc<Control>, limit: Duration) -> Self {
         let backups = local(control);
         let of_leader = async { Ok(coverage(&control.cluster.state())) };
-        let (stored, own, others, coverage) = tokio::join!(
+        let (mut stored, own, others, coverage) = tokio::join!(
             Box::pin(stored::search(control, None, limit)),
             timeout(limit, Box::pin(backups.source_facts())),
             peer::ask_others::<BTreeMap<String, SourceFacts>>(control, SOURCES_ROUTE),
@@ -113,6 +134,7 @@ impl Protection {
             }
         }
         let coverage = coverage.ok().and_then(Result::ok).unwrap_or_default();
+        mark_rolled_back(&mut stored, &coverage.rollbacks);
         Self { stored, sources, coverage }
     }
 
@@ -196,7 +218,20 @@ impl Protection {
     }
 }
 
+fn mark_rolled_back(list: &mut BackupList, rollbacks: &Rollbacks) {
+    for file in &mut list.backups {
+        file.is_rolled_back =
+            BackupName::parse(&file.file).is_some_and(|name| rollbacks.rejects_file(&name));
+    }
+}
+
 pub(super) fn candidate(file: &BackupFile) -> Option<Candidate> {
     let location = format!("{}/{}", file.hostname, file.location);
-    Some(Candidate { name: BackupName::parse(&file.file)?, location })
+    Some(Candidate {
+        name: BackupName::parse(&file.file)?,
+        location,
+        bytes: file.bytes,
+        is_rolled_back: file.is_rolled_back,
+        is_orphaned: file.is_orphaned,
+    })
 }

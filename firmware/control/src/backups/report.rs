@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    protection::{Protection, candidate},
+    protection::{Protection, candidate, list_backups},
     stored,
 };
 use crate::{
@@ -58,7 +58,7 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
     );
     listed.iter_mut().for_each(|volume| protection.assess(volume));
     let BackupList { mut backups, mut warnings } = match only {
-        Some(only) => stored::list(control, Some(only)).await,
+        Some(only) => list_backups(control, Some(only)).await,
         None => stored::distinct(protection.stored),
     };
     let mut nodes = BTreeMap::from([(control.cluster.node.to_string(), own)]);

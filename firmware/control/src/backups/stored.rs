@@ -26,10 +26,9 @@ use crate::{
 
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The backups on all nodes, oldest first, from any node. `only` restricts the list to one location,
-/// which no label needs to name.
-pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupList {
-    distinct(search(control, only, LIST_TIMEOUT).await)
+/// The backups that can be reached now, oldest first.
+pub(crate) async fn reachable(control: &Arc<Control>) -> Vec<BackupFile> {
+    distinct(search(control, None, LIST_TIMEOUT).await).backups
 }
 
 /// Sorts a list and merges the files that several nodes see on a share.
@@ -153,6 +152,11 @@ pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) ->
             node: control.cluster.node.to_string(),
             hostname: hostname.clone(),
             medium: medium.clone(),
+            is_rolled_back: false,
+            is_orphaned: name.volume.is_some_and(|series| {
+                let volume = owners.get(&series).and_then(|id| map.volumes.get(id));
+                volume.is_none_or(|volume| volume.is_superseded)
+            }),
         };
         match listed {
             Ok(stored) => list.backups.extend(stored.into_iter().map(describe)),

@@ -5,7 +5,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use bramble_cluster::{BackupName, VolumeId};
+use bramble_cluster::{BackupKind, BackupName, VolumeId};
+
+/// A backup that shrank by less than this has not shrunk sharply, however small it is.
+const SHRINKAGE_BYTES_MIN: u64 = 1_024;
 
 /// A stack backup, as retention sees it.
 #[derive(Debug, Clone)]
@@ -34,14 +37,36 @@ pub fn expired(stored: &[BackupName], volume: VolumeId, keep: usize) -> Vec<&Bac
     own.into_iter().skip(keep.max(1)).collect()
 }
 
+/// The backups that are more than twice as large as every later one of their volume and kind, given
+/// the size of each file. They do not expire, because they may be the last with deleted data.
+/// Together they take less than twice the space of the largest.
+pub fn outsized(sizes: &BTreeMap<String, u64>) -> BTreeSet<String> {
+    let mut names = Vec::from_iter(sizes.keys().filter_map(|file| BackupName::parse(file)));
+    names.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));
+    let mut largest = BTreeMap::new();
+    let mut found = BTreeSet::new();
+    for name in names {
+        let file = name.to_string();
+        let bytes = sizes[&file];
+        let later = largest.entry((name.volume, name.kind == BackupKind::Dump)).or_insert(bytes);
+        if bytes.saturating_sub(*later) > SHRINKAGE_BYTES_MIN.max(*later) {
+            found.insert(file);
+        }
+        *later = bytes.max(*later);
+    }
+    found
+}
+
 /// The files to delete so that a stack's newest `keep` backups remain. Manifests come first, so that
 /// an interruption breaks no backup.
 ///
 /// A backup expires only when each of its volumes is in `keep` newer ones. A stack that was deployed
-/// again on empty volumes therefore never displaces the backups of its lost data.
+/// again on empty volumes therefore never displaces the backups of its lost data. A backup with one
+/// of the `held` files stays whole.
 pub fn expired_stack_files(
     records: &[StackRecord],
     stored: &[BackupName],
+    held: &BTreeSet<String>,
     stack: &str,
     keep: usize,
 ) -> Vec<String> {
@@ -58,7 +83,7 @@ pub fn expired_stack_files(
             newer = newer.min(*count);
             *count += 1;
         }
-        if newer < keep.max(1) {
+        if newer < keep.max(1) || !record.files.is_disjoint(held) {
             kept.push(record);
         } else {
             manifests.push(record.manifest.clone());

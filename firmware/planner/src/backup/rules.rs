@@ -11,7 +11,9 @@ use bramble_cluster::{
     Service, Slot, TIME_ZONE_LABEL,
 };
 
-use super::capture::{Group, dumped_names, groups, has_data, is_covered, stack_group};
+use super::capture::{Group, groups, has_data, stack_group};
+use super::rollbacks::{ROLLED_BACK_KEY, Rollbacks};
+use crate::data::{DataMount, of_slot, treatment::dumped_names};
 
 /// The entry of a rule that names the service it comes from. Dump commands run in that service.
 pub const SERVICE_KEY: &str = "service";
@@ -42,6 +44,14 @@ pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
         return rules;
     }
     rules.values_mut().for_each(|rule| add_cluster_zone(state, rule));
+    let rollbacks = Rollbacks::of(state);
+    for volume in state.volumes().on_node(node) {
+        if let Some(at) = rollbacks.last(&volume.copy.name, Some(volume.copy.id))
+            && let Some(rule) = rules.get_mut(&volume.copy.name)
+        {
+            rule.insert(ROLLED_BACK_KEY.to_owned(), at.as_millis().to_string());
+        }
+    }
     let mut add = |group: &Group<'_>, key: &str, value: &str| {
         for volume in group.volumes.iter().filter(|volume| volume.node == node) {
             if let Some(rule) = rules.get_mut(&volume.copy.name) {
@@ -81,7 +91,8 @@ pub fn scheduled_stacks(rule: &Labels) -> impl Iterator<Item = &str> {
 /// The labels that apply to a volume. Its own override those of its service.
 pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Labels {
     let mut labels = rules.get(name).cloned().unwrap_or_default();
-    let reserved = [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY, CLUSTER_ZONE_KEY];
+    let reserved =
+        [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY, ROLLED_BACK_KEY, CLUSTER_ZONE_KEY];
     labels.extend(own.clone().into_iter().filter(|(key, _)| !reserved.contains(&key.as_str())));
     labels
 }
@@ -143,10 +154,7 @@ pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRul
             let has_dump = all.contains_key(BACKUP_COMMAND_LABEL);
             let dumped =
                 if has_dump { dumped_names(state, service, slot) } else { BTreeSet::new() };
-            let sources = state.volumes().sources(service, &service.spec.task, slot);
-            for source in
-                sources.into_iter().filter(|source| is_covered(state, service, slot, source))
-            {
+            for source in of_slot(state, service, slot).filter(DataMount::is_backed_up) {
                 let is_read_only = source.mount.is_read_only;
                 let mut labels = all.clone();
                 labels.retain(|key, _| match key.as_str() {

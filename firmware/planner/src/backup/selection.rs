@@ -14,6 +14,12 @@ pub struct Candidate {
     pub name: BackupName,
     /// Identifies its directory. Sequence numbers are comparable only within one.
     pub location: String,
+    /// Its size.
+    pub bytes: u64,
+    /// Whether it has the data of a revision that was rolled back.
+    pub is_rolled_back: bool,
+    /// Whether its volume was removed or replaced.
+    pub is_orphaned: bool,
 }
 
 /// Where a restored volume's data came from: backup file names and volume ids, most recent first.
@@ -53,7 +59,7 @@ impl Lineage {
 }
 
 /// The index of a volume's newest backup or, if it has none yet, of the one it descends from.
-/// Backups of other volumes with the same name never qualify.
+/// Backups of other volumes with the same name never qualify, nor do those that were rolled back.
 pub fn latest(stored: &[Candidate], volume: VolumeId, lineage: &Lineage) -> Option<usize> {
     newest(stored, volume).or_else(|| {
         lineage.0.iter().find_map(|origin| match BackupName::parse(origin) {
@@ -78,8 +84,8 @@ pub fn latest_of(
 
 fn newest(stored: &[Candidate], volume: VolumeId) -> Option<usize> {
     let mut by_location = BTreeMap::new();
-    for (index, Candidate { name, location }) in stored.iter().enumerate() {
-        if name.volume == Some(volume) {
+    for (index, Candidate { name, location, is_rolled_back, .. }) in stored.iter().enumerate() {
+        if name.volume == Some(volume) && !is_rolled_back {
             let rank = (name.sequence, name.taken_at, index);
             let best = by_location.entry(location).or_insert(rank);
             *best = rank.max(*best);

@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{
     BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupKind, BackupName, BackupRule, Labels,
@@ -40,7 +40,16 @@ fn name(volume: u128, sequence: u64, taken_at: Timestamp) -> BackupName {
 }
 
 fn candidates(names: &[BackupName]) -> Vec<Candidate> {
-    names.iter().map(|name| Candidate { name: name.clone(), location: String::new() }).collect()
+    names
+        .iter()
+        .map(|name| Candidate {
+            name: name.clone(),
+            location: String::new(),
+            bytes: 1,
+            is_rolled_back: false,
+            is_orphaned: false,
+        })
+        .collect()
 }
 
 proptest! {
@@ -173,7 +182,9 @@ fn stack_retention_keeps_shared_files_and_the_backups_of_lost_volumes() {
             }
         }));
     let stored = [file(1, 1), file(2, 1), file(2, 2), file(2, 3)];
-    let expired = |keep| expired_stack_files(&records, &stored, "shop", keep);
+    let expired = |keep| expired_stack_files(&records, &stored, &BTreeSet::new(), "shop", keep);
     assert_eq!(expired(1), ["m3", "m2", &file(2, 1).to_string(), "unused"]);
     assert_eq!(expired(3), [""; 0]);
+    let held = BTreeSet::from([file(2, 1).to_string()]);
+    assert_eq!(expired_stack_files(&records, &stored, &held, "shop", 1), ["m3"]);
 }

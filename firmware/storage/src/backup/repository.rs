@@ -243,6 +243,21 @@ mod tests {
     }
 
     #[test]
+    fn a_backup_outlives_much_smaller_ones_until_the_data_has_grown_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let repository = Repository::new(File::open(&directory).unwrap().into(), None);
+        let store = |bytes: u64| {
+            repository.store(name(Some(1)), 1, io::repeat(b'x').take(bytes)).unwrap();
+            Vec::from_iter(contents(directory.path()).iter().map(String::len))
+        };
+        assert_eq!(store(9_000), [9_000]);
+        assert_eq!(store(8_000), [8_000]);
+        assert_eq!(store(147), [147, 8_000]);
+        assert_eq!(store(20), [20, 8_000]);
+        assert_eq!(store(4_000), [4_000]);
+    }
+
+    #[test]
     fn a_failed_backup_deletes_only_stale_temporary_files() {
         let directory = tempfile::tempdir().unwrap();
         let repository = Repository::new(File::open(&directory).unwrap().into(), None);

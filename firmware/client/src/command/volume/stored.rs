@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, bail};
 use bramble_api_types::volume::{BackupFile, BackupList, ListedVolume};
 use bramble_cluster::{BackupName, BackupTarget, path_volume_name};
-use bramble_planner::backup::{Candidate, Lineage, latest_of};
+use bramble_planner::backup::{Candidate, Lineage, choice::choose_file, latest_of};
 use clap::Args;
 
 use super::lookup::is_id;
@@ -83,7 +83,13 @@ impl Stored {
     fn new(files: Vec<BackupFile>) -> Self {
         let parsed = files.into_iter().filter_map(|file| {
             Some((
-                Candidate { name: BackupName::parse(&file.file)?, location: location(&file) },
+                Candidate {
+                    name: BackupName::parse(&file.file)?,
+                    location: location(&file),
+                    bytes: file.bytes,
+                    is_rolled_back: file.is_rolled_back,
+                    is_orphaned: file.is_orphaned,
+                },
                 file,
             ))
         });
@@ -121,8 +127,11 @@ impl Stored {
             (None, _) => (None, Lineage::default()),
         };
         let is_own = |index: usize| volume.is_some_and(|it| it.id == self.files[index].volume_id);
-        if let Some(index) = latest_of(&self.candidates, id, &lineage, &is_own) {
-            return Ok(&self.files[index]);
+        let latest = latest_of(&self.candidates, id, &lineage, &is_own);
+        let choice = choose_file(&self.candidates, name, latest, &lineage);
+        if let Some(choice) = choice.map_err(anyhow::Error::msg)? {
+            warn(&choice.warnings);
+            return Ok(&self.files[choice.index]);
         }
         let Some(newest) = named.last() else {
             if !self.is_incomplete && volume.is_some_and(ListedVolume::is_available) {

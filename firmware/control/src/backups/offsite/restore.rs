@@ -9,7 +9,7 @@ use bramble_cluster::{
     operation::{Import, Operation, Phase, Restore, RestoreSource, Work},
 };
 use bramble_planner::{
-    backup::offsite::{Need, backups, is_imported, need, select},
+    backup::offsite::{Backup, Need, backups, is_imported, need, select},
     operation::{RestorePlanner, VolumeToRestore, applications},
 };
 use bramble_recovery::decode_state;
@@ -20,6 +20,7 @@ use bramble_storage::backup::{
 
 use super::{
     Events,
+    history::DefaultBackup,
     jobs::Remote,
     manifest::{IMAGE_FILE, Manifest, STATE_FILE},
 };
@@ -32,7 +33,9 @@ struct Reader<'a> {
     request: &'a OffsiteRequest,
     remote: Remote,
     restic: Restic,
-    id: String,
+    /// The repository's backups, newest first.
+    all: Vec<Backup>,
+    backup: Backup,
     manifest: Manifest,
     /// Whether this cluster made the backup.
     is_own: bool,
@@ -138,8 +141,9 @@ impl<'a> Reader<'a> {
         for warning in [manifest.warnings.clone(), ages.collect()].concat() {
             events.progress(format!("warning: {warning}")).await;
         }
-        let (id, is_own) = (backup.id.clone(), backup.cluster == remote.cluster);
-        Ok(Self { control, events, request, remote, restic, id, manifest, is_own })
+        let is_own = backup.cluster == remote.cluster;
+        let backup = backup.clone();
+        Ok(Self { control, events, request, remote, restic, all, backup, manifest, is_own })
     }
 
     async fn plan(self) -> Result<Vec<Operation>, ControlError> {
@@ -157,6 +161,13 @@ impl<'a> Reader<'a> {
         let state = imported.map_or_else(|| self.control.cluster.state(), Arc::new);
         let (mut planner, mut refusals) = (RestorePlanner::new(&state, node), Vec::new());
         let mut requested = self.wanted(&state).await?;
+        if request.backup.is_empty() {
+            let mut names = request.volumes.clone();
+            names.extend(requested.iter().map(|volume| volume.name.clone()));
+            let Self { restic, all, backup, manifest, .. } = &self;
+            let default = DefaultBackup { restic, all, backup, manifest };
+            Box::pin(default.require_suitable(&state, &names)).await?;
+        }
         // Earlier releases saved a dump in place of volumes that its service only read.
         requested.retain(|volume| {
             planner.check(volume, work.may_stop).map_err(|error| refusals.push(error)).is_ok()
@@ -175,7 +186,8 @@ impl<'a> Reader<'a> {
             for saved in self.manifest.images.iter().filter(|_| requires_all) {
                 self.restic.verify(&saved.snapshot).await.map_err(damaged)?;
             }
-            let import = Import { repository: work.repository, backup: self.id, requires_all };
+            let import =
+                Import { repository: work.repository, backup: self.backup.id, requires_all };
             batch.insert(0, Operation { work: Work::Import(import), ..Operation::default() });
         }
         let failed = |error| Operation {

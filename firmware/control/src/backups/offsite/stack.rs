@@ -2,15 +2,13 @@
 
 use bramble_api_types::{json::rfc3339, stack_restore::StackRestore};
 use bramble_cluster::{ClusterState, OffsiteRepository, Timestamp, Volume};
-use bramble_planner::backup::{
-    fresh_start,
-    offsite::{Backup, backups, descends_from, select},
-};
+use bramble_planner::backup::offsite::{Backup, backups, descends_from, select};
 use bramble_recovery::decode_state;
 use bramble_storage::backup::offsite::Restic;
 use tokio::io::AsyncRead;
 
 use super::{
+    history::DefaultBackup,
     jobs::Remote,
     manifest::{IMAGE_FILE, Manifest, STATE_FILE},
 };
@@ -49,12 +47,17 @@ impl OffsiteStack {
         let own = Vec::from_iter(
             all.iter().filter(|backup| backup.cluster == *cluster && backup.id.starts_with(id)),
         );
-        for (index, backup) in own.iter().enumerate() {
+        for backup in own {
             let (manifest, state) = read(&restic, backup).await?;
             if state.services_of(stack).next().is_some() {
-                let mut history = vec![contents(backup, &state, stack)];
-                history.extend(previous_contents(&restic, &own[index + 1..], stack).await);
-                fresh_start::check(&state, &history).map_err(ControlError::Conflict)?;
+                if id.is_empty() {
+                    let names = Vec::from_iter(
+                        volumes_of(&state, stack).iter().map(|volume| volume.copy.name.clone()),
+                    );
+                    let default =
+                        DefaultBackup { restic: &restic, all: &all, backup, manifest: &manifest };
+                    Box::pin(default.require_suitable(&control.cluster.state(), &names)).await?;
+                }
                 let origin =
                     format!("off-site backup {:.8} of {}", backup.id, rfc3339(backup.created_at));
                 let stack = stack.to_owned();
@@ -130,28 +133,6 @@ async fn read(restic: &Restic, backup: &Backup) -> Result<(Manifest, ClusterStat
     let manifest = Manifest::read(restic, &backup.id).await?;
     let state = decode_state(&restic.read(&manifest.state, STATE_FILE).await?)?.into_view();
     Ok((manifest, state))
-}
-
-/// The newest of `older` that has the stack. A damaged backup must not prevent the restore of another.
-async fn previous_contents(
-    restic: &Restic,
-    older: &[&Backup],
-    stack: &str,
-) -> Option<fresh_start::Contents> {
-    for backup in older {
-        if let Ok((_, state)) = read(restic, backup).await
-            && state.services_of(stack).next().is_some()
-        {
-            return Some(contents(backup, &state, stack));
-        }
-    }
-    None
-}
-
-fn contents(backup: &Backup, state: &ClusterState, stack: &str) -> fresh_start::Contents {
-    let copies = volumes_of(state, stack).into_iter().map(|volume| volume.copy.clone());
-    let volumes = copies.map(|copy| (copy.name, Some(copy.id), copy.labels)).collect();
-    fresh_start::Contents { backup: format!("{:.8}", backup.id), volumes }
 }
 
 fn volumes_of<'a>(state: &'a ClusterState, stack: &str) -> Vec<&'a Volume> {

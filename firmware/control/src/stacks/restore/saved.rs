@@ -11,7 +11,10 @@ use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, BackupName, ClusterState, Digest, NodeId,
     NodeState, OffsiteRepository,
 };
-use bramble_planner::backup::fresh_start;
+use bramble_planner::backup::{
+    choice::{Contents, Member, Origin, choose},
+    rollbacks::Rollbacks,
+};
 use tokio::io::AsyncRead;
 use tokio_util::io::StreamReader;
 
@@ -74,10 +77,15 @@ async fn open_stored(
 ) -> Result<(SavedStack, Images), ControlError> {
     let only = request.location.as_deref().map(backups::location).transpose()?;
     let list = stack::list(control, Some(name), only).await;
-    let is_wanted = |backup: &&StackBackup| {
-        request.backup.as_ref().is_none_or(|requested| *requested == backup.contents.name)
+    let state = control.cluster.state();
+    let mut history =
+        Vec::from_iter(list.backups.iter().map(|backup| volumes_in(&state, &backup.contents)));
+    let index = match &request.backup {
+        Some(named) => history.iter().position(|found| found.backup == *named),
+        // If all were rolled back, `choose` refuses the newest.
+        None => (0..history.len()).min_by_key(|index| history[*index].is_rolled_back()),
     };
-    let Some(backup) = list.backups.iter().find(is_wanted).cloned() else {
+    let Some(index) = index else {
         let which =
             request.backup.as_ref().map(|requested| format!(" {requested}")).unwrap_or_default();
         let hint = format!(
@@ -85,16 +93,15 @@ async fn open_stored(
         );
         return Err(ControlError::Missing([vec![hint], list.warnings].concat().join("; ")));
     };
+    let backup = list.backups[index].clone();
     let StackManifest { contents, spec, external, .. } =
         stack::read_manifest(control, &backup).await?;
     let origin = format!("backup {}", contents.name);
     let mut warnings = Vec::new();
     if request.backup.is_none() {
         // Only the manifest has the labels that tell a restored volume from one that started empty.
-        let mut newest_first = vec![volumes_in(&contents)];
-        newest_first.extend(list.backups.iter().skip(1).map(|older| volumes_in(&older.contents)));
-        let replaced = fresh_start::check(&control.cluster.state(), &newest_first);
-        warnings.extend(replaced.map_err(ControlError::Conflict)?);
+        history[index] = volumes_in(&state, &contents);
+        warnings.extend(choose(&history).map_err(ControlError::Conflict)?.warnings);
         // A backup that cannot be read may be newer than this one.
         warnings.extend(list.warnings);
     }
@@ -120,12 +127,18 @@ async fn open_stored(
     Ok((saved, Images::Stored(Box::new(backup))))
 }
 
-fn volumes_in(contents: &StackContents) -> fresh_start::Contents {
+fn volumes_in(state: &ClusterState, contents: &StackContents) -> Contents {
+    let rollbacks = Rollbacks::of(state);
     let volumes = contents.volumes.iter().map(|volume| {
-        let series = BackupName::parse(&volume.file).and_then(|name| name.volume);
-        (volume.name.clone(), series, volume.labels.clone())
+        let file = BackupName::parse(&volume.file);
+        Member {
+            name: volume.name.clone(),
+            id: file.as_ref().and_then(|file| file.volume),
+            origin: Origin::of(state, &volume.name, &volume.labels),
+            is_rolled_back: file.is_some_and(|file| rollbacks.rejects_file(&file)),
+        }
     });
-    fresh_start::Contents { backup: contents.name.clone(), volumes: volumes.collect() }
+    Contents { backup: contents.name.clone(), volumes: volumes.collect() }
 }
 
 async fn open_offsite(

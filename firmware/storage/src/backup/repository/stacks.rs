@@ -9,7 +9,7 @@ use std::{
 };
 
 use bramble_cluster::{BackupName, Digest};
-use bramble_planner::backup::{StackRecord, expired_stack_files};
+use bramble_planner::backup::{StackRecord, expired_stack_files, outsized};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Repository, rename_unless_taken};
@@ -124,16 +124,18 @@ impl Repository {
 
     /// Deletes a stack's backups beyond the newest `keep`.
     pub(in crate::backup) fn expire_stack(&self, stack: &str, keep: usize) -> io::Result<()> {
-        let expired = expired_stack_files(&self.stack_records()?, &self.names()?, stack, keep);
-        // A manifest must not make retention delete anything but backups in this directory.
+        let records = self.stack_records()?;
         let own = self.sizes()?;
+        let expired = expired_stack_files(&records, &self.names()?, &outsized(&own), stack, keep);
+        // A manifest must not make retention delete anything but backups in this directory.
         let mut files = expired.iter().filter(|file| own.contains_key(*file));
         files.try_for_each(|file| delete_file(&self.path(file), Reason::Expired))
     }
 
-    /// The files that stack backups need.
+    /// The files that stack backups need, and those whose successors shrank sharply.
     pub(super) fn pinned(&self) -> io::Result<BTreeSet<String>> {
-        Ok(self.stack_records()?.into_iter().flat_map(|record| record.files).collect())
+        let needed = self.stack_records()?.into_iter().flat_map(|record| record.files);
+        Ok(needed.chain(outsized(&self.sizes()?)).collect())
     }
 
     fn stack_records(&self) -> io::Result<Vec<StackRecord>> {

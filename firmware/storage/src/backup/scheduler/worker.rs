@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, RESTORED_FROM_LABEL};
 use bramble_containers::now;
-use bramble_planner::backup::{GROUP_KEY, LOCKED_KEY, is_due, record_attempt, scheduled_stacks};
+use bramble_planner::backup::{
+    GROUP_KEY, LOCKED_KEY, is_due, record_attempt, rollbacks::needs_backup, scheduled_stacks,
+};
 
 use crate::backup::{context::Backups, source::Source};
 
@@ -40,7 +42,7 @@ impl Backups {
 
     /// Whether a volume or one of its stacks needs a backup.
     pub(super) fn has_work(&self, source: &Source, rule: &BackupRule) -> bool {
-        is_due(rule, &self.history_of(source), now())
+        self.is_volume_due(source, rule)
             || scheduled_stacks(&source.labels).any(|stack| self.is_stack_due(stack, rule))
     }
 
@@ -103,7 +105,7 @@ impl Backups {
 
     async fn due(&self, names: &[String]) -> Vec<Scheduled> {
         let mut found = self.startable(names).await;
-        found.retain(|(source, rule)| is_due(rule, &self.history_of(source), now()));
+        found.retain(|(source, rule)| self.is_volume_due(source, rule));
         found
     }
 
@@ -112,6 +114,11 @@ impl Backups {
         let mut rules = self.state.saved().rules.clone();
         rules.retain(|_, labels| scheduled_stacks(labels).any(|name| name == stack));
         self.startable(&Vec::from_iter(rules.into_keys())).await
+    }
+
+    fn is_volume_due(&self, source: &Source, rule: &BackupRule) -> bool {
+        let history = self.history_of(source);
+        is_due(rule, &history, now()) || needs_backup(&source.labels, &history, now())
     }
 
     fn history_of(&self, source: &Source) -> BackupHistory {
@@ -123,7 +130,9 @@ impl Backups {
         let is_restored_bind = self.cluster.map().volumes.get(&source.id).is_some_and(|volume| {
             volume.copy.is_path() && volume.copy.labels.contains_key(RESTORED_FROM_LABEL)
         });
-        self.history_of(source).attempted_at.is_none() && !is_restored_bind
+        let history = self.history_of(source);
+        (history.attempted_at.is_none() && !is_restored_bind)
+            || needs_backup(&source.labels, &history, now())
     }
 
     fn is_failing(&self, source: &Source, rule: &BackupRule) -> bool {

@@ -1,0 +1,182 @@
+//! Chooses the backup for a restore that names none. A named backup is never judged.
+
+#[cfg(test)]
+mod tests;
+
+use bramble_cluster::{ClusterState, Labels, RESTORED_FROM_LABEL, VolumeId};
+
+use super::{
+    rollbacks::Rollbacks,
+    selection::{Candidate, Lineage},
+};
+
+/// One backup of a volume, a stack or a cluster.
+#[derive(Debug, Clone)]
+pub struct Contents {
+    /// The value of `--backup` that selects it.
+    pub backup: String,
+    /// The volumes that the restore would take from it.
+    pub volumes: Vec<Member>,
+}
+
+/// A volume in a backup.
+#[derive(Debug, Clone)]
+pub struct Member {
+    /// Its name or path.
+    pub name: String,
+    /// Its identity.
+    pub id: Option<VolumeId>,
+    /// Where its data came from.
+    pub origin: Origin,
+    /// Whether the data belongs to a revision that was rolled back.
+    pub is_rolled_back: bool,
+}
+
+/// How a volume's data relates to that of earlier volumes with its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Origin {
+    /// It continues that data.
+    Inherited,
+    /// It started empty, but has probably been filled.
+    Filled,
+    /// It may still be empty.
+    Unknown,
+}
+
+/// The backup to restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Choice {
+    /// Its index.
+    pub index: usize,
+    /// The other backups that the administrator may have meant.
+    pub warnings: Vec<String>,
+}
+
+impl Contents {
+    /// Whether any of its data was rolled back.
+    pub fn is_rolled_back(&self) -> bool {
+        self.volumes.iter().any(|volume| volume.is_rolled_back)
+    }
+}
+
+impl Origin {
+    /// The origin of a volume that was saved with these labels.
+    pub fn of(state: &ClusterState, name: &str, labels: &Labels) -> Self {
+        // An adopted disk that moves and a bind mount that is rolled back start a new series.
+        let is_inherited = labels.contains_key(RESTORED_FROM_LABEL)
+            || state.disk_at(name).is_some()
+            || Rollbacks::of(state).last(name, None).is_some();
+        if is_inherited { Self::Inherited } else { Self::Unknown }
+    }
+}
+
+/// Chooses the newest backup that was not rolled back.
+///
+/// # Errors
+/// If there is none, or if it is the first since a volume was created again. That one is automatic
+/// and probably empty, so the administrator must choose.
+pub fn choose(newest_first: &[Contents]) -> Result<Choice, String> {
+    let newest = &newest_first.first().ok_or("no backup was found")?.backup;
+    let rejection = format!("backup {newest} has the data of a version that was rolled back");
+    let mut usable = newest_first.iter().enumerate().filter(|(_, found)| !found.is_rolled_back());
+    let Some((index, chosen)) = usable.next() else {
+        return Err(format!(
+            "{rejection}: name an earlier one with --backup, or restore it anyway with --backup \
+             {newest}; nothing was changed"
+        ));
+    };
+    let mut warnings = Vec::new();
+    if index > 0 {
+        warnings.push(format!("{rejection}, so it is restored only with --backup"));
+    }
+    for (distance, (_, older)) in usable.enumerate() {
+        let Some(new) = older.volumes.iter().find_map(|old| replacement(old, chosen)) else {
+            continue;
+        };
+        let volume = &new.name;
+        let earlier = &older.backup;
+        if distance == 0 && new.origin == Origin::Unknown {
+            return Err(format!(
+                "{volume} was created again before its newest backup, which may be empty: restore \
+                 the earlier data with --backup {earlier}, or the new data with --backup {}; \
+                 nothing was changed",
+                chosen.backup
+            ));
+        }
+        warnings.push(format!(
+            "{volume} was created again: the last backup of its earlier data is {earlier}"
+        ));
+        break;
+    }
+    Ok(Choice { index, warnings })
+}
+
+/// [`choose`] for the volume `name`, whose newest usable file is at `latest`. `stored` is sorted
+/// oldest first. Returns `None` if there is nothing to judge.
+pub fn choose_file(
+    stored: &[Candidate],
+    name: &str,
+    latest: Option<usize>,
+    lineage: &Lineage,
+) -> Result<Option<Choice>, String> {
+    let contents = |file: &Candidate, origin: Origin| Contents {
+        backup: file.name.to_string(),
+        volumes: vec![Member {
+            name: name.to_owned(),
+            id: file.name.volume,
+            origin,
+            is_rolled_back: file.is_rolled_back,
+        }],
+    };
+    let named = stored.iter().filter(|file| file.name.is_named(name));
+    let own = latest.map(|index| &stored[index]);
+    let skipped = named.clone().rfind(|file| {
+        file.is_rolled_back && own.is_none_or(|own| own.name.taken_at < file.name.taken_at)
+    });
+    let mut history = Vec::from_iter(skipped.map(|file| contents(file, Origin::Unknown)));
+    if let Some(own) = own {
+        let predecessor = named.clone().rfind(|file| {
+            file.is_orphaned
+                && !file.is_rolled_back
+                && file.name.volume != own.name.volume
+                && file.name.taken_at <= own.name.taken_at
+        });
+        let is_smaller = predecessor.is_some_and(|earlier| own.bytes < earlier.bytes);
+        let origin = if *lineage != Lineage::default() {
+            Origin::Inherited
+        } else if is_smaller && is_first(stored, own) {
+            Origin::Unknown
+        } else {
+            Origin::Filled
+        };
+        history.push(contents(own, origin));
+        history.extend(predecessor.map(|file| contents(file, Origin::Unknown)));
+    }
+    if history.is_empty() {
+        return Ok(None);
+    }
+    let Choice { warnings, .. } = choose(&history)?;
+    Ok(latest.map(|index| Choice { index, warnings }))
+}
+
+/// The volume in `newer` that has taken the name of `old` without its data.
+fn replacement<'a>(old: &Member, newer: &'a Contents) -> Option<&'a Member> {
+    let mut namesakes = newer.volumes.iter().filter(|new| new.name == old.name);
+    let is_replaced =
+        namesakes.clone().all(|new| new.id != old.id && new.origin != Origin::Inherited);
+    namesakes.next().filter(|_| is_replaced)
+}
+
+/// Whether a file is from its volume's first backup, which may have stored a dump before it.
+fn is_first(stored: &[Candidate], file: &Candidate) -> bool {
+    let others = Vec::from_iter(
+        stored
+            .iter()
+            .filter(|other| other.name.volume == file.name.volume && other.name != file.name),
+    );
+    match others[..] {
+        [] => file.name.sequence == 1,
+        [dump] => file.name.sequence == 2 && dump.name.kind != file.name.kind,
+        _ => false,
+    }
+}
