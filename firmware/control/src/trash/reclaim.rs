@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     Control, ControlError,
-    backups::{local, protection::list_backups, stored},
+    backups::{local, stored},
 };
 
 const INTERVAL: Duration = Duration::from_secs(30);
