@@ -252,7 +252,8 @@ fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan 
         };
         let node = state.node(item.node).map(|node| node.description.hostname.clone());
         let (name, action, bytes) = (item.name.clone(), action.to_owned(), item.bytes);
-        let is_partial = facts.partial.contains(&(item.node, name.clone()));
+        let is_unmeasured = node.is_some() && !facts.free.contains_key(&item.node);
+        let is_partial = is_unmeasured || facts.partial.contains(&(item.node, name.clone()));
         PlannedData { name, node: node.unwrap_or_default(), action, bytes, size, is_partial }
     });
     let items = Vec::from_iter(items);

@@ -114,6 +114,23 @@ async fn a_node_that_does_not_answer_is_not_reported_as_empty() {
 }
 
 #[tokio::test]
+async fn a_list_of_backups_names_a_down_node_that_may_have_more() {
+    let world = World::new(2);
+    world.apply(vec![Command::SetNodeState {
+        id: node_id(2),
+        version: Version(0),
+        state: NodeState::Down,
+        message: String::new(),
+    }]);
+    for route in ["/bramble/backups/files", "/bramble/stack-backups"] {
+        for (location, is_named) in [("saved:", true), ("board1/saved:", false)] {
+            let list = world.node(1).get(&format!("{route}?location={location}")).await.json();
+            assert_eq!(list["Warnings"].to_string().contains("board2"), is_named, "{list}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_generated_recovery_key_is_found_in_a_file_that_windows_saved() {
     let world = World::new(1);
     let (node, path) = (world.node(1), "/bramble/cluster/recovery-key/check");

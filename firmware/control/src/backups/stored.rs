@@ -55,7 +55,7 @@ pub(super) async fn search(
     let encoded = escape_component(&serde_json::json!(requested).to_string());
     let call = Call::get(format!("/bramble/backups/local?targets={encoded}"));
     let own = list_local(control, &requested).map(Ok).boxed();
-    let ready = others(control);
+    let expected = expected_nodes(control, &requested);
     let mut answers = peer::ask_all(control, &call, own, limit).await;
     // This node comes first, so that it reads the files on a share itself.
     answers.sort_by_key(|answer| answer.node != control.cluster.node);
@@ -63,7 +63,7 @@ pub(super) async fn search(
         if let Ok(list) = answer.result {
             all.backups.extend(list.backups);
             all.warnings.extend(list.warnings);
-        } else if answer.node == control.cluster.node || ready.contains(&answer.node) {
+        } else if expected.contains(&answer.node) {
             all.warnings.push(format!("node {} did not list its backups", answer.hostname));
         }
     }
@@ -73,6 +73,19 @@ pub(super) async fn search(
         });
     }
     all
+}
+
+/// The nodes without whose answer a list of the `requested` locations is incomplete. A location that
+/// names no node can also be on one that is down. [`wanted_targets`] warns about the other locations.
+pub(super) fn expected_nodes(control: &Control, requested: &BTreeSet<String>) -> Vec<NodeId> {
+    let names_node =
+        |target: &BackupTarget| matches!(target, BackupTarget::Volume { node: Some(_), .. });
+    let mut nodes = match parse_all(requested).iter().all(names_node) {
+        true => others(control),
+        false => Vec::from_iter(control.node.network_map().nodes.keys().copied()),
+    };
+    nodes.push(control.cluster.node);
+    nodes
 }
 
 /// Whether `target` means a location on a node, by any of the node's names or by none.

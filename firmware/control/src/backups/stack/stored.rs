@@ -24,7 +24,7 @@ use crate::{
     Control, ControlError,
     backups::{
         local, location,
-        stored::{LIST_TIMEOUT, is_at, parse_all, wanted_targets},
+        stored::{LIST_TIMEOUT, expected_nodes, is_at, parse_all, wanted_targets},
     },
     cluster_backup::OwnImage,
     peer::{self, Call, NodeAnswer},
@@ -56,11 +56,11 @@ pub async fn list(
     let targets = escape_component(&serde_json::json!(requested).to_string());
     let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
     let own = list_local(control, &requested).map(Ok).boxed();
-    let ready = peer::others(control);
+    let expected = expected_nodes(control, &requested);
     let answers = peer::ask_all(control, &call, own, LIST_TIMEOUT).await;
     let mut locations = BTreeMap::<String, Views>::new();
     for NodeAnswer { node, hostname: host, result: listed } in answers {
-        if listed.is_err() && (node == control.cluster.node || ready.contains(&node)) {
+        if listed.is_err() && expected.contains(&node) {
             warnings.push(format!("node {host} did not list its backups"));
         }
         for (location, inventory) in listed.unwrap_or_default() {
