@@ -1,5 +1,7 @@
 //! The protection of applications: policies, their plans, and what the loss of a node would cost.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /bramble/protection`, and part of a [`ProtectRequest`].
@@ -107,6 +109,8 @@ pub struct ApplicationStatus {
     /// With `since_backup`, the time of that backup in whole seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup_time: Option<String>,
+    /// Every mount of its services.
+    pub mounts: Vec<MountStatus>,
 }
 
 /// One volume or bind mount of an [`ApplicationStatus`].
@@ -121,4 +125,22 @@ pub struct DataStatus {
     pub state: String,
     /// Why a policy left it plain, or why it is degraded.
     pub reason: String,
+}
+
+/// One mount of an [`ApplicationStatus`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct MountStatus {
+    /// The service's name.
+    pub service: String,
+    /// The path in the container.
+    pub target: String,
+    /// The volume's name or the bind source; empty if the mount cannot hold persistent files.
+    pub name: String,
+    /// `system`, `temporary`, `remote`, `data`, `view` or `input`.
+    pub class: String,
+    /// The host names of the nodes that are recorded to have its current files.
+    pub nodes: Vec<String>,
+    /// The other applications that mount some of its volume's files.
+    pub other_users: BTreeSet<String>,
 }

@@ -9,7 +9,7 @@ use crate::volume::SurvivingBackup;
 pub struct Survival {
     /// The service's ID.
     pub service: String,
-    /// `survives`, `needs_image`, `stops` or `loses_data`.
+    /// `survives`, `unknown`, `needs_image`, `stops` or `loses_data`.
     pub verdict: &'static str,
     /// A sentence that names the node and the cause.
     pub reason: String,

@@ -112,10 +112,7 @@ async fn data_sources(
     Path(id): Path<String>,
 ) -> Result<Json<Vec<String>>, ApiError> {
     let state = control.cluster.state();
-    let mounts = data::mounts(&lookup::service(&state, &id)?.spec);
-    Ok(Json(
-        mounts.filter(|it| data::holds_data(it)).map(|it| data::source_of(it).into()).collect(),
-    ))
+    Ok(Json(data::sources(&state, lookup::service(&state, &id)?)))
 }
 
 async fn create(

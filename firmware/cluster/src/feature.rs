@@ -71,6 +71,8 @@ pub enum Feature {
     Trash,
     /// The conflict table, as a part of `apply`.
     ConflictTable,
+    /// Bind mounts below `/usr/lib` and `/usr/src` as data.
+    InstalledData,
     /// The record that a replicated volume was claimed with an unverified copy.
     UnverifiedClaims,
 }
@@ -110,12 +112,8 @@ impl Feature {
             Self::RegistryLogins => Command::RemoveRegistryLogin(String::new()),
             Self::FirstPassword => Command::SwapAdminPassword(None, Box::default()),
             Self::Notifications => NotificationCommand::RemoveChannel(String::new()).into(),
-            Self::StatusReasons => Command::ExplainTask {
-                id: crate::TaskId::from_random(0),
-                version: Default::default(),
-                error: String::new(),
-                reason: Some(StatusReason::Unhealthy),
-            },
+            Self::StatusReasons => explained_task(),
+            Self::InstalledData => Command::Volume(VolumeCommand::TrackInstalledData),
             Self::ConflictTable => Command::ConflictTable,
             Self::UnverifiedClaims => {
                 Command::Volume(ReplicationStep::Distrust.at(VolumeId::from_random(0), 0))
@@ -191,6 +189,7 @@ impl fmt::Display for Feature {
             Self::FirstPassword => "passwords from Raspberry Pi Imager",
             Self::Notifications => "notifications",
             Self::StatusReasons => "status reasons",
+            Self::InstalledData => "data below /usr",
             Self::ConflictTable => "the conflict table",
             Self::UnverifiedClaims => "unverified claims",
             Self::NodeNames => "renaming and rejecting nodes",
@@ -241,5 +240,15 @@ impl ClusterState {
     pub fn members_lacking<'a>(&'a self, used: &SchemaUsage) -> impl Iterator<Item = &'a Node> {
         let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
         members.filter(|node| node.description.capabilities.lacks(used).is_some())
+    }
+}
+
+/// The sample of [`Feature::StatusReasons`].
+fn explained_task() -> Command {
+    Command::ExplainTask {
+        id: crate::TaskId::from_random(0),
+        version: Default::default(),
+        error: String::new(),
+        reason: Some(StatusReason::Unhealthy),
     }
 }

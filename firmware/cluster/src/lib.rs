@@ -204,6 +204,7 @@ pub use volume::{
     DIRECTORY_LABEL, Divergence, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState,
     VolumeSurvey, VolumeUser,
     catalog::Volumes,
+    class::MountClass,
     command::{MigrationStep, VolumeCommand, VolumeReport},
     input::{InputReports, InputState},
     mounted::{MountedData, OVERLAP_LABEL},

@@ -8,6 +8,7 @@
 //! the log knows about every volume that a task has written to.
 
 pub(crate) mod catalog;
+pub(crate) mod class;
 pub(crate) mod command;
 pub(crate) mod input;
 pub(crate) mod mounted;
@@ -152,6 +153,8 @@ pub struct VolumeSurvey {
     pub caches: BTreeSet<String>,
     /// The read-only bind sources that no service writes to, and which nodes have them.
     pub inputs: BTreeMap<String, InputReports>,
+    /// Whether binds below `/usr/lib` and `/usr/src` can be data. In earlier releases they cannot.
+    pub has_installed_data: bool,
 }
 
 impl Volume {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    ClusterState, Node, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Slot, Task, Volume,
-    VolumeState, Volumes,
+    ClusterState, MountClass, Node, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Slot,
+    Task, TaskSpec, Volume, VolumeState, Volumes,
 };
 
 impl ServiceSpec {
@@ -56,11 +56,16 @@ impl ClusterState {
         if self.volumes.is_tracked() {
             return self.slot_volume(service, slot).map(|volume| volume.node);
         }
-        if !service.spec.task.writes_data() {
+        // Earlier releases apply the same entries, and do not regard installed data as data.
+        let writes_data = |spec: &TaskSpec| {
+            let mut mounts = spec.container.mounts.iter();
+            mounts.any(|mount| mount.class() == MountClass::Data && !mount.binds_installed_data())
+        };
+        if !writes_data(&service.spec.task) {
             return None;
         }
         service.volume_node(slot).or_else(|| {
-            let tasks = self.tasks_in(service.id, slot).filter(|task| task.spec.writes_data());
+            let tasks = self.tasks_in(service.id, slot).filter(|task| writes_data(&task.spec));
             let ran = tasks.filter(|it| it.started_at.is_some() || it.status.exit_code.is_some());
             ran.max_by_key(|task| task.created)?.node
         })

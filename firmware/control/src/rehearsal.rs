@@ -14,6 +14,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{ClusterState, NodeId, Role, VolumeId, counted};
 use bramble_planner::backup::protection::Loss;
+use bramble_planner::data::loss::{Cause, Risk};
 use bramble_planner::rehearsal::{
     Rehearsal as Rehearsed, VolumeOutcome, rehearse,
     survival::{self, Verdict},
@@ -25,6 +26,7 @@ use crate::{
     Control, ControlError,
     backups::protection::Protection,
     leader, lookup,
+    protection::untracked,
     volumes::{listing, status},
 };
 
@@ -55,8 +57,11 @@ pub async fn simulate(control: &Arc<Control>, names: &[String]) -> Result<Rehear
         rehearse(&copy, &voters, leader, now, &without)
     });
     let volumes = join_all(lost.iter().map(|node| listing::of_node(control, *node)));
-    let (rehearsed, volumes, statuses) = tokio::join!(rehearsed, volumes, status::list(control));
-    let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
+    let files = untracked::locate(control, untracked::paths(&state));
+    let (rehearsed, volumes, statuses, files) =
+        tokio::join!(rehearsed, volumes, status::list(control), files);
+    let mut rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
+    rehearsed.add_lost_paths(&state, &files, &lost);
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
     let mut rehearsal = describe(&state, &lost, rehearsed, volumes.clone(), &statuses);
     add_backups(control, &lost, volumes, &mut rehearsal.volumes).await;
@@ -68,6 +73,27 @@ pub async fn simulate(control: &Arc<Control>, names: &[String]) -> Result<Rehear
 
 /// Reports whether each service would survive the loss of any one node.
 pub async fn survival(control: &Control) -> Result<Vec<Survival>, ControlError> {
+    let mut all = verdicts(control).await?;
+    let state = control.cluster.state();
+    let paths = untracked::paths(&state);
+    let files = Box::pin(untracked::survey(control, paths)).await;
+    for service in state.services().values() {
+        let Some(Risk { cause, text }) = files.risk(&state, service) else { continue };
+        let id = service.id.to_string();
+        let Some(found) = all.iter_mut().find(|found| found.service == id) else { continue };
+        found.verdict = match (cause, found.verdict) {
+            (Cause::Unknown, "survives") => "unknown",
+            (Cause::Input, "survives" | "needs_image") => "stops",
+            (Cause::Temporary, "survives" | "needs_image") => "loses_data",
+            _ => continue,
+        };
+        found.reason += &format!(" However, {text}.");
+    }
+    Ok(all)
+}
+
+/// The part of [`survival()`] that follows from the cluster state alone.
+pub(crate) async fn verdicts(control: &Control) -> Result<Vec<Survival>, ControlError> {
     leader::require_quorum(control)?;
     let permit = SIMULATIONS.acquire().await.map_err(|error| ControlError::internal(&error))?;
     let (state, now) = (control.cluster.state(), (control.cluster.now)());

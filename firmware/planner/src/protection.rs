@@ -9,7 +9,7 @@ use bramble_cluster::{
     ProtectionCommand, Service, Timestamp, Volume, path_volume_name,
 };
 
-use crate::{draft::Draft, timing::REBUILD_AFTER};
+use crate::{data::of_volume, draft::Draft, timing::REBUILD_AFTER};
 
 /// The volume that holds the backups on a chosen node.
 const TARGET_VOLUME: &str = "backups";
@@ -48,7 +48,7 @@ pub fn applications(state: &ClusterState) -> BTreeMap<&str, Vec<&Volume>> {
     for volume in
         state.volumes().all().values().filter(|it| !it.copy.is_shared && !it.is_superseded)
     {
-        let users = state.services_using(volume).into_iter();
+        let users = of_volume(state, volume).map(|data| data.service);
         for application in BTreeSet::from_iter(users.map(|user| user.spec.application())) {
             all.entry(application).or_default().push(&**volume);
         }

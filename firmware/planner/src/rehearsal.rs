@@ -16,9 +16,10 @@ use bramble_cluster::{
 pub use self::replicated::VolumeOutcome;
 use self::sandbox::Sandbox;
 use crate::{
+    data::{loss::Files, of_volume},
     prefetch::{has_source_for, sources},
     scheduler::filter::inputs::absent_input,
-    volumes::{data_name, inputs},
+    volumes::data_name,
 };
 
 /// The simulated outcome of losing some nodes.
@@ -108,6 +109,7 @@ pub fn rehearse(
         volumes: lost_volumes(state, lost),
         ..Rehearsal::default()
     };
+    rehearsal.add_lost_paths(state, &Files::recorded(state), lost);
     let leader =
         if survivors.contains(&leader) { Some(leader) } else { survivors.first().copied() };
     let Some(leader) = leader.filter(|_| rehearsal.has_quorum) else {
@@ -130,6 +132,20 @@ pub fn rehearse(
 }
 
 impl Rehearsal {
+    /// Adds the read-only bind sources that only the lost nodes have.
+    pub fn add_lost_paths(&mut self, state: &ClusterState, files: &Files, lost: &BTreeSet<NodeId>) {
+        for service in state.services().values() {
+            for name in files.lost_paths(state, service, lost) {
+                for node in files.holders(&name) {
+                    let service = service.spec.name.clone();
+                    self.volumes.push(LostVolume { node, name: name.clone(), service });
+                }
+            }
+        }
+        self.volumes.sort();
+        self.volumes.dedup();
+    }
+
     /// Records the outcome of each previously running task.
     fn compare(&mut self, before: &ClusterState, after: &ClusterState, lost: &BTreeSet<NodeId>) {
         let (newest, claims) = (claims(before), claims(after));
@@ -232,10 +248,10 @@ fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume
     for volume in
         on_lost.filter(|volume| volume.replication.as_ref().is_none_or(|it| !it.is_imported()))
     {
-        volumes.extend(state.services_using(volume).iter().map(|service| LostVolume {
+        volumes.extend(of_volume(state, volume).map(|data| LostVolume {
             node: volume.node,
             name: volume.copy.name.clone(),
-            service: service.spec.name.clone(),
+            service: data.service.spec.name.clone(),
         }));
     }
     for service in state.services().values().filter(|_| !state.volumes().is_tracked()) {
@@ -248,13 +264,6 @@ fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume
                 name: name.to_owned(),
                 service: service.spec.name.clone(),
             }));
-        }
-    }
-    for service in state.services().values() {
-        for &node in lost {
-            for name in inputs::lost_with(state, service, node, lost) {
-                volumes.insert(LostVolume { node, name, service: service.spec.name.clone() });
-            }
         }
     }
     volumes.into_iter().collect()

@@ -16,7 +16,7 @@ pub(crate) mod replication;
 pub(crate) mod wait;
 
 use bramble_cluster::{
-    ClusterState, Command, Feature, NodeState, Task, VolumeCommand, VolumeState,
+    ClusterState, Command, Entry, Feature, NodeState, Task, Timestamp, VolumeCommand, VolumeState,
 };
 
 pub use self::{
@@ -38,6 +38,10 @@ pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
         }
         return;
     }
+    if state.services().values().any(|service| location::awaits_tracking(state, &service.spec.task))
+    {
+        draft.last_command(Command::Volume(VolumeCommand::TrackInstalledData));
+    }
     for volume in state.volumes().unsettled().filter(|volume| volume.is_new()) {
         if state.member(volume.node).is_none_or(|node| node.status.state == NodeState::Down) {
             let (id, version) = (volume.copy.id, volume.version);
@@ -46,6 +50,20 @@ pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
     }
     migration::advance(state, draft);
     replication::reconcile(view, draft);
+}
+
+/// Completes the preview of a deployment with the tracking that the leader will then start, so that
+/// a restore into a new cluster finds the users of installed data.
+pub fn with_tracking(mut state: ClusterState) -> ClusterState {
+    if state
+        .services()
+        .values()
+        .any(|service| location::awaits_tracking(&state, &service.spec.task))
+    {
+        let commands = vec![Command::Volume(VolumeCommand::TrackInstalledData)];
+        state.apply(&Entry { at: Timestamp::default(), commands });
+    }
+    state
 }
 
 /// Whether a task must stop because its node does not, or soon will not, hold its volumes.

@@ -139,6 +139,7 @@ impl<'a> Intent<'a> {
                 | ReplicationCommand::Step { .. } => Self::Unrestricted,
             },
             VolumeCommand::Track
+            | VolumeCommand::TrackInstalledData
             | VolumeCommand::Report(..)
             | VolumeCommand::SurveyInputs(..)
             | VolumeCommand::ReportInputs { .. }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Kind, OperationId, Outcome, Rejection, Service, ServiceId, ServiceSpec,
-    Slot, Volume, VolumeCommand, VolumeState,
+    Applied, ClusterState, Kind, MountClass, OperationId, Outcome, Rejection, Service, ServiceId,
+    ServiceSpec, Slot, Volume, VolumeCommand, VolumeState,
     activity::locked_by,
     limits,
     operation::{
@@ -55,10 +55,13 @@ impl ClusterState {
     ) -> Result<(), Rejection> {
         let holder = self.locking_operations().find(|operation| operation.covers(spec));
         unlocked(Kind::Service, &spec.name, holder)?;
-        let mounts = spec.task.container.mounts.iter().filter(|mount| !mount.is_read_only_bind());
-        let mut sources =
-            mounts.filter_map(|mount| mount.data_source((id, &spec.name), Slot::Replica(1)));
-        sources.try_for_each(|source| self.check_volume_unlocked(&source.name))
+        let mounts = spec.task.container.mounts.iter();
+        mounts
+            .filter_map(|mount| mount.data_source((id, &spec.name), Slot::Replica(1)))
+            .filter(|source| {
+                self.volumes.survey.class_of(source.mount, &source.name) == MountClass::Data
+            })
+            .try_for_each(|source| self.check_volume_unlocked(&source.name))
     }
 
     /// Makes [`Service::is_held`] and [`Service::is_gated`] agree with the operations.

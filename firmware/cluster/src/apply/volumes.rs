@@ -20,6 +20,7 @@ impl ClusterState {
         let before = self.volumes.clone();
         match command {
             VolumeCommand::Track => self.track_volumes(stamp),
+            VolumeCommand::TrackInstalledData => self.track_installed_data(stamp),
             VolumeCommand::Report(report) => self.report_volumes(report, stamp)?,
             VolumeCommand::SurveyInputs(paths) => self.survey_inputs(paths),
             VolumeCommand::ReportInputs { node, found } => self.report_inputs(*node, found)?,

@@ -167,13 +167,7 @@ impl Volumes {
     ) -> Vec<DataSource<'a>> {
         let mounts = spec.container.mounts.iter();
         let sources = mounts.filter_map(|mount| mount.data_source(service, slot));
-        sources
-            .filter(|it| !self.survey.caches.contains(&it.name))
-            .filter(|it| {
-                !it.mount.is_read_only_bind()
-                    || self.survey.names.iter().any(|name| it.overlaps(name))
-            })
-            .collect()
+        sources.filter(|source| self.survey.tracks(source.mount, &source.name)).collect()
     }
 
     /// Binds a slot to the volume that `source` resolves to on a node, which is new if there is

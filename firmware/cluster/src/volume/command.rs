@@ -62,6 +62,9 @@ pub enum VolumeCommand {
     UseAll(BTreeMap<VolumeId, VolumeId>),
     /// Records that services stay on the copies that superseded these volumes, which are kept.
     Dismiss(BTreeSet<VolumeId>),
+    /// Extends tracking to the binds below `/usr/lib` and `/usr/src`, and adopts those in use.
+    /// Requires [`crate::Feature::InstalledData`].
+    TrackInstalledData,
 }
 
 /// A step of a migration.

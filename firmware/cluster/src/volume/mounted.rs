@@ -22,7 +22,8 @@ pub struct MountedData<'a> {
 }
 
 impl<'a> MountedData<'a> {
-    fn of(mount: &'a Mount, service: (ServiceId, &str), slot: Slot) -> Option<Self> {
+    /// The files that a slot of a service finds behind a mount, if they are persistent.
+    pub fn of(mount: &'a Mount, service: (ServiceId, &str), slot: Slot) -> Option<Self> {
         let subpath = mount.label(SUBPATH_LABEL).unwrap_or_default();
         let local = mount.data_source(service, slot).map(|source| source.name);
         let MountKind::Volume { name, options, .. } = &mount.kind else {

@@ -108,6 +108,12 @@ impl TaskSpec {
 }
 
 impl Mount {
+    /// Whether it binds a path inside an application's directory in `/usr/lib` or `/usr/src`.
+    pub fn binds_installed_data(&self) -> bool {
+        let MountKind::Bind { source, .. } = &self.kind else { return false };
+        source.contains("usr") && is_installed_data(&normalize_path(source))
+    }
+
     pub(crate) const fn is_read_only_bind(&self) -> bool {
         self.is_read_only && matches!(self.kind, MountKind::Bind { .. })
     }
@@ -122,9 +128,8 @@ impl Mount {
             MountKind::Volume { name, options, .. } => {
                 (!name.is_empty() && !has_shared_options(options)).then(|| name.clone())
             }
-            MountKind::Bind { source, .. } => {
-                Some(normalize_path(source)).filter(|it| !is_system(it))
-            }
+            MountKind::Bind { source, .. } => Some(normalize_path(source))
+                .filter(|path| !is_system(path) || is_installed_data(path)),
             MountKind::Tmpfs { .. } => None,
         }
     }
@@ -187,6 +192,16 @@ pub(crate) fn is_system(path: &str) -> bool {
     let is_below = |tree: &&str| is_within(path, tree);
     // Desktop systems mount removable disks below /run/media.
     !is_below(&"/run/media") && (SYSTEM_PATHS.contains(&path) || SYSTEM_TREES.iter().any(is_below))
+}
+
+/// Some applications are installed in a system tree with their data, as in `/usr/lib/unifi/data`.
+fn is_installed_data(path: &str) -> bool {
+    let rest = path.strip_prefix("/usr/lib/").or_else(|| path.strip_prefix("/usr/src/"));
+    rest.and_then(|rest| rest.split_once('/')).is_some_and(|(directory, _)| {
+        // Kernel sources and libraries are in directories such as `aarch64-linux-gnu`.
+        !matches!(directory, "firmware" | "kernels" | "modules")
+            && directory.split('-').all(|word| word != "linux")
+    })
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ fn catalog() -> Volumes {
         retired: [].into(),
         caches: [].into(),
         inputs: [].into(),
+        has_installed_data: false,
     });
     catalog.surveyed_at = at(8);
     catalog.answers.insert(node_id(1), Version(7));

@@ -8,6 +8,7 @@ use bramble_cluster::{
 };
 pub use bramble_planner::operation::VolumeToRestore;
 use bramble_planner::operation::{Destination, RestorePlanner, applications};
+use bramble_planner::volumes::with_tracking;
 
 use crate::{Control, ControlError, backups, peer};
 
@@ -57,7 +58,7 @@ pub async fn start(
     volumes.iter().try_for_each(|volume| state.check_volume_unlocked(&volume.name))?;
     let groups = match &deployment {
         Some(deployment) => {
-            state = state.after_deployment(deployment).map_err(|refusal| refusal.2)?;
+            state = with_tracking(state.after_deployment(deployment).map_err(|refusal| refusal.2)?);
             vec![volumes]
         }
         None if volumes.is_empty() => {

@@ -4,19 +4,20 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_api_types::protection::{
-    ApplicationStatus, BackupSettings, DataStatus, ProtectionStatus,
+    ApplicationStatus, BackupSettings, DataStatus, MountStatus, ProtectionStatus,
 };
 use bramble_cluster::{
-    BackupPolicy, ClusterState, DesiredState, NetworkMap, RestartCondition, ServiceMode,
-    StackPolicy, TaskState, Volume,
+    BackupPolicy, ClusterState, DesiredState, MountClass, NetworkMap, RestartCondition,
+    ServiceMode, StackPolicy, TaskState, Volume,
 };
 use bramble_planner::{
     backup::protection::Loss,
+    data::{self, DataMount, loss::Cause},
     health::Condition,
     protection::{applications, members},
 };
 
-use super::untracked::{self, Finding};
+use super::untracked;
 use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
 
 /// The cost of a loss, from best to worst.
@@ -31,14 +32,16 @@ enum Cost {
 
 /// Describes all applications that have data or a policy. Runs on the leader.
 pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlError> {
-    let (verdicts, backups, untracked) = tokio::join!(
-        rehearsal::survival(control),
+    let paths = untracked::paths(&control.cluster.state());
+    let (verdicts, backups, files) = tokio::join!(
+        rehearsal::verdicts(control),
         Protection::survey(control),
-        Box::pin(untracked::losses(control))
+        Box::pin(untracked::survey(control, paths))
     );
     let (verdicts, state) = (verdicts?, control.cluster.state());
     let (protection, map) =
         (state.protection().cloned().unwrap_or_default(), control.node.network_map());
+    let untracked = files.risks(&state);
     let mut all = applications(&state);
     let protected =
         protection.stacks.keys().filter(|stack| state.services_of(stack).next().is_some());
@@ -47,10 +50,11 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
     }
     let applications = all.into_iter().map(|(name, volumes)| {
         let policy = protection.stacks.get(name);
+        let mounts = data::of(&state, name);
         let costs = volumes.iter().map(|volume| cost_of(&state, &map, &backups, volume));
-        let outside = untracked.get(name).map(|(finding, text)| match finding {
-            Finding::Unknown => (Cost::Unknown, text.clone()),
-            Finding::Unsaved => (Cost::Everything, text.clone()),
+        let outside = untracked.get(name).map(|risk| match risk.cause {
+            Cause::Unknown => (Cost::Unknown, risk.text.clone()),
+            Cause::Input | Cause::Temporary => (Cost::Everything, risk.text.clone()),
         });
         let worst = costs.chain(outside).max();
         let (cost, message) =
@@ -76,15 +80,16 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
             message,
             obstacle: obstacle
                 .map(|verdict| &verdict.reason)
-                .or_else(|| untracked.get(name).map(|(_, text)| text))
+                .or_else(|| untracked.get(name).map(|risk| &risk.text))
                 .cloned()
                 .unwrap_or_default(),
             is_running: is_running(&state, name),
             volumes: volumes
                 .iter()
                 .map(|volume| describe(&state, policy, volume))
-                .chain(imports(&state, name))
+                .chain(imports(&state, &mounts))
                 .collect(),
+            mounts: mounts.iter().map(|data| describe_mount(&state, data)).collect(),
         }
     });
     let applications = applications.collect();
@@ -102,7 +107,7 @@ fn cost_of(
     volume: &Volume,
 ) -> (Cost, String) {
     let (name, host) = (&volume.copy.name, &volume.hostname);
-    if volume.replication.is_some() && state.redundancy_gap(volume).is_none() {
+    if data::is_redundant(state, volume) {
         return (Cost::Nothing, "every volume has two copies".to_owned());
     }
     let lost = BTreeSet::from([volume.node]);
@@ -157,10 +162,28 @@ fn describe(state: &ClusterState, policy: Option<&StackPolicy>, volume: &Volume)
     DataStatus { name, node: volume.hostname.clone(), state: status.to_owned(), reason }
 }
 
+fn describe_mount(state: &ClusterState, data: &DataMount<'_>) -> MountStatus {
+    let class = match data.class {
+        MountClass::System => "system",
+        MountClass::Temporary => "temporary",
+        MountClass::Remote => "remote",
+        MountClass::Data => "data",
+        MountClass::View => "view",
+        MountClass::Input => "input",
+    };
+    MountStatus {
+        service: data.service.spec.name.clone(),
+        target: data.mount.target.clone(),
+        name: data.name.clone(),
+        class: class.to_owned(),
+        nodes: data.copies().into_iter().map(|node| state.hostname(node)).collect(),
+        other_users: data.other_users().iter().map(|user| user.application().to_owned()).collect(),
+    }
+}
+
 /// The imports of an application's read-only bind mounts, which are not in the catalog.
-fn imports(state: &ClusterState, application: &str) -> Vec<DataStatus> {
-    let paths =
-        BTreeSet::from_iter(members(state, application).flat_map(|it| it.spec.task.bound_paths()));
+fn imports(state: &ClusterState, mounts: &[DataMount<'_>]) -> Vec<DataStatus> {
+    let paths = BTreeSet::from_iter(mounts.iter().filter_map(DataMount::path));
     let all = state.protection().into_iter().flat_map(|protection| &protection.imports);
     let own = all
         .filter(|(path, _)| paths.contains(*path) && state.volumes().named(path).next().is_none());

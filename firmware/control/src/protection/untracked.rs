@@ -3,17 +3,17 @@
 
 use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 
-use bramble_cluster::{ClusterState, NodeId};
+use bramble_cluster::ClusterState;
 use bramble_containers::{ANONYMOUS_LABEL, host_path};
 use bramble_planner::data::loss::{Files, unsaved_paths};
 use bramble_planner::layer::Layer;
-use futures_util::future::join_all;
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
-use tokio::{sync::Mutex, time::timeout};
+use tokio::sync::Mutex;
 
 use crate::{
     Control,
-    peer::{self, Call},
+    peer::{self, Call, NodeAnswer},
     volumes,
 };
 
@@ -58,14 +58,15 @@ pub(crate) fn paths(state: &ClusterState) -> BTreeSet<String> {
 
 /// Asks all nodes for a [`report`].
 pub(crate) async fn survey(control: &Control, paths: BTreeSet<String>) -> Files {
-    let mut requests = Vec::new();
-    for node in [control.cluster.node].into_iter().chain(peer::others(control)) {
-        requests.push(timeout(TIMEOUT, of_node(control, node, &paths)));
-    }
-    let responses = join_all(requests).await;
+    let call = Call::post(ROUTE, &paths);
+    let own = report(control, paths).map(Ok).boxed();
+    let answers = peer::ask_all(control, &call, own, TIMEOUT).await;
     let mut files = Files::default();
-    for (node, report) in responses.into_iter().flatten().flatten() {
+    for NodeAnswer { node, result, .. } in answers {
+        // The planner treats the files of a node that is not among the responders as unknown.
+        let Ok(report) = result else { continue };
         files.responders.insert(node);
+        files.layers.extend(report.layers);
         files.containers.extend(report.containers.into_iter().map(|name| (name, node)));
         for path in report.paths {
             files.paths.entry(path).or_default().insert(node);
@@ -77,17 +78,6 @@ pub(crate) async fn survey(control: &Control, paths: BTreeSet<String>) -> Files 
 /// [`survey`] for a caller that needs only the bind sources. Without any, no node is asked.
 pub(crate) async fn locate(control: &Control, paths: BTreeSet<String>) -> Files {
     if paths.is_empty() { Files::default() } else { Box::pin(survey(control, paths)).await }
-}
-
-async fn of_node(
-    control: &Control,
-    node: NodeId,
-    paths: &BTreeSet<String>,
-) -> Option<(NodeId, Report)> {
-    if node == control.cluster.node {
-        return Some((node, report(control, paths.clone()).await));
-    }
-    Some((node, peer::call(control, node, &Call::post(ROUTE, paths)).await.ok()?))
 }
 
 fn has_files(path: &Path) -> bool {

@@ -3,11 +3,14 @@
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use bramble_cluster::{
-    ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, RESTORED_FROM_LABEL, SUBPATH_LABEL,
-    ServiceMode, ServiceSpec, TaskSpec, has_shared_options, is_within,
+    ClusterState, DIRECTORY_LABEL, Labels, Mount, MountClass, MountKind, RESTORED_FROM_LABEL,
+    SUBPATH_LABEL, Service, ServiceMode, ServiceSpec, Slot, has_shared_options, is_within,
 };
 use bramble_compose::stack::STACK_LABEL;
-use bramble_planner::volumes::{handover, options::unapplied};
+use bramble_planner::{
+    data::of_slot,
+    volumes::{handover, options::unapplied},
+};
 
 use super::replicated_mounts;
 use crate::{
@@ -286,9 +289,14 @@ pub(super) fn hidden_paths(state: &ClusterState, spec: &ServiceSpec) -> Vec<Stri
 
 /// Whether a mount keeps data on its node.
 pub fn holds_data(mount: &Mount) -> bool {
-    let mut task = TaskSpec::default();
-    task.container.mounts.push(mount.clone());
-    task.writes_data()
+    mount.class() == MountClass::Data
+}
+
+/// The volumes and paths in which a service keeps node-local data, as its specification spells them.
+pub fn sources(state: &ClusterState, service: &Service) -> Vec<String> {
+    let kept =
+        of_slot(state, service, Slot::Replica(1)).filter(|data| data.class == MountClass::Data);
+    kept.map(|data| source_of(data.mount).to_owned()).collect()
 }
 
 pub fn mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {

@@ -10,11 +10,12 @@ use bramble_cluster::{
     CONTENT_LABEL, ClusterState, FILE_LABEL, Mount, MountKind, Node, SUBPATH_LABEL, ServiceMode,
     ServiceSpec,
 };
-use bramble_planner::volumes::initial_node::{Criteria, choose};
+use bramble_planner::volumes::initial_node::{Criteria, choose, required_inputs};
 
 use crate::{
     Control, ControlError, leader,
     peer::{self, Call},
+    protection::untracked,
     services::data::{holds_data, mounts, source_of},
     volume_survey::{Query, Survey},
 };
@@ -43,6 +44,8 @@ async fn plan_on_leader(
     let services = services.collect::<Result<Vec<_>, _>>()?;
     let survey = Survey::take(control, &Query::default()).await;
     let (state, requested) = (control.cluster.state(), volumes(stack, &services));
+    let inputs = services.iter().flat_map(|spec| required_inputs(&state, spec)).collect();
+    let files = untracked::locate(control, inputs).await;
     let holders = survey
         .reports
         .iter()
@@ -53,6 +56,7 @@ async fn plan_on_leader(
         holders: holders.map(|(id, _)| *id).collect(),
         architecture: &request.architecture,
         chosen: request.node.as_ref().map(|name| peer::find_node(control, name)).transpose()?,
+        files,
     };
     let node = choose(&state, &criteria).map_err(ControlError::Conflict)?;
     let volumes = requested.into_iter().map(|(name, (mount, mounts))| DataVolume {

@@ -13,7 +13,7 @@ use bramble_cluster::{ClusterState, Feature, STACK_LABEL, Service, Slot, operati
 use bramble_planner::{
     operation::{RestorePlanner, keep_shared_data, sharing},
     protection::applications,
-    volumes::changes::data_of,
+    volumes::{changes::data_of, with_tracking},
 };
 
 use self::saved::SavedStack;
@@ -46,7 +46,7 @@ pub async fn start(
     }
 
     // Refusals come before the import, which can take minutes.
-    let after = plan(&control, name, &saved, &request).await?.after;
+    let after = with_tracking(plan(&control, name, &saved, &request).await?.after);
     let dropped = dropped_data(&control.cluster.state(), &after, name, &saved);
     let kept = keep_shared_data(&after, name, &request.replace, &mut saved.volumes)
         .map_err(ControlError::BadRequest)?;

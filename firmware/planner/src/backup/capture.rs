@@ -5,12 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Activity, ActivityScope, BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL,
-    BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BackupTarget, ClusterState, DataSource, Labels,
-    NodeId, Service, Slot, Timestamp, Volume, VolumeId,
+    BACKUP_RESTORE_LABEL, ClusterState, NodeId, Service, Slot, Timestamp, Volume, VolumeId,
 };
 
 use super::offsite::current_volume;
-use crate::data::names::is_full_name;
+use crate::data::{
+    DataMount,
+    names::is_full_name,
+    of_volume,
+    treatment::{Method, dumped_names, entries, is_same, method},
+};
 
 /// Volumes that must be consistent with each other.
 #[derive(Debug, Default)]
@@ -21,17 +25,6 @@ pub struct Group<'a> {
     pub stacks: BTreeSet<&'a str>,
     /// The tasks that use them. Outside a stack, replicas with their own volumes are independent.
     slots: BTreeSet<(&'a str, Slot)>,
-}
-
-/// How a volume is saved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Method<'a> {
-    /// As its files.
-    Files,
-    /// As the output of a command.
-    Dump(&'a str),
-    /// As its files, because no command restores the dump. Local targets get the dump as well.
-    FilesAndDump(&'a str),
 }
 
 impl Group<'_> {
@@ -97,7 +90,7 @@ pub fn groups<'a>(
     let mut groups: Vec<Group<'a>> = Vec::new();
     for volume in volumes {
         let mut group = Group { volumes: vec![volume], ..Group::default() };
-        for (service, slot, _) in mounts(state, volume) {
+        for DataMount { service, slot, .. } in of_volume(state, volume) {
             group.stacks.extend(service.spec.stack());
             group.slots.insert((&service.spec.name, slot));
         }
@@ -122,48 +115,17 @@ pub fn groups<'a>(
 pub fn stack_group<'a>(state: &'a ClusterState, stack: &'a str) -> Group<'a> {
     let mut group = Group { stacks: [stack].into(), ..Group::default() };
     for volume in state.volumes().all().values().filter(|volume| has_data(state, volume)) {
-        let is_saved = mounts(state, volume).any(|(service, slot, source)| {
-            service.spec.stack() == Some(stack) && is_covered(state, service, slot, &source)
-        });
+        let is_saved = of_volume(state, volume)
+            .any(|data| data.service.spec.stack() == Some(stack) && data.is_backed_up());
         if is_saved {
             group.volumes.push(volume);
-            group.stacks.extend(mounts(state, volume).filter_map(|(user, ..)| user.spec.stack()));
+            group
+                .stacks
+                .extend(of_volume(state, volume).filter_map(|data| data.service.spec.stack()));
         }
     }
     group.sort();
     group
-}
-
-/// How to save a volume with these effective labels. A dump needs a running container.
-pub fn method(labels: &Labels, is_running: bool) -> Method<'_> {
-    let command = |label| labels.get(label).filter(|command| !command.is_empty());
-    match (command(BACKUP_COMMAND_LABEL), command(BACKUP_RESTORE_LABEL)) {
-        (Some(dump), Some(_)) if is_running => Method::Dump(dump),
-        (Some(dump), None) if is_running => Method::FilesAndDump(dump),
-        _ => Method::Files,
-    }
-}
-
-/// The volume names and bind paths that a dump of a service stands for: the writable mounts that its
-/// label lists, or else its only private one.
-pub fn dumped_names(state: &ClusterState, service: &Service, slot: Slot) -> BTreeSet<String> {
-    let mut writable = state.volumes().sources(service, &service.spec.task, slot);
-    writable.retain(|source| !source.mount.is_read_only && !is_own_target(service, source));
-    if service.spec.labels.contains_key(BACKUP_DUMPS_LABEL) {
-        writable.retain(|source| is_listed(service, BACKUP_DUMPS_LABEL, source));
-        return writable.into_iter().map(|source| source.name).collect();
-    }
-    let others = state.services().values().filter(|other| other.id != service.id);
-    let others: Vec<_> =
-        others.flat_map(|other| state.volumes().sources(other, &other.spec.task, slot)).collect();
-    // A mount that others only read may be the database, so it makes the choice ambiguous.
-    let mut names: BTreeSet<_> = writable.into_iter().map(|source| source.name).collect();
-    names.retain(|name| {
-        others.iter().all(|other| other.mount.is_read_only || !other.overlaps(name))
-    });
-    let is_sole = names.len() == 1;
-    names.retain(|name| is_sole && others.iter().all(|other| !other.overlaps(name)));
-    names
 }
 
 /// Whether a volume's node can read it now.
@@ -175,45 +137,6 @@ pub fn is_readable(state: &ClusterState, volume: &Volume) -> bool {
 pub(super) fn has_data(state: &ClusterState, volume: &Volume) -> bool {
     !(volume.copy.is_shared || volume.is_superseded || volume.is_new())
         && (is_readable(state, volume) || current_volume(state, volume.copy.id).is_none())
-}
-
-/// Every mount of a volume by an existing service.
-pub(super) fn mounts<'a>(
-    state: &'a ClusterState,
-    volume: &'a Volume,
-) -> impl Iterator<Item = (&'a Service, Slot, DataSource<'a>)> {
-    let users = volume.users.iter();
-    let users = users.filter_map(|user| Some((state.service_by_name(&user.service)?, user.slot)));
-    users.flat_map(move |(service, slot)| {
-        let mut sources = state.volumes().sources(service, &service.spec.task, slot);
-        sources.retain(|source| source.name == volume.copy.name);
-        sources.into_iter().map(move |source| (service, slot, source))
-    })
-}
-
-/// Whether a service's local backups include a mount.
-pub(super) fn is_covered(
-    state: &ClusterState,
-    service: &Service,
-    slot: Slot,
-    source: &DataSource<'_>,
-) -> bool {
-    let is_input = source.mount.is_read_only && source.name.starts_with('/');
-    !is_input && !is_excluded(state, service, slot, source) && !is_own_target(service, source)
-}
-
-/// Whether a label or a policy leaves a mount out. Excluding a database's files keeps its dump.
-pub(super) fn is_excluded(
-    state: &ClusterState,
-    service: &Service,
-    slot: Slot,
-    source: &DataSource<'_>,
-) -> bool {
-    let policy = state.policy_of(&service.spec);
-    (is_listed(service, BACKUP_EXCLUDE_LABEL, source)
-        || policy.is_some_and(|policy| policy.excluded.contains(&source.name)))
-        && (method(&service.spec.labels, true) == Method::Files
-            || !dumped_names(state, service, slot).contains(&source.name))
 }
 
 /// Whether a restore command redirects its standard error, where SQL clients report failures.
@@ -250,30 +173,6 @@ pub fn label_warnings(state: &ClusterState, service: &Service) -> Vec<String> {
         ));
     }
     warnings
-}
-
-/// Whether a label lists a mount by its volume name, bind source or container path.
-fn is_listed(service: &Service, label: &str, source: &DataSource<'_>) -> bool {
-    entries(service, label).any(|entry| is_full_name(&source.name, source.mount, entry))
-}
-
-fn entries<'a>(service: &'a Service, label: &str) -> impl Iterator<Item = &'a str> {
-    let all = service.spec.labels.get(label).into_iter().flat_map(|list| list.split(','));
-    all.map(str::trim).filter(|entry| !entry.is_empty())
-}
-
-pub(super) fn is_same(written: &str, name: &str) -> bool {
-    written.trim().trim_end_matches('/') == name.trim_end_matches('/')
-}
-
-/// A service may mount its own target, which must not be backed up into itself.
-fn is_own_target(service: &Service, source: &DataSource<'_>) -> bool {
-    match service.spec.labels.get(BACKUP_TARGET_LABEL).and_then(|text| BackupTarget::parse(text)) {
-        Some(BackupTarget::Directory(name) | BackupTarget::Volume { node: None, name, .. }) => {
-            is_same(&name, &source.name)
-        }
-        _ => false,
-    }
 }
 
 fn order(volume: &Volume) -> (&str, &str) {

@@ -11,7 +11,10 @@ use super::parts::{origin, part_for, slot_volume, users};
 use crate::{
     backup::protection::{is_beside, target_of},
     protection::applications,
-    scheduler::filter::meets,
+    scheduler::filter::{
+        inputs::{finds_inputs, missing_input},
+        meets,
+    },
 };
 
 /// Chooses a node where the part's services can run and will find their other volumes. `placed` has
@@ -32,10 +35,13 @@ pub(super) fn choose(
     };
     let mut ready =
         state.task_nodes().filter(|node| node.status.state == NodeState::Ready && node.has_disk());
+    let (services, mut preferred) = group(state, part, placed);
     if let Some(id) = chosen {
         let host = state.hostname(id);
         return match ready.find(|node| node.id == id) {
-            Some(node) if has_no_conflict(node) => Ok(id),
+            Some(node) if has_no_conflict(node) => {
+                check_inputs(state, part, &services, id).map(|()| id)
+            }
             Some(_) => Err(format!(
                 "node {host} already has a different volume {name}: choose another node with \
                  --node, or switch to that volume with `bramble volume use`"
@@ -43,7 +49,6 @@ pub(super) fn choose(
             None => Err(format!("node {host} is down or cannot store volumes")),
         };
     }
-    let (services, mut preferred) = group(state, part, placed);
     let suitable = ready.filter(|node| {
         node.spec.availability == Availability::Active
             && has_no_conflict(node)
@@ -58,6 +63,7 @@ pub(super) fn choose(
     let best = suitable.min_by_key(|node| {
         (
             !preferred.contains(&node.id),
+            !services.values().all(|service| finds_inputs(state, service, node.id)),
             original.is_none_or(|original| original.hostname != node.description.hostname),
             matches!(&part.source, RestoreSource::Stored { holder, .. } if *holder == node.id),
             target.as_ref().is_some_and(|target| is_beside(state, node, target)),
@@ -70,6 +76,33 @@ pub(super) fn choose(
              choose one with --node, or see `bramble volume ls`"
         )
     })
+}
+
+/// Refuses a node that lacks an input which another node has. A lost input does not prevent a
+/// restore, and data in the trash has no choice of node.
+fn check_inputs(
+    state: &ClusterState,
+    part: &RestorePart,
+    services: &BTreeMap<ServiceId, &Service>,
+    chosen: NodeId,
+) -> Result<(), String> {
+    let missing = services.values().find_map(|service| missing_input(state, service, chosen));
+    let holder = state.task_nodes().find(|node| {
+        node.status.state == NodeState::Ready
+            && services.values().all(|service| finds_inputs(state, service, node.id))
+    });
+    match (missing, holder) {
+        (Some(path), Some(holder)) if !matches!(part.source, RestoreSource::Trash { .. }) => {
+            Err(format!(
+                "the services of volume {} read {path}, which is missing or empty on node {}: \
+                 copy it there first, or restore with --node {}",
+                part.name,
+                state.hostname(chosen),
+                holder.description.hostname
+            ))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The services that must share a node with a part, and the nodes that have their other data.

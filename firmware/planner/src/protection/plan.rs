@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, Entry, NodeId, PathImport,
-    ProtectionCommand, Role, Service, StackPolicy, Timestamp, Volume, is_within, managed_size,
+    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, Entry, MountClass, NodeId,
+    PathImport, ProtectionCommand, Role, Service, StackPolicy, Timestamp, Volume, is_within,
+    managed_size,
 };
 
 use super::{applications, choose_target};
 use crate::{
+    data::{self, DataMount},
     scheduler::filter::group_obstacle,
     session_view::SessionView,
     view::{NodeInfo, View},
@@ -83,7 +85,7 @@ pub fn measured_names(state: &ClusterState, stack: &str) -> BTreeSet<String> {
     let plain =
         volumes.filter(|volume| volume.replication.is_none()).map(|it| it.copy.name.clone());
     plain
-        .chain(state.services_of(stack).flat_map(|service| service.spec.task.bound_paths()))
+        .chain(data::of(state, stack).iter().filter_map(DataMount::path))
         .filter(|name| state.disk_at(name).is_none_or(|(_, disk)| !disk.is_share()))
         .collect()
 }
@@ -145,15 +147,8 @@ impl Plan {
                 obstacle().map_or(Action::Replicate(0), Action::BackUp)
             };
             // Backups leave a read-only bind mount out.
-            let is_written = |user: &&Service| {
-                let mut mounts = user.spec.task.container.mounts.iter();
-                mounts
-                    .any(|it| !it.is_read_only && it.bound_path().is_some_and(|path| path == name))
-            };
             if matches!(action, Action::BackUp(_))
-                && volume.copy.is_path()
-                && !name.contains("{{")
-                && !state.services_using(volume).iter().any(is_written)
+                && data::of_volume(state, volume).all(|data| data.class == MountClass::View)
             {
                 action = Action::Exclude;
             }
@@ -175,9 +170,12 @@ impl Plan {
     /// The cluster does not track read-only bind mounts, but a task cannot start without them.
     fn add_inputs(&mut self, state: &ClusterState, stack: &str, facts: &Facts) {
         for service in state.services_of(stack) {
+            let mounts = data::of_service(state, service);
             let Some(node) = node_of(state, service) else {
-                let (name, spec) = (&service.spec.name, &service.spec.task);
-                let has_data = spec.writes_data() || spec.bound_paths().next().is_some();
+                let name = &service.spec.name;
+                let has_data = mounts
+                    .iter()
+                    .any(|data| data.class == MountClass::Data || data.path().is_some());
                 if has_data && !service.is_stopped && state.tasks_of(service.id).next().is_some() {
                     self.ties.push(format!(
                         "{name} has not been placed, so its data is unknown: see `bramble why {name}`"
@@ -185,7 +183,9 @@ impl Plan {
                 }
                 continue;
             };
-            for path in service.spec.task.bound_paths() {
+            let mut seen = BTreeSet::new();
+            let paths = mounts.iter().filter_map(DataMount::path);
+            for path in paths.filter(|path| seen.insert(path.clone())) {
                 let is_left_out = self.policy.leaves_out(&path);
                 let name = if is_left_out { path } else { state.import_root(&path) };
                 let key = (node, name.clone());

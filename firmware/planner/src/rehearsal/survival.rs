@@ -7,7 +7,7 @@ use bramble_cluster::{
 };
 
 use super::{Rehearsal, is_current, left_behind, rehearse};
-use crate::volumes::inputs;
+use crate::data::loss::Files;
 
 /// The effect of a node's loss on a service, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +39,7 @@ pub fn survival(
     now: Timestamp,
 ) -> BTreeMap<ServiceId, Survival> {
     let mut worst = BTreeMap::<ServiceId, Survival>::new();
+    let files = Files::recorded(state);
     for node in state.task_nodes().filter(|node| node.status.state != NodeState::Down) {
         let rehearsal = rehearse(state, voters, leader, now, &BTreeSet::from([node.id]));
         let services = state.services().values();
@@ -46,7 +47,7 @@ pub fn survival(
             let effects = [
                 effect_on_tasks(state, &rehearsal, service, node.id),
                 effect_on_replicated_volumes(state, &rehearsal, service),
-                effect_on_inputs(state, service, node.id),
+                effect_on_inputs(state, &files, service, node.id),
             ];
             for (verdict, text) in effects.into_iter().flatten() {
                 if worst.get(&service.id).is_none_or(|known| known.verdict < verdict) {
@@ -62,10 +63,11 @@ pub fn survival(
 /// The only copy of an input can be on a node that runs none of the service's tasks.
 fn effect_on_inputs(
     state: &ClusterState,
+    files: &Files,
     service: &Service,
     lost: NodeId,
 ) -> Option<(Verdict, String)> {
-    let path = inputs::lost_with(state, service, lost, &BTreeSet::from([lost])).pop()?;
+    let path = files.lost_paths(state, service, &BTreeSet::from([lost])).pop()?;
     Some((Verdict::Stops, format!("the only copy of {path} is unavailable")))
 }
 

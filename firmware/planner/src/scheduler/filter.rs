@@ -135,7 +135,7 @@ impl<'a> Demand<'a> {
             if lacks_encryption(node_info, spec) {
                 Some(Refusal::Encryption)
             } else if let Some(path) = inputs::absent_input(node_info.cluster, spec, node_info.id)
-                && inputs::needs_inputs(service)
+                && inputs::needs_inputs(&service.spec)
             {
                 Some(Refusal::Input(path))
             } else if is_stop_first && in_slot > 0 && spec.writes_data() {

@@ -10,11 +10,12 @@ use std::{
 };
 
 use bramble_cluster::{
-    ClusterState, ImageName, MountedData, Service, ServiceId, ServiceMode, ServiceSpec, Slot,
+    ClusterState, ImageName, MountClass, MountedData, Service, ServiceId, ServiceSpec, Slot,
     StackDeployment,
 };
 
 use super::handover::has_same_repository;
+use crate::data::mounting_slots;
 
 /// A mount that no longer shows the files that it, or its likely predecessor, had.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,17 +55,11 @@ pub fn data_of<'a>(
     id: ServiceId,
     spec: &'a ServiceSpec,
 ) -> Vec<(Slot, MountedData<'a>)> {
-    let slots: Vec<Slot> = match spec.mode {
-        _ if spec.task.container.mounts.is_empty() => Vec::new(),
-        ServiceMode::Replicated { replicas } => (1..=replicas.max(1)).map(Slot::Replica).collect(),
-        ServiceMode::ReplicatedJob { .. } => vec![Slot::Replica(1)],
-        _ => state.task_nodes().map(|node| Slot::Node(node.id)).collect(),
-    };
     let mut seen = BTreeSet::new();
-    let all = slots
+    let all = mounting_slots(state, spec)
         .into_iter()
         .flat_map(|slot| spec.mounted_data(id, slot).map(move |data| (slot, data)));
-    all.filter(|(_, data)| !(data.mount.is_read_only && data.name.starts_with('/')))
+    all.filter(|(_, data)| matches!(data.mount.class(), MountClass::Data | MountClass::Remote))
         .filter(|(_, data)| seen.insert((data.name.clone(), &data.mount.target)))
         .collect()
 }

@@ -6,7 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{Availability, ClusterState, Node, NodeId, NodeState, ServiceSpec};
 
-use crate::scheduler::filter::meets;
+use super::inputs;
+use crate::{
+    data::loss::Files,
+    scheduler::filter::{inputs::needs_inputs, meets},
+};
 
 /// The inputs of the choice, besides the cluster state.
 #[derive(Debug, Default)]
@@ -21,6 +25,17 @@ pub struct Criteria<'a> {
     pub architecture: &'a str,
     /// The user's choice.
     pub chosen: Option<NodeId>,
+    /// The nodes' reports about each service's [`required_inputs`].
+    pub files: Files,
+}
+
+/// The read-only bind sources that must be on the same node as a service's data.
+pub fn required_inputs(state: &ClusterState, spec: &ServiceSpec) -> Vec<String> {
+    if spec.task.writes_data() && needs_inputs(spec) {
+        inputs::paths(state, &spec.task)
+    } else {
+        Vec::new()
+    }
 }
 
 /// Chooses a node on which every service with data can run.
@@ -28,7 +43,14 @@ pub struct Criteria<'a> {
 /// # Errors
 /// If there is none, or the user has chosen another.
 pub fn choose<'a>(state: &'a ClusterState, criteria: &Criteria<'_>) -> Result<&'a Node, String> {
-    let Criteria { services, free, holders, architecture, chosen } = criteria;
+    let Criteria { services, free, holders, architecture, chosen, files } = criteria;
+    let mut filled = BTreeSet::<String>::new();
+    for spec in *services {
+        // With a constraint, a path means the one on the nodes that it selects.
+        let is_selected = |id: &NodeId| state.node(*id).is_some_and(|node| meets(node, &spec.task));
+        let paths = required_inputs(state, spec).into_iter();
+        filled.extend(paths.filter(|path| files.holders(path).iter().any(is_selected)));
+    }
     let suitable = state.task_nodes().filter(|node| {
         let mut tasks = services.iter().map(|it| &it.task).filter(|task| task.writes_data());
         chosen.is_none_or(|id| id == node.id)
@@ -36,13 +58,17 @@ pub fn choose<'a>(state: &'a ClusterState, criteria: &Criteria<'_>) -> Result<&'
             && node.spec.availability == Availability::Active
             && node.has_disk()
             && free.contains_key(&node.id)
+            && filled.iter().all(|path| files.holders(path).contains(&node.id))
             && tasks.all(|task| meets(node, task) && state.unmounted_disk(node, task).is_none())
     });
     let best = suitable.max_by_key(|node| {
         let is_native = node.description.platform.architecture == *architecture;
         (holders.contains(&node.id), is_native, free.get(&node.id))
     });
-    let demand = "the constraints and disks of all services with data";
+    let mut demand = "the constraints and disks of all services with data".to_owned();
+    if !filled.is_empty() {
+        demand += &format!(", which need the files in {}", Vec::from_iter(filled).join(", "));
+    }
     match (best, chosen) {
         (Some(node), _) => Ok(node),
         (None, Some(id)) => {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    ClusterState, FILE_LABEL, Feature, InputReports, InputState, NodeId, Service, TaskSpec,
-    VolumeCommand, VolumeCopy, is_within,
+    ClusterState, FILE_LABEL, Feature, InputReports, InputState, MountClass, TaskSpec,
+    VolumeCommand, VolumeCopy,
 };
 
 /// What a node reports about a path, given its last report and what it finds there now.
@@ -28,11 +28,13 @@ pub fn observe(previous: InputState, found: Option<&VolumeCopy>) -> InputState {
 pub(crate) fn paths(state: &ClusterState, spec: &TaskSpec) -> Vec<String> {
     let survey = state.volumes().survey();
     let mounts = spec.container.mounts.iter().filter(|mount| mount.is_read_only);
-    let inputs = mounts.filter_map(|mount| mount.bound_path()).filter(|path| {
-        !path.contains("{{")
-            && !survey.caches.contains(path)
-            && !survey.names.iter().any(|name| is_within(path, name) || is_within(name, path))
-            && !state.disks().values().any(|disk| disk.overlaps(path))
+    let inputs = mounts.filter_map(|mount| {
+        mount.bound_path().filter(|path| {
+            survey.class_of(mount, path) == MountClass::Input
+                && !path.contains("{{")
+                && !survey.caches.contains(path)
+                && !state.disks().values().any(|disk| disk.overlaps(path))
+        })
     });
     inputs.collect()
 }
@@ -45,21 +47,6 @@ pub(crate) fn reports<'a>(
     let inputs = &state.volumes().survey().inputs;
     let own = if inputs.is_empty() { Vec::new() } else { paths(state, spec) };
     own.into_iter().filter_map(move |path| inputs.get_key_value(&path))
-}
-
-/// The inputs of a service that `node` has, and that no member outside `lost` has.
-pub(crate) fn lost_with(
-    state: &ClusterState,
-    service: &Service,
-    node: NodeId,
-    lost: &BTreeSet<NodeId>,
-) -> Vec<String> {
-    let affected = reports(state, &service.spec.task).filter(|(_, nodes)| {
-        let is_holder = |id: NodeId| nodes.get(&id).is_some_and(|found| found.is_present());
-        let mut others = state.task_nodes().filter(|other| !lost.contains(&other.id));
-        is_holder(node) && !others.any(|other| !other.has_left && is_holder(other.id))
-    });
-    affected.map(|(path, _)| path.clone()).collect()
 }
 
 /// The command that makes the survey list the inputs of all services; `None` if it does.

@@ -52,6 +52,9 @@ impl<'a> Locator<'a> {
         if let Some(outage) = disks.find_map(|(name, disk)| self.state.disk_outage(name, disk)) {
             return Err(Wait::Outage(outage));
         }
+        if awaits_tracking(self.state, &self.service.spec.task) {
+            return Err(Wait::Brief("locating its volumes".to_owned()));
+        }
         await_inputs(self.state, self.service, self.spec)?;
         let sources = self.volumes.sources(self.service, self.spec, self.slot);
         let Some(first) = sources.first() else { return Ok(Location::default()) };
@@ -370,4 +373,12 @@ impl<'a> Locator<'a> {
         });
         [held.map(|it| it.node).collect(), nodes.iter().map(|node| node.id).collect()]
     }
+}
+
+/// Whether a task writes to installed data, which the cluster can track but does not track yet.
+pub(super) fn awaits_tracking(state: &ClusterState, spec: &TaskSpec) -> bool {
+    let mut mounts = spec.container.mounts.iter();
+    !state.volumes().survey().has_installed_data
+        && mounts.any(|mount| !mount.is_read_only && mount.binds_installed_data())
+        && state.supports(Feature::InstalledData)
 }

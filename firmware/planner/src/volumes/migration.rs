@@ -10,7 +10,10 @@ use bramble_cluster::{
 use crate::{
     backup::protection::{is_beside, target_of},
     draft::Draft,
-    scheduler::filter::meets,
+    scheduler::filter::{
+        inputs::{finds_inputs, missing_input},
+        meets,
+    },
 };
 
 /// A volume cannot be moved to a node.
@@ -28,6 +31,9 @@ pub enum MoveError {
     /// A service's placement excludes the node.
     #[error("service {0} cannot run on node {1}: change its constraints first")]
     Constraint(String, String),
+    /// A service would be separated from the files of a read-only bind mount.
+    #[error("service {0} reads {1}, which is missing or empty on node {2}: copy it there first")]
+    Input(String, String, String),
     /// A global service uses the volume.
     #[error("global service {0} keeps a separate volume {1} on each node, which cannot be moved")]
     Global(String, String),
@@ -83,6 +89,11 @@ pub fn plan_move<'a>(
             {
                 return Err(MoveError::Constraint(service.spec.name.clone(), host));
             }
+            if let Some(path) = missing_input(state, service, to.id)
+                && finds_inputs(state, service, volume.node)
+            {
+                return Err(MoveError::Input(service.spec.name.clone(), path.to_owned(), host));
+            }
         }
         if state.volumes().local(&name, to.id).is_some() {
             return Err(MoveError::Taken(name, host));
@@ -112,7 +123,9 @@ pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
         let has_companion = group.iter().any(|it| it.node == node.id);
         let tasks = state.tasks_on(node.id).filter(|task| task.is_alive()).count();
         let has_backups = targets.iter().any(|target| is_beside(state, node, target));
-        (!has_companion, node.description.hostname != volume.hostname, has_backups, tasks)
+        let has_inputs = services.iter().all(|service| finds_inputs(state, service, node.id));
+        let is_original = node.description.hostname == volume.hostname;
+        (!has_companion, !has_inputs, !is_original, has_backups, tasks)
     });
     best.map(|node| node.id)
 }

@@ -6,6 +6,7 @@ mod disks;
 mod handover;
 mod initial_node;
 mod inputs;
+mod model;
 mod offsite;
 mod replication;
 

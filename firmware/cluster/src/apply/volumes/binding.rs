@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use super::super::Stamp;
 use crate::{
-    ClusterState, NodeId, Rejection, Service, Slot, Task, TaskId, TaskSpec, Volume, VolumeState,
-    VolumeSurvey, VolumeUser, limits,
+    ClusterState, MountClass, NodeId, Rejection, Service, Slot, Task, TaskId, TaskSpec, Volume,
+    VolumeState, VolumeSurvey, VolumeUser, limits,
 };
 
 impl ClusterState {
@@ -32,6 +32,37 @@ impl ClusterState {
         }
         for node in before.nodes.keys() {
             self.explain_volumes(*node, stamp);
+        }
+    }
+
+    /// Extends tracking: each slot is bound to the installed data on the node of its newest live task.
+    pub(super) fn track_installed_data(&mut self, stamp: Stamp) {
+        if self.volumes.survey.has_installed_data {
+            return;
+        }
+        self.track_volumes(stamp);
+        Arc::make_mut(&mut self.volumes.survey).has_installed_data = true;
+        self.start_survey(stamp);
+        let before = self.clone();
+        let mut tasks = Vec::from_iter(before.tasks().values().filter(|task| task.is_alive()));
+        tasks.sort_by_key(|task| (task.created, task.id));
+        for task in tasks.into_iter().rev() {
+            let Some(node) = task.node else { continue };
+            let user = VolumeUser { service: task.service_name.clone(), slot: task.slot };
+            let hostname = self.hostname(node);
+            for (source, _) in before.volumes.of_task(task) {
+                let is_bound = self.volumes.bound(&source.name, &user.service, user.slot).is_some();
+                if is_bound || !source.mount.binds_installed_data() {
+                    continue;
+                }
+                self.volumes.bind(&source, &user, (node, &hostname), stamp.version);
+                let bound = self.volumes.bound(&source.name, &user.service, user.slot);
+                let used = bound.filter(|volume| volume.is_new() && task.started_at.is_some());
+                if let Some(id) = used.map(|volume| volume.copy.id) {
+                    self.volumes
+                        .change(id, stamp.version, |volume| volume.state = VolumeState::Adopted);
+                }
+            }
         }
     }
 
@@ -63,19 +94,23 @@ impl ClusterState {
 
     /// Starts a survey if a change to a service alters the data that it mounts.
     pub(in crate::apply) fn survey_after(&mut self, sides: [Option<&Service>; 2], stamp: Stamp) {
-        let [before, after] = sides.map(|side| side.map(written_names).unwrap_or_default());
+        let names = |service: &Service| written_names(&self.volumes.survey, service);
+        let [before, after] = sides.map(|side| side.map(names).unwrap_or_default());
         if self.volumes.is_tracked() && before != after {
             self.start_survey(stamp);
         }
     }
 
     pub(in crate::apply) fn start_survey(&mut self, stamp: Stamp) {
-        let names = self.services().values().flat_map(|service| written_names(service)).collect();
-        let retired = self.volumes.survey.retired.clone();
+        let previous = VolumeSurvey::clone(&self.volumes.survey);
+        let names = self
+            .services()
+            .values()
+            .flat_map(|service| written_names(&previous, service))
+            .collect();
         let policies = self.protection().into_iter().flat_map(|it| it.stacks.values());
         let caches = policies.flat_map(|policy| policy.caches.clone()).collect();
-        let inputs = self.volumes.survey.inputs.clone();
-        let survey = VolumeSurvey { version: stamp.version, names, retired, caches, inputs };
+        let survey = VolumeSurvey { version: stamp.version, names, caches, ..previous };
         self.volumes.survey = Arc::new(survey);
         self.volumes.surveyed_at = stamp.at;
     }
@@ -135,8 +170,11 @@ impl ClusterState {
 }
 
 /// The volume names and writable paths of a service's first slot.
-fn written_names(service: &Service) -> BTreeSet<String> {
-    let mounts = service.spec.task.container.mounts.iter().filter(|it| !it.is_read_only_bind());
+fn written_names(survey: &VolumeSurvey, service: &Service) -> BTreeSet<String> {
+    let mounts = service.spec.task.container.mounts.iter();
     let owner = (service.id, service.spec.name.as_str());
-    mounts.filter_map(|mount| Some(mount.data_source(owner, Slot::Replica(1))?.name)).collect()
+    let sources = mounts.filter_map(|mount| mount.data_source(owner, Slot::Replica(1)));
+    let written =
+        sources.filter(|source| survey.class_of(source.mount, &source.name) == MountClass::Data);
+    written.map(|source| source.name).collect()
 }

@@ -11,6 +11,7 @@ use bramble_cluster::{
 use bramble_planner::{
     backup::offsite::{Backup, Need, backups, is_imported, need, select},
     operation::{RestorePlanner, VolumeToRestore, applications},
+    volumes::with_tracking,
 };
 use bramble_recovery::decode_state;
 use bramble_storage::backup::{
@@ -150,7 +151,7 @@ impl<'a> Reader<'a> {
         let (request, mut batch) = (self.request, Vec::new());
         let node =
             request.node.as_ref().map(|name| peer::find_node(self.control, name)).transpose()?;
-        let imported = self.state_after_import().await?;
+        let imported = self.state_after_import().await?.map(with_tracking);
         let work = Restore {
             repository: Some(Box::new(self.remote.repository.clone())),
             needs_import: imported.is_some(),

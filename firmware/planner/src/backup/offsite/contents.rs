@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use bramble_cluster::{BackupTarget, ClusterState, Slot, Volume};
 
-use crate::backup::{
-    capture::{Group, groups, has_data, is_excluded, is_readable, is_same, mounts},
-    rules::targets,
+use crate::{
+    backup::{
+        capture::{Group, groups, has_data, is_readable},
+        rules::targets,
+    },
+    data::{of_volume, treatment::is_same},
 };
 
 /// Selects and groups the volumes to back up, including those that cannot be read now.
@@ -16,18 +19,17 @@ pub fn contents<'a>(state: &'a ClusterState, excluded: &BTreeSet<String>) -> Vec
     let is_desired = |volume: &&Volume| {
         let name = &volume.copy.name;
         let is_target = |target: &BackupTarget| matches!(target, BackupTarget::Volume { name: to, .. } if to == name);
-        let is_included = match mounts(state, volume).next() {
+        let is_included = match of_volume(state, volume).next() {
             None => !volume.copy.is_path() && !targets.iter().any(is_target),
-            Some(_) => mounts(state, volume)
-                .any(|(service, slot, source)| !is_excluded(state, service, slot, &source)),
+            Some(_) => of_volume(state, volume).any(|data| !data.is_excluded()),
         };
         is_included && has_data(state, volume) && !excluded.iter().any(|entry| is_same(entry, name))
     };
     // An application keeps running without a global service's node, so its backups must continue.
     let is_dispensable = |volume: &&Volume| {
         !is_readable(state, volume)
-            && mounts(state, volume)
-                .all(|(_, slot, source)| matches!(slot, Slot::Node(_)) || source.mount.is_read_only)
+            && of_volume(state, volume)
+                .all(|data| matches!(data.slot, Slot::Node(_)) || data.mount.is_read_only)
     };
     let volumes = state.volumes().all().values().map(|volume| &**volume).filter(is_desired);
     let (dispensable, others): (Vec<_>, Vec<_>) = volumes.partition(is_dispensable);

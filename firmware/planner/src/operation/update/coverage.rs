@@ -10,11 +10,11 @@ use bramble_cluster::{
 use super::exposure;
 use crate::{
     data::{
+        DataMount,
         names::{DataPath, relative, resolve, resolve_in},
-        other_writers,
+        of_service, other_writers,
     },
     operation::parts::{current, part_for, users},
-    volumes::changes::data_of,
 };
 
 /// The service label that lists mounts, or directories in them, which checkpoints leave out.
@@ -51,17 +51,13 @@ impl Coverage {
         );
         let (mut this, mut volumes) = (Self::default(), Vec::new());
         for service in before.services_of(stack).chain(after.services_of(stack)) {
-            // A deployment writes a stack's files also to a volume that is mounted read-only.
-            for (_, data) in data_of(before, service.id, &service.spec) {
+            for data in of_service(before, service).into_iter().filter(DataMount::needs_checkpoint)
+            {
                 let found = volumes_of(before, service, &data.name)?;
-                let is_share = data.is_remote
-                    || found.iter().any(|volume| volume.copy.is_shared)
-                    || before.disk_at(&data.name).is_some_and(|(_, disk)| disk.is_share());
-                match (is_share, data.mount.is_read_only) {
-                    (true, false) => this.shares.extend([data.name]),
-                    (false, false) => volumes.extend(found),
-                    (false, true) if data.mount.content_image().is_some() => volumes.extend(found),
-                    (_, true) => {}
+                if !data.is_share() && found.iter().all(|volume| !volume.copy.is_shared) {
+                    volumes.extend(found);
+                } else if !data.mount.is_read_only {
+                    this.shares.insert(data.name);
                 }
             }
         }

@@ -1,8 +1,8 @@
 //! Keeps a task away from the nodes on which a read-only bind mount would be empty.
 
 use bramble_cluster::{
-    ClusterState, Feature, InputReports, InputState, Node, NodeId, NodeState, Service, TaskSpec,
-    VOLUME_LABEL,
+    ClusterState, Feature, InputReports, InputState, Node, NodeId, NodeState, Service, ServiceSpec,
+    TaskSpec, VOLUME_LABEL,
 };
 
 use super::meets;
@@ -23,11 +23,20 @@ pub(crate) fn absent_input<'a>(
 
 /// Whether its inputs allow a service to start on a node.
 pub(crate) fn finds_inputs(state: &ClusterState, service: &Service, node: NodeId) -> bool {
-    absent_input(state, &service.spec.task, node).is_none() || !needs_inputs(service)
+    missing_input(state, service, node).is_none()
 }
 
-pub(super) fn needs_inputs(service: &Service) -> bool {
-    !service.spec.mode.is_global() && !service.spec.may_leave_volumes()
+/// An input that keeps a service from starting on a node.
+pub(crate) fn missing_input<'a>(
+    state: &'a ClusterState,
+    service: &Service,
+    node: NodeId,
+) -> Option<&'a str> {
+    absent_input(state, &service.spec.task, node).filter(|_| needs_inputs(&service.spec))
+}
+
+pub(crate) fn needs_inputs(spec: &ServiceSpec) -> bool {
+    !spec.mode.is_global() && !spec.may_leave_volumes()
 }
 
 /// Fails while the location of an input is unknown, or its content is unavailable.
@@ -37,7 +46,7 @@ pub(crate) fn await_inputs(
     spec: &TaskSpec,
 ) -> Result<(), Wait> {
     let mut paths = inputs::paths(state, spec);
-    if paths.is_empty() || !needs_inputs(service) || !state.supports(Feature::Trash) {
+    if paths.is_empty() || !needs_inputs(&service.spec) || !state.supports(Feature::Trash) {
         return Ok(());
     }
     // The survey covers only the current specification.

@@ -1,14 +1,22 @@
 use std::collections::BTreeSet;
 
-use bramble_cluster::{InputState, ServiceId, ServiceMode, VOLUME_LABEL, VolumeCopy};
+use bramble_cluster::{
+    InputState, NodeId, ServiceId, ServiceMode, VOLUME_LABEL, VolumeCopy, operation::Restore,
+};
 
 use super::{Site, on, with};
 use crate::{
+    operation::{RestorePlanner, VolumeToRestore},
     rehearsal::{
         rehearse,
         survival::{Verdict, survival},
     },
-    volumes::inputs::observe,
+    volumes::{
+        MoveError, best_node_for,
+        initial_node::{Criteria, choose},
+        inputs::observe,
+        plan_move,
+    },
     world::{id, spec},
 };
 
@@ -94,4 +102,50 @@ fn an_emptied_directory_differs_from_an_unmounted_disk() {
     assert_eq!(observe(InputState::Present(7), Some(&empty(8))), InputState::Lost(7));
     assert_eq!(observe(InputState::Lost(7), None), InputState::Lost(7));
     assert_eq!(observe(InputState::Empty, None), InputState::Empty);
+}
+
+#[test]
+fn volumes_are_moved_and_restored_only_to_a_node_with_the_input() {
+    let mut site = Site::new();
+    site.deploy(on(2, spec("load", 4)));
+    site.put_films(3);
+    site.deploy(with("player", 1, &["index", MOUNT]));
+    site.put_films(2);
+    site.run();
+    let state = &site.world.state;
+    let move_to =
+        |node: u128| plan_move(state, site.volume("index", 3), state.node(id(node)).unwrap());
+    assert!(matches!(move_to(1), Err(MoveError::Input(..))));
+    assert_eq!(move_to(2).unwrap().len(), 1);
+
+    site.destroy(3);
+    let lost = site.volume("index", 3);
+    assert_eq!(best_node_for(&site.world.state, lost), Some(id(2)));
+    let saved = [VolumeToRestore {
+        name: "index".to_owned(),
+        saved: Some(lost.copy.id),
+        ..VolumeToRestore::default()
+    }];
+    let restore = |site: &Site, node: Option<NodeId>| {
+        let work = Restore { may_stop: true, ..Restore::default() };
+        let planned = RestorePlanner::new(&site.world.state, node).plan(&saved, work);
+        planned.map(|operation| operation.parts()[0].node)
+    };
+    assert_eq!(restore(&site, None), Ok(id(2)));
+    assert!(restore(&site, Some(id(1))).unwrap_err().contains(FILMS));
+    site.inputs.clear();
+    site.run();
+    assert_eq!(restore(&site, Some(id(1))), Ok(id(1)), "a lost input prevents no restore");
+}
+
+#[test]
+fn initial_data_goes_to_the_node_with_the_input() {
+    let site = Site::new();
+    let services = [with("player", 1, &["index", MOUNT])];
+    let free = [(id(1), 9), (id(2), 1), (id(3), 9)].into();
+    let mut criteria = Criteria { services: &services, free, ..Criteria::default() };
+    criteria.files.paths.insert(FILMS.to_owned(), BTreeSet::from([id(2)]));
+    assert_eq!(choose(&site.world.state, &criteria).map(|node| node.id), Ok(id(2)));
+    criteria.chosen = Some(id(1));
+    assert!(choose(&site.world.state, &criteria).unwrap_err().contains(FILMS));
 }

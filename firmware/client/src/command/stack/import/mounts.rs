@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_types::volume::Volume;
-use bramble_cluster::{Mount, MountKind, Propagation, TaskSpec, has_shared_options};
+use bramble_cluster::{Mount, MountClass, MountKind, Propagation, has_shared_options};
 use bramble_images::TreeSummary;
 use serde_json::{Value, json};
 
@@ -405,19 +405,9 @@ async fn locate(docker: &Docker, usage: &mut Usage) -> Result<Backing> {
 
 /// Whether the cluster regards a path as part of the operating system.
 fn is_system(Usage { name: path, is_writable, .. }: &Usage) -> bool {
-    // Some applications are installed there with their data, as in /usr/lib/unifi/data.
-    let is_below = |tree: &str| Path::new(path).starts_with(tree);
-    if *is_writable
-        && path.matches('/').count() > 3
-        && (is_below("/usr/src") || is_below("/usr/lib"))
-        && !is_below("/usr/lib/modules")
-        && Path::new(path).is_dir()
-    {
-        return false;
-    }
-
     let kind = MountKind::Bind { source: path.to_owned(), propagation: Propagation::default() };
-    let mut task = TaskSpec::default();
-    task.container.mounts.push(Mount { kind, target: String::new(), is_read_only: false });
-    !task.writes_data()
+    let mount = Mount { kind, target: String::new(), is_read_only: !is_writable };
+    // A single file among installed data is probably a library of this host.
+    mount.class() == MountClass::System
+        || (mount.binds_installed_data() && !Path::new(path).is_dir())
 }

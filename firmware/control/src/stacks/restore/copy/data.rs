@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, path::Path};
 
 use bramble_api_types::{mount::Mount as ApiMount, service::ServiceSpec};
 use bramble_cluster::{
-    BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, Labels, Mount, MountKind, STACK_LABEL, SUBPATH_LABEL,
-    operation::RestoreSource,
+    BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, Labels, Mount, MountClass, MountKind, STACK_LABEL,
+    SUBPATH_LABEL, operation::RestoreSource,
 };
 use bramble_compose::clean_path;
 
 use super::Renamer;
 use crate::{
-    services::data::{holds_data, source_of},
+    services::data::source_of,
     stacks::{layout::paths::volume_name, restore::saved::SavedStack},
 };
 
@@ -131,8 +131,7 @@ fn new_name(renamer: &Renamer<'_>, source: &str) -> String {
 }
 
 fn is_system(mount: &Mount) -> bool {
-    matches!(mount.kind, MountKind::Bind { .. })
-        && !holds_data(&Mount { is_read_only: false, ..mount.clone() })
+    mount.class() == MountClass::System
 }
 
 /// A service's mounts, with their sources spelt as the backup spells them.

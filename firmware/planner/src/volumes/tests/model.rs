@@ -1,0 +1,101 @@
+//! The model of an application's data, and the decisions that read it.
+
+use std::collections::BTreeSet;
+
+use bramble_cluster::{Command, Entry, MountClass, STACK_LABEL, VolumeCommand};
+
+use super::{Site, on, with};
+use crate::{
+    backup::stack_group,
+    data::{
+        self,
+        loss::{Cause, Files},
+    },
+    operation::update::Coverage,
+    rehearsal::Rehearsal,
+    world::id,
+};
+
+const INSTALLED: &str = "/usr/lib/unifi/data";
+
+#[test]
+fn backups_and_checkpoints_cover_the_mounts_of_the_data_class() {
+    let classes = [
+        (INSTALLED, MountClass::Data),
+        ("rows", MountClass::Data),
+        ("/srv/pics:ro", MountClass::View),
+        ("/srv/films:ro", MountClass::Input),
+        ("/usr/lib/modules/7.3", MountClass::System),
+        ("/usr/lib/aarch64-linux-gnu/dri", MountClass::System),
+        ("/usr/src/app/code:ro", MountClass::System),
+    ];
+    let mut site = Site::new();
+    site.deploy(on(2, with("upload", 1, &["/srv/pics"])));
+    let mut spec = on(2, with("shop_app", 1, &classes.map(|(source, _)| source)));
+    spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    site.deploy(spec);
+
+    let state = &site.world.state;
+    let mounts = data::of(state, "shop");
+    assert_eq!(
+        Vec::from_iter(mounts.iter().map(|data| data.class)),
+        classes.map(|(_, class)| class)
+    );
+    assert_eq!(mounts[0].copies(), [site.volume(INSTALLED, 2).node]);
+    assert!(mounts[0].other_users().is_empty());
+    assert_eq!(mounts[2].other_users()[0].application(), "upload");
+    let saved = stack_group(state, "shop").volumes;
+    assert_eq!(
+        Vec::from_iter(saved.iter().map(|volume| volume.copy.name.as_str())),
+        [INSTALLED, "rows"]
+    );
+    let parts = Coverage::of(state, state, "shop", &BTreeSet::new()).unwrap().parts;
+    assert_eq!(Vec::from_iter(parts.iter().map(|part| part.name.as_str())), [INSTALLED, "rows"]);
+}
+
+#[test]
+fn installed_data_is_adopted_only_when_the_last_node_is_upgraded() {
+    let mut site = Site::untracked();
+    let service = site.deploy(with("unifi", 1, &[INSTALLED]));
+    let task = site.world.claims(service)[0].id;
+    let home = site.nodes(service)[0];
+
+    // The command of an earlier release must keep its effect.
+    let mut replayed = site.world.state.clone();
+    let commands = vec![Command::Volume(VolumeCommand::Track)];
+    replayed.apply(&Entry { at: site.world.now, commands });
+    assert!(replayed.volumes().is_tracked() && replayed.volumes().survey().names.is_empty());
+    assert_eq!(replayed.volumes().named(INSTALLED).count(), 0);
+
+    for node in 1..=3 {
+        assert!(!site.world.state.volumes().survey().has_installed_data);
+        site.put(node, INSTALLED);
+        site.boot(node, node);
+        site.run();
+    }
+    assert_eq!(site.world.claims(service)[0].id, task);
+    assert_eq!(site.volume(INSTALLED, home).users.len(), 1);
+    site.world.drain(home);
+    site.run();
+    assert_eq!(site.nodes(service), [0]);
+}
+
+#[test]
+fn the_status_and_a_rehearsal_agree_on_the_loss_of_an_input() {
+    let mut site = Site::new();
+    let player = site.deploy(with("player", 1, &["/srv/films:ro"]));
+    let state = &site.world.state;
+    let cause =
+        |files: &Files| files.risk(state, state.service(player).unwrap()).map(|risk| risk.cause);
+    let mut files = Files::default();
+    assert_eq!(cause(&files), Some(Cause::Unknown));
+    files.responders = BTreeSet::from([id(1), id(2), id(3)]);
+    for holder in [3, 2] {
+        files.paths.entry("/srv/films".to_owned()).or_default().insert(id(holder));
+        let is_only_copy = holder == 3;
+        let mut rehearsal = Rehearsal::default();
+        rehearsal.add_lost_paths(state, &files, &BTreeSet::from([id(3)]));
+        assert_eq!(rehearsal.volumes.len(), usize::from(is_only_copy));
+        assert_eq!(cause(&files), is_only_copy.then_some(Cause::Input));
+    }
+}
