@@ -300,6 +300,10 @@ impl Situation<'_> {
         }
         // An in-sync copy never connects: the primary must drop it first.
         if self.copy.is_in_sync {
+            // DRBD would accept a rebooted primary before this node has seen its claim.
+            if device.link == Link::Connecting && self.replication.integrity.is_some() {
+                return Some(Step::Disconnect);
+            }
             return self.prepare_verification().or_else(|| self.compare(device));
         }
         if let Some(step) = self.preserve(device) {

@@ -4,7 +4,7 @@
 use std::{io, path::Path};
 
 use bramble_api_types::trash::TrashCause;
-use bramble_cluster::{OperationId, VolumeCopy};
+use bramble_cluster::{OperationId, VolumeCopy, chain};
 use bramble_containers::{Layout, footprint};
 
 use super::local::{CopyError, LocalCopy};
@@ -32,8 +32,11 @@ pub(super) fn preserve(
         return Ok(());
     }
     let copied = mount_and_copy(local, record);
-    let detached = local.down();
-    copied.and(detached)
+    // The planner detaches a stale copy that is left promoted.
+    if let Err(error) = local.down() {
+        tracing::warn!(error = chain(&error), "failed to detach a stale copy");
+    }
+    copied
 }
 
 /// The journal is replayed through DRBD, so that the resync also covers those writes.

@@ -78,8 +78,8 @@ impl MirrorStatus {
         } else if self.used_percent >= Some(FULL_PERCENT) {
             "it is full: delete files, or free space on both of its nodes so that it can grow"
         } else if self.is_unpreserved {
-            "an unverified copy has replaced this node's, whose files did not fit in the trash or \
-             were unreadable: check the data, and restore damaged files from a backup"
+            "an unverified copy has taken over, and the other copy's files could not be put in \
+             the trash: check the data, and restore damaged files from a backup"
         } else {
             return None;
         })

@@ -40,6 +40,7 @@ const BACKOFF_STEPS: u32 = 10;
 const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// How long a node warns that it could not preserve a copy.
 const UNPRESERVED_WARNING: Duration = Duration::from_secs(86_400);
+const NO_RESPONSE: &str = "no response from a leader";
 
 /// The error is a message for the operator.
 type Outcome<T = ()> = Result<T, String>;
@@ -73,8 +74,10 @@ pub(super) struct Worker {
     /// Whether the result of an export may be on the disk.
     may_have_export: bool,
     deleted: Option<RetiredCopy>,
-    /// When the copy could not be preserved before a resync.
+    /// When either copy could not be preserved before a resync.
     unpreserved_at: Option<Instant>,
+    /// The claim for which this node last proposed `Distrust`.
+    distrusted_claim: Option<u64>,
     /// The number of failures in a row, and the last one.
     failures: u32,
     error: String,
@@ -116,6 +119,7 @@ impl Worker {
             may_have_export: true,
             deleted: None,
             unpreserved_at: None,
+            distrusted_claim: None,
             failures: 0,
             error: String::new(),
         }
@@ -213,15 +217,18 @@ impl Worker {
         Job { step, basis, started, .. }: &Job,
         outcome: Outcome,
     ) -> Outcome<bool> {
-        self.memory.record(step, basis, outcome.clone(), self.started.elapsed());
+        // A slow leader must not use up the attempts. `Mounted` would have to wait for it too.
+        let is_unanswered_distrust = *step == Step::Propose(ReplicationStep::Distrust)
+            && outcome.as_ref().is_err_and(|error| error == NO_RESPONSE);
+        if !is_unanswered_distrust {
+            self.memory.record(step, basis, outcome.clone(), self.started.elapsed());
+        }
         if matches!(step, Step::Import | Step::Create | Step::Enlarge(_))
             || (*step == Step::Attach && outcome.is_err())
         {
             self.record = None;
         }
-        if *step == Step::Preserve && outcome.is_err() {
-            self.unpreserved_at = Some(Instant::now());
-        }
+        self.track_preservation(step, basis, &outcome);
         if matches!(step, Step::Resize(_)) {
             self.gauges = Gauges::default();
         }
@@ -229,6 +236,19 @@ impl Worker {
         let (epoch, took) = (basis.epoch, started.elapsed());
         info!(volume = self.name, epoch, ?took, "replication: {}", steps::describe(step));
         Ok(true)
+    }
+
+    /// Starts the warning if a resync from an unverified copy will leave nothing in the trash.
+    fn track_preservation(&mut self, step: &Step, basis: &Replication, outcome: &Outcome) {
+        if *step == Step::Propose(ReplicationStep::Distrust) {
+            self.distrusted_claim = Some(basis.claimed);
+        }
+        let is_unrecorded = matches!(step, Step::Propose(ReplicationStep::Mounted(_)))
+            && self.distrusted_claim == Some(basis.claimed)
+            && !basis.is_claim_unverified();
+        if is_unrecorded || (*step == Step::Preserve && outcome.is_err()) {
+            self.unpreserved_at = Some(Instant::now());
+        }
     }
 
     fn observe_device(&mut self) -> Outcome {
@@ -312,7 +332,7 @@ fn propose(
     failures: u32,
 ) -> BoxFuture<'static, Outcome> {
     let response = timeout(PROPOSAL_TIMEOUT * (failures + 1), (node.propose)(command));
-    response.map(|it| it.unwrap_or_else(|_| Err("no response from a leader".to_owned()))).boxed()
+    response.map(|it| it.unwrap_or_else(|_| Err(NO_RESPONSE.to_owned()))).boxed()
 }
 
 fn retired(map: &NetworkMap, node: NodeId, id: VolumeId) -> Option<RetiredCopy> {

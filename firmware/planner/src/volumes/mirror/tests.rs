@@ -287,6 +287,17 @@ fn a_copy_is_preserved_once_for_each_unverified_claim() {
 }
 
 #[test]
+fn a_secondary_that_loses_its_primary_waits_for_a_newer_record() {
+    let mut node = Node::new(SECONDARY).after_claim(None);
+    node.replica(SECONDARY).is_in_sync = true;
+    node.device().link = Link::Connecting;
+    node.takes(&Step::Disconnect, true);
+    node.device().link = Link::StandAlone;
+    assert_eq!(node.step(), None);
+    node.after_claim(Some(5)).takes(&Step::Preserve, true);
+}
+
+#[test]
 fn a_harmless_resync_preserves_nothing() {
     for requested in [None, Some(6)] {
         Node::rebooted(SECONDARY).after_claim(requested).takes(&FOLLOW, true);
