@@ -69,7 +69,7 @@ pub struct Import {
     /// Copy data although the node has another CPU architecture
     #[arg(long)]
     cross_architecture: bool,
-    /// Delete the stopped stack and the used volumes of an earlier import
+    /// Replace the stopped stack of an earlier import; its volumes go to the trash unless replicated
     #[arg(long)]
     overwrite: bool,
     /// Stop the imported stack and start the project on this computer again
@@ -137,7 +137,7 @@ impl Import {
             }
             ensure!(
                 stack.stopped && self.overwrite,
-                "stack {name} exists from an earlier import: to delete it with its data and import again, use --overwrite while it is stopped"
+                "stack {name} exists from an earlier import: to replace it and its data, use --overwrite while it is stopped"
             );
         }
         let mut plan = Plan::new(self, client, docker).await?;

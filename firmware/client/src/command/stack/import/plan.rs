@@ -193,7 +193,7 @@ impl Plan {
             );
             ensure!(
                 volume.state != DataState::Exists || options.overwrite,
-                "volume {name} on {} is from an earlier import and may have newer data: delete it with --overwrite",
+                "volume {name} on {} is from an earlier import and may have newer data: replace it with --overwrite",
                 volume.hostname
             );
             let mut members =

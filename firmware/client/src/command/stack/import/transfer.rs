@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use bramble_api_types::{
     initial_data::{DataRequest, DataState, DataVolume},
     stack::{Base, DeployRequest},
+    trash::{TrashListing, undo_advice},
 };
 use bramble_compose::{
     deploy::{self, Cluster, deploy_request, existing},
@@ -25,7 +26,7 @@ use super::{
     report::print_status,
 };
 use crate::{
-    api::{ApiError, Client},
+    api::{ApiError, Client, Query},
     command::{
         human::decimal_size,
         service::wait_for_all,
@@ -43,7 +44,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Deletes the stack and the used volumes of an earlier import.
+/// Removes the stack and the used volumes of an earlier import. Plain volumes go to the trash.
 pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Result<()> {
     if has_stack {
         for step in removal(&existing(client, &plan.stack.name).await?) {
@@ -55,15 +56,29 @@ pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Re
     for (_, volume) in plan.volumes(&plan.data)? {
         if volume.state == DataState::Exists && plan.owns(volume) {
             print_status(format!("Removing volume {}", volume.volume));
+            let earlier = trash_entries(client, volume).await;
             while let Err(error) = tree::remove(client, volume).await {
                 if status(&error) != Some(StatusCode::CONFLICT) || Instant::now() > deadline {
                     return Err(error);
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
+            let entries = trash_entries(client, volume).await;
+            if let Some(entry) = entries.iter().find(|entry| !earlier.contains(entry)) {
+                print_status(undo_advice(entry));
+            }
         }
     }
     Ok(())
+}
+
+/// The IDs of the entries with all of a volume, newest first. Earlier releases have no trash.
+async fn trash_entries(client: &Client, volume: &DataVolume) -> Vec<String> {
+    let listing = client.get::<TrashListing>("/bramble/trash", &Query::new()).await;
+    let entries = listing.unwrap_or_default().entries.into_iter().filter(|entry| {
+        entry.items.iter().any(|item| item.volume == volume.volume && item.path.is_none())
+    });
+    entries.map(|entry| entry.id).collect()
 }
 
 /// Runs the steps that do not require stopping the source.
