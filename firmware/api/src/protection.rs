@@ -13,12 +13,16 @@ use bramble_api_types::protection::{
 };
 use bramble_control::{
     Control,
-    protection::{self, untracked},
+    protection::{
+        self,
+        untracked::{self, Freshness},
+    },
 };
 
 use crate::{
     body::JsonBody,
     error::ApiError,
+    parameters::Parameters,
     routes::{Routes, Target},
 };
 
@@ -35,9 +39,11 @@ pub(crate) fn routes() -> Routes {
 
 async fn untracked_data(
     State(control): State<Arc<Control>>,
+    parameters: Parameters,
     JsonBody(paths): JsonBody<BTreeSet<String>>,
 ) -> Json<untracked::Report> {
-    Json(untracked::report(&control, paths).await)
+    let freshness = if parameters.flag("recent") { Freshness::Recent } else { Freshness::Current };
+    Json(untracked::report(&control, paths, freshness).await)
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Result<Json<ProtectionStatus>, ApiError> {

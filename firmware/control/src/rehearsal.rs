@@ -76,7 +76,7 @@ pub async fn survival(control: &Control) -> Result<Vec<Survival>, ControlError> 
     let mut all = verdicts(control).await?;
     let state = control.cluster.state();
     let paths = untracked::paths(&state);
-    let files = Box::pin(untracked::survey(control, paths)).await;
+    let files = Box::pin(untracked::survey(control, paths, untracked::Freshness::Recent)).await;
     for service in state.services().values() {
         let Some(Risk { cause, text }) = files.risk(&state, service) else { continue };
         let id = service.id.to_string();

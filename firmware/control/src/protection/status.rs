@@ -36,7 +36,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
     let (verdicts, backups, files) = tokio::join!(
         rehearsal::verdicts(control),
         Protection::survey(control),
-        Box::pin(untracked::survey(control, paths))
+        Box::pin(untracked::survey(control, paths, untracked::Freshness::Current))
     );
     let (verdicts, state) = (verdicts?, control.cluster.state());
     let (protection, map) =

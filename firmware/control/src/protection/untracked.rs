@@ -1,7 +1,12 @@
 //! Finds data that is outside the catalog, and so has neither a copy nor a backup: the temporary
 //! volumes of Swarm tasks, and read-only bind mounts whose files only one node has.
 
-use std::{collections::BTreeSet, fs, path::Path, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::ClusterState;
 use bramble_containers::{ANONYMOUS_LABEL, host_path};
@@ -22,6 +27,22 @@ pub const ROUTE: &str = "/bramble/untracked-data";
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Held while directories are read, so that a hung disk occupies only one thread.
 static READING: Mutex<()> = Mutex::const_new(());
+const SCAN_AGE_MAX: Duration = Duration::from_secs(120);
+static LAST_SCAN: Mutex<Option<Scan>> = Mutex::const_new(None);
+
+/// How new a scan of the writable layers must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Freshness {
+    /// The node scans them now.
+    Current,
+    /// The node may reuse its last scan, because the caller polls or does not need the layers.
+    Recent,
+}
+
+struct Scan {
+    finished_at: Instant,
+    layers: Vec<Layer>,
+}
 
 /// Where one node has files.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,10 +56,14 @@ pub struct Report {
 }
 
 /// Checks this node's anonymous volumes and the bind sources in `paths`.
-pub async fn report(control: &Control, mut paths: BTreeSet<String>) -> Report {
+pub async fn report(
+    control: &Control,
+    mut paths: BTreeSet<String>,
+    freshness: Freshness,
+) -> Report {
     let (mut users, mut anonymous) =
         (volumes::users(control).await, control.engine.volumes().list().await);
-    let layers = bramble_agent::layers_with_data(&control.images).await;
+    let layers = scan_layers(control, freshness).await;
     anonymous.retain(|volume| volume.labels.contains_key(ANONYMOUS_LABEL));
     let (layout, lock) = (control.engine.supervisor().layout().clone(), READING.lock().await);
     bramble_threads::blocking(move || {
@@ -57,9 +82,14 @@ pub(crate) fn paths(state: &ClusterState) -> BTreeSet<String> {
 }
 
 /// Asks all nodes for a [`report`].
-pub(crate) async fn survey(control: &Control, paths: BTreeSet<String>) -> Files {
-    let call = Call::post(ROUTE, &paths);
-    let own = report(control, paths).map(Ok).boxed();
+pub(crate) async fn survey(
+    control: &Control,
+    paths: BTreeSet<String>,
+    freshness: Freshness,
+) -> Files {
+    let query = if freshness == Freshness::Recent { "?recent=1" } else { "" };
+    let call = Call::post(format!("{ROUTE}{query}"), &paths);
+    let own = report(control, paths, freshness).map(Ok).boxed();
     let answers = peer::ask_all(control, &call, own, TIMEOUT).await;
     let mut files = Files::default();
     for NodeAnswer { node, result, .. } in answers {
@@ -77,7 +107,24 @@ pub(crate) async fn survey(control: &Control, paths: BTreeSet<String>) -> Files 
 
 /// [`survey`] for a caller that needs only the bind sources. Without any, no node is asked.
 pub(crate) async fn locate(control: &Control, paths: BTreeSet<String>) -> Files {
-    if paths.is_empty() { Files::default() } else { Box::pin(survey(control, paths)).await }
+    if paths.is_empty() {
+        Files::default()
+    } else {
+        Box::pin(survey(control, paths, Freshness::Recent)).await
+    }
+}
+
+async fn scan_layers(control: &Control, freshness: Freshness) -> Vec<Layer> {
+    let mut last = LAST_SCAN.lock().await;
+    if freshness == Freshness::Recent
+        && let Some(scan) = last.as_ref()
+        && scan.finished_at.elapsed() < SCAN_AGE_MAX
+    {
+        return scan.layers.clone();
+    }
+    let layers = bramble_agent::layers_with_data(&control.images).await;
+    *last = Some(Scan { finished_at: Instant::now(), layers: layers.clone() });
+    layers
 }
 
 fn has_files(path: &Path) -> bool {
