@@ -27,7 +27,7 @@ use tokio::time::timeout;
 
 use super::{local, read_or_default, stored};
 use crate::{
-    Control, leader,
+    Control, ControlError, leader,
     peer::{self, Call},
 };
 
@@ -56,6 +56,8 @@ pub(crate) struct Protection {
     /// A node that did not answer has no entry, and the media of its volumes are unknown.
     sources: BTreeMap<NodeId, BTreeMap<String, SourceFacts>>,
     coverage: Coverage,
+    /// Whether `coverage` is empty because no leader answered.
+    is_coverage_unknown: bool,
 }
 
 /// Sets the surviving backup and the risk of each volume, from any node.
@@ -133,9 +135,13 @@ impl Protection {
                 sources.insert(answer.node, facts);
             }
         }
+        let is_coverage_unknown = !matches!(
+            coverage,
+            Ok(Ok(_) | Err(ControlError::Standalone | ControlError::Discovering))
+        );
         let coverage = coverage.ok().and_then(Result::ok).unwrap_or_default();
         mark_rolled_back(&mut stored, &coverage.rollbacks);
-        Self { stored, sources, coverage }
+        Self { stored, sources, coverage, is_coverage_unknown }
     }
 
     /// Assesses a volume's protection against the loss of its disk.
@@ -151,6 +157,9 @@ impl Protection {
         volume.backup_risk = risk.or_else(|| {
             if volume.surviving_backup.is_some() {
                 return None;
+            }
+            if self.is_coverage_unknown {
+                return Some("its backups cannot be checked: no leader answered".to_owned());
             }
             if self.newest_file(volume, loss, true).is_some() {
                 return Some(format!("it has only dumps, and no {BACKUP_RESTORE_LABEL} for them"));

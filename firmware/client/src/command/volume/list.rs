@@ -108,6 +108,7 @@ fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
     let age = match (surviving, &volume.backup_risk) {
         (Some(age), None) => age,
         (Some(age), Some(risk)) => format!("{age}; {risk}"),
+        (None, Some(risk)) if risk.contains("cannot be checked") => format!("unknown: {risk}"),
         (None, Some(risk)) => format!("unprotected: {risk}"),
         // A node of an earlier release reports only this.
         (None, None) => ago(&backup.made_at, now),

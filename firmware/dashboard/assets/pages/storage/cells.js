@@ -46,6 +46,9 @@ export function ReplicationState({ volume }) {
 /** @type {(props: {volume: Volume}) => View} */
 export function BackupAge({ volume }) {
   const { SurvivingBackup: backup, BackupRisk, BackupWarning, Schedule, IsAvailable } = volume;
+  if (!backup && !BackupWarning && BackupRisk?.includes('cannot be checked')) {
+    return html`<${Badge} tone="warning" label="Unknown" />`;
+  }
   const none = Schedule && IsAvailable && !BackupWarning && !BackupRisk ? 'None yet' : 'None';
   return html`<span class="row">
     ${backup ? html`<${Ago} time=${backup.CreatedAt} />` : html`<span class="muted">${none}</span>`}

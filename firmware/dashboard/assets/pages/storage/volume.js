@@ -22,6 +22,7 @@ const ActionButton = ({ action, ...rest }) =>
 /** @type {(props: {volume: Volume}) => View} */
 function Notices({ volume }) {
   const { NeedsRestore, Status, BackupWarning, BackupRisk, Replication, Hostname } = volume;
+  const verb = BackupRisk?.includes('cannot be checked') ? 'may' : 'do';
   return html`
     ${NeedsRestore && html`<${Notice} tone="bad" title="This volume is unavailable">
       Its services wait. Bring back ${Status === 'missing' ? 'its disk' : Hostname}, restore a backup, or discard it.
@@ -30,7 +31,7 @@ function Notices({ volume }) {
       It was replaced or discarded, and may have changes that no other copy has. Its files stay until you remove them.
     <//>`}
     ${BackupWarning && html`<${Notice} tone="bad" title="Backups are failing">${errorText(BackupWarning)}<//>`}
-    ${BackupRisk && html`<${Notice} tone="warning" title="The backups do not protect this volume">
+    ${BackupRisk && html`<${Notice} tone="warning" title=${`The backups ${verb} not protect this volume`}>
       ${errorText(BackupRisk)}
     <//>`}
     ${Replication?.Error && html`<${Notice} tone="warning" title="The last conversion or growth failed">
