@@ -63,7 +63,7 @@ async fn free_space(
     }
     let files = stored::reachable(control).boxed().await;
     while let Some(entry) = entries.pop() {
-        if !backups.crowding_entries().await?.contains(&entry.id) {
+        if is_locked(control, &entry) || !backups.crowding_entries().await?.contains(&entry.id) {
             continue;
         }
         let mut holders = Vec::new();
@@ -75,7 +75,9 @@ async fn free_space(
         }
         if holders.len() < entry.items.len() {
             compared.insert(entry.id, Instant::now());
-        } else if backups.crowding_entries().await?.contains(&entry.id) {
+        } else if backups.crowding_entries().await?.contains(&entry.id)
+            && !is_locked(control, &entry)
+        {
             tracing::info!(entry = entry.id, ?holders, "deleting a trash entry that backups hold");
             for item in &entry.items {
                 backups.delete_from_trash(&item.record.key).await?;
@@ -83,6 +85,12 @@ async fn free_space(
         }
     }
     Ok(())
+}
+
+/// Whether this node's state has an operation on an entry's volumes, which may be restoring it.
+fn is_locked(control: &Control, entry: &Entry) -> bool {
+    let state = control.cluster.state();
+    entry.items.iter().any(|item| state.check_volume_unlocked(&item.record.volume).is_err())
 }
 
 /// The entries that are known to be complete and only on this node, newest first.
