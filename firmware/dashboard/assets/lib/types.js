@@ -12,7 +12,7 @@
  * }} Problem
  */
 /** @typedef {{kind: string, id: string, name: string, stack: string | null}} Subject */
-/** @typedef {{action: string, target: string, label: string}} Remedy */
+/** @typedef {{action: string, target: string, label: string, command?: string}} Remedy */
 /**
  * One cause with its consequences.
  * @typedef {{

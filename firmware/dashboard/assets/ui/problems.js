@@ -28,8 +28,16 @@ const PAGES = {
 /** The remedies in pages/problems/remedies.js, which loads on demand. */
 const COMMANDS = [
   'restart_service', 'rollback_service', 'rollback_stack', 'back_up_volume', 'activate_node', 'use_copies',
-  'dismiss_copies',
+  'dismiss_copies', 'label_disposable',
 ];
+
+/** The remedy for data outside mounts has its paths only in its command. @type {(remedy: Remedy) => Remedy} */
+function withAction(remedy) {
+  const word = remedy.command?.match(/^bramble service update \S+ bramble\.disposable=(.+) \S+$/s)?.[1];
+  if (!word) return remedy;
+  const target = word.startsWith("'") ? word.slice(1, -1).replaceAll("'\\''", "'") : word;
+  return { ...remedy, action: 'label_disposable', target };
+}
 
 /** Several restores share one button, and one button always opens a page. @type {(all: Remedy[]) => Remedy[]} */
 function arrange(all) {
@@ -56,7 +64,8 @@ function Remedies({ problem: { remedies, link, subject, task }, except }) {
     return ![page, `${page}/overview`].includes(currentHash() || href())
       && html`<${Button} key=${action + target} changes=${changes} small href=${page}>${label}<//>`;
   };
-  return html`<div class="row">${arrange(remedies).filter((it) => it.action !== except).map(button)}</div>`;
+  const arranged = arrange(remedies.map(withAction));
+  return html`<div class="row">${arranged.filter((it) => it.action !== except).map(button)}</div>`;
 }
 
 /** @type {(props: {consequences: Condition['consequences']}) => View} */

@@ -4,7 +4,7 @@ import { get } from '../../lib/api.js';
 import { service } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { updateNode } from '../nodes/actions.js';
-import { restart, rollBack } from '../services/actions.js';
+import { labelDisposable, restart, rollBack } from '../services/actions.js';
 import { backUp, dismissCopies, switchToCopies } from '../storage/actions.js';
 import { findVolume } from '../storage/model.js';
 
@@ -30,5 +30,6 @@ export default {
   back_up_volume: (name, subject) => backUpVolume(subject.id || name),
   use_copies: (id, { name }) => switchToCopies(id, `Use the returned data of ${name}?`),
   dismiss_copies: (id, { name }) => dismissCopies(id, `Keep the current data of ${name}?`),
+  label_disposable: (paths, { name }) => labelDisposable(requireService(name), paths),
   activate_node: (id) => updateNode(id, () => ({ Availability: 'active' })),
 };

@@ -8,6 +8,7 @@ import {
   Button, Checkbox, confirm, FormDialog, html, Menu, Notice, Resource, Tag, TextField, toast, useResource, useState,
 } from '../../ui.js';
 import { removeStack, startStack } from '../stacks/actions.js';
+import { layerNote } from '../trash/layers.js';
 import { forceUpdate, readService, updateService } from './spec.js';
 
 /** @import {Service, View} from '../../lib/types.js' */
@@ -56,7 +57,7 @@ function ImageDialog({ service, onClose }) {
     onClose=${onClose} disabled=${!image.trim()}>
     <${TextField} label="Image" mono value=${image} onInput=${setImage} autocapitalize="none" spellcheck=${false}
       hint=${`Keep the name to get the newest image with this tag. ${stackHint(service)}`} />
-    <p>Files outside its volumes are lost. A rollback does not restore data that the new version has migrated.</p>
+    <p>${layerNote(Boolean(service.stack))} A rollback does not restore data that the new version has migrated.</p>
   <//>`;
 }
 
@@ -64,12 +65,26 @@ function ImageDialog({ service, onClose }) {
 export async function restart(service) {
   const isDone = await confirm({
     title: `Restart ${service.name}?`,
-    message: 'Its containers are replaced. Volumes are kept, and files written outside them are lost.',
+    message: `Its containers are replaced. Volumes are kept. ${layerNote(Boolean(service.stack))}`,
     action: 'Restart',
     danger: false,
     run: () => updateService(service.id, forceUpdate),
   });
   if (isDone) toast(`Restarting ${service.name}.`);
+}
+
+/** @param {Service} service @param {string} paths Separated by commas. @returns {Promise<void>} */
+export async function labelDisposable(service, paths) {
+  const isDone = await confirm({
+    title: `Label the files of ${service.name} as disposable?`,
+    message: `Its containers are replaced, and get the label bramble.disposable=${paths}. ${stackHint(service)}`,
+    losses: [`Files that it writes to ${paths} from now on, whenever a container ends`],
+    action: 'Label as disposable',
+    run: () => updateService(service.id, ({ TaskTemplate: { ContainerSpec: container } }) => {
+      container.Labels = { ...container.Labels, 'bramble.disposable': paths };
+    }),
+  });
+  if (isDone) toast(`Labelled ${paths} as disposable.`);
 }
 
 /** @param {Service} service @returns {Promise<void>} */
@@ -97,8 +112,8 @@ async function remove(service) {
   }
   const isDone = await confirm({
     title: `Remove ${service.name}?`,
-    message: `Its named volumes are kept. ${stackHint(service)}`,
-    losses: ['The service and its logs', 'Files that its containers wrote outside named volumes and bind mounts'],
+    message: `Its named volumes are kept. ${layerNote(Boolean(service.stack))} ${stackHint(service)}`,
+    losses: ['The service and its logs', 'Its temporary volumes'],
     action: 'Remove service',
     run: () => del(url`/services/${service.id}`),
   });

@@ -4,6 +4,7 @@ import { get } from '../../lib/api.js';
 import { bytes, shortId } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { Button, Card, Empty, Facts, html, Table, useResource, useState } from '../../ui.js';
+import { layerNote } from '../trash/layers.js';
 import { Network } from './network.js';
 
 /** @import {Service, View} from '../../lib/types.js' */
@@ -69,7 +70,9 @@ function Mounts({ service, container: { Mounts = [], Secrets = [], Configs = [] 
   ];
   return html`<${Card} title="Mounts" flush>
     <${Table} label="Mounts" rows=${rows} rowKey=${(row) => row.target} columns=${columns}
-      empty=${html`<${Empty} title="No mounts">Files that a task writes are lost when it restarts.<//>`} />
+      empty=${html`<${Empty} title="No mounts">
+        A restart replaces the container. ${layerNote(Boolean(service.stack))}
+      <//>`} />
   <//>`;
 }
 

@@ -28,7 +28,7 @@ export function TerminalTab({ service }) {
       ? html`<div class="column"><${LazyTerminal} key=${opened.key} task=${opened.task} /></div>`
       : html`<${Empty} icon="terminal" title=${task ? 'Run commands in a container' : 'No running task'}
         actions=${!task && html`<${Button} href=${href('services', service.name, 'files')}>Edit its files<//>`}>
-        A shell needs a running task whose image has /bin/sh. Changes outside volumes are lost when the task restarts.
+        A shell needs a running task whose image has /bin/sh. A restarted task lacks the changes outside volumes.
       <//>`}
   <//>`;
 }

@@ -5,6 +5,7 @@ import { count } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { confirm, toast } from '../../ui.js';
+import { layerNote } from '../trash/layers.js';
 import { dismissRollout, lacksFiles } from './progress.js';
 
 /**
@@ -28,8 +29,7 @@ export async function stopStack(name) {
   const isStopped = await confirm({
     title: `Stop ${name}?`,
     message: `${count(servicesOf(name).length, 'service')} will be unavailable until you start the stack. `
-      + 'Its volumes, settings and ports are kept.',
-    losses: ['Files that its containers wrote outside their volumes'],
+      + `Its volumes, settings and ports are kept. ${layerNote(true)}`,
     action: 'Stop stack',
     run: () => post(url`/bramble/stacks/${name}/stop`),
   });
@@ -52,7 +52,7 @@ export async function startStack(name) {
 export async function restartStack(name) {
   const isDone = await confirm({
     title: `Restart ${name}?`,
-    message: 'Its containers are replaced. Volumes are kept, and files written outside them are lost.',
+    message: `Its containers are replaced. Volumes are kept. ${layerNote(true)}`,
     action: 'Restart',
     danger: false,
     run: () => post(url`/bramble/stacks/${name}/restart`),
@@ -72,11 +72,11 @@ export async function removeStack(name, reason = '') {
     const names = plan.Changes.filter((change) => change.Kind === kind).map((change) => change.Name);
     return names.length > 0 ? `${count(names.length, kind)}: ${names.join(', ')}` : [];
   });
-  losses.push('Its logs, and files that its containers wrote outside their volumes');
+  losses.push('Its logs');
   if (!lacksFiles(name)) losses.push('The Compose file, .env and other files of all revisions, with their passwords');
   const kept = [...new Set(volumes.map((volume) => volume.Name))].join(', ');
   const remains = kept ? `Its volumes and their backups are kept: ${kept}.` : 'It has no volumes. Its images are kept.';
-  const message = `${reason} ${remains}`;
+  const message = `${reason} ${remains} ${layerNote(true)}`;
   const question = { title: `Remove ${name}?`, message, losses, action: 'Remove stack', typeName: name };
   if (!(await confirm({ ...question, run: () => del(path) }))) return;
   toast(`Removed ${name}`);

@@ -3,6 +3,7 @@
 import { count } from '../../lib/format.js';
 import { servicesOf, stacks } from '../../lib/live.js';
 import { Checkbox, FormDialog, html, Icon, loadStyles, Notice, useState } from '../../ui.js';
+import { layerNote } from '../trash/layers.js';
 import { InitialData } from './initial-data.js';
 
 await loadStyles('/pages/stacks.css');
@@ -69,7 +70,7 @@ export function PlanDialog({ title, submit, plan, onApply, onClose, children }) 
     ${children}
     <${Plan} plan=${plan}>
       <${Checkbox} label=${`Remove ${removed}`} checked=${isConfirmed} onChange=${setIsConfirmed}
-        hint="Volumes are kept. A removed service loses its logs and any files outside its volumes." />
+        hint=${`Volumes are kept. A removed service loses its logs. ${layerNote(true)}`} />
     <//>
     ${plan.Data && html`<${InitialData} destinations=${plan.Data}
       onPending=${(change) => setPendingFiles((total) => total + change)} />`}

@@ -12,6 +12,7 @@ import { useEffect, useRef, useResource, withCode } from '../../ui.js';
 import { InstalledCard } from '../apps/installed.js';
 import { BackupAge, ReplicationState, Size } from '../storage/cells.js';
 import { displayName, statusOf, volumeKey } from '../storage/model.js';
+import { layerNote } from '../trash/layers.js';
 import { volumesOf } from './actions.js';
 import { lacksFiles, rolloutOf } from './progress.js';
 import { Protection } from './protection.js';
@@ -101,7 +102,7 @@ function Volumes({ name }) {
     { title: 'Last backup', cell: (it) => html`<${BackupAge} volume=${it} />` },
     { title: 'Size', align: 'end', cell: (it) => html`<${Size} volume=${it} />` },
   ];
-  const empty = html`<${Empty} title="No volumes">Files that its containers write are lost when they restart.<//>`;
+  const empty = html`<${Empty} title="No volumes">A restart replaces its containers. ${layerNote(true)}<//>`;
   return html`
     ${skipped.data?.map((text) => html`<${Notice} tone="warning" title="Some files were not delivered">
       ${withCode(text)} <a href=${href('stacks', name, 'files')}>Edit the files in the volume</a>
