@@ -3,6 +3,7 @@
 //! Three nodes run PostgreSQL, a connected application and a worker, while a [`client`] outside
 //! the cluster uploads photos. Each step runs one of the [`actions`], possibly with a fault in the
 //! middle, and then compares the services, rows, files, backups and trash with the [`model`].
+//! The [`ledger`] checks that no acknowledged write is lost, whatever the step was.
 //!
 //! A sequence is a list of words such as `dumps deploy backup-stack restore-stack+kill-leader`:
 //! first the options of the [`stack::Layout`], then the steps. To test another command, add a
@@ -12,6 +13,8 @@ mod actions;
 mod catalog;
 mod checks;
 mod client;
+mod ledger;
+mod mailbox;
 mod model;
 mod requested;
 mod stack;
@@ -61,6 +64,14 @@ fn a_rehearsal_predicts_the_cost_of_a_loss() {
 #[tier::core]
 fn an_offsite_backup_restores_a_destroyed_cluster() {
     play("dumps deploy backup-offsite rehearse destroy-cluster restore-offsite+kill-leader");
+}
+
+#[tier::core]
+fn every_writer_keeps_its_work_beside_a_second_stack() {
+    play(
+        "deploy share-read-only exec edit-file restore-gallery replace-shared empty-trash unshare \
+         share bad-update",
+    );
 }
 
 fn play(sequence: &str) {

@@ -2,7 +2,7 @@
 # An application whose rows refer to files in /uploads. It uses MariaDB if MYSQL_HOST is set, and otherwise PostgreSQL.
 #
 #   app serve    creates the schema, stays connected and serves /cgi-bin/app?list and ?add+NAME on port 8000
-#   app work     writes a thumbnail for each upload
+#   app work     writes a thumbnail for each upload, and moves messages from the server $MAILBOX to /uploads
 #   app add NAME, app list
 set -eu
 
@@ -23,6 +23,11 @@ hold_connection() {
     } | sql >/dev/null
 }
 
+fetch() {
+    number="$(timeout 2 wget -qO- "http://$MAILBOX/next")" && echo "$number" >>"$number.mail" &&
+        timeout 2 wget -qO/dev/null "http://$MAILBOX/delete/$number"
+}
+
 if [ -n "${QUERY_STRING:-}" ]; then
     printf 'Content-Type: text/plain\r\n\r\n'
     set -- "${QUERY_STRING%+*}" "${QUERY_STRING#*+}"
@@ -33,6 +38,7 @@ case "$1" in
         httpd -p 8000 -h /www
         while true; do hold_connection || true; done ;;
     work)
+        while [ -n "${MAILBOX:-}" ]; do fetch || true; sleep 1; done &
         while sleep 0.3; do
             for file in *.photo; do
                 [ ! -s "$file" ] || [ -e "$file.thumbnail" ] || cp "$file" "$file.thumbnail"

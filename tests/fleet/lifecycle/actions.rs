@@ -4,7 +4,9 @@ mod backups;
 mod deployments;
 mod losses;
 mod maintenance;
+mod neighbours;
 mod undo;
+mod writers;
 
 use super::{
     model::{DATABASE, UPLOADS},
@@ -63,8 +65,18 @@ pub(super) const ACTIONS: &[Action] = &[
     plain("restore-copy", 1, backups::restore_copy),
     interruptible("restore-offsite", 2, backups::restore_offsite),
     interruptible("undo", 6, undo::restore_entry),
-    plain("rollback-with-data", 30, undo::roll_back_with_data),
+    interruptible("rollback-with-data", 90, undo::roll_back_with_data),
     plain("delete-photo", 1, undo::delete_photo),
+    plain("empty-trash", 1, undo::empty_trash),
+    plain("exec", 4, writers::exec),
+    interruptible("edit-file", 3, writers::edit_file),
+    plain("rmi", 1, deployments::remove_image),
+    plain("share", 3, |world| neighbours::share(world, true)),
+    plain("share-read-only", 2, |world| neighbours::share(world, false)),
+    plain("unshare", 5, neighbours::unshare),
+    interruptible("restore-gallery", 5, |world| neighbours::restore_gallery(world, false)),
+    interruptible("replace-shared", 3, |world| neighbours::restore_gallery(world, true)),
+    plain("install", 1, neighbours::install),
     plain("rehearse", 3, losses::rehearse),
     plain("destroy-node", 1, losses::destroy_any_node),
     plain("destroy-database-node", 1, losses::destroy_database_node),

@@ -29,6 +29,8 @@ pub(super) struct Backup {
     pub(super) ids: Vec<String>,
     pub(super) steps: RangeInclusive<usize>,
     pub(super) stack: Stack,
+    /// Whether it has the data of a version that was rolled back.
+    pub(super) is_rolled_back: bool,
 }
 
 impl Backup {
@@ -47,7 +49,15 @@ impl World {
         let ids = volumes.iter().map(|&volume| self.volume(volume).unwrap().id).collect();
         let (name, steps) = (name.to_owned(), self.step_number()..=self.step_number());
         let volumes = volumes.to_vec();
-        self.backups.push(Backup { kind, name, volumes, ids, steps, stack: self.stack });
+        self.backups.push(Backup {
+            kind,
+            name,
+            volumes,
+            ids,
+            steps,
+            stack: self.stack,
+            is_rolled_back: false,
+        });
     }
 
     /// Checks that no stored backup has disappeared, and records those that the schedule took.
@@ -72,7 +82,15 @@ impl World {
                 ids: vec![text(&file["VolumeID"])],
                 steps: first..=self.step_number(),
                 stack: self.stack,
+                is_rolled_back: false,
             });
+        }
+        for file in files {
+            let mut backups = self.backups.iter_mut();
+            let Some(backup) = backups.find(|backup| file["File"] == backup.name) else { continue };
+            backup.is_rolled_back = file["IsRolledBack"] == true;
+            let may_be = self.rolled_back.iter().any(|step| backup.steps.contains(step));
+            assert!(may_be || !backup.is_rolled_back, "a good backup is rejected: {backup:?}");
         }
     }
 

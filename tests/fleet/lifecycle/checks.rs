@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     model::DATABASE,
-    stack::Stack,
+    stack::{Revision, Stack},
     world::{Effect, World, text},
 };
 use crate::http::request;
@@ -37,6 +37,7 @@ impl World {
             });
             self.until("the application lists its photos", || self.client.list())
         });
+        self.audit();
         self.model.advance(self.client.acknowledged());
         let outcome = self.model.outcome(data.clone());
         if is_done {
@@ -59,7 +60,14 @@ impl World {
         // Once this has committed, so has any change that a killed client had submitted.
         let change = format!("bramble node update --label-add step={} board1", self.step_number());
         self.lab().wait("a change commits", || self.site.project.shell(&change).status.success());
-        self.lab().wait("operations end", || self.running_operation().is_none());
+        self.lab().wait("operations end", || {
+            let Some(operation) = self.running_operation() else { return true };
+            // The rollback of data that another stack writes needs the owner's consent.
+            if self.has_other_writer() && operation["Question"].is_string() {
+                self.site.project.shell(&format!("bramble operation cancel {}", operation["ID"]));
+            }
+            false
+        });
         self.lab().wait("every node responds", || {
             self.get("/bramble/backups/files")["Warnings"].as_array().is_some_and(Vec::is_empty)
         });
@@ -90,18 +98,23 @@ impl World {
     fn wait_for_tasks(&self) {
         let mut expected = Vec::from_iter(self.stack.services().into_values().map(Some));
         expected.retain(|_| !self.stack.is_stopped());
+        expected.extend(self.gallery.as_ref().map(|_| Some(Revision::FIRST.edition)));
+        expected.sort_unstable();
         self.lab().wait("the stack's tasks converge", || {
             let running_edition = |task: &Value| {
                 (task["Status"]["State"] == "running" && task["DesiredState"] == "running")
                     .then(|| edition(&task["Spec"]))
             };
-            Vec::from_iter(self.live_tasks().iter().map(running_edition)) == expected
+            let mut found = Vec::from_iter(self.live_tasks().iter().map(running_edition));
+            found.sort_unstable();
+            found == expected
         });
     }
 
     /// The edition of each service, and whether the stack is stopped.
     fn deployed(&self) -> (BTreeMap<String, usize>, bool) {
-        let services = self.list("/services");
+        let mut services = self.list("/services");
+        services.retain(|service| service["Spec"]["Name"] != "gallery_viewer");
         let specs = services.iter().map(|service| &service["Spec"]);
         let editions = specs.map(|spec| (text(&spec["Name"]), edition(&spec["TaskTemplate"])));
         let is_stopped = self.list("/bramble/stacks").iter().any(|stack| stack["Stopped"] == true);

@@ -41,6 +41,11 @@ impl Client {
         self.acknowledged.lock().unwrap().len()
     }
 
+    /// The files of the acknowledged uploads.
+    pub(super) fn files(&self) -> Vec<String> {
+        self.acknowledged.lock().unwrap().iter().map(|name| format!("{name}.photo")).collect()
+    }
+
     /// Uploads one photo after another while `action` runs.
     pub(super) fn upload_during<T>(&self, action: impl FnOnce() -> T) -> T {
         let started = Instant::now();

@@ -26,6 +26,11 @@ fn an_interrupted_undo_returns_everything_or_keeps_its_entry() {
     );
 }
 
+#[tier::deep]
+fn installations_and_removed_images_lose_nothing() {
+    play("deploy install rmi update rollback-with-data+kill-node prune destroy-node install");
+}
+
 /// Explores fresh seeds, unless the options of `tests/run lifecycle` give a sequence or seeds.
 #[tier::deep]
 fn sequences() {

@@ -4,10 +4,26 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::mailbox;
+
 /// The volumes' names, by [`super::model::Volume`].
 pub(super) const VOLUMES: [&str; 2] = ["shop.pgdata", "shop_uploads"];
 /// The node that stores the backups.
 pub(super) const TARGET: u8 = 1;
+
+pub(super) const DATABASE_MOUNT: &str = "/var/lib/postgresql/data";
+
+/// A second stack, which mounts the uploads.
+pub(super) struct Gallery {
+    pub(super) is_writer: bool,
+    pub(super) backup: Option<GalleryBackup>,
+}
+
+#[derive(Clone)]
+pub(super) struct GalleryBackup {
+    pub(super) name: String,
+    pub(super) step: usize,
+}
 
 /// The properties that stay the same throughout a sequence.
 #[derive(Clone, Copy)]
@@ -83,11 +99,11 @@ impl Revision {
         services["app"]["environment"]["PGHOST"] = json!(self.database);
         services["app"]["ports"] = json!(["8080:8000"]);
         if self.has_worker {
-            services["worker"] = self.service("app", &["uploads:/uploads"]);
-            services["worker"]["command"] = json!(["app", "work"]);
+            services["worker"] = self.worker();
         }
         if self.has_database {
-            let mut mounts = vec!["./pgdata:/var/lib/postgresql/data"];
+            let data = format!("./pgdata:{DATABASE_MOUNT}");
+            let mut mounts = vec![data.as_str()];
             mounts.extend(layout.is_shared.then_some("uploads:/import:ro"));
             let database = &mut services[self.database];
             *database = self.service("postgres", &mounts);
@@ -103,6 +119,13 @@ impl Revision {
             }
         }
         json!({ "services": services, "volumes": { "uploads": {} } })
+    }
+
+    pub(super) fn worker(self) -> Value {
+        let mut worker = self.service("app", &["uploads:/uploads"]);
+        worker["command"] = json!(["app", "work"]);
+        worker["environment"]["MAILBOX"] = json!(mailbox::ADDRESS);
+        worker
     }
 
     fn service(self, image: &str, mounts: &[&str]) -> Value {

@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
+    time::Duration,
 };
 
 use serde_json::Value;
@@ -14,6 +15,7 @@ use super::{
     stack::{Revision, Stack, VOLUMES},
     world::{Effect, Placed, World, text},
 };
+use crate::http::request;
 
 /// The state before a command that overwrites volumes.
 pub(super) struct Overwrite {
@@ -77,8 +79,12 @@ impl World {
         let is_whole = entries.iter().all(|other| other["ID"] == entry["ID"]);
         assert!(is_whole, "the application is split over several entries: {entries:?}");
         // A node restores a volume that no task has used yet without recording a definition.
+        // Shared data belongs to no single definition.
         if entry["Stack"] != "shop" {
-            assert!(overwrite.stack.is_stopped(), "the entry has no definition: {entry}");
+            assert!(
+                overwrite.stack.is_stopped() || self.gallery.is_some(),
+                "the entry has no definition: {entry}"
+            );
             return;
         }
         let place = |&volume: &Volume| (volume, self.volume(volume).unwrap());
@@ -119,9 +125,16 @@ impl World {
     }
 
     /// The entries of all nodes, newest first.
-    fn trash(&self) -> Vec<Value> {
+    pub(super) fn trash(&self) -> Vec<Value> {
+        let socket = self.lab().socket(self.site.project.node);
         self.until("every node lists its trash", || {
-            let listing = self.get("/bramble/trash");
+            let response =
+                request(&socket, "GET", "/bramble/trash", None, Duration::from_secs(20))?;
+            // `--binary` can name a release without a trash.
+            if response.status == 404 {
+                return Some(Vec::new());
+            }
+            let listing = response.body;
             listing["Entries"].as_array().filter(|_| listing["Warnings"][0].is_null()).cloned()
         })
     }

@@ -21,8 +21,10 @@ use super::{
     actions::Action,
     catalog::Backup,
     client::Client,
+    ledger::Ledger,
+    mailbox::Mailbox,
     model::{BOTH, Model, Rewind, Source, Volume},
-    stack::{Layout, Revision, Stack, VOLUMES},
+    stack::{Gallery, Layout, Revision, Stack, VOLUMES},
     trash::{Entry, Overwrite},
 };
 use crate::{images, lab::Lab, offsite::site::Site};
@@ -69,6 +71,9 @@ pub(super) struct Placed {
 pub(super) struct World {
     pub(super) site: Site,
     pub(super) client: Arc<Client>,
+    pub(super) mailbox: Mailbox,
+    pub(super) ledger: Ledger,
+    pub(super) gallery: Option<Gallery>,
     pub(super) random: Random,
     pub(super) layout: Layout,
     pub(super) model: Model,
@@ -78,6 +83,8 @@ pub(super) struct World {
     pub(super) backups: Vec<Backup>,
     /// The newest entry of the trash whose restore the model can predict.
     pub(super) undoable: Option<Entry>,
+    /// The steps in which a version ran that was then rolled back with its data.
+    pub(super) rolled_back: Vec<usize>,
     pub(super) is_offsite_enabled: bool,
     /// When each step began. Step 0 is the setup.
     pub(super) step_starts: Vec<Timestamp>,
@@ -112,6 +119,9 @@ impl World {
         let options = [layout.has_dumps.then_some("dumps"), layout.is_shared.then_some("shared")];
         Self {
             client: Arc::new(Client::new(&site.computer.network)),
+            mailbox: Mailbox::start(&site.computer.network),
+            ledger: Ledger::default(),
+            gallery: None,
             site,
             random: Random::new(seed),
             layout,
@@ -120,6 +130,7 @@ impl World {
             previous: None,
             backups: Vec::new(),
             undoable: None,
+            rolled_back: Vec::new(),
             is_offsite_enabled: false,
             step_starts: vec![Timestamp::now()],
             seed,
@@ -162,6 +173,15 @@ impl World {
     /// Whether the previous step was this action, without a fault.
     pub(super) fn follows(&self, action: &str) -> bool {
         self.sequence.iter().nth_back(1).is_some_and(|word| word == action)
+    }
+
+    /// Whether the current step has had a fault.
+    pub(super) fn was_interrupted(&self) -> bool {
+        self.sequence.last().is_some_and(|word| word.contains('+'))
+    }
+
+    pub(super) fn has_other_writer(&self) -> bool {
+        self.gallery.as_ref().is_some_and(|gallery| gallery.is_writer)
     }
 
     pub(super) fn has_fault(&self) -> bool {
@@ -283,7 +303,7 @@ impl World {
     fn wait_for_fault(&mut self, child: &mut Child) -> String {
         let has_phases = self.current.0.starts_with("restore")
             || self.current.0.ends_with("update")
-            || self.current.0 == "undo";
+            || ["undo", "replace-shared", "rollback-with-data"].contains(&self.current.0);
         if has_phases && self.random.percent(75) {
             let phases = &PHASES[self.random.index(PHASES.len())..];
             return self.until("the operation reaches a phase", || {

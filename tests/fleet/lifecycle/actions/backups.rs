@@ -104,7 +104,8 @@ pub(super) fn restore_latest(world: &mut World) -> Option<Effect> {
 
 pub(super) fn restore_stack(world: &mut World) -> Option<Effect> {
     let (backup, line) = stack_restore(world)?;
-    let effect = world.overwrite(&format!("{line} --overwrite"), &BOTH);
+    let shared = if world.has_other_writer() { " --replace shop_uploads" } else { "" };
+    let effect = world.overwrite(&format!("{line} --overwrite{shared}"), &BOTH);
     world.previous = None;
     Some(effect.leaves(Stack::Running(backup.stack.revision()?)).rewinds(&BOTH, backup.steps))
 }
@@ -122,6 +123,9 @@ pub(super) fn restore_copy(world: &mut World) -> Option<Effect> {
     assert!(world.model.had(&data, backup.steps), "the copy's [rows, files] are {data:?}");
     world.run("bramble stack rm copy");
     wait_until_unused(world, "copy");
+    // The copy's worker has fetched messages too.
+    world.audit();
+    world.write_off(|place| place.entry.is_none() && place.volume.starts_with("copy"));
     Some(world.perform("bramble volume rm copy.pgdata copy_uploads"))
 }
 
@@ -142,10 +146,16 @@ pub(super) fn offsite(arguments: &str) -> String {
     format!("bramble offsite {arguments} {REPOSITORY} --key-file disk/key")
 }
 
-/// The steps in which the newest stored backup of a volume was taken.
+/// The steps in which the newest stored backup of a volume was taken. Returns `None` if `--latest`
+/// may ask the owner to choose, because that is the first backup of a volume that was created again.
 pub(super) fn latest_steps(world: &World, id: &str) -> Option<RangeInclusive<usize>> {
-    let own =
-        world.backups.iter().filter(|backup| backup.kind == Kind::Stored && backup.ids == [id]);
+    let stored = world.backups.iter().filter(|backup| backup.kind == Kind::Stored);
+    let own = stored.clone().filter(|backup| backup.ids == [id] && !backup.is_rolled_back);
+    let volumes = &own.clone().next()?.volumes;
+    let is_successor = stored.clone().any(|other| other.volumes == *volumes && other.ids != [id]);
+    if is_successor && own.clone().filter(|backup| !backup.is_dump()).count() < 2 {
+        return None;
+    }
     let first = own.clone().map(|backup| *backup.steps.start()).max()?;
     Some(first..=own.map(|backup| *backup.steps.end()).max()?)
 }

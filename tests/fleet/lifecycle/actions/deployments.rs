@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::writers::exec_during;
 use crate::lifecycle::{
     stack::{Revision, Stack},
     world::{Effect, World},
@@ -70,7 +71,7 @@ pub(super) fn failed_deploy(world: &mut World) -> Option<Effect> {
 pub(super) fn update(world: &mut World) -> Option<Effect> {
     let revision = edited(world, world.stack.serving()?);
     write(world, revision);
-    let effect = world.perform(UPDATE);
+    let effect = exec_during(world, |world| world.perform(UPDATE));
     world.previous = world.stack.revision().filter(|_| !effect.may_be_undone);
     Some(effect.leaves(Stack::Running(revision)))
 }
@@ -78,16 +79,40 @@ pub(super) fn update(world: &mut World) -> Option<Effect> {
 /// The new version destroys the rows and files, accepts uploads for a moment, and exits.
 pub(super) fn bad_update(world: &mut World) -> Option<Effect> {
     let mut file = edited(world, world.stack.serving()?).compose(world.layout);
-    let script = "psql -U postgres -c 'delete from photos'; rm /uploads/*; httpd -p 8000 -h /www; sleep 0.5; exit 1";
+    let script = "psql -U postgres -c 'delete from photos'; rm /uploads/*.photo; httpd -p 8000 -h /www; sleep 0.5; exit 1";
     file["services"]["app"]["command"] = json!(["sh", "-c", script]);
     world.site.project.write("own/compose.yaml", &file.to_string());
     world.previous = None;
-    if world.has_fault() {
-        assert!(world.perform(UPDATE).may_be_undone, "a broken update succeeded");
-    } else {
-        world.refuse(UPDATE, "data were restored");
-    }
+    exec_during(world, |world| {
+        if world.has_fault() {
+            assert!(world.perform(UPDATE).may_be_undone, "a broken update succeeded");
+        } else if world.has_other_writer() {
+            world.refuse(UPDATE, "needs a decision");
+            world.wait_until_idle();
+        } else {
+            world.refuse(UPDATE, "data were restored");
+        }
+    });
     Some(world.unchanged())
+}
+
+/// Removes the image of a checkpoint. The rollback must then leave the stack and its data alone.
+pub(super) fn remove_image(world: &mut World) -> Option<Effect> {
+    let revision = edited(world, world.stack.serving()?);
+    let dockerfile = format!("FROM app\nLABEL edition={}\n", revision.edition);
+    world.site.project.write("earlier/Dockerfile", &dockerfile);
+    world.run("docker build -t earlier earlier");
+    let mut file = revision.compose(world.layout);
+    file["services"]["app"]["image"] = json!("earlier");
+    world.site.project.write("own/compose.yaml", &file.to_string());
+    world.run("bramble stack deploy -c own/compose.yaml shop");
+    write(world, revision);
+    world.run(UPDATE);
+    world.previous = None;
+    world.refuse("docker rmi earlier", "checkpoint");
+    world.run("docker rmi --force earlier");
+    world.refuse("bramble stack rollback shop --with-data --yes", "earlier");
+    Some(world.unchanged().leaves(Stack::Running(revision)))
 }
 
 pub(super) fn rollback(world: &mut World) -> Option<Effect> {
@@ -111,7 +136,7 @@ pub(super) fn restart(world: &mut World) -> Option<Effect> {
 }
 
 pub(super) fn remove_stack(world: &mut World) -> Option<Effect> {
-    world.stack.revision()?;
+    world.stack.revision().filter(|_| world.gallery.is_none())?;
     world.previous = None;
     Some(world.perform("bramble stack rm shop").leaves(Stack::Removed))
 }

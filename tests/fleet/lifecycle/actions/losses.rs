@@ -49,6 +49,11 @@ pub(super) fn destroy_cluster(world: &mut World) -> Option<Effect> {
     let effect = world.unchanged();
     world.load_missing_images(&["restic"]);
     world.run(&offsite(&format!("restore --backup {}", backup.name)));
+    // The model does not record whether the backup has the gallery.
+    world.gallery = None;
+    if world.list("/bramble/stacks").iter().any(|stack| stack["Name"] == "gallery") {
+        world.run("bramble stack rm gallery");
+    }
     Some(effect.leaves(backup.stack).rewinds(&BOTH, backup.steps))
 }
 
@@ -102,7 +107,8 @@ fn recover(world: &mut World, losses: &[Loss], mut effect: Effect) -> Effect {
 /// the time of the newest backup that is stored elsewhere.
 fn predict(world: &mut World, node: u8) -> Vec<Loss> {
     let survives = |backup: &Backup| {
-        backup.kind == Kind::Offsite || (backup.kind == Kind::Stored && node != TARGET)
+        backup.kind == Kind::Offsite
+            || (backup.kind == Kind::Stored && node != TARGET && !backup.is_rolled_back)
     };
     let placed = BOTH.map(|volume| world.volume(volume).unwrap());
     let known = placed.each_ref().map(|placed| {
@@ -140,6 +146,10 @@ fn erase(world: &mut World, node: u8) {
     world.note(format!("# board{node} loses its power and its disk"));
     world.lab().wipe(node);
     world.undoable = None;
+    world.write_off(|place| place.hostname == format!("board{node}"));
+    if let Some(gallery) = &mut world.gallery {
+        gallery.backup.take_if(|_| node == TARGET);
+    }
     world.backups.retain(|backup| node != TARGET || !backup.is_on_target());
 }
 

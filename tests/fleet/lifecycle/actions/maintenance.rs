@@ -19,6 +19,7 @@ pub(super) fn prune(world: &mut World) -> Option<Effect> {
         world.run("docker system prune --all --volumes --force");
         world.run("docker volume prune --filter all=true --force");
     }
+    world.write_off(|place| place.entry.is_none() && place.volume.starts_with("notes"));
     let images =
         [("postgres", !is_removed), ("app", !is_removed), ("restic", world.is_offsite_enabled)];
     for (image, is_needed) in images {
@@ -119,7 +120,8 @@ fn move_to(world: &mut World, volume: Volume, node: u8) -> Effect {
     effect
 }
 
-fn deleted(world: &World) -> Effect {
+fn deleted(world: &mut World) -> Effect {
+    world.write_off(|place| place.entry.is_none() && VOLUMES.contains(&place.volume.as_str()));
     let are_gone = || BOTH.into_iter().all(|volume| world.volume(volume).is_none());
     world.lab().wait("the volumes are no longer listed", are_gone);
     world.unchanged().rewinds(&BOTH, EMPTY)

@@ -3,7 +3,7 @@
 use crate::lifecycle::{
     model::{BOTH, Rewind, Source, UPLOADS},
     stack::{Stack, VOLUMES},
-    world::{Effect, World},
+    world::{Effect, World, text},
 };
 
 /// Above the name of any upload by the client.
@@ -18,8 +18,15 @@ pub(super) fn restore_entry(world: &mut World) -> Option<Effect> {
     }
     world.previous = None;
     let volumes = Vec::from_iter(entry.volumes.keys().copied());
-    let line = format!("bramble trash restore {}", entry.id);
-    let mut effect = world.overwrite(&line, &volumes).leaves(Stack::Running(entry.revision));
+    let keeps_definition = world.random.percent(25);
+    let option = match volumes.len() {
+        _ if keeps_definition => "--data-only",
+        1 => "--partial",
+        _ => "",
+    };
+    let line = format!("bramble trash restore {} {option}", entry.id);
+    let stack = if keeps_definition { world.stack } else { Stack::Running(entry.revision) };
+    let mut effect = world.overwrite(&line, &volumes).leaves(stack);
     effect.rewinds.push(Rewind { volumes, source: Source::Trash(entry.states.clone()) });
     effect.overwrite.as_mut().unwrap().source = Some(entry);
     Some(effect)
@@ -32,6 +39,7 @@ pub(super) fn roll_back_with_data(world: &mut World) -> Option<Effect> {
     }
     let previous = world.previous.take()?;
     let update = world.step_number() - 1;
+    world.rolled_back.extend([update, update + 1]);
     let effect = world.overwrite("bramble stack rollback shop --with-data --yes", &BOTH);
     Some(effect.leaves(Stack::Running(previous)).rewinds(&BOTH, update..=update))
 }
@@ -53,5 +61,20 @@ pub(super) fn delete_photo(world: &mut World) -> Option<Effect> {
     world.run(undo.expect("the deletion says how to undo it"));
     world.run(&format!("bramble volume files cat {file}"));
     assert_eq!(world.printed("stdout").trim(), name);
+    Some(world.unchanged())
+}
+
+/// Deletes one entry, and sometimes all others too. Live data must not be affected.
+pub(super) fn empty_trash(world: &mut World) -> Option<Effect> {
+    let id = text(&world.trash().last()?["ID"]);
+    world.undoable.take_if(|entry| entry.id == id);
+    world.run(&format!("bramble trash rm {id}"));
+    world.write_off(|place| place.entry.as_ref() == Some(&id));
+    if world.random.percent(30) {
+        world.undoable = None;
+        world.run("bramble trash empty --yes");
+        world.write_off(|place| place.entry.is_some());
+    }
+    assert!(world.trash().iter().all(|entry| entry["ID"] != id), "entry {id} is still listed");
     Some(world.unchanged())
 }
