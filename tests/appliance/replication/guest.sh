@@ -43,10 +43,16 @@ checksum_copy() {
     done
 }
 
+FILLER=/proc/1/root/data/bramble/images/filler
+
+# Fills the disk with the copies, except for $1 MiB.
+leave_free() {
+    fallocate -l $(($(stat -f -c '%a * %S' "${FILLER%/*}") - ($1 << 20))) "$FILLER"
+}
+
 # Takes all free space of the disk with the copies for $1 seconds.
 fill_disk() {
-    local file=/proc/1/root/data/bramble/images/filler
-    fallocate -l $(($(stat -f -c '%a * %S' "${file%/*}") - (2 << 20))) "$file" && sleep "$1" && rm "$file"
+    leave_free 2 && sleep "$1" && rm "$FILLER"
 }
 
 # The number of loop devices, DRBD devices and images.

@@ -99,6 +99,15 @@ pub async fn repair(control: &Control, id: &str, keep: &str) -> Result<Replicati
         let (name, host) = (&volume.copy.name, state.hostname(node));
         return Err(ControlError::Conflict(format!("volume {name} has no copy on {host}")));
     }
+    let may_wait_for_consent = volume.replication.as_ref().is_some_and(|replication| {
+        replication.is_claim_unverified()
+            && !replication.is_redundant()
+            && replication.mismatch().is_none()
+    });
+    if may_wait_for_consent && node == volume.node {
+        state.require(Feature::UnverifiedClaims)?;
+        return submit_step(control, id, ReplicationStep::Trust).await;
+    }
     submit_step(control, id, ReplicationStep::Keep(node)).await
 }
 

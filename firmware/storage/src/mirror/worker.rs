@@ -38,12 +38,20 @@ const BACKOFF_STEPS: u32 = 10;
 /// After this, the outcome of a proposal is unknown and the step is decided again. It is short
 /// because the lost peer may have been the leader, and grows with each failure to suit slow disks.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// How long a node warns that it could not preserve a copy.
+/// How long a node warns that it could not record an unverified claim.
 const UNPRESERVED_WARNING: Duration = Duration::from_secs(86_400);
+/// Each attempt to preserve a copy mounts it and counts its files.
+const PRESERVE_PAUSE: Duration = Duration::from_secs(300);
 const NO_RESPONSE: &str = "no response from a leader";
 
 /// The error is a message for the operator.
 type Outcome<T = ()> = Result<T, String>;
+
+/// A failed attempt to preserve a stale copy.
+struct Refusal {
+    at: Instant,
+    question: String,
+}
 
 /// A step that is running.
 struct Job {
@@ -74,7 +82,9 @@ pub(super) struct Worker {
     /// Whether the result of an export may be on the disk.
     may_have_export: bool,
     deleted: Option<RetiredCopy>,
-    /// When either copy could not be preserved before a resync.
+    /// Set while the resync waits because this copy could not be preserved.
+    refusal: Option<Refusal>,
+    /// When this node took over without being able to tell the other to preserve its copy.
     unpreserved_at: Option<Instant>,
     /// The claim for which this node last proposed `Distrust`.
     distrusted_claim: Option<u64>,
@@ -118,6 +128,7 @@ impl Worker {
             hold: None,
             may_have_export: true,
             deleted: None,
+            refusal: None,
             unpreserved_at: None,
             distrusted_claim: None,
             failures: 0,
@@ -197,6 +208,9 @@ impl Worker {
         };
         let step = next_step(node, volume, &observed, &mut self.memory);
         let step = step.filter(|it| endpoint.is_some() || !matches!(it, Step::Connect { .. }));
+        let is_pausing =
+            self.refusal.as_ref().is_some_and(|last| last.at.elapsed() < PRESERVE_PAUSE);
+        let step = step.filter(|step| !is_pausing || *step != Step::Preserve);
         let Some(step) = step.filter(|it| job.is_none() || !it.is_slow()) else {
             return self.adopt(replication, observed.image).await.map(|()| false);
         };
@@ -238,7 +252,7 @@ impl Worker {
         Ok(true)
     }
 
-    /// Starts the warning if a resync from an unverified copy will leave nothing in the trash.
+    /// Warns if a resync from an unverified copy waits for consent, or will leave nothing in the trash.
     fn track_preservation(&mut self, step: &Step, basis: &Replication, outcome: &Outcome) {
         if *step == Step::Propose(ReplicationStep::Distrust) {
             self.distrusted_claim = Some(basis.claimed);
@@ -246,7 +260,22 @@ impl Worker {
         let is_unrecorded = matches!(step, Step::Propose(ReplicationStep::Mounted(_)))
             && self.distrusted_claim == Some(basis.claimed)
             && !basis.is_claim_unverified();
-        if is_unrecorded || (*step == Step::Preserve && outcome.is_err()) {
+        match (step, outcome) {
+            (Step::Preserve, Err(error)) => {
+                let primary =
+                    basis.peer_of(self.node.disk.node).map_or("", |(_, copy)| &copy.hostname);
+                let question = format!(
+                    "the unverified copy on {primary} would overwrite this one, whose files cannot \
+                     be put in the trash ({error}): free space on this node, or check the data and \
+                     run `bramble volume repair {} --keep {primary}`",
+                    self.name
+                );
+                self.refusal = Some(Refusal { at: Instant::now(), question });
+            }
+            (Step::Preserve | Step::Connect { .. } | Step::Mount { .. }, _) => self.refusal = None,
+            _ => {}
+        }
+        if is_unrecorded {
             self.unpreserved_at = Some(Instant::now());
         }
     }
@@ -263,6 +292,7 @@ impl Worker {
             false => self.gauges = Gauges::default(),
         }
         let status = MirrorStatus::new(status.as_ref(), self.gauges.usage, self.gauges.stall());
+        let error = self.refusal.as_ref().map_or(error, |refusal| refusal.question.clone());
         let is_unpreserved =
             self.unpreserved_at.is_some_and(|time| time.elapsed() < UNPRESERVED_WARNING);
         self.mirrors.set(self.id, Some(MirrorStatus { error, is_unpreserved, ..status }));

@@ -54,10 +54,20 @@ fn an_unverified_copy_leaves_the_files_that_it_overwrites_in_the_trash() {
     cluster.bramble(&format!("trash restore {entry}"));
     assert_eq!(cluster.shell(verified_primary(&cluster), read), PHOTO);
 
-    println!("both nodes lose power, and the primary returns first");
+    println!("both nodes lose power, the primary returns first, and the secondary lacks space");
+    cluster.shell(damaged, "leave_free 16 && sync");
     cluster.cut_power(damaged);
     cluster.cut_power(good);
-    assert_ne!(return_first(&mut cluster, good), entry);
+    cluster.power_on(good);
+    assert_eq!(list_files(&cluster).0, good);
+    cluster.repair();
+    let consent = format!("volume repair {DIRECTORY} --keep {}", name(good));
+    cluster.wait("a problem asks for consent", || {
+        cluster.fetch(good, "/bramble/problems").contains(&consent)
+    });
+    assert_eq!(cluster.status(good, DIRECTORY)["State"], "degraded");
+    cluster.bramble(&consent);
+    assert_eq!(verified_primary(&cluster), good);
     assert_eq!(cluster.shell(good, read), PHOTO);
 }
 

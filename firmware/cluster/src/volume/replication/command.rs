@@ -119,6 +119,8 @@ pub enum ReplicationStep {
     /// The primary has claimed with a copy that is unverified or stale. This requests a verification
     /// as of that claim. See [`crate::Feature::UnverifiedClaims`].
     Distrust,
+    /// A person lets the unverified primary overwrite a copy whose files could not be preserved.
+    Trust,
 }
 
 impl ReplicationStep {

@@ -112,7 +112,8 @@ impl Memory {
                 self.has_released = false;
             }
             Step::Release => self.has_released = has_succeeded,
-            // A failure counts too: staying on one copy is a greater risk than the resync.
+            // The resync waits for another attempt, or for the owner's consent.
+            Step::Preserve if !has_succeeded => {}
             Step::Preserve | Step::Connect { .. } => {
                 self.followed_claim = Some(basis.claimed);
                 self.has_released = false;

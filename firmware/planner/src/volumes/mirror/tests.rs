@@ -281,6 +281,11 @@ fn a_copy_is_preserved_once_for_each_unverified_claim() {
             assert_eq!(node.step(), None);
             node.record().is_mounted = true;
             node.takes(&Step::Preserve, succeeds);
+            if !succeeds {
+                assert_eq!(node.step(), Some(Step::Preserve));
+                // The effect of `Trust`.
+                node.record().integrity.as_mut().unwrap().requested = Some(claimed + 1);
+            }
             node.takes(&FOLLOW, true);
         }
     }

@@ -90,6 +90,7 @@ pub(super) fn take(
         Step::Grow(size) => it.grow(*size)?,
         Step::Fit(size) => it.fit(*size)?,
         Step::Distrust => it.distrust()?,
+        Step::Trust => it.trust()?,
     }
     Ok(Volume { replication: Some(it.next), ..it.volume })
 }

@@ -174,6 +174,11 @@ fn a_claim_stays_unverified_until_the_copies_are_compared() {
         take(&mut site, "a", Step::Distrust);
         take(&mut site, "a", Step::Mounted(image(1)));
         assert!(site.record("a").is_claim_unverified());
+        if was_pending {
+            take(&mut site, "a", Step::Trust);
+            assert!(!site.record("a").is_claim_unverified());
+            assert!(site.record("a").pending_verification().is_some());
+        }
         site.world.record_heartbeat(2);
         site.replicate();
         assert!(site.record("a").is_redundant() && !site.record("a").is_claim_unverified());

@@ -19,6 +19,14 @@ impl Transition<'_> {
         Ok(())
     }
 
+    /// The verification stays due, but no longer dates from the claim.
+    pub(super) fn trust(&mut self) -> Checked {
+        ensure(self.next.is_serving(), "it is not mounted; try again afterwards")?;
+        let after_claim = self.next.claimed.saturating_add(1);
+        self.integrity()?.requested = Some(after_claim);
+        Ok(())
+    }
+
     pub(super) fn compared(&mut self) -> Checked {
         ensure(
             self.next.is_redundant() && self.next.pending_verification().is_some(),
