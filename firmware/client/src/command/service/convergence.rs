@@ -199,8 +199,9 @@ impl Convergence {
                 self.bar.set_length(desired);
                 self.bar.set_position(desired);
                 self.bar.set_message("");
-                self.failing_since = None;
+                // A task that crashes also runs for a moment, which must not restart the timeout.
                 if self.stable_since.get_or_insert_with(Instant::now).elapsed() >= STABLE_PERIOD {
+                    self.failing_since = None;
                     self.is_converged = true;
                     self.bar.finish_and_clear();
                     return Some(format!("service {} converged", self.name));
@@ -213,7 +214,8 @@ impl Convergence {
     }
 
     fn should_abort(&self) -> bool {
-        self.is_stuck || self.failing_since.is_some_and(|since| since.elapsed() >= TIMEOUT)
+        let is_overdue = self.failing_since.is_some_and(|since| since.elapsed() >= TIMEOUT);
+        self.is_stuck || (is_overdue && self.stable_since.is_none())
     }
 
     /// Once another service has given up, a failing one is unlikely to converge either.
