@@ -156,6 +156,34 @@ fn a_database_is_replaced_while_its_application_is_stopped_and_keeps_its_journal
 }
 
 #[tier::core]
+fn a_database_is_deleted_renamed_and_restored_with_its_journal() {
+    let project = &Project::new(1);
+    let live = format!("{VOLUMES}/app/data");
+    project.run(&format!(
+        "docker volume create app && mkdir {live}/s && sqlite3 {live}/s/db 'pragma journal_mode=wal' \
+         '.dbconfig no_ckpt_on_close on' 'create table t as select 2' && \
+         bramble volume backup app --now && docker run -d --name app --stop-timeout 0 -v app:/app \
+         busybox sh -c 'mkdir -p /app/s; exec sleep 1d <>/app/s/db'"
+    ));
+    let await_open = || {
+        project.await_output("docker exec app sh -c 'echo $(readlink /proc/1/fd/0).'", "/app/s/db.")
+    };
+    let change = |command: &str| {
+        let output = project.run(&format!("{command} 2>&1"));
+        await_open();
+        output
+    };
+    await_open();
+    change(&advice(&change(&format!("{FILES} rm app:s/db"))));
+    change(&format!("{FILES} mv app:s/db /moved"));
+    change(&format!("{FILES} restore app:s/db --overwrite"));
+    change(&format!("{FILES} mv app:s /t"));
+    for path in ["moved", "t/db"] {
+        assert_eq!(project.run(&format!("sqlite3 {live}/{path} 'select * from t'")), "2");
+    }
+}
+
+#[tier::core]
 fn a_container_that_was_stopped_for_a_change_starts_after_a_power_cut() {
     let project = &Project::new(1);
     // The container ignores the stop signal, so the copy waits until the power is cut.

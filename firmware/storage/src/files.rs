@@ -6,6 +6,7 @@
 //! - No operation reaches Bramble's own directories in a volume.
 
 mod access;
+mod database;
 mod displaced;
 mod error;
 mod merge;

@@ -17,6 +17,7 @@ use rustix::{
 
 use super::{
     access::{Owner, Owners, if_supported},
+    database::{JOURNALS, companions, has_journal, is_database, suffixed},
     displaced::Displaced,
     error::{FileError, Result},
     path::{DEPTH_MAX, VolumePath, is_reserved},
@@ -26,9 +27,6 @@ use crate::tree::{copy_attributes, path_of};
 
 /// How many conflicting files an error names.
 const NAMED_CONFLICTS: usize = 5;
-/// SQLite applies these files to whatever database has their name.
-const JOURNALS: [&str; 2] = ["-wal", "-journal"];
-const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 const COMPARED_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -70,6 +68,12 @@ impl<'a> Merge<'a> {
     ) -> Result<()> {
         let mut names = Vec::new();
         self.conflicts(new, old, path, &mut names)?;
+        for suffix in companions(new) {
+            let staged = suffixed(new.1, suffix);
+            let name = suffixed(old.1, suffix);
+            let path = path.with_file_name(&name);
+            self.conflicts(EntryRef(new.0, &staged), EntryRef(old.0, &name), &path, &mut names)?;
+        }
         if let Some(last) = names.get_mut(NAMED_CONFLICTS) {
             "and more".clone_into(last);
         }
@@ -90,31 +94,42 @@ impl<'a> Merge<'a> {
         path: &Path,
     ) -> Result<()> {
         self.merge(new, old, path, Owner::of(old.0)?)?;
+        if self.databases.iter().any(|database| database == path) {
+            for suffix in companions(new) {
+                let staged = suffixed(new.1, suffix);
+                let name = suffixed(old.1, suffix);
+                self.add(EntryRef(new.0, &staged), EntryRef(old.0, &name), Owner::of(old.0)?)?;
+            }
+        }
         self.outcome.trash = self.displaced.finish()?;
         Ok(old.0.sync_all()?)
     }
 
     /// Keeps a file that is about to be replaced. The journals of a database go with it.
     fn displace(&mut self, old: EntryRef<'_>, path: &Path, is_unchanged: bool) -> Result<()> {
-        if !(self.databases.iter().any(|database| database == path) && has_journal(old)) {
+        if !self.databases.iter().any(|database| database == path) || companions(old).is_empty() {
             let is_mounted =
                 old.status()?.is_some_and(|found| self.mounted.contains(&identity(&found)));
             return if is_unchanged { Ok(()) } else { self.displaced.keep(old, path, is_mounted) };
         }
         // If the replacement is interrupted, the application writes to this inode again.
         self.displaced.keep(old, path, true)?;
-        for suffix in JOURNALS {
-            let name = [old.1, suffix.as_ref()].join(OsStr::new(""));
-            if EntryRef(old.0, &name).file().is_ok() {
-                self.displaced.take(EntryRef(old.0, &name), &path.with_file_name(&name))?;
-            }
+        self.displace_companions(old, path)
+    }
+
+    fn displace_companions(&mut self, old: EntryRef<'_>, path: &Path) -> Result<()> {
+        for suffix in companions(old) {
+            let name = suffixed(old.1, suffix);
+            self.displaced.take(EntryRef(old.0, &name), &path.with_file_name(&name))?;
         }
         Ok(old.0.sync_all()?)
     }
 
     /// Whether a file is a database whose journals, if any, belong to the volume.
-    fn owns_database(&self, entry: EntryRef<'_>) -> bool {
-        is_database(entry) && !(self.root.only.is_some() && has_journal(entry))
+    /// A database that its application has just created is still empty, so `new` counts too.
+    fn owns_database(&self, new: EntryRef<'_>, old: EntryRef<'_>) -> bool {
+        (is_database(old) || is_database(new))
+            && (self.root.only.is_none() || companions(old).is_empty())
     }
 
     fn conflicts(
@@ -124,7 +139,13 @@ impl<'a> Merge<'a> {
         path: &Path,
         names: &mut Vec<String>,
     ) -> Result<()> {
-        let (Some(staged), Some(current)) = (new.status()?, old.status()?) else { return Ok(()) };
+        let Some(staged) = new.status()? else { return Ok(()) };
+        let Some(current) = old.status()? else {
+            if is_database(new) && !(companions(old).is_empty() && companions(new).is_empty()) {
+                self.databases.push(path.to_owned());
+            }
+            return Ok(());
+        };
         if self.existing == Existing::Keep || names.len() > NAMED_CONFLICTS {
             return Ok(());
         } else if let Some(directory) = self.linked_directory(&staged, &current, path) {
@@ -137,7 +158,7 @@ impl<'a> Merge<'a> {
             )));
         } else if staged.is_dir() {
             for_children(new, old, |new, old| self.conflicts(new, old, &path.join(new.1), names))?;
-        } else if self.existing == Existing::Replace && self.owns_database(old) {
+        } else if self.existing == Existing::Replace && self.owns_database(new, old) {
             self.databases.push(path.to_owned());
         } else if self.is_restore && self.existing == Existing::Replace && has_journal(old) {
             return Err(FileError::Conflict(format!(
@@ -166,6 +187,9 @@ impl<'a> Merge<'a> {
     ) -> Result<()> {
         let staged = new.status()?.ok_or(FileError::Missing)?;
         let Some(current) = old.status()? else {
+            if self.databases.iter().any(|database| database == path) {
+                self.displace_companions(old, path)?;
+            }
             let is_stale =
                 self.existing != Existing::Replace && has_database(new) && has_database(old);
             return if is_stale { Ok(()) } else { self.add(new, old, user) };
@@ -237,20 +261,6 @@ pub(super) fn rename_new(from: EntryRef<'_>, to: EntryRef<'_>) -> Result<()> {
 /// Whether a staged directory had no entry in its archive, which would have set its time.
 fn is_implied(status: &Metadata) -> bool {
     (status.mtime(), status.mtime_nsec()) == (status.ctime(), status.ctime_nsec())
-}
-
-/// SQLite's default mode has a journal only during a transaction, so the header decides.
-fn is_database(entry: EntryRef<'_>) -> bool {
-    let mut header = [0; SQLITE_HEADER.len()];
-    entry.file().is_ok_and(|mut file| file.read_exact(&mut header).is_ok())
-        && header == *SQLITE_HEADER
-}
-
-fn has_journal(database: EntryRef<'_>) -> bool {
-    JOURNALS.iter().any(|suffix| {
-        let name = [database.1.as_bytes(), suffix.as_bytes()].concat();
-        EntryRef(database.0, OsStr::from_bytes(&name)).file().is_ok()
-    })
 }
 
 /// Whether the name is that of a journal, and its database is beside it. A staged database that is

@@ -18,6 +18,10 @@ use rustix::{fs::syncfs, io::Errno};
 
 use super::{
     access::{Owner, Owners, create_directories, inherit},
+    database::{
+        JOURNALS, companions, has_journal, holds_open_database, is_database, is_part_of_database,
+        suffixed,
+    },
     displaced::Displaced,
     error::{FileError, NOT_A_FILE, Result},
     merge::{Merge, rename_new},
@@ -176,7 +180,20 @@ impl VolumeFiles {
     ) -> Result<RestoredFiles> {
         let to = &self.root.resolve_parent(to)?;
         let staging = self.stage(to)?;
-        let warnings = backup.extract(from, &staging, &self.volume)?;
+        let mut warnings = backup.extract(from, &staging, &self.volume)?;
+        if self.root.only.is_none() && is_database(staging.item()) {
+            for suffix in JOURNALS {
+                let journal = VolumePath(suffixed(from.0.as_os_str(), suffix).into());
+                match backup.list(&journal, &PageRequest::default()) {
+                    Err(FileError::Missing | FileError::Invalid(_)) => continue,
+                    listed => listed?,
+                };
+                let scratch = self.stage(to)?;
+                warnings.extend(backup.extract(&journal, &scratch, &self.volume)?);
+                let name = suffixed(ITEM.as_ref(), suffix);
+                rename_new(scratch.item(), EntryRef(&staging.directory, &name))?;
+            }
+        }
         syncfs(&staging.directory)?;
         let outcome = RestoredFiles { warnings, ..RestoredFiles::default() };
         let merge =
@@ -205,6 +222,7 @@ impl VolumeFiles {
         let changed = self.root.resolve_parent(path)?;
         // A merge of several steps works on a copy, so that an interruption leaves the item whole.
         let is_one_rename = item.record.cause == TrashCause::Deletion
+            && !saved.parent(path).is_ok_and(|above| has_journal(EntryRef(&above, path.name())))
             && self.check(&changed, &Condition::Absent).is_ok()
             && tree::mount_of(&path_of(&parent))? == tree::mount_of(&staging.path())?;
         if !is_one_rename {
@@ -237,8 +255,26 @@ impl VolumeFiles {
         let target = if_exists(self.root.parent(&to))?;
         let target =
             target.ok_or(FileError::Invalid("the destination directory does not exist"))?;
-        rename_new(EntryRef(&source, from.name()), EntryRef(&target, to.name()))?;
-        Ok(target.sync_all().and_then(|()| source.sync_all())?)
+        let old = EntryRef(&source, from.name());
+        let new = EntryRef(&target, to.name());
+        let is_unit = is_database(old);
+        if new.status()?.is_some() {
+            return Err(Errno::EXIST.into());
+        } else if is_unit && !companions(new).is_empty() {
+            return Err(FileError::Conflict(
+                "another database left its journal at the new path: choose another name".to_owned(),
+            ));
+        }
+        self.with_databases_closed(&from, lock, || {
+            rename_new(old, new)?;
+            for suffix in companions(old).into_iter().filter(|_| is_unit) {
+                rename_new(
+                    EntryRef(&source, &suffixed(old.1, suffix)),
+                    EntryRef(&target, &suffixed(new.1, suffix)),
+                )?;
+            }
+            Ok(target.sync_all().and_then(|()| source.sync_all())?)
+        })
     }
 
     /// Deletes a file, a symbolic link itself, or a directory. Returns the entry of the trash that has
@@ -256,10 +292,27 @@ impl VolumeFiles {
         let mut displaced = Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
         if entry.path().symlink_metadata()?.is_dir() && !is_recursive {
             fs::remove_dir(entry.path())?;
-        } else if is_permanent {
-            delete(&entry.path(), Reason::Requested)?;
         } else {
-            displaced.take(entry, &path.0)?;
+            self.with_databases_closed(&path, lock, || {
+                let mut suffixes = vec![""];
+                if is_database(entry) {
+                    suffixes.extend(companions(entry));
+                }
+                for suffix in suffixes {
+                    let name = suffixed(entry.1, suffix);
+                    let part = EntryRef(&parent, &name);
+                    // An application may delete its journal when it stops.
+                    if part.status()?.is_none() {
+                        continue;
+                    }
+                    if is_permanent {
+                        delete(&part.path(), Reason::Requested)?;
+                    } else {
+                        displaced.take(part, &path.0.with_file_name(&name))?;
+                    }
+                }
+                Ok(())
+            })?;
         }
         parent.sync_all()?;
         Ok(displaced.finish()?)
@@ -281,6 +334,21 @@ impl VolumeFiles {
             top.walk(DEPTH_MAX, &mut |entry, _| Ok(if_exists(owner.set(entry)).map(drop)?))?;
         }
         Ok(syncfs(parent)?)
+    }
+
+    /// Moves or deletes a path. If that affects a database, the volume's containers stop meanwhile.
+    fn with_databases_closed(
+        &self,
+        path: &VolumePath,
+        lock: LockedVolume,
+        change: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let parent = self.root.parent(path)?;
+        let entry = EntryRef(&parent, path.name());
+        let must_stop = self.volume.is_in_use(&lock)
+            && (is_part_of_database(entry)
+                || (entry.directory().is_ok() && holds_open_database(&self.root, path)));
+        if must_stop { self.volume.while_stopped(lock, change)? } else { change() }
     }
 
     /// Keeps the volume mounted during a download.

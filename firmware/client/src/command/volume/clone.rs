@@ -10,7 +10,10 @@ use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
 
-use super::lookup::{self, VolumeRef};
+use super::{
+    copy::{print_warnings, warn_of_journal},
+    lookup::{self, VolumeRef},
+};
 use crate::{
     api::{Body, Client, Query, is_not_found},
     command::undo,
@@ -57,8 +60,12 @@ impl CloneVolume {
             let query = destination.query().with_flag("stop", self.overwrite);
             client.send(Method::POST, &destination.path("/restore"), &query, archive).await?
         };
+        let entry = undo::entry_of(&response);
+        if self.to_path.is_some() {
+            print_warnings(response).await?;
+        }
         eprintln!("copied {} to {name} on {}", source.volume, destination.hostname);
-        undo::advise(undo::entry_of(&response).as_deref());
+        undo::advise(entry.as_deref());
         Ok(())
     }
 
@@ -89,6 +96,7 @@ impl CloneVolume {
                 destination.volume
             );
         }
+        warn_of_journal(client, source, &format!("/{from}")).await;
         let request = source.query().with("path", format!("/{from}")).with("name", path);
         let archive = download(client, source, request).await?;
         let query = destination.query().with("path", "/");

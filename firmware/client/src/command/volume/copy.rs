@@ -127,16 +127,31 @@ impl Copy {
                     client.send(Method::PUT, &to, &query, archive).await?
                 };
                 let entry = undo::entry_of(&response);
-                if let Ok(SavedFile { warnings, .. }) =
-                    serde_json::from_slice(&collect(response).await?)
-                {
-                    warn(&warnings);
-                }
+                print_warnings(response).await?;
                 eprintln!("copied to volume {volume} on {}", volume_ref.hostname);
                 undo::advise(entry.as_deref());
                 Ok(())
             }
         }
+    }
+}
+
+/// Prints the warnings in the response to an upload.
+pub(super) async fn print_warnings(response: Response<Incoming>) -> Result<()> {
+    if let Ok(SavedFile { warnings, .. }) = serde_json::from_slice(&collect(response).await?) {
+        warn(&warnings);
+    }
+    Ok(())
+}
+
+/// Warns if a path is an SQLite database with changes that a copy of that file alone lacks.
+pub(super) async fn warn_of_journal(client: &Client, source: &VolumeRef, path: &str) {
+    let query = source.query().with("path", format!("{path}-wal"));
+    let journal = client.get::<FileInVolume>(&source.path("/file"), &query).await;
+    if journal.is_ok_and(|journal| !journal.is_directory && journal.size > 0) {
+        warn(&[format!(
+            "the copy of {path} lacks the changes in {path}-wal: stop its application, and copy its directory"
+        )]);
     }
 }
 
@@ -161,6 +176,9 @@ async fn download(
         bail!("the source must be a volume")
     };
     let volume_ref = VolumeRef::find(client, volume, node.as_deref()).await?;
+    if path != CONTENT {
+        warn_of_journal(client, &volume_ref, path).await;
+    }
     let query = match path == CONTENT {
         true => volume_ref.query().with_flag("files", true),
         false => volume_ref.query().with("path", path),
