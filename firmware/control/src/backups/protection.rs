@@ -175,6 +175,11 @@ impl Protection {
         });
     }
 
+    /// Whether a node answered the survey.
+    pub(crate) fn has_answer_from(&self, node: NodeId) -> bool {
+        self.sources.contains_key(&node)
+    }
+
     /// The newest backup from which a volume could be restored after a loss.
     pub(crate) fn surviving(
         &self,
@@ -234,7 +239,7 @@ fn mark_rolled_back(list: &mut BackupList, rollbacks: &Rollbacks) {
     }
 }
 
-pub(super) fn candidate(file: &BackupFile) -> Option<Candidate> {
+pub(crate) fn candidate(file: &BackupFile) -> Option<Candidate> {
     let location = format!("{}/{}", file.hostname, file.location);
     Some(Candidate {
         name: BackupName::parse(&file.file)?,

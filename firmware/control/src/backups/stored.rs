@@ -55,7 +55,7 @@ pub(super) async fn search(
     let encoded = escape_component(&serde_json::json!(requested).to_string());
     let call = Call::get(format!("/bramble/backups/local?targets={encoded}"));
     let own = list_local(control, &requested).map(Ok).boxed();
-    let expected = expected_nodes(control, &requested);
+    let expected = expected_nodes(control, only.as_ref());
     let mut answers = peer::ask_all(control, &call, own, limit).await;
     // This node comes first, so that it reads the files on a share itself.
     answers.sort_by_key(|answer| answer.node != control.cluster.node);
@@ -75,12 +75,10 @@ pub(super) async fn search(
     all
 }
 
-/// The nodes without whose answer a list of the `requested` locations is incomplete. A location that
-/// names no node can also be on one that is down. [`wanted_targets`] warns about the other locations.
-pub(super) fn expected_nodes(control: &Control, requested: &BTreeSet<String>) -> Vec<NodeId> {
-    let names_node =
-        |target: &BackupTarget| matches!(target, BackupTarget::Volume { node: Some(_), .. });
-    let mut nodes = match parse_all(requested).iter().all(names_node) {
+/// The nodes without whose answer a list is incomplete. A node that is down can have backups in a
+/// location that no label names. If `only` names a node, [`wanted_targets`] warns about it.
+pub(super) fn expected_nodes(control: &Control, only: Option<&BackupTarget>) -> Vec<NodeId> {
+    let mut nodes = match matches!(only, Some(BackupTarget::Volume { node: Some(_), .. })) {
         true => others(control),
         false => Vec::from_iter(control.node.network_map().nodes.keys().copied()),
     };

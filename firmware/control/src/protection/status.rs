@@ -115,6 +115,10 @@ fn cost_of(
         Some(_) => format!("losing {host} loses"),
         None => format!("{host} has left the cluster with"),
     };
+    let is_incomplete = map
+        .nodes
+        .iter()
+        .any(|(id, node)| node.is_ready && *id != volume.node && !backups.has_answer_from(*id));
     match backups.surviving(&listing::recorded(map, volume), Loss::Nodes(&lost)) {
         Some(found) => (
             Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
@@ -123,6 +127,9 @@ fn cost_of(
                 found.created_at, found.name, found.location
             ),
         ),
+        None if is_incomplete => {
+            (Cost::Unknown, format!("a node that may have a backup of {name} did not respond"))
+        }
         None => (Cost::Everything, format!("{loses} all of {name}")),
     }
 }

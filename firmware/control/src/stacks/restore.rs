@@ -9,8 +9,12 @@ mod saved;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use bramble_api_types::stack_restore::{SharedVolume, StackRestore};
-use bramble_cluster::{ClusterState, Feature, STACK_LABEL, Service, Slot, operation::Restore};
+use bramble_cluster::{
+    ClusterState, Feature, STACK_LABEL, Service, Slot,
+    operation::{Restore, RestorePart},
+};
 use bramble_planner::{
+    backup::choice::newer_shared_backup,
     operation::{RestorePlanner, keep_shared_data, sharing},
     protection::applications,
     volumes::{changes::data_of, with_tracking},
@@ -20,7 +24,10 @@ use self::saved::SavedStack;
 use super::earlier::{Earlier, Planned, require_images};
 use crate::{
     Control, ControlError,
-    backups::offsite::Events,
+    backups::{
+        offsite::Events,
+        protection::{candidate, list_backups},
+    },
     operations::restore::{self, RestoreRequest},
     peer,
     services::data::{holds_data, mounts, source_of},
@@ -60,6 +67,11 @@ pub async fn start(
         )));
     }
     saved.warnings.extend(kept.into_values());
+    if request.backup.is_none() && request.copy.is_none() {
+        saved
+            .warnings
+            .extend(Box::pin(outdated_data(&control, &after, name, operation.parts())).await);
+    }
     let imported = images.import_missing(&control, &events).await?;
     drop(images);
     require_images(&control, &saved.spec, &saved.origin).await?;
@@ -171,6 +183,30 @@ fn require_separate(after: &ClusterState, name: &str) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Warns of the restored volumes that another application uses and that have a newer backup.
+async fn outdated_data(
+    control: &Arc<Control>,
+    after: &ClusterState,
+    name: &str,
+    parts: &[RestorePart],
+) -> Vec<String> {
+    let shared = Vec::from_iter(parts.iter().filter(|part| {
+        let volumes = after.volumes().named(&part.name);
+        let mut users = volumes.flat_map(|volume| after.services_using(volume));
+        users.any(|service| service.spec.stack() != Some(name))
+    }));
+    if shared.is_empty() {
+        return Vec::new();
+    }
+    let list = list_backups(control, None).await;
+    let stored = Vec::from_iter(list.backups.iter().filter_map(candidate));
+    let warnings = shared.into_iter().filter_map(|part| {
+        let used = part.source.backup_name()?;
+        newer_shared_backup(&stored, &part.name, &used, part.existing.or(part.replaces))
+    });
+    warnings.collect()
 }
 
 /// Warns of the data that neither the backup nor a running node has.

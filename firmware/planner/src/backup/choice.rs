@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use bramble_cluster::{ClusterState, Labels, RESTORED_FROM_LABEL, VolumeId};
+use bramble_cluster::{BackupName, ClusterState, Labels, RESTORED_FROM_LABEL, VolumeId};
 
 use super::{
     rollbacks::Rollbacks,
@@ -157,6 +157,28 @@ pub fn choose_file(
     }
     let Choice { warnings, .. } = choose(&history)?;
     Ok(latest.map(|index| Choice { index, warnings }))
+}
+
+/// A warning if the shared volume `name` has a newer backup than `used`, which a stack restores.
+/// `current` is the volume that the restore replaces.
+pub fn newer_shared_backup(
+    stored: &[Candidate],
+    name: &str,
+    used: &BackupName,
+    current: Option<VolumeId>,
+) -> Option<String> {
+    let series = [used.volume, current.or(used.volume)];
+    let newer = stored.iter().filter(|file| {
+        series.contains(&file.name.volume)
+            && file.name.is_named(name)
+            && !file.is_rolled_back
+            && file.name.taken_at > used.taken_at
+    });
+    let file = &newer.max_by_key(|file| file.name.taken_at)?.name;
+    Some(format!(
+        "{name} is shared with another application and has a newer backup: restore that with \
+         `bramble volume restore {name} --backup {file} --stop`"
+    ))
 }
 
 /// The volume in `newer` that has taken the name of `old` without its data.

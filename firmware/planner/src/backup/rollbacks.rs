@@ -1,5 +1,7 @@
 //! The periods whose data a rollback has rejected. They follow from the cluster's recent operations.
 
+use std::collections::BTreeMap;
+
 use bramble_cluster::{
     BackupHistory, BackupName, ClusterState, Labels, Timestamp, VolumeId,
     operation::{Operation, RestorePart, RestoreSource},
@@ -46,10 +48,7 @@ impl Rollbacks {
                     rejected_at: operation.created_at,
                     finished_at: operation.updated_at,
                 };
-                let mut later = succeeded[index + 1..].iter().flat_map(|other| other.parts());
-                if !later.any(|restored| period.returns_with(restored, &checkpoint)) {
-                    periods.push(period);
-                }
+                periods.extend(period.after(&succeeded[index + 1..], &checkpoint));
             }
         }
         Self(periods)
@@ -67,7 +66,8 @@ impl Rollbacks {
 
     /// When the last rollback of a volume ended.
     pub fn last(&self, name: &str, volume: Option<VolumeId>) -> Option<Timestamp> {
-        self.0.iter().rfind(|period| period.is_about(name, volume)).map(|period| period.finished_at)
+        let own = self.0.iter().filter(|period| period.is_about(name, volume));
+        own.map(|period| period.finished_at).max()
     }
 }
 
@@ -84,17 +84,48 @@ impl Period {
         self.checkpoint_at < at && at <= self.rejected_at
     }
 
-    /// Whether a restore has brought the rejected data back, from a backup or the trash. An item's key
-    /// starts with the end of its checkpoint's ID.
-    fn returns_with(&self, part: &RestorePart, checkpoint: &str) -> bool {
-        part.name == self.name
-            && match &part.source {
-                RestoreSource::Trash { key, .. } => {
-                    key.split_once('-').is_some_and(|(entry, _)| checkpoint.ends_with(entry))
-                }
-                source => source.backup_name().is_some_and(|file| self.contains(file.taken_at)),
+    /// The periods that stand after the `later` operations: none if the rejected data is back, and
+    /// otherwise this one and each in which it was back for a while.
+    fn after(&self, later: &[&Operation], checkpoint: &str) -> Vec<Self> {
+        let mut periods = vec![self.clone()];
+        // Whether the trash entry of each operation has the rejected data.
+        let mut entries = BTreeMap::from([(checkpoint.to_owned(), true)]);
+        let mut returned_at: Option<Timestamp> = None;
+        for operation in later {
+            let part = operation.parts().iter().find(|part| part.name == self.name);
+            let Some(part) = part else { continue };
+            let is_rejected = restores_rejected(part, &periods, &entries);
+            entries.insert(operation.id.to_string(), returned_at.is_some());
+            match is_rejected {
+                Some(true) => returned_at = returned_at.or(Some(operation.created_at)),
+                Some(false) => periods.extend(returned_at.take().map(|checkpoint_at| Self {
+                    checkpoint_at,
+                    rejected_at: operation.created_at,
+                    finished_at: operation.updated_at,
+                    ..self.clone()
+                })),
+                None => {}
             }
+        }
+        if returned_at.is_some() { Vec::new() } else { periods }
     }
+}
+
+/// Whether a part restores rejected data, if that is known. An item's key starts with the end of
+/// its operation's ID.
+fn restores_rejected(
+    part: &RestorePart,
+    periods: &[Period],
+    entries: &BTreeMap<String, bool>,
+) -> Option<bool> {
+    if let RestoreSource::Trash { key, .. } = &part.source {
+        let entry = key.split_once('-')?.0;
+        return entries
+            .iter()
+            .find_map(|(id, is_rejected)| id.ends_with(entry).then_some(*is_rejected));
+    }
+    let file = part.source.backup_name()?;
+    periods.iter().any(|period| period.contains(file.taken_at)).then_some(true)
 }
 
 /// Whether a volume with this rule was rolled back after its last backup attempt. A node whose clock

@@ -56,7 +56,7 @@ pub async fn list(
     let targets = escape_component(&serde_json::json!(requested).to_string());
     let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
     let own = list_local(control, &requested).map(Ok).boxed();
-    let expected = expected_nodes(control, &requested);
+    let expected = expected_nodes(control, only.as_ref());
     let answers = peer::ask_all(control, &call, own, LIST_TIMEOUT).await;
     let mut locations = BTreeMap::<String, Views>::new();
     for NodeAnswer { node, hostname: host, result: listed } in answers {

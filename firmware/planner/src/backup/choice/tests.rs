@@ -3,7 +3,7 @@ use bramble_cluster::{
     operation::{Operation, Phase, Restore, RestorePart, RestoreSource, Update, Work},
 };
 
-use super::{Choice, choose_file};
+use super::{Choice, choose_file, newer_shared_backup};
 use crate::backup::{
     rollbacks::{ROLLED_BACK_KEY, Rollbacks, needs_backup},
     selection::{Candidate, Lineage, latest},
@@ -100,6 +100,37 @@ fn a_failed_or_undone_rollback_rejects_nothing() {
     assert!(rejects(&[rollback(), undo(8)]));
     assert!(!rejects(&[rollback(), undo(7)]));
     assert!(!rejects(&[Operation { error: Some("cancelled".to_owned()), ..rollback() }]));
+}
+
+#[test]
+fn each_undo_in_a_chain_reverses_the_one_before() {
+    let mut operations = vec![rollback()];
+    for step in 0..4_u64 {
+        let undone = 7 + u128::from(step);
+        let key = format!("{}-0", OperationId::from_random(undone));
+        let parts = vec![part(RestoreSource::Trash { key, holder: NodeId::default() })];
+        operations.push(Operation {
+            id: OperationId::from_random(undone + 1),
+            work: Work::Restore(Restore { parts, ..Restore::default() }),
+            created_at: at(30 + 10 * step),
+            ..rollback()
+        });
+        let rollbacks = Rollbacks::among(operations.iter());
+        let rejected = [15, 25, 35, 45]
+            .map(|seconds| rollbacks.rejects_file(&file(CURRENT, 1, seconds, 100).name));
+        let stands = step % 2 == 1;
+        assert_eq!(rejected, [stands, false, stands, false], "step {step}");
+    }
+}
+
+#[test]
+fn the_newest_usable_backup_of_shared_data_is_named() {
+    let rejected = Candidate { is_rolled_back: true, ..file(CURRENT, 3, 3, 100) };
+    let stored = [file(CURRENT, 1, 1, 100), file(CURRENT, 2, 2, 100), rejected, file(1, 1, 4, 100)];
+    let warning = newer_shared_backup(&stored, "db", &stored[0].name, None).unwrap();
+    assert!(warning.contains(&format!("restore db --backup {} --stop", stored[1].name)));
+    assert_eq!(newer_shared_backup(&stored, "db", &stored[1].name, None), None);
+    assert!(newer_shared_backup(&stored, "db", &stored[1].name, stored[3].name.volume).is_some());
 }
 
 #[test]
