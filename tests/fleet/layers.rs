@@ -24,7 +24,10 @@ fn photos_beside_a_mistyped_mount_return_from_the_trash() {
     assert!(status.starts_with("everything: shop_app keeps files in /photos,"), "{status}");
 
     define(project, "/photos");
-    project.run("bramble stack deploy shop");
+    let warning = "the files in /photos are outside its mounts";
+    project.refused("bramble stack update shop -c compose.yaml --dry-run", warning);
+    let output = project.run("bramble stack deploy shop 2>&1");
+    assert!(output.contains(warning), "{output}");
     project.await_output(ENTRIES, ENTRY);
     let id = project.run("bramble trash ls -q");
     project.refused(&format!("bramble trash restore {id}"), "bramble trash cat");

@@ -3,7 +3,7 @@
 use bramble_cluster::AssignedTask;
 use bramble_containers::now;
 use bramble_images::ImageStore;
-use bramble_planner::layer::{Layer, Piles};
+use bramble_planner::layer::{KEPT_WEIGHT, Layer, Piles, weight};
 use bramble_threads::blocking;
 use bramble_workload::{Runtime, TASK_ROOTFS};
 
@@ -17,6 +17,7 @@ pub async fn layers_with_data(images: &ImageStore) -> Vec<Layer> {
     let images = images.clone();
     blocking(move || {
         let mut layers = Vec::from_iter(names.iter().filter_map(|name| examine(&images, name)));
+        layers.retain(|layer| !layer.data.is_empty());
         layers.sort_by(|one, other| one.service.cmp(&other.service));
         layers.dedup_by(|one, other| one.service == other.service);
         layers
@@ -44,6 +45,7 @@ pub(crate) async fn remove(runtime: &Runtime, mut names: Vec<String>) {
     let removable = blocking(move || {
         names.retain(|name| {
             let Some(layer) = examine(&images, name) else { return true };
+if layer.data.is_empty() && !may_have_data(&images, name, &layer) { return true; }
             save(&images, name, &layer);
             let Err(error) = images.retire_layer(name) else { return true };
             tracing::warn!(%name, %error, "failed to retire a writable layer, so it stays in place");
@@ -54,7 +56,7 @@ pub(crate) async fn remove(runtime: &Runtime, mut names: Vec<String>) {
     runtime.remove_rootfs(removable.await).await;
 }
 
-/// The description of a layer, if it belongs to a stack and has data. Blocks.
+/// The description of a layer, if it belongs to a stack. Blocks.
 fn examine(images: &ImageStore, name: &str) -> Option<Layer> {
     let note = images.writable_layer(name).note().ok()?;
     let mut layer: Layer = serde_json::from_slice(&note).ok()?;
@@ -68,7 +70,16 @@ fn examine(images: &ImageStore, name: &str) -> Option<Layer> {
         piles.add_unknown(&directory);
     }
     layer.data = piles.data();
-    (!layer.data.is_empty()).then_some(layer)
+    Some(layer)
+}
+
+/// Whether a layer that deserves no warning is still worth keeping. Blocks.
+fn may_have_data(images: &ImageStore, name: &str, layer: &Layer) -> bool {
+    let mut total = 0;
+    let scanned = images.scan_written(name, &|path, _| layer.discards(path), &mut |file, bytes| {
+        total += weight(file, bytes);
+    });
+    scanned.is_err() || total >= KEPT_WEIGHT
 }
 
 fn save(images: &ImageStore, name: &str, layer: &Layer) {

@@ -6,7 +6,6 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use bramble_cluster::{ContainerSpec, STACK_LABEL, Timestamp};
@@ -38,11 +37,11 @@ const DATA_EXTENSIONS: &str =
 const PILE_FILES: usize = 5;
 const PILE_BYTES: u64 = 1 << 20;
 
-/// A container that ends sooner may be part of a crash loop, or a frequent job.
-const BRIEF_LIFE: Duration = Duration::from_secs(600);
-/// Such a container is not kept if its service has this many entries from [`RECENT`].
-const RECENT_ENTRIES: usize = 5;
-const RECENT: Duration = Duration::from_secs(86_400);
+/// Files here are never a reason to keep a layer.
+const SCRATCH_PATHS: &str = "/tmp /var/cache /var/log /var/tmp";
+const SCRATCH_NAMES: &str = ".cache .npm __pycache__";
+/// The trash takes a layer once the [`weight`] of its files reaches this.
+pub const KEPT_WEIGHT: u64 = 1024;
 
 /// Describes the writable layer of a stack's task. It is stored beside the layer, because a node
 /// removes containers after a reboot, before it knows their tasks.
@@ -86,7 +85,7 @@ impl Layer {
         })
     }
 
-    /// Whether a file, or everything in a directory, is known not to be data.
+    /// Whether a file, or everything in a directory, is too unlikely to be data for a warning.
     pub fn ignores(&self, path: &Path, is_directory: bool) -> bool {
         let leads_to_data = || {
             let mut known = DATA_PATHS.split(' ').map(Path::new);
@@ -109,11 +108,28 @@ impl Layer {
         )
     }
 
-    /// Whether the trash takes this layer, given the times of its service's earlier entries.
-    pub fn is_kept(&self, earlier: &[Timestamp], now: Timestamp) -> bool {
-        let recent = earlier.iter().filter(|time| now.since(**time) < RECENT);
-        let is_brief = self.created_at <= now && now.since(self.created_at) < BRIEF_LIFE;
-        !is_brief || recent.count() < RECENT_ENTRIES
+    /// Whether a path may be deleted without an entry. This is narrower than [`Self::ignores`].
+    pub fn discards(&self, path: &Path) -> bool {
+        self.disposable.iter().any(|disposable| path.starts_with(disposable))
+            || is_below(path, TRANSIENT_PATHS)
+            || is_below(path, SCRATCH_PATHS)
+            || has_name(path, SCRATCH_NAMES)
+    }
+
+    /// Describes the data that `successor` would start without, unless it calls that disposable.
+    pub fn replacement_warning(&self, successor: &ContainerSpec) -> Option<String> {
+        let disposable = disposable_paths(successor);
+        let mut paths = self.data.clone();
+        paths.retain(|path| !disposable.iter().any(|parent| Path::new(path).starts_with(parent)));
+        (!paths.is_empty()).then(|| {
+            format!(
+                "{}: the files in {} are outside its mounts, so they go to the trash, and no \
+                 rollback restores them: deploy a volume there and copy them from `bramble \
+                 trash`, or list the paths in the label {DISPOSABLE_LABEL}",
+                self.service,
+                paths.join(", ").replace(char::is_control, " ")
+            )
+        })
     }
 }
 
@@ -154,6 +170,17 @@ impl Piles {
         let common = path.ancestors().find(|ancestor| pile.path.starts_with(ancestor));
         pile.path = common.unwrap_or(path).to_path_buf();
         pile
+    }
+}
+
+/// How much a file that [`Layer::discards`] has let pass counts towards [`KEPT_WEIGHT`].
+pub fn weight(file: &Path, bytes: u64) -> u64 {
+    if has_extension(file, DATA_EXTENSIONS) {
+        KEPT_WEIGHT
+    } else if has_extension(file, TRANSIENT_EXTENSIONS) {
+        0
+    } else {
+        bytes.min(KEPT_WEIGHT)
     }
 }
 

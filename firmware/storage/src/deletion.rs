@@ -21,7 +21,7 @@ pub(crate) enum Reason {
     Emptied,
     /// They are backups that their retention rule no longer keeps.
     Expired,
-    /// A short-lived container wrote them, and its service has reached its limit of entries.
+    /// A container wrote them, and an entry of its service has the same files.
     Repeated,
 }
 

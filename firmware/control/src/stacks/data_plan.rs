@@ -12,8 +12,39 @@ use bramble_planner::volumes::changes::{MountChange, Origin, data_of, mount_chan
 
 use crate::{
     Control, ControlError,
+    protection::untracked::{self, Freshness},
     volume_survey::{Query, Survey},
 };
+
+/// Names the data outside the mounts of the containers that a deployment replaces. Unless it
+/// `is_rolling`, unchanged services restart too.
+pub(super) async fn unmounted(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+    is_rolling: bool,
+) -> Vec<String> {
+    let mut replaced = Vec::new();
+    for service in state.services_of(&deployment.name) {
+        let deployed = deployment.services.iter().find(|(id, _)| *id == service.id);
+        let new = deployed.map_or(&service.spec, |(_, spec)| spec);
+        let ends = !is_rolling
+            || service.spec.task != new.task
+            || deployment.removed_services.contains(&service.id);
+        if ends && !new.mode.is_job() {
+            replaced.push(new);
+        }
+    }
+    if replaced.is_empty() {
+        return Vec::new();
+    }
+    let files = untracked::survey(control, BTreeSet::new(), Freshness::Current).await;
+    let warnings = files.layers.iter().filter_map(|layer| {
+        let spec = replaced.iter().find(|spec| spec.name == layer.service)?;
+        layer.replacement_warning(&spec.task.container)
+    });
+    Vec::from_iter(BTreeSet::from_iter(warnings))
+}
 
 /// Names each mount that loses its data, with the command that carries the data over, and
 /// each that switches to a volume with other files.

@@ -54,8 +54,13 @@ pub async fn submit(
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
         if is_check {
             let databases = transaction.database_warnings(&request.unbuilt).boxed().await;
+            let unmounted =
+                data_plan::unmounted(control, &transaction.state, &transaction.deployment, true)
+                    .boxed()
+                    .await;
             let mut accepted = transaction.with_data_warnings(false).await.accepted;
             accepted.warnings.extend(databases);
+            accepted.warnings.extend(unmounted);
             Ok(accepted)
         } else {
             transaction.commit().await

@@ -24,8 +24,12 @@ pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> Infallible {
         let started_at = Instant::now();
         let layers = layers_with_data(&images).await;
         pause = (started_at.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let more = match layers.len().saturating_sub(SERVICES_MAX) {
+            0 => String::new(),
+            count => format!(" (`bramble protection ls` has {count} more)"),
+        };
         let current = layers.into_iter().take(SERVICES_MAX).map(|layer| {
-            let text = layer.warning();
+            let text = format!("{}{more}", layer.warning());
             About::unmounted_data(layer).warning(text)
         });
         warnings.report("layers", current.collect());

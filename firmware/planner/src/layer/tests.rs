@@ -4,7 +4,7 @@ use std::path::Path;
 
 use bramble_cluster::{ContainerSpec, STACK_LABEL, Timestamp};
 
-use super::{BRIEF_LIFE, DISPOSABLE_LABEL, Layer, Piles, RECENT, RECENT_ENTRIES};
+use super::{DISPOSABLE_LABEL, KEPT_WEIGHT, Layer, Piles, weight};
 
 const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
@@ -52,11 +52,13 @@ fn the_label_covers_only_the_paths_that_it_names() {
 }
 
 #[test]
-fn a_crash_loop_does_not_fill_the_trash() {
-    let layer = Layer { created_at: START, ..Layer::default() };
-    let earlier = [START; RECENT_ENTRIES];
-    assert!(layer.is_kept(&earlier[1..], START));
-    assert!(!layer.is_kept(&earlier, START));
-    assert!(layer.is_kept(&earlier, START + BRIEF_LIFE));
-    assert!(Layer { created_at: START + RECENT, ..layer }.is_kept(&earlier, START + RECENT));
+fn doubtful_files_are_kept_without_a_warning() {
+    let files = "/usr/lib/unifi/data/a.db /etc/pihole/a.db /photos/temp/a.jpg \
+        /usr/share/app/data/a.db /data/dump.rdb /data/db.json /notes/diary.md";
+    for file in files.split(' ').map(Path::new) {
+        assert!(!Layer::default().discards(file));
+        assert_eq!(weight(file, 49_000), KEPT_WEIGHT);
+    }
+    assert_eq!(data(files, ""), "");
+    assert!(weight(Path::new("/started"), 30) < KEPT_WEIGHT);
 }

@@ -65,6 +65,8 @@ pub enum About {
         /// The paths in its container.
         paths: Vec<String>,
     },
+    /// This entry in the trash has data from outside a container's mounts.
+    TrashedLayer(String),
 }
 
 /// When warnings began. A new leader continues those of the previous one from this.
@@ -189,6 +191,8 @@ fn mount_remedies(state: &ClusterState, name: &str, paths: &[String]) -> Vec<Rem
     if !paths.is_empty() {
         let mut disposable = disposable_paths(&service.spec.task.container);
         disposable.extend_from_slice(paths);
+        disposable.sort();
+        disposable.dedup();
         let label = format!("{DISPOSABLE_LABEL}={}", quoted(&disposable.join(",")));
         let arguments = format!("service update --container-label-add {label} {}", quoted(name));
         remedies.push(Remedy::inspect("Label the files as disposable", &arguments));
@@ -220,6 +224,7 @@ impl Record {
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
             About::UnmountedData { service, .. } => ("unmounted_data", service),
+            About::TrashedLayer(entry) => ("trashed_data", entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
         }
     }
@@ -286,6 +291,10 @@ impl Record {
                 let problem = new(subject.unwrap_or_else(|| Subject::node(node)));
                 let title = format!("Service {name} keeps data outside its mounts");
                 return Problem { title, remedies: mount_remedies(state, name, paths), ..problem };
+            }
+            (About::TrashedLayer(_), _) => {
+                let title = format!("Trash entry {name} has a container's data");
+                (new(Subject::node(node)), title, show("trash ls"))
             }
             (About::Certificate(_), _) => {
                 (certificate, format!("No new certificate for {name}"), show("ingress cert ls"))

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bramble_containers::{TemporaryMount, now};
+use bramble_planner::problems::Warning;
 use bramble_planner::trash::Age;
 use serde::{Deserialize, Serialize};
 
@@ -114,7 +115,7 @@ impl Backups {
     }
 
     /// Counts and expires items forever, and passes the current health warnings to `warn`.
-    pub async fn sweep_trash(self, warn: impl Fn(Vec<String>) + Send) -> Infallible {
+    pub async fn sweep_trash(self, warn: impl Fn(Vec<Warning>) + Send) -> Infallible {
         // The ages also advance on a disk that is too full to store them.
         let mut ages = BTreeMap::<String, Age>::new();
         loop {
@@ -138,7 +139,10 @@ impl Backups {
                 ages.insert(key, age);
             }
             if let Ok(warning) = self.on_trash("read the trash", space_warning).await {
-                warn(Vec::from_iter(warning));
+                let layers = self.on_trash("read the trash", Trash::layer_warnings).await;
+                let mut warnings = Warning::plain(Vec::from_iter(warning));
+                warnings.extend(layers.unwrap_or_default());
+                warn(warnings);
             }
         }
     }

@@ -104,7 +104,7 @@ fn start_reporting_controllers(
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
     let (backups, warn) = (backups::local(control), reporter("backups"));
     let sweeper = backups.clone();
-    let warn_of_trash = warner("trash");
+    let warn_of_trash = reporter("trash");
     tasks.spawn(async move {
         sweeper.finish_pending_starts().await;
         Ok(sweeper.sweep_trash(warn_of_trash).await)

@@ -99,6 +99,8 @@ impl<'a> Prepared<'a> {
             PlannedUpdate::new(control, deployment.clone(), &request.options).boxed().await?;
         plan.mount_changes = data_plan::warnings(control, &state, deployment, false).boxed().await;
         plan.mount_changes.extend(data_plan::leftovers(control, &state, deployment).boxed().await);
+        let unmounted = data_plan::unmounted(control, &state, deployment, update.plan.is_rolling);
+        plan.mount_changes.extend(unmounted.boxed().await);
         if !awaits_builds(request) {
             plan.mount_changes
                 .extend(databases::warnings(control, &state, deployment, &[]).boxed().await);

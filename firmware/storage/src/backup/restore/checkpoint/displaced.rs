@@ -87,14 +87,7 @@ impl Store {
     fn keep_and_list(&self, record: Record) -> io::Result<Vec<String>> {
         let Kept { path, name } = self.keep_displaced()?;
         let advice = undo_advice(record.entry());
-        // The files are safe even if they cannot be counted.
-        let changes = match count_changes(&path, self.staging.target()) {
-            Ok(count) => {
-                format!(", with {} added or changed,", counted(count, "file"))
-            }
-            Err(_) => String::new(),
-        };
-        let note = format!("the newer files of {}{changes} are in {name}; {advice}", self.name);
+        let note = format!("the newer files of {} are in {name}; {advice}", self.name);
         let place = Place::Kept { path: path.canonicalize()?, name };
         Trash::new(&self.layout).refer_to(record, place)?;
         self.staging.mark(LISTED).map(|()| vec![note])
