@@ -41,6 +41,22 @@ mod extended {
     use super::{ENTRIES, ENTRY, Project, UPLOAD, define};
 
     #[tier::deep]
+    fn every_restart_keeps_its_photos_and_a_problem_names_them() {
+        let project = &Project::new(1);
+        define(project, "/photo");
+        project.run("bramble stack deploy shop");
+        for number in 1..=7 {
+            let write = format!("bramble exec shop_app sh -c 'echo {number} >/a.jpg'");
+            project.await_output(&format!("{write} && echo uploaded"), "uploaded");
+            project.run("bramble service update --force shop_app");
+            project.await_output("bramble trash ls -q | wc -l", &number.to_string());
+        }
+        let read = "for id in $(bramble trash ls -q); do bramble trash cat $id:a.jpg; done | sort";
+        assert_eq!(project.run(read), "1\n2\n3\n4\n5\n6\n7");
+        project.await_output("bramble problems", "container of shop_app will expire");
+    }
+
+    #[tier::deep]
     fn the_problem_names_the_directory_and_its_remedy_ends_it() {
         let project = &Project::new(1);
         define(project, "/photo");

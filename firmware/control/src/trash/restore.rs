@@ -46,7 +46,8 @@ pub async fn restore(
     if item.record.cause == TrashCause::Container {
         return Err(ControlError::Conflict(format!(
             "the files of entry {id} were in no volume: mount one at their path, download them with \
-             `bramble trash cat {id}:PATH | tar -x`, and upload them with `bramble volume cp`"
+             `bramble trash cat {id}:PATH | tar -x`, and upload them with `bramble volume cp` \
+             (as root and with -a, to keep their owners)"
         )));
     }
     let key = item.record.key.clone();
