@@ -10,7 +10,7 @@ use std::{
 use bramble_api_types::{
     rehearsal::{Move, Rehearsal, ReplicatedVolume, Survival, Volume, Wait},
     replication::Replication,
-    volume::{ListedVolume, SurvivingBackup},
+    volume::ListedVolume,
 };
 use bramble_cluster::{ClusterState, NodeId, Role, VolumeId, counted};
 use bramble_planner::backup::protection::Loss;
@@ -65,7 +65,6 @@ pub async fn simulate(control: &Arc<Control>, names: &[String]) -> Result<Rehear
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
     let mut rehearsal = describe(&state, &lost, rehearsed, volumes.clone(), &statuses);
     add_backups(control, &lost, volumes, &mut rehearsal.volumes).await;
-    advise_restores(&mut rehearsal);
     if !rehearsal.has_quorum {
         rehearsal.answer += &recovery(&state, &(&copies - &lost));
     }
@@ -293,50 +292,4 @@ fn summary(rehearsal: &Rehearsal) -> String {
         parts.join(", ")
     };
     format!("Without {lost} {effects}. {managers}, which is enough for a quorum.")
-}
-
-/// Advises restoring the bind mounts whose backup survives, which the cluster state does not know.
-fn advise_restores(rehearsal: &mut Rehearsal) {
-    for volume in rehearsal.volumes.iter().filter(|volume| !volume.backup.is_empty()) {
-        let name = &volume.name;
-        let is_offsite = volume
-            .surviving_backup
-            .as_ref()
-            .is_some_and(|backup| backup.kind == SurvivingBackup::OFFSITE);
-        let restore = if is_offsite {
-            "restore it from a backup in `bramble offsite ls`".to_owned()
-        } else {
-            format!("restore it with `bramble volume restore {name} --latest`")
-        };
-        let manual =
-            format!("put the files on a node and run `bramble volume use {name} --node NODE`");
-        for wait in &mut rehearsal.waits {
-            wait.reason = wait.reason.replace(&manual, &restore);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Rehearsal, Volume, Wait, advise_restores};
-
-    #[test]
-    fn only_a_bind_mount_with_a_backup_is_to_be_restored() {
-        let manual = "put the files on a node and run `bramble volume use /srv --node NODE`";
-        let advice = |backup: &str| {
-            let mut rehearsal = Rehearsal {
-                waits: vec![Wait { reason: manual.to_owned(), ..Wait::default() }],
-                volumes: vec![Volume {
-                    name: "/srv".to_owned(),
-                    backup: backup.to_owned(),
-                    ..Volume::default()
-                }],
-                ..Rehearsal::default()
-            };
-            advise_restores(&mut rehearsal);
-            rehearsal.waits.remove(0).reason
-        };
-        assert_eq!(advice(""), manual);
-        assert!(advice("2026-01-01T00:00:00Z").contains("volume restore /srv --latest"));
-    }
 }
