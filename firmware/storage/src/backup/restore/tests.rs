@@ -163,11 +163,13 @@ fn kill_at_every_step(test: &str, work: fn(&Layout), recover: fn(&Layout)) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn the_trash_survives_a_kill_at_every_step() {
     kill_at_every_step("the_trash_survives_a_kill_at_every_step", resume, resume);
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_local_restore_lists_only_displaced_files() {
     let restore = |layout: &Layout| {
         let mut exchange = exchange(layout, None);
