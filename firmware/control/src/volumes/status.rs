@@ -107,6 +107,10 @@ pub fn describe(state: &ClusterState, volume: &Volume, observed: &Observations) 
             status.message.push_str(&format!(" ({percent}%)"));
         } else if seen(volume.node).is_some_and(|it| !it.is_connected) {
             status.message.push_str(" (not connected yet)");
+            if let Some(copy) = status.copies.iter().find(|copy| !copy.error.is_empty()) {
+                status.state = State::Degraded;
+                status.message = format!("cannot sync on {}: {}", copy.hostname, copy.error);
+            }
         }
     } else if condition == Condition::Healthy && status.size < status.requested_size {
         status

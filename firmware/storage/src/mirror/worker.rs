@@ -264,10 +264,10 @@ impl Worker {
             (Step::Preserve, Err(error)) => {
                 let primary =
                     basis.peer_of(self.node.disk.node).map_or("", |(_, copy)| &copy.hostname);
+                // A long warning is truncated, so the command precedes the cause.
                 let question = format!(
-                    "the unverified copy on {primary} would overwrite this one, whose files cannot \
-                     be put in the trash ({error}): free space on this node, or check the data and \
-                     run `bramble volume repair {} --keep {primary}`",
+                    "run `bramble volume repair {} --keep {primary}` if that unverified copy may \
+                     overwrite this one, whose files cannot go to the trash: {error}",
                     self.name
                 );
                 self.refusal = Some(Refusal { at: Instant::now(), question });
