@@ -159,8 +159,11 @@ fn a_database_is_replaced_while_its_application_is_stopped_and_keeps_its_journal
 fn a_database_is_deleted_renamed_and_restored_with_its_journal() {
     let project = &Project::new(1);
     let live = format!("{VOLUMES}/app/data");
+    project.run(
+        "docker volume create --label bramble.backup=@yearly --label bramble.backup.to=safe: app",
+    );
     project.run(&format!(
-        "docker volume create app && mkdir {live}/s && sqlite3 {live}/s/db 'pragma journal_mode=wal' \
+        "mkdir {live}/s && sqlite3 {live}/s/db 'pragma journal_mode=wal' \
          '.dbconfig no_ckpt_on_close on' 'create table t as select 2' && \
          bramble volume backup app --now && docker run -d --name app --stop-timeout 0 -v app:/app \
          busybox sh -c 'mkdir -p /app/s; exec sleep 1d <>/app/s/db'"
