@@ -41,6 +41,19 @@ mod extended {
     use super::{ENTRIES, ENTRY, Project, UPLOAD, define};
 
     #[tier::deep]
+    fn photos_reach_the_trash_although_the_note_of_their_layer_is_lost() {
+        let project = &Project::new(1);
+        define(project, "/photo");
+        project.run("bramble stack deploy shop");
+        project.run(UPLOAD);
+        let layers = project.lab.directory().join("1/data/images/containers");
+        project.run(&format!("rm {}/task-*/note", layers.display()));
+        project.run("bramble service update --force shop_app");
+        project.await_output(ENTRIES, "container of an unknown service:/photos");
+        assert_eq!(project.run("bramble trash cat $(bramble trash ls -q):photos/7.jpg"), "7");
+    }
+
+    #[tier::deep]
     fn every_restart_keeps_its_photos_and_a_problem_names_them() {
         let project = &Project::new(1);
         define(project, "/photo");

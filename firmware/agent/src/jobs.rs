@@ -131,7 +131,7 @@ impl Jobs {
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
         let mut names = runtime.images.containers();
         names.retain(|name| name.starts_with(TASK_ROOTFS) && !live.contains(owning_rootfs(name)));
-        // An earlier release has not described its layers.
+        // An earlier release has not described its layers, and a power cut can destroy a note.
         for task in &assignment.tasks {
             layers::describe(&runtime.images, &rootfs_name(task.id), task).await;
         }
@@ -275,6 +275,7 @@ impl JobContext {
         let files = files.map_err(|error| chain(&error))?;
         let spec = self.effective_spec(&task, spec, image).await?;
         let name = rootfs_name(task.id);
+        layers::retire_leftover(&self.runtime.images, &name).await?;
         let (rootfs, network) = tokio::join!(
             self.runtime.create_rootfs(&name, image, false, &spec.host),
             self.network(&task)

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{ContainerSpec, STACK_LABEL, Timestamp};
+use bramble_cluster::{ContainerSpec, STACK_LABEL};
 use serde::{Deserialize, Serialize};
 
 /// The container label that lists the paths whose files need not be kept.
@@ -43,8 +43,9 @@ const SCRATCH_NAMES: &str = ".cache .npm __pycache__";
 /// The trash takes a layer once the [`weight`] of its files reaches this.
 pub const KEPT_WEIGHT: u64 = 1024;
 
-/// Describes the writable layer of a stack's task. It is stored beside the layer, because a node
-/// removes containers after a reboot, before it knows their tasks.
+/// Describes the writable layer of a task. It is stored beside the layer, because a node
+/// removes containers after a reboot, before it knows their tasks. The default describes a layer
+/// whose task is unknown.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Layer {
@@ -54,8 +55,8 @@ pub struct Layer {
     pub service: String,
     /// The paths in [`DISPOSABLE_LABEL`].
     pub disposable: Vec<String>,
-    /// When the container was created.
-    pub created_at: Timestamp,
+    /// Whether `data` is the result of a scan.
+    pub is_examined: bool,
     /// The paths that have data, once the layer has been examined.
     pub data: Vec<String>,
 }
@@ -74,15 +75,25 @@ struct Pile {
 }
 
 impl Layer {
-    /// The layer of a new container; `None` outside a stack.
-    pub fn new(service: &str, container: &ContainerSpec, now: Timestamp) -> Option<Self> {
-        Some(Self {
-            stack: container.labels.get(STACK_LABEL)?.clone(),
+    /// The layer of a new container. Outside a stack, all of it is disposable.
+    pub fn new(service: &str, container: &ContainerSpec) -> Self {
+        let stack = container.labels.get(STACK_LABEL);
+        Self {
+            stack: stack.cloned().unwrap_or_default(),
             service: service.to_owned(),
-            disposable: disposable_paths(container),
-            created_at: now,
-            data: Vec::new(),
-        })
+            disposable: stack.map_or_else(|| vec!["/".to_owned()], |_| disposable_paths(container)),
+            ..Self::default()
+        }
+    }
+
+    /// Whether the layer's service is known.
+    pub fn is_named(&self) -> bool {
+        !self.service.is_empty()
+    }
+
+    /// Whether none of its files need to be kept.
+    pub fn is_disposable(&self) -> bool {
+        self.discards(Path::new("/"))
     }
 
     /// Whether a file, or everything in a directory, is too unlikely to be data for a warning.

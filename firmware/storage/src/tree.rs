@@ -21,7 +21,7 @@ use rustix::{
     io::Errno,
 };
 
-pub(crate) use self::content::copy_attributes;
+pub(crate) use self::content::{copy_attributes, has_same_content};
 
 /// Bounds the stack and the open descriptors.
 pub(crate) const MAX_DEPTH: usize = 256;

@@ -2,18 +2,16 @@
 
 use std::path::Path;
 
-use bramble_cluster::{ContainerSpec, STACK_LABEL, Timestamp};
+use bramble_cluster::{ContainerSpec, STACK_LABEL};
 
 use super::{DISPOSABLE_LABEL, KEPT_WEIGHT, Layer, Piles, weight};
-
-const START: Timestamp = Timestamp::from_millis(1_800_000_000_000);
 
 /// The paths with data among small files. A pattern with `#` stands for ten of them.
 fn data(patterns: &str, disposable: &str) -> String {
     let mut container = ContainerSpec::default();
     container.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
     container.labels.insert(DISPOSABLE_LABEL.to_owned(), disposable.to_owned());
-    let layer = Layer::new("shop_app", &container, START).unwrap();
+    let layer = Layer::new("shop_app", &container);
     let mut piles = Piles::default();
     for pattern in patterns.split(' ') {
         let count = if pattern.contains('#') { 10 } else { 1 };

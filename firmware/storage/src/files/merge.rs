@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     ffi::OsStr,
     fs::{self, File, Metadata},
-    io::{self, BufRead, BufReader, Read},
+    io,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
     path::{Path, PathBuf},
 };
@@ -23,11 +23,10 @@ use super::{
     path::{DEPTH_MAX, VolumePath, is_reserved},
     root::{EntryRef, Identity, Root, identity},
 };
-use crate::tree::{copy_attributes, path_of};
+use crate::tree::{copy_attributes, has_same_content, path_of};
 
 /// How many conflicting files an error names.
 const NAMED_CONFLICTS: usize = 5;
-const COMPARED_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
 pub(super) struct Merge<'a> {
@@ -337,15 +336,5 @@ fn is_same(
     } else if !staged.is_file() {
         return Ok(staged.rdev() == current.rdev());
     }
-    let (mut new, old) = (BufReader::with_capacity(COMPARED_BYTES, new.file()?), old.file()?);
-    let mut found = Vec::with_capacity(COMPARED_BYTES);
-    loop {
-        let expected = new.fill_buf()?;
-        found.clear();
-        (&old).take(expected.len() as u64).read_to_end(&mut found)?;
-        if expected.is_empty() || found != expected {
-            return Ok(expected.is_empty());
-        }
-        new.consume(found.len());
-    }
+    Ok(has_same_content(&new.file()?, &old.file()?)?)
 }

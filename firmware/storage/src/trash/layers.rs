@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead, BufReader, Read},
+    io,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
     time::Duration,
@@ -18,7 +18,10 @@ use bramble_planner::{
 };
 
 use super::{Trash, record::Record};
-use crate::deletion::{Reason, delete};
+use crate::{
+    deletion::{Reason, delete},
+    tree::has_same_content,
+};
 
 /// Keeps a listing and a sweep from taking the same layer.
 static COLLECTING: Mutex<()> = Mutex::new(());
@@ -54,9 +57,7 @@ impl Trash {
     /// Makes an entry of each retired layer. One that fails stays for the next call.
     pub(crate) fn collect_layers(&self, images: &ImageStore) -> io::Result<()> {
         let _guard = COLLECTING.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut layers = if_exists(images.retired_layers())?.unwrap_or_default();
-        // The container before a crash loop has the data, so it must come first.
-        layers.sort_by_cached_key(|retired| description(retired).created_at);
+        let layers = if_exists(images.retired_layers())?.unwrap_or_default();
         for retired in &layers {
             self.collect_layer(retired).map_err(|error| {
                 let files = retired.files();
@@ -68,19 +69,9 @@ impl Trash {
 
     fn collect_layer(&self, retired: &WritableLayer) -> io::Result<()> {
         let layer = description(retired);
-        // No volume can have this name.
-        let origin = format!("container of {}", layer.service);
-        let mut record = Record::single(&origin, TrashCause::Container)?;
-        record.labels.insert(STACK_LABEL.to_owned(), layer.stack.clone());
-        record.path = Some(match layer.data.as_slice() {
-            [path] => path.clone(),
-            _ => "/".to_owned(),
-        });
-        if !layer.data.is_empty() {
-            record.labels.insert(DATA_LABEL.to_owned(), String::new());
-        }
+        let record = record_of(&layer)?;
         let is_repeated = self.items()?.into_iter().flatten().any(|item| {
-            item.record.volume == origin
+            item.record.volume == record.volume
                 && item.record.labels == record.labels
                 && item.is_listed(false)
                 && record.created_at.since(item.record.created_at) < DUPLICATE_AGE_MAX
@@ -99,6 +90,24 @@ fn description(retired: &WritableLayer) -> Layer {
     serde_json::from_slice(&retired.note().unwrap_or_default()).unwrap_or_default()
 }
 
+fn record_of(layer: &Layer) -> io::Result<Record> {
+    let service = if layer.is_named() { layer.service.as_str() } else { "an unknown service" };
+    // No volume can have this name.
+    let mut record = Record::single(&format!("container of {service}"), TrashCause::Container)?;
+    if layer.is_named() {
+        record.labels.insert(STACK_LABEL.to_owned(), layer.stack.clone());
+    }
+    record.path = Some(match layer.data.as_slice() {
+        [path] => path.clone(),
+        _ => "/".to_owned(),
+    });
+    // On a full disk, the agent cannot add the result of its scan to the note.
+    if !layer.is_examined || !layer.data.is_empty() {
+        record.labels.insert(DATA_LABEL.to_owned(), String::new());
+    }
+    Ok(record)
+}
+
 /// Whether `kept` has everything in `files` that may be data. It follows no links.
 fn adds_nothing(layer: &Layer, files: &Path, kept: &Path) -> io::Result<bool> {
     let mut pending = vec![PathBuf::new()];
@@ -112,7 +121,7 @@ fn adds_nothing(layer: &Layer, files: &Path, kept: &Path) -> io::Result<bool> {
             let old = kept.join(&path);
             let kind = new.symlink_metadata()?.file_type();
             if kind != old.symlink_metadata()?.file_type()
-                || (kind.is_file() && !has_same_content(&new, &old)?)
+                || (kind.is_file() && !has_same_content(&File::open(&new)?, &File::open(&old)?)?)
                 || (kind.is_symlink() && new.read_link()? != old.read_link()?)
             {
                 return Ok(false);
@@ -125,26 +134,21 @@ fn adds_nothing(layer: &Layer, files: &Path, kept: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-fn has_same_content(new: &Path, old: &Path) -> io::Result<bool> {
-    if new.metadata()?.len() != old.metadata()?.len() {
-        return Ok(false);
-    }
-    let mut new = BufReader::new(File::open(new)?);
-    let mut old = File::open(old)?;
-    loop {
-        let chunk = new.fill_buf()?;
-        let mut other = vec![0; chunk.len()];
-        old.read_exact(&mut other)?;
-        if chunk.is_empty() || chunk != other.as_slice() {
-            return Ok(chunk.is_empty());
-        }
-        new.consume(other.len());
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Layer, adds_nothing, fs};
+    use super::{DATA_LABEL, Layer, STACK_LABEL, adds_nothing, fs, record_of};
+
+    #[test]
+    fn a_layer_without_the_result_of_its_scan_gets_a_warning() {
+        let unknown = record_of(&Layer::default()).unwrap();
+        assert_eq!(unknown.volume, "container of an unknown service");
+        assert!(unknown.labels.contains_key(DATA_LABEL));
+        assert!(!unknown.labels.contains_key(STACK_LABEL));
+        for is_examined in [false, true] {
+            let layer = Layer { service: "shop_app".to_owned(), is_examined, ..Layer::default() };
+            assert_eq!(record_of(&layer).unwrap().labels.contains_key(DATA_LABEL), !is_examined);
+        }
+    }
 
     #[test]
     fn only_a_layer_with_the_same_content_adds_nothing() {

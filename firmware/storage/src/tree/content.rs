@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io,
+    io::{self, BufRead, BufReader, Read},
     ops::Range,
     os::unix::fs::{FileExt, PermissionsExt, chown},
     path::Path,
@@ -19,6 +19,7 @@ use rustix::{
 use super::{kind, path_of, read, status_of};
 
 const CHUNK_BYTES: usize = 128 << 10;
+const COMPARED_BYTES: usize = 64 << 10;
 const BLOCK_BYTES: usize = 4_096;
 /// The kernel's limit for an attribute's value, and for the list of names.
 const ATTRIBUTE_BYTES: usize = 64 << 10;
@@ -75,6 +76,24 @@ impl Buffers {
             }
         }
         Ok(())
+    }
+}
+
+/// Compares two regular files that have just been opened for reading.
+pub(crate) fn has_same_content(new: &File, old: &File) -> io::Result<bool> {
+    if new.metadata()?.len() != old.metadata()?.len() {
+        return Ok(false);
+    }
+    let mut new = BufReader::with_capacity(COMPARED_BYTES, new);
+    let mut found = Vec::with_capacity(COMPARED_BYTES);
+    loop {
+        let expected = new.fill_buf()?;
+        found.clear();
+        old.take(expected.len() as u64).read_to_end(&mut found)?;
+        if expected.is_empty() || found != expected {
+            return Ok(expected.is_empty());
+        }
+        new.consume(found.len());
     }
 }
 
