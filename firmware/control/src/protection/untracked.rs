@@ -10,6 +10,7 @@ use std::{
 
 use bramble_cluster::ClusterState;
 use bramble_containers::{ANONYMOUS_LABEL, host_path};
+use bramble_images::ImageStore;
 use bramble_planner::data::loss::{Files, unsaved_paths};
 use bramble_planner::layer::Layer;
 use futures_util::FutureExt;
@@ -51,8 +52,8 @@ pub struct Report {
     paths: BTreeSet<String>,
     /// The names of the containers that have files in an anonymous volume.
     containers: BTreeSet<String>,
-    /// The writable layers that have data.
-    layers: Vec<Layer>,
+    /// The writable layers that have data. An earlier release does not report them.
+    layers: Option<Vec<Layer>>,
 }
 
 /// Checks this node's anonymous volumes and the bind sources in `paths`.
@@ -63,7 +64,7 @@ pub async fn report(
 ) -> Report {
     let (mut users, mut anonymous) =
         (volumes::users(control).await, control.engine.volumes().list().await);
-    let layers = scan_layers(control, freshness).await;
+    let layers = Some(scan_layers(&control.images, freshness).await);
     anonymous.retain(|volume| volume.labels.contains_key(ANONYMOUS_LABEL));
     let (layout, lock) = (control.engine.supervisor().layout().clone(), READING.lock().await);
     bramble_threads::blocking(move || {
@@ -96,7 +97,9 @@ pub(crate) async fn survey(
         // The planner treats the files of a node that is not among the responders as unknown.
         let Ok(report) = result else { continue };
         files.responders.insert(node);
-        files.layers.extend(report.layers);
+        if let Some(layers) = report.layers {
+            files.add_layers(node, layers);
+        }
         files.containers.extend(report.containers.into_iter().map(|name| (name, node)));
         for path in report.paths {
             files.paths.entry(path).or_default().insert(node);
@@ -114,7 +117,9 @@ pub(crate) async fn locate(control: &Control, paths: BTreeSet<String>) -> Files 
     }
 }
 
-async fn scan_layers(control: &Control, freshness: Freshness) -> Vec<Layer> {
+/// The writable layers on this node that have data. Its health check and its reports share the
+/// result, and only one scan runs at a time.
+pub async fn scan_layers(images: &ImageStore, freshness: Freshness) -> Vec<Layer> {
     let mut last = LAST_SCAN.lock().await;
     if freshness == Freshness::Recent
         && let Some(scan) = last.as_ref()
@@ -122,7 +127,7 @@ async fn scan_layers(control: &Control, freshness: Freshness) -> Vec<Layer> {
     {
         return scan.layers.clone();
     }
-    let layers = bramble_agent::layers_with_data(&control.images).await;
+    let layers = bramble_agent::layers_with_data(images).await;
     *last = Some(Scan { finished_at: Instant::now(), layers: layers.clone() });
     layers
 }

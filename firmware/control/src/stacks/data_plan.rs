@@ -1,7 +1,7 @@
 //! The part of a plan that concerns data: mounts that start empty, and volumes that are gone.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Component, Path, PathBuf},
 };
 
@@ -24,7 +24,7 @@ pub(super) async fn unmounted(
     deployment: &StackDeployment,
     is_rolling: bool,
 ) -> Vec<String> {
-    let mut replaced = Vec::new();
+    let mut replaced = BTreeMap::new();
     for service in state.services_of(&deployment.name) {
         let deployed = deployment.services.iter().find(|(id, _)| *id == service.id);
         let new = deployed.map_or(&service.spec, |(_, spec)| spec);
@@ -32,17 +32,15 @@ pub(super) async fn unmounted(
             || service.spec.task != new.task
             || deployment.removed_services.contains(&service.id);
         if ends && !new.mode.is_job() {
-            replaced.push(new);
+            replaced.insert(service.id, new);
         }
     }
     if replaced.is_empty() {
         return Vec::new();
     }
     let files = untracked::survey(control, BTreeSet::new(), Freshness::Current).await;
-    let warnings = files.layers.iter().filter_map(|layer| {
-        let spec = replaced.iter().find(|spec| spec.name == layer.service)?;
-        layer.replacement_warning(&spec.task.container)
-    });
+    let warnings =
+        replaced.into_iter().flat_map(|(id, new)| files.replacement_warnings(state, id, new));
     Vec::from_iter(BTreeSet::from_iter(warnings))
 }
 

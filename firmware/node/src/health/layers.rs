@@ -2,9 +2,9 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use bramble_agent::layers_with_data;
+use bramble_control::protection::untracked::{Freshness, scan_layers};
 use bramble_images::ImageStore;
-use bramble_planner::problems::About;
+use bramble_planner::{layer::Layer, problems::About};
 use tokio::time::{Instant, sleep};
 
 use super::HealthWarnings;
@@ -22,7 +22,9 @@ pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> Infallible {
     loop {
         sleep(pause).await;
         let started_at = Instant::now();
-        let layers = layers_with_data(&images).await;
+        let mut layers = scan_layers(&images, Freshness::Current).await;
+        // The remedies need a service. An unnamed layer gets its warning in the trash.
+        layers.retain(Layer::is_named);
         pause = (started_at.elapsed() * PAUSE_FACTOR).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let more = match layers.len().saturating_sub(SERVICES_MAX) {
             0 => String::new(),

@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{ClusterState, MountClass, NodeId, Service, Slot, is_within};
+use bramble_cluster::{
+    ClusterState, MountClass, NodeId, Service, ServiceId, ServiceSpec, Slot, is_within,
+};
 
 use super::{input_holders, of_slot, of_volume};
-use crate::layer::Layer;
+use crate::layer::{Layer, disposable_paths};
 
 /// Where the nodes have files outside the catalog.
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub struct Files {
     pub containers: BTreeMap<String, NodeId>,
     /// The writable layers that have data.
     pub layers: Vec<Layer>,
+    /// The nodes that have named the service of each such layer.
+    pub scanned: BTreeSet<NodeId>,
 }
 
 /// Why the loss of one node may destroy data, from best to worst.
@@ -49,6 +53,43 @@ impl Files {
             files.paths.insert(path.clone(), BTreeSet::from_iter(input_holders(state, path)));
         }
         files
+    }
+
+    /// Adds the writable layers in which a node has found data.
+    pub fn add_layers(&mut self, node: NodeId, layers: Vec<Layer>) {
+        if layers.iter().all(Layer::is_named) {
+            self.scanned.insert(node);
+        }
+        self.layers.extend(layers);
+    }
+
+    /// Describes the data outside a service's mounts that `successor` would start without, and names
+    /// the nodes that run the service and may have more.
+    pub fn replacement_warnings(
+        &self,
+        state: &ClusterState,
+        service: ServiceId,
+        successor: &ServiceSpec,
+    ) -> Vec<String> {
+        let name = &successor.name;
+        let container = &successor.task.container;
+        if disposable_paths(container).iter().any(|path| path == "/") {
+            return Vec::new();
+        }
+        let layers = self.layers.iter().filter(|layer| layer.service == *name);
+        let found = layers.filter_map(|layer| layer.replacement_warning(container));
+        let running = state.tasks_of(service).filter(|task| state.runs(task));
+        let nodes = running.filter_map(|task| task.node);
+        let unknown = nodes.filter(|node| !self.scanned.contains(node)).map(|node| {
+            let host = state.hostname(node);
+            let reason = if self.responders.contains(&node) {
+                "cannot report it: check that node's version and free space"
+            } else {
+                "did not respond: wait for that node"
+            };
+            format!("{name}: data outside its mounts is unknown, because {host} {reason}")
+        });
+        found.chain(unknown).collect()
     }
 
     /// The nodes that have content at a path.

@@ -1,6 +1,6 @@
 //! The model of an application's data, and the decisions that read it.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_cluster::{Command, Entry, MountClass, STACK_LABEL, VolumeCommand};
 
@@ -11,6 +11,7 @@ use crate::{
         self,
         loss::{Cause, Files},
     },
+    layer::{DISPOSABLE_LABEL, Layer},
     operation::update::Coverage,
     rehearsal::Rehearsal,
     world::id,
@@ -98,4 +99,25 @@ fn the_status_and_a_rehearsal_agree_on_the_loss_of_an_input() {
         assert_eq!(rehearsal.volumes.len(), usize::from(is_only_copy));
         assert_eq!(cause(&files), is_only_copy.then_some(Cause::Input));
     }
+}
+
+#[test]
+fn data_outside_mounts_is_unknown_until_the_node_of_the_task_reports_it() {
+    let mut site = Site::new();
+    let mut spec = on(2, with("app", 1, &["rows"]));
+    let service = site.deploy(spec.clone());
+    let state = &site.world.state;
+    let warnings = |files: &Files| files.replacement_warnings(state, service, &spec).join("; ");
+    let mut files = Files::default();
+    files.add_layers(id(1), Vec::new());
+    assert!(warnings(&files).contains(&format!("{} did not respond", state.hostname(id(2)))));
+    files.responders.insert(id(2));
+    files.add_layers(id(2), vec![Layer::default()]);
+    assert!(warnings(&files).contains("cannot report it"));
+    files.add_layers(id(2), Vec::new());
+    assert_eq!(warnings(&files), "");
+
+    let task = Arc::make_mut(&mut spec.task);
+    task.container.labels.insert(DISPOSABLE_LABEL.to_owned(), "/".to_owned());
+    assert!(Files::default().replacement_warnings(state, service, &spec).is_empty());
 }
