@@ -176,6 +176,16 @@ impl Volume {
             && self.replication.as_ref().is_none_or(Replication::is_serving)
     }
 
+    /// Why an import cannot replace it while it is replicated: its trash is inside its image.
+    pub fn overwrite_refusal(&self) -> String {
+        let name = &self.copy.name;
+        format!(
+            "volume {name} is replicated, so it cannot go to the trash: convert it first with \
+             `bramble stack unprotect STACK` if its stack is protected, or else with \
+             `bramble volume replicate {name} --replicas 1`"
+        )
+    }
+
     /// The commands that get its services running again if it cannot be recovered.
     pub fn remedy(&self) -> String {
         let (name, host) = (&self.copy.name, &self.hostname);

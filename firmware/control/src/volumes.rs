@@ -38,7 +38,7 @@ pub struct RemoveOptions {
     pub force: bool,
     /// The consent to delete the backups that the volume holds.
     pub delete_backups: bool,
-    /// Whether the files of a plain volume go to the trash.
+    /// Whether the files of a plain volume go to the trash. A replicated volume is then refused.
     pub uses_trash: bool,
 }
 
@@ -109,7 +109,7 @@ pub async fn remove(
              delete them with `bramble volume rm --delete-backups {name}`"
         )));
     }
-    if primary::remove(control, name).await? {
+    if primary::remove(control, name, options.uses_trash).await? {
         return Ok(());
     }
     if options.uses_trash

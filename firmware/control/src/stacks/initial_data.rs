@@ -130,6 +130,14 @@ fn describe(
             "volume {name} has driver options or a name for each node: create it, and fill it with `bramble volume cp`"
         ));
     }
+    let replicated_import = state.volumes().named(name).find(|record| {
+        record.replication.is_some()
+            && !record.is_superseded
+            && record.copy.labels.get(SUPPLIED_LABEL).is_some_and(|origin| !origin.is_empty())
+    });
+    if let Some(record) = replicated_import {
+        return unsupported(record.overwrite_refusal());
+    }
     let is_out_of_reach = |node| !survey.reports.contains_key(&node);
     let mut recorded = state.volumes().named(name).filter(|it| !it.is_superseded);
     let mut taken =

@@ -77,7 +77,11 @@ pub(super) async fn create(
 
 /// Removes both copies of a replicated volume; returns `false` if `name` is not one. A discarded
 /// volume may have lost its primary, so any node removes it by its ID.
-pub(super) async fn remove(control: &Control, name: &str) -> Result<bool, ControlError> {
+pub(super) async fn remove(
+    control: &Control,
+    name: &str,
+    uses_trash: bool,
+) -> Result<bool, ControlError> {
     let by_id = || {
         control
             .node
@@ -88,6 +92,10 @@ pub(super) async fn remove(control: &Control, name: &str) -> Result<bool, Contro
             .cloned()
     };
     let Some(volume) = record(control, name).or_else(by_id) else { return Ok(false) };
+    if uses_trash {
+        // An import repeats its request after a conflict, and waiting does not resolve this.
+        return Err(ControlError::BadRequest(volume.overwrite_refusal()));
+    }
     let id = volume.copy.id;
     control
         .cluster

@@ -217,6 +217,36 @@ async fn only_the_primary_removes_a_replicated_volume_by_name() {
 }
 
 #[tokio::test]
+async fn a_removal_that_asks_for_the_trash_keeps_a_replicated_volume() {
+    let world = world();
+    let volume = Subject::syncing(&world, "db").await;
+    let response = world.node(2).delete("/bramble/volumes/db?force=1&trash=1").await;
+    expect(&response, 400, "bramble volume replicate db --replicas 1");
+    assert!(volume.record().is_some());
+    assert!(world.state().volumes().survey().retired.is_empty());
+}
+
+#[tokio::test]
+async fn an_import_is_told_to_convert_its_replicated_volume() {
+    let world = world();
+    let id = VolumeId::from_random(7);
+    let labels = [("bramble.supplied".to_owned(), "shop:1".to_owned())].into();
+    let copies = vec![VolumeCopy { id, name: "db".to_owned(), labels, ..VolumeCopy::default() }];
+    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
+    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    let volume = Subject { world: Arc::clone(&world), id };
+    expect(&volume.post("replicate?size=64m").await, 200, "converting");
+    volume.import();
+
+    let mount = json!({"Type": "volume", "Source": "db", "Target": "/data"});
+    let task = json!({"ContainerSpec": {"Image": "whoami", "Mounts": [mount]}});
+    let request = json!({"Services": [{"Name": "shop_web", "TaskTemplate": task}]});
+    let plan = world.node(1).post("/bramble/stacks/shop/data-plan", &request).await;
+    expect(&plan, 200, "bramble volume replicate db --replicas 1");
+    assert_eq!(plan.json()["Volumes"][0]["State"], "unsupported");
+}
+
+#[tokio::test]
 async fn a_stale_copy_is_promoted_only_with_consent() {
     let it = Subject::syncing(&world(), "db").await;
     it.step(Step::Add(FIRST));

@@ -69,7 +69,7 @@ pub struct Import {
     /// Copy data although the node has another CPU architecture
     #[arg(long)]
     cross_architecture: bool,
-    /// Replace the stopped stack of an earlier import; its volumes go to the trash unless replicated
+    /// Replace the stopped stack of an earlier import; its volumes go to the trash
     #[arg(long)]
     overwrite: bool,
     /// Stop the imported stack and start the project on this computer again

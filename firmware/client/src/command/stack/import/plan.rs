@@ -239,7 +239,7 @@ impl Plan {
         for source in &self.mounts.sources {
             let result = match volumes.iter().find(|(it, _)| it.name == source.name) {
                 Some((_, it)) if it.state == DataState::Exists && self.owns(it) => {
-                    format!("volume {}, DELETING its present data", it.volume)
+                    format!("volume {}, REPLACING its present data", it.volume)
                 }
                 Some((_, it)) => format!("volume {}", it.volume),
                 None if source.is_stack_file() => "stack files".to_owned(),

@@ -44,7 +44,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Removes the stack and the used volumes of an earlier import. Plain volumes go to the trash.
+/// Removes the stack and the used volumes of an earlier import. The volumes go to the trash.
 pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Result<()> {
     if has_stack {
         for step in removal(&existing(client, &plan.stack.name).await?) {
