@@ -241,3 +241,28 @@ fn an_entry_with_a_node_that_is_down_is_incomplete_until_it_returns() {
     project.run(&undo);
     assert_eq!(project.run(&format!("sort -u {files}")), "newer");
 }
+
+#[tier::core]
+fn an_entry_keeps_its_image_until_it_is_deleted() {
+    let project = &Project::new(1);
+    let deploy = |version: u8| {
+        project.write("app/Dockerfile", &format!("FROM busybox\nRUN echo {version} >/version"));
+        let policy = "deploy: {update_config: {monitor: 1s}}";
+        let app = format!("{{image: 'app:{version}', volumes: ['rows:/rows'], {policy}}}");
+        let compose = format!("services: {{app: {app}}}\nvolumes: {{rows: {{}}}}");
+        project.write("compose.yaml", &compose);
+        project.run(&format!("docker build -t app:{version} app && bramble stack deploy shop"));
+        exec(project, "cat /version >/rows/a");
+    };
+    deploy(1);
+    project.run("bramble stack backup shop --to safe:");
+    deploy(2);
+    let undo = advice(&project.run("bramble stack restore shop --overwrite 2>&1"));
+    // The old task's container is removed in the background.
+    project.await_output("docker rmi app:2", "needed by trash entry");
+    project.run(&undo);
+    assert_eq!(exec(project, "cat /version /rows/a"), "2\n2");
+
+    project.await_output("docker rmi app:1", "needed by trash entry");
+    project.await_output("bramble trash rm $(bramble trash ls -q); docker rmi app:1", "Untagged");
+}

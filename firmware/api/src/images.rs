@@ -40,6 +40,7 @@ use bramble_control::{
         selection::{self, FILTERS},
         usage,
     },
+    trash::entry_needing,
 };
 use serde_json::{Value, json};
 
@@ -76,6 +77,7 @@ pub(crate) fn routes() -> Routes {
         .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
         .read(CHECKPOINTS_ROUTE, get(checkpoint_images))
+        .read("/bramble/images/{digest}/trash-entry", get(trash_entry))
         .and_on(Target::LeaderIfAny)
         .read("/distribution/{*path}", get(distribution))
 }
@@ -236,6 +238,14 @@ async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
 
 async fn checkpoint_images(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, String>> {
     Json(removal::checkpoint_images(&control.cluster.state()))
+}
+
+async fn trash_entry(
+    State(control): State<Arc<Control>>,
+    Path(digest): Path<String>,
+) -> Result<Json<Option<String>>, ApiError> {
+    let digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
+    Ok(Json(entry_needing(&control, digest).await))
 }
 
 /// `GET /system/df`. `?type=` selects parts of it.

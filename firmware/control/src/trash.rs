@@ -3,6 +3,7 @@
 //! The nodes' disks are authoritative. Listing and deleting need no quorum, because a full disk may
 //! be the reason why there is none.
 
+mod images;
 pub mod jobs;
 mod listing;
 mod reclaim;
@@ -13,12 +14,13 @@ use std::sync::Arc;
 
 use bramble_api_types::trash::TrashDeleted;
 
-use self::{jobs::Job, survey::Survey};
 pub use self::{
+    images::entry_needing,
     listing::{ENTRIES_ROUTE, list, list_here},
     reclaim::reclaim,
     restore::restore,
 };
+use self::{jobs::Job, survey::Survey};
 use crate::{Control, ControlError, peer::NodeRequest};
 
 /// Deletes an entry by its ID or ID prefix, from any node.

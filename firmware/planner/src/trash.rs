@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    BackupKind, BackupName, ClusterState, Labels, NodeId, Timestamp,
+    BackupKind, BackupName, ClusterState, Digest, Labels, NodeId, Timestamp,
     operation::{Operation, Restore, RestoreSource},
 };
 use serde::{Deserialize, Serialize};
@@ -76,10 +76,21 @@ pub fn entry_id(operation: &str) -> &str {
 
 /// The operation that has created an entry, if the cluster still has it.
 pub fn operation_of<'a>(state: &'a ClusterState, entry: &str) -> Option<&'a Operation> {
-    state.operations().rfind(|operation| {
-        let id = operation.update().map_or(operation.id, |update| update.checkpoint);
-        entry_id(&id.to_string()) == entry
-    })
+    state.operations().rfind(|operation| entry_of(operation) == entry)
+}
+
+/// The IDs of the entries whose definitions need an image. Some may have been deleted, which only
+/// their nodes know.
+pub fn entries_needing(state: &ClusterState, image: Digest) -> Vec<String> {
+    let operations = state.operations().filter(|operation| {
+        operation.displaced.as_ref().is_some_and(|displaced| displaced.images.contains(&image))
+    });
+    operations.map(entry_of).collect()
+}
+
+fn entry_of(operation: &Operation) -> String {
+    let id = operation.update().map_or(operation.id, |update| update.checkpoint);
+    entry_id(&id.to_string()).to_owned()
 }
 
 /// The names of the volumes whose files an operation puts in the trash.

@@ -77,7 +77,7 @@ pub enum Image {
         /// Remove only from this node
         #[arg(long, value_name = "NODE")]
         node: Option<String>,
-        /// Remove images even if stopped containers use them or a checkpoint needs them
+        /// Remove images even if stopped containers use them, or a checkpoint or the trash needs them
         #[arg(short, long)]
         force: bool,
     },

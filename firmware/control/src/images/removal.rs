@@ -1,10 +1,15 @@
 //! Removes and prunes images, on all nodes that hold them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bramble_api_types::image::{DeletedImage, ImagesPruned};
-use bramble_cluster::{ClusterState, Digest, ImageName, NetworkMap};
+use bramble_cluster::{ClusterState, Digest, ImageName, NetworkMap, ServiceId};
 use bramble_planner::references::references;
+use futures_util::FutureExt;
+use hyper::StatusCode;
 
 use super::{
     catalog::{self, CatalogImage, Scope, is_tagged},
@@ -13,6 +18,7 @@ use super::{
 };
 use crate::{
     Control, ControlError, filters::Filters, leader, membership::MembershipState, peer::Call,
+    trash::entry_needing,
 };
 
 /// The leader's route for [`needed`].
@@ -24,7 +30,7 @@ const ID_DIGITS: usize = 12;
 
 /// Removes a tag, and the image with its last tag. An ID removes the image with all its tags.
 pub async fn remove(
-    control: &Control,
+    control: &Arc<Control>,
     scope: Scope,
     name: &str,
     is_forced: bool,
@@ -41,6 +47,15 @@ pub async fn remove(
             short(&edit.digest)
         )));
     }
+    if edit.is_removed
+        && !is_forced
+        && let Some(entry) = trash_entry_with(control, &edit.digest).boxed().await?
+    {
+        return Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {} (must be forced) - image is needed by trash entry {entry}",
+            short(&edit.digest)
+        )));
+    }
     edit::apply(control, &image, &edit).await?;
     Ok(report(&edit))
 }
@@ -49,13 +64,7 @@ pub async fn remove(
 /// an image that the cluster requires, so that it can remove the others without a quorum.
 async fn checkpoint_with(control: &Control, digest: &str) -> Result<Option<String>, ControlError> {
     let local = || checkpoint_images(&control.cluster.state());
-    let map = control.node.network_map();
-    let is_required = digest.parse::<Digest>().is_ok_and(|image| {
-        map.images.get(&NetworkMap::REQUIRED_IMAGES).is_some_and(|images| images.contains(&image))
-    });
-    let is_worker = control.membership.state() == MembershipState::Member
-        && control.cluster.state().cluster().is_none();
-    if !is_worker || !is_required {
+    if !must_ask_leader(control, NetworkMap::REQUIRED_IMAGES, digest) {
         return Ok(local().remove(digest));
     }
     match leader::run(control, Call::get(CHECKPOINTS_ROUTE), async { Ok(local()) }).await {
@@ -66,6 +75,39 @@ async fn checkpoint_with(control: &Control, digest: &str) -> Result<Option<Strin
             short(digest)
         ))),
     }
+}
+
+/// The entry of the trash that needs an image for its restore.
+async fn trash_entry_with(
+    control: &Arc<Control>,
+    digest: &str,
+) -> Result<Option<String>, ControlError> {
+    let Ok(image) = digest.parse::<Digest>() else { return Ok(None) };
+    if !must_ask_leader(control, NetworkMap::REVISION_IMAGES, digest) {
+        return Ok(entry_needing(control, image).await);
+    }
+    let call = Call::get(format!("/bramble/images/{image}/trash-entry"));
+    match leader::run(control, call, async { Ok(entry_needing(control, image).await) }).await {
+        Ok(entry) => Ok(entry),
+        // An earlier release has no trash.
+        Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(None),
+        Err(error) => Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {} (must be forced) - failed to ask the leader whether a \
+             trash entry needs the image: {error}",
+            short(digest)
+        ))),
+    }
+}
+
+/// Whether this node is a worker, and its map has the image under the reserved `key`.
+fn must_ask_leader(control: &Control, key: ServiceId, digest: &str) -> bool {
+    let map = control.node.network_map();
+    let is_retained = digest
+        .parse::<Digest>()
+        .is_ok_and(|image| map.images.get(&key).is_some_and(|images| images.contains(&image)));
+    let is_worker = control.membership.state() == MembershipState::Member
+        && control.cluster.state().cluster().is_none();
+    is_worker && is_retained
 }
 
 /// The digests of the images that checkpoints need, each with one of their stacks.
