@@ -78,3 +78,12 @@ fn stored_volumes_and_commands_stay_readable() {
     let current = format::encode(&value);
     assert!(format::decode_strict(&stored) == Ok(value), "the encoding is now {current:02x?}");
 }
+
+#[test]
+fn a_lost_bind_mount_can_be_restored_supplied_or_discarded() {
+    let bind = VolumeCopy { name: "/srv".to_owned(), ..VolumeCopy::default() };
+    let remedy = Volume { copy: bind, ..Volume::default() }.remedy();
+    for command in ["restore /srv --latest", "use /srv --node NODE", "discard /srv"] {
+        assert!(remedy.contains(command), "{remedy}");
+    }
+}
