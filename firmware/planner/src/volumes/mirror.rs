@@ -157,6 +157,7 @@ pub fn next_step(
     let Some(replication) = &volume.replication else { return down };
     let Some(copy) = replication.copies.get(&node) else { return down };
     memory.observe(observed);
+    memory.observe_record(node, volume.node, replication);
     let is_healthy = |it: Device| it.is_primary && !it.has_failed;
     if memory.may_resume && observed.device.is_some_and(is_healthy) {
         return Some(Step::Resume);
@@ -287,12 +288,18 @@ impl Situation<'_> {
             return None;
         }
         let add = Step::Propose(ReplicationStep::Add(image.id));
-        self.connect(device, false).or_else(|| (device.link == Link::InSync).then_some(add))
+        self.announce_claim(device)
+            .or_else(|| self.connect(device, false))
+            .or_else(|| (device.link == Link::InSync).then_some(add))
     }
 
     fn follow(&self, image: Image, device: Device) -> Option<Step> {
         if self.replication.needs_consent {
             return (device.link != Link::StandAlone).then_some(Step::Disconnect);
+        }
+        // `Register` clears the failure, which lets the primary connect.
+        if self.copy.failure.is_some() && !self.copy.is_in_sync && device.link != Link::StandAlone {
+            return Some(Step::Disconnect);
         }
         let step = self.abort().or_else(|| self.register(image));
         if let Some(step) = step.or_else(|| self.grow_device(device)) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_cluster::{CopyId, Replication, ReplicationStep};
+use bramble_cluster::{CopyId, NodeId, Replication, ReplicationStep};
 
 use super::{Link, Observed, Step};
 
@@ -14,6 +14,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const RETRY_DOUBLINGS: u32 = 9;
 /// The pause before a growth that did not succeed is requested again.
 const GROWTH_RETRY_DELAY: Duration = Duration::from_secs(3_600);
+/// The failure that a primary records for the other copy, until that node has seen its claim.
+pub(super) const UNSEEN_CLAIM: &str = "it has not responded since the primary restarted";
 
 /// The outcomes of earlier steps. A new daemon starts with the default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,6 +59,8 @@ pub struct Memory {
     pub(super) has_released: bool,
     /// The claim under which the copy may be resynced without being preserved first.
     pub(super) followed_claim: Option<u64>,
+    /// The latest claim that the other node is certain to see before the copies connect.
+    pub(super) announced_claim: u64,
     attempts: u32,
     failures: u32,
 }
@@ -102,6 +106,20 @@ impl Memory {
         }
     }
 
+    pub(super) fn observe_record(&mut self, node: NodeId, primary: NodeId, record: &Replication) {
+        let has_failed = record.peer_of(primary).is_some_and(|(_, copy)| copy.failure.is_some());
+        if has_failed {
+            // This also covers an announcement whose response was lost.
+            self.announced_claim = self.announced_claim.max(record.claimed);
+            // The primary may have crashed since the handover.
+            self.has_released = false;
+        }
+        // A takeover needs no announcement: the old primary follows only once it has seen the claim.
+        if node != primary && !record.needs_consent {
+            self.announced_claim = record.epoch.saturating_add(1);
+        }
+    }
+
     fn record_preservation(&mut self, step: &Step, basis: &Replication, has_succeeded: bool) {
         match step {
             Step::Propose(ReplicationStep::Distrust) if !has_succeeded => {
@@ -130,6 +148,9 @@ impl Memory {
                 match proposal {
                     ReplicationStep::Claim(_) => self.claim = Some(self.epoch),
                     ReplicationStep::Drop(_) => self.may_resume = true,
+                    ReplicationStep::Fail { reason, .. } if reason == UNSEEN_CLAIM => {
+                        self.announced_claim = basis.claimed;
+                    }
                     ReplicationStep::Fail { .. } if self.error.is_none() => self.back_off(now),
                     ReplicationStep::Fail { .. } => self.error = None,
                     ReplicationStep::Grow(_) => self.grow_at = now + GROWTH_RETRY_DELAY,

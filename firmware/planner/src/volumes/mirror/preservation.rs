@@ -5,7 +5,7 @@
 
 use bramble_cluster::ReplicationStep;
 
-use super::{Device, Link, Situation, Step};
+use super::{Device, Link, Situation, Step, memory::UNSEEN_CLAIM};
 
 /// The leader refuses `Distrust` while a member runs an earlier release, and tasks wait for it.
 const DISTRUST_ATTEMPTS: u32 = 3;
@@ -18,6 +18,21 @@ impl Situation<'_> {
             && !self.replication.is_claim_unverified()
             && self.memory.distrust_failures < DISTRUST_ATTEMPTS;
         is_due.then_some(Step::Propose(ReplicationStep::Distrust))
+    }
+
+    /// The other node's kernel may still be connecting under an earlier claim, and would resync
+    /// without its daemon. The primary does not connect to a failed copy, and a daemon of any release
+    /// clears the failure only from a current record.
+    pub(super) fn announce_claim(&self, device: Device) -> Option<Step> {
+        let replication = self.replication;
+        let (node, peer) = replication.peer_of(self.node)?;
+        let is_due = replication.is_claim_unverified()
+            && replication.may_resync()
+            && peer.has_data
+            && device.link == Link::StandAlone
+            && self.memory.announced_claim < replication.claimed;
+        is_due
+            .then(|| Step::Propose(ReplicationStep::Fail { node, reason: UNSEEN_CLAIM.to_owned() }))
     }
 
     /// The stale copy's part. Only the first resync under a claim replaces more than was written.

@@ -316,3 +316,70 @@ fn a_harmless_resync_preserves_nothing() {
     released.takes(&FOLLOW, false);
     released.takes(&FOLLOW, true);
 }
+
+const LEAD: Step = Step::Connect { peer: CopyId::from_random(SECONDARY), discard: false };
+
+fn unseen_claim() -> ReplicaFailure {
+    ReplicaFailure { at: Timestamp::default(), reason: memory::UNSEEN_CLAIM.to_owned() }
+}
+
+#[test]
+fn a_restarted_primary_connects_only_after_the_other_node_has_seen_its_claim() {
+    let reason = unseen_claim().reason;
+    let announce = Step::Propose(Proposal::Fail { node: NodeId::from_random(SECONDARY), reason });
+    for is_answered in [true, false] {
+        let mut node = Node::rebooted(PRIMARY).after_claim(Some(5)).before_mounted();
+        node.record().is_mounted = true;
+        node.takes(&announce, false);
+        node.takes(&announce, is_answered);
+        // Either the response or the record shows that it has committed.
+        if !is_answered {
+            node.record().epoch = 11;
+            node.replica(SECONDARY).failure = Some(unseen_claim());
+        }
+        assert_eq!(node.step(), None);
+        node.record().epoch = 12;
+        node.replica(SECONDARY).failure = None;
+        node.takes(&LEAD, true);
+
+        node.record().epoch = 14;
+        node.record().claimed = 13;
+        node.takes(&announce, true);
+    }
+}
+
+#[test]
+fn a_stale_copy_disconnects_before_it_acknowledges_a_claim() {
+    for earlier in [FOLLOW, Step::Release] {
+        let mut node = Node::new(SECONDARY).after_claim(Some(5));
+        node.memory.record(&earlier, &Replication::default(), Ok(()), Duration::ZERO);
+        node.device().link = Link::Connecting;
+        node.replica(SECONDARY).failure = Some(unseen_claim());
+        node.takes(&Step::Disconnect, true);
+        node.device().link = Link::StandAlone;
+        let register = Proposal::Register { node: node.id, copy: copy(SECONDARY), size: 64 };
+        node.takes(&Step::Propose(register), true);
+        node.record().epoch += 1;
+        node.replica(SECONDARY).failure = None;
+        node.takes(&Step::Preserve, true);
+        node.takes(&FOLLOW, true);
+    }
+}
+
+#[test]
+fn a_takeover_or_a_verified_claim_connects_without_an_announcement() {
+    Node::new(PRIMARY).after_claim(None).takes(&LEAD, true);
+
+    let mut node = Node::rebooted(PRIMARY);
+    node.volume.node = NodeId::from_random(SECONDARY);
+    node.record().nominee = Some(node.id);
+    node.observed.now += PRIMARY_GRACE;
+    node.takes(&Step::Propose(Proposal::Claim(copy(PRIMARY))), true);
+    let mut node = node.after_claim(Some(11)).before_mounted();
+    node.volume.node = node.id;
+    node.record().nominee = None;
+    node.record().claimed = 11;
+    node.record().epoch = 13;
+    node.record().is_mounted = true;
+    node.takes(&LEAD, true);
+}
