@@ -65,7 +65,11 @@ fn an_unverified_copy_leaves_the_files_that_it_overwrites_in_the_trash() {
     cluster.wait("a problem asks for consent", || {
         cluster.fetch(good, "/bramble/problems").contains(&consent)
     });
-    assert_eq!(cluster.status(good, DIRECTORY)["State"], "degraded");
+    // The status omits the question if a busy node does not respond in time.
+    cluster.wait("the volume is degraded until then", || {
+        let status = cluster.status(good, DIRECTORY);
+        status["State"] == "degraded" && status["Message"].to_string().contains(&consent)
+    });
     cluster.bramble(&consent);
     assert_eq!(verified_primary(&cluster), good);
     assert_eq!(cluster.shell(good, read), PHOTO);
