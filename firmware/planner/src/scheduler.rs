@@ -19,7 +19,7 @@ use std::{
 
 use bramble_cluster::{
     Address, Command, DesiredState, NewTask, NodeId, Service, ServiceId, Slot, StatusReason, Task,
-    TaskCause, TaskId, TaskState, Timestamp, Version, VolumeUser,
+    TaskCause, TaskId, TaskState, Timestamp, Version, VolumeUser, limits,
 };
 
 use self::{
@@ -141,7 +141,8 @@ fn assign<'a>(
         }
         Err(wait) => explanation(wait, task.created_at, draft),
     };
-    let is_changed = !error.is_empty() && task.status.error != error;
+    let stored = &error[..error.floor_char_boundary(limits::MESSAGE_BYTES)];
+    let is_changed = !error.is_empty() && task.status.error.as_str() != stored;
     let is_first = task.status.error.is_empty();
     if is_changed && (is_first || draft.is_due(task.updated_at + EXPLAIN_INTERVAL)) {
         let name = slot_name(view, &task.service_name, task.slot);
