@@ -27,7 +27,7 @@ fn a_crashing_version_is_undone_and_a_working_one_can_be() {
     project.run("docker system prune --all --force");
     project.refused("bramble stack rollback journal --with-data", "--yes");
     let output = project.run("bramble stack rollback journal --with-data --yes 2>&1");
-    assert!(output.contains("of journal_data are in volume journal_data.newer-"), "{output}");
+    assert!(output.contains("added or changed, are in volume journal_data.newer-"), "{output}");
     journal.acknowledged.lock().unwrap().truncate(earlier);
     assert_eq!(journal.audit(), 1);
     assert!(!journal.entries("sqlite").contains(&newest));

@@ -2,6 +2,7 @@
 //!
 //! Entries are reached through the descriptor of their parent, so no symbolic link is followed.
 
+pub(crate) mod changes;
 mod content;
 pub(crate) mod listing;
 pub(crate) mod sync;

@@ -201,15 +201,20 @@ impl Progress<'_, '_> {
     }
 
     fn record(&mut self, path: &Path, source: &Statx, copy: &Statx) {
-        let time = source.stx_ctime;
-        let tick = if time.tv_nsec == 0 { COARSE_TICK } else { CLOCK_TICK };
-        let changed = Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec);
-        if changed.saturating_add(tick) < self.pass.flushed_after
+        if is_unchanged_since(source, self.pass.flushed_after)
             && self.fingerprints.len() < MAX_FINGERPRINTS
         {
             self.fingerprints.push(fingerprint(path, source, copy));
         }
     }
+}
+
+/// Whether an entry's ctime is before a Unix time by more than the clock's resolution.
+pub(super) fn is_unchanged_since(entry: &Statx, since: Duration) -> bool {
+    let time = entry.stx_ctime;
+    let tick = if time.tv_nsec == 0 { COARSE_TICK } else { CLOCK_TICK };
+    let changed = Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec);
+    changed.saturating_add(tick) < since
 }
 
 fn create(from: &File, source: &Statx, (parent, name): EntryRef<'_>) -> io::Result<()> {

@@ -173,10 +173,7 @@ impl Checkpoint {
         }
         let mut notes = Vec::new();
         if is_disposable {
-            let moved = self.on_disk("use the trash", |store| {
-                let _lock = store.lock()?;
-                store.set_aside(false)
-            });
+            let moved = self.on_disk("use the trash", Store::dispose);
             notes = match moved.await {
                 Err(error @ BackupError::Unavailable(_)) => return Err(error),
                 // The stack must start anyway. Discarding the checkpoint tries again.

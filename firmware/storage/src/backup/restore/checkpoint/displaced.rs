@@ -2,12 +2,11 @@
 
 use std::{
     fs, io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 use bramble_api_types::trash::{TrashCause, undo_advice};
-use bramble_cluster::{Labels, counted, operation::DISPLACED_LABEL};
+use bramble_cluster::{Labels, operation::DISPLACED_LABEL};
 use bramble_containers::Replacement;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -37,6 +36,19 @@ pub(super) struct Kept {
 }
 
 impl Store {
+    /// Sets aside the files of a failed update. A repeated job names them again, because the leader
+    /// has not recorded the first response.
+    pub(super) fn dispose(&self) -> io::Result<Vec<String>> {
+        let _lock = self.lock()?;
+        let notes = self.set_aside(false)?;
+        if !notes.is_empty() {
+            return Ok(notes);
+        }
+        let record = Record::of_operation(&self.key, &self.name, TrashCause::Rollback);
+        let item = Trash::new(&self.layout).find(&record.key)?;
+        Ok(Vec::from_iter(item.map(|item| self.note(record.entry(), &item.record.place))))
+    }
+
     /// Hands over the displaced files, and returns notes for the user. With `keeps`, they become a
     /// `.newer-ID` volume or directory, which never expires. The caller holds the lock.
     pub(super) fn set_aside(&self, keeps: bool) -> io::Result<Vec<String>> {
@@ -67,13 +79,8 @@ impl Store {
             return Ok(Vec::new());
         }
         let entry = record.entry().to_owned();
-        let changed = counted(count_changes(&previous, self.staging.target())?, "file");
         let name = &self.name;
-        let mut notes = vec![format!(
-            "the new version's data of {name} is in the trash, with {changed} added or changed \
-             during the trial; to return to that version and its data, run `bramble trash restore \
-             {entry}`"
-        )];
+        let mut notes = vec![self.note(&entry, &record.place)];
         if is_short(&previous)? {
             notes.push(format!(
                 "warning: the disk of {name} is almost full, which can keep the stack from \
@@ -86,11 +93,30 @@ impl Store {
 
     fn keep_and_list(&self, record: Record) -> io::Result<Vec<String>> {
         let Kept { path, name } = self.keep_displaced()?;
-        let advice = undo_advice(record.entry());
-        let note = format!("the newer files of {} are in {name}; {advice}", self.name);
         let place = Place::Kept { path: path.canonicalize()?, name };
+        let note = self.note(record.entry(), &place);
         Trash::new(&self.layout).refer_to(record, place)?;
         self.staging.mark(LISTED).map(|()| vec![note])
+    }
+
+    /// Says where the displaced files are, and how many of them the revert has counted.
+    fn note(&self, entry: &str, place: &Place) -> String {
+        let volume = &self.name;
+        let changes = self.record().ok().and_then(|record| record.changes);
+        let clause = |end: &str| {
+            changes.map(|count| format!(", with {count} added or changed{end}")).unwrap_or_default()
+        };
+        match place {
+            Place::Kept { name, .. } => {
+                let advice = undo_advice(entry);
+                format!("the newer files of {volume}{} are in {name}; {advice}", clause(","))
+            }
+            Place::Here | Place::Hidden(_) => format!(
+                "the new version's data of {volume} is in the trash{}; to return to that version \
+                 and its data, run `bramble trash restore {entry}`",
+                clause(" during the trial")
+            ),
+        }
     }
 
     /// Preserves the displaced files, and returns their new location.
@@ -138,22 +164,6 @@ impl Store {
         }
         new.discard()
     }
-}
-
-/// The number of files in `newer` that `restored` lacks, or has with another size or time.
-fn count_changes(newer: &Path, restored: &Path) -> io::Result<usize> {
-    let mut count = 0;
-    tree::walk(newer, Path::new(""), &mut |path, found| {
-        let other = PathBuf::from_iter(restored.iter().chain(path));
-        let is_same = other.symlink_metadata().is_ok_and(|other| {
-            other.len() == found.stx_size
-                && other.mtime() == found.stx_mtime.tv_sec
-                && other.mtime_nsec() == i64::from(found.stx_mtime.tv_nsec)
-        });
-        count += usize::from(tree::kind(found).is_file() && !is_same);
-        Ok(true)
-    })?;
-    Ok(count)
 }
 
 /// Stages `source` unless an earlier attempt has moved it.

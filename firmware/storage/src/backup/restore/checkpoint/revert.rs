@@ -18,11 +18,18 @@ pub(super) const IRREPLACEABLE: &str = "irreplaceable";
 type Step = fn(&Store) -> io::Result<()>;
 
 /// After an interruption, all steps run again.
-pub(super) const STEPS: [Step; 5] = [
+pub(super) const STEPS: [Step; 6] = [
     |store| BALLASTS.iter().try_for_each(|name| store.drop_ballast(name)),
     |store| store.staging.switch(),
     Store::carry,
     |store| store.staging.restore_delivery_record(),
+    |store| {
+        // A rollback must not fail for the sake of its report.
+        if let Err(error) = store.record_changes() {
+            tracing::warn!(volume = store.name, "cannot count the displaced files: {error}");
+        }
+        Ok(())
+    },
     |store| store.staging.mark(REVERTED),
 ];
 

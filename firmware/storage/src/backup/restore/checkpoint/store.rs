@@ -18,6 +18,7 @@ use crate::{
     backup::holdings::is_repository_file,
     deletion::{Reason, delete_file},
     tree::{
+        changes::{self, ChangeCount},
         listing,
         sync::{CLOCK_TICK, Pace, Pass},
     },
@@ -64,6 +65,8 @@ pub(super) struct Record {
     pub(super) writers: BTreeSet<String>,
     /// The backup targets that were left out. After a failover, the node does not know them.
     pub(super) repositories: Vec<PathBuf>,
+    /// The added or changed files that a revert has displaced, if it has counted them.
+    pub(super) changes: Option<ChangeCount>,
 }
 
 /// Gives a hidden staging directory the name that backups leave out.
@@ -192,6 +195,17 @@ impl Store {
         let mut record = self.record()?;
         record.writers.append(&mut writers);
         self.save(&record)
+    }
+
+    /// Compares the displaced files with the restored ones, which nothing may have used yet.
+    pub(super) fn record_changes(&self) -> io::Result<()> {
+        let record = self.record()?;
+        let copied_at = match self.staging.has_reliable_ctimes()? {
+            true => Duration::from_millis(record.sealed_at),
+            false => Duration::ZERO,
+        };
+        let count = changes::count(&self.staging.previous(), self.staging.target(), copied_at)?;
+        self.save(&Record { changes: Some(count), ..record })
     }
 
     /// Waits for the thread of a cancelled job.

@@ -1,4 +1,5 @@
 mod copying;
+mod counting;
 mod reverting;
 
 use std::{

@@ -68,7 +68,9 @@ fn a_revert_can_be_interrupted_after_any_step() {
         if steps % 2 == 0 {
             store.keep_displaced().unwrap();
         }
-        assert!(store.discard(true).unwrap()[0].contains("db.newer-1; to undo"));
+        let note = store.discard(true).unwrap().remove(0);
+        assert!(note.contains("with 1 file added"), "{kind:?}, {steps}: {note}");
+        assert!(note.contains("db.newer-1; to undo"), "{note}");
         assert_eq!(trashed(&fixture), kept(&fixture, kind));
         assert_eq!(fs::read(kept(&fixture, kind).join("row")).unwrap(), b"new");
         assert!(!store.staging.file("").exists() && store.discard(true).unwrap().is_empty());
