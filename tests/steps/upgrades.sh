@@ -33,14 +33,24 @@ earlier_release() {
     export "$1=$binary"
 }
 
+# Runs the tests that apply to the release in $BRAMBLE_FORMAT_2_BINARY.
+upgrade_tests() {
+    local tests="$SUITE_TESTS"
+    if [[ "$("$BRAMBLE_FORMAT_2_BINARY" stack rollback --help 2>&1)" != *--with-data* ]]; then
+        echo "this release makes no checkpoints, so their test is left out"
+        tests="($tests) & not test(a_checkpoint_of_the_previous_release)"
+    fi
+    SUITE_TESTS="$tests" run_tests --test-threads 1
+}
+
 upgrade() {
     local commit
     nodes
     # A given binary stands for one release.
-    [ -z "${BRAMBLE_FORMAT_2_BINARY:-}" ] || { run_tests --test-threads 1; return; }
+    [ -z "${BRAMBLE_FORMAT_2_BINARY:-}" ] || { upgrade_tests; return; }
     for commit in ${BRAMBLE_UPGRADE_FROM:-80ea70ae db183701 7c80296}; do
         echo "upgrading from $commit"
-        (earlier_release BRAMBLE_FORMAT_2_BINARY "$commit"; run_tests --test-threads 1)
+        (earlier_release BRAMBLE_FORMAT_2_BINARY "$commit"; upgrade_tests)
     done
 }
 

@@ -4,9 +4,20 @@ use std::{collections::BTreeMap, fs};
 
 use super::{
     release::Release,
-    workload::{BUSYBOX, create, deploy_stack, docker, journal, load_image, update},
+    workload::{BUSYBOX, create, deploy_stack, docker, exec, journal, load_image, update},
 };
 use crate::lab::Lab;
+
+const ALBUM: &str = r#"
+services:
+  app:
+    image: journal
+    command: [/busybox, sleep, "86400"]
+    stop_signal: SIGKILL
+    environment: {EDITION: first}
+    volumes: ["/bin/busybox:/busybox:ro", "data:/data"]
+volumes: {data: {}}
+"#;
 
 struct Cluster {
     lab: Lab,
@@ -111,6 +122,35 @@ fn a_node_falls_back_after_it_led_the_cluster() {
     cluster.elect(1);
     cluster.add("reverted");
     cluster.switch(1, &Release::current());
+}
+
+#[tier::release]
+fn a_checkpoint_of_the_previous_release_rolls_back() {
+    let previous = Release::of_format(2);
+    let lab = previous.cluster(1);
+    let file = lab.directory().join("compose.yaml");
+    let run = |script: &str| exec(&lab, "album_app", script);
+    let contents = || run("echo $EDITION; /busybox cat /data/*");
+    load_image(&lab, "journal");
+    fs::write(&file, ALBUM).unwrap();
+    previous.run(&lab, &format!("stack deploy -c {} album", file.display()));
+    run("echo kept >/data/a && echo old >/data/b");
+    fs::write(&file, ALBUM.replace("first", "second")).unwrap();
+    previous.run(&lab, &format!("stack update album -c {} --yes --monitor 1s", file.display()));
+    run("echo new >/data/b && echo added >/data/c");
+
+    Release::current().restart(&lab, 1);
+    lab.wait_until_ready();
+    let newer = "second\nkept\nnew\nadded\n";
+    assert_eq!(contents(), newer);
+    lab.bramble(&["stack", "rollback", "album", "--with-data", "--yes"]);
+    assert_eq!(contents(), "first\nkept\nold\n");
+    let operations = lab.get(1, "/bramble/operations").unwrap().to_string();
+    assert!(operations.contains("with 2 files added or changed"), "{operations}");
+
+    let entry = lab.bramble(&["trash", "ls", "-q"]);
+    lab.bramble(&["trash", "restore", entry.trim()]);
+    assert_eq!(contents(), newer);
 }
 
 #[tier::release]
