@@ -171,7 +171,7 @@ fn obstacles_and_a_failing_copy_leave_the_source_running() {
     assert!(host.run("$IMPORT -y 2>&1").contains("Imported shop"));
     assert_eq!(host.run("bramble exec shop_app.1 cat /data/row"), "2");
     let rows =
-        host.run("for id in $(bramble trash ls -q); do bramble trash cat $id:row; done; true");
+        host.run("for id in $(bramble trash ls -q); do bramble trash cat $id:row || true; done");
     assert!(rows.lines().any(|row| row == "1"), "the trash has the first import: {rows}");
 
     host.run("bramble volume create saved; bramble stack backup shop --to saved:; bramble stack restore shop --from saved: --as twin");
