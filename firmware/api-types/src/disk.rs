@@ -12,6 +12,9 @@ pub struct DiskList {
     pub disks: Vec<DiskStatus>,
     /// The nodes that responded, by host name.
     pub nodes: Vec<NodeDisks>,
+    /// The host names of the other nodes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unanswered: Vec<String>,
 }
 
 /// An adopted disk or a share.
@@ -32,7 +35,7 @@ pub struct DiskStatus {
     pub read_only: bool,
     /// The worst [`MountStatus::state`] on its nodes, or `unreachable` if none responded.
     pub state: String,
-    /// The error, and the affected node.
+    /// The error and the affected node, and the nodes on which the state of a share is unknown.
     pub message: String,
     /// The size of a mounted disk.
     pub size: u64,

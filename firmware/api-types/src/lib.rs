@@ -35,6 +35,7 @@ pub mod offsite;
 pub mod operation;
 pub mod os;
 pub mod overview;
+pub mod partial;
 pub mod privileges;
 pub mod problem;
 pub mod protection;

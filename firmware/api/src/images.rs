@@ -25,7 +25,8 @@ use axum::{
     routing::{delete, get, post},
 };
 use bramble_api_types::{
-    image::{DeletedImage, Distribution, ImageSummary, ImageUsage, ImagesPruned},
+    image::{DeletedImage, Distribution, ImagesPruned},
+    partial::Partial,
     system::DiskUsage,
 };
 use bramble_control::{
@@ -49,6 +50,7 @@ use crate::{
     containers,
     error::ApiError,
     parameters::Parameters,
+    partial::partial_json,
     routes::{Routes, Target},
     streams::tar,
 };
@@ -95,19 +97,20 @@ fn without_suffix<'a>(path: &'a str, suffix: &str) -> Option<&'a str> {
 async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
-) -> Result<Json<Vec<ImageSummary>>, ApiError> {
+) -> Result<Response, ApiError> {
     let (filters, has_shared_size) =
         (parameters.filters(&FILTERS)?, parameters.flag("shared-size"));
-    Ok(Json(selection::list(&control, scope(&parameters), filters, has_shared_size).await?))
+    Ok(partial_json(selection::list(&control, scope(&parameters), filters, has_shared_size).await?))
 }
 
 async fn search(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
-) -> Result<Json<Vec<Value>>, ApiError> {
+) -> Result<Response, ApiError> {
     let term = parameters.text("term");
     let limit = parameters.get("limit").and_then(|limit| limit.parse().ok());
-    let repositories = catalog::search(&control, scope(&parameters), term).await?;
+    let Partial { value: repositories, unanswered } =
+        catalog::search(&control, scope(&parameters), term).await?;
     let found = |name: &String| {
         json!({
             "name": name,
@@ -117,7 +120,9 @@ async fn search(
             "is_automated": false,
         })
     };
-    Ok(Json(repositories.iter().take(limit.unwrap_or(usize::MAX)).map(found).collect()))
+    let value: Vec<Value> =
+        repositories.iter().take(limit.unwrap_or(usize::MAX)).map(found).collect();
+    Ok(partial_json(Partial { value, unanswered }))
 }
 
 /// `GET /images/{name}/json`, `…/history` and `…/get`
@@ -180,10 +185,8 @@ async fn prune(
     Ok(Json(removal::prune(&control, scope(&parameters), filters, &only).await?))
 }
 
-async fn list_usage(
-    State(control): State<Arc<Control>>,
-) -> Result<Json<Vec<ImageUsage>>, ApiError> {
-    Ok(Json(usage::list(&control).await?))
+async fn list_usage(State(control): State<Arc<Control>>) -> Result<Response, ApiError> {
+    Ok(partial_json(usage::list(&control).await?))
 }
 
 /// `GET /images/get?names=a&names=b`

@@ -23,6 +23,7 @@ mod hijack;
 mod leader;
 mod messages;
 mod parameters;
+mod partial;
 mod prefix;
 mod routes;
 mod streams;

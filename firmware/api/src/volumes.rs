@@ -16,7 +16,7 @@ use axum::{
 use bramble_api_types::{
     initial_data::SuppliedData,
     submitted::Submitted,
-    volume::{ListedVolume, NewVolume, Volume, VolumeList, VolumesPruned},
+    volume::{NewVolume, Volume, VolumeList, VolumesPruned},
 };
 use bramble_cluster::{BackupKind, NodeId};
 use bramble_control::{
@@ -40,6 +40,7 @@ use crate::{
     body::JsonBody,
     error::ApiError,
     parameters::Parameters,
+    partial::partial_json,
     routes::{Routes, Target},
     streams,
 };
@@ -98,14 +99,14 @@ async fn list_with_records(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
     headers: HeaderMap,
-) -> Json<Vec<ListedVolume>> {
+) -> Response {
     let is_local = headers.contains_key(FORWARDED) || parameters.get("node").is_some();
     let scope = Scope { is_local, has_unlisted: parameters.flag("all") };
     let mut volumes = listing::list(&control, scope).await;
     if parameters.flag("backups") {
-        backups::protection::assess(&control, &mut volumes).await;
+        backups::protection::assess(&control, &mut volumes.value).await;
     }
-    Json(volumes)
+    partial_json(volumes)
 }
 
 async fn inspect(

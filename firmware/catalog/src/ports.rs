@@ -6,6 +6,7 @@ use std::{
     ops::RangeInclusive,
 };
 
+use bramble_api_types::partial::describe_unanswered;
 use bramble_cluster::{REGISTRY_PORT, limits};
 use serde_json::Value;
 
@@ -111,6 +112,11 @@ pub(crate) fn publish(
     notes: &mut Vec<String>,
 ) -> Vec<u16> {
     let mut published = inherit(ports, names, installed);
+    if published.contains(&None)
+        && let Some(clause) = describe_unanswered(&facts.unanswered)
+    {
+        notes.push(format!("{clause}, so a standalone container there may use the same ports"));
+    }
     // The port that has each number, by protocol.
     let mut used: BTreeMap<u16, Vec<&Port>> = BTreeMap::new();
     for (port, first) in ports.iter().zip(&published) {

@@ -131,6 +131,8 @@ pub struct Facts {
     pub stacks: BTreeSet<String>,
     /// The ports in use, with any protocol.
     pub ports: BTreeSet<u16>,
+    /// The host names of the nodes whose standalone containers may use further ports.
+    pub unanswered: Vec<String>,
     /// The host names of routes and nodes.
     pub hosts: BTreeSet<String>,
     /// For each node, those of the entry's devices that it has.

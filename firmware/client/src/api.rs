@@ -12,7 +12,10 @@ use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, anyhow};
 pub(crate) use bramble_api_types::escape;
-use bramble_api_types::system::ErrorResponse;
+use bramble_api_types::{
+    partial::{Partial, UNANSWERED_HEADER},
+    system::ErrorResponse,
+};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::{
@@ -168,6 +171,23 @@ impl Client {
     /// Reads an object.
     pub async fn get<T: DeserializeOwned>(&self, path: &str, query: &Query) -> Result<T> {
         self.call(Method::GET, path, query, no_body()).await
+    }
+
+    /// Reads a list to which all nodes contribute.
+    pub(crate) async fn get_partial<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &Query,
+    ) -> Result<Partial<T>> {
+        let response = self.send(Method::GET, path, query, no_body()).await?;
+        let mut unanswered = Vec::new();
+        if let Some(hostnames) = response.headers().get(UNANSWERED_HEADER) {
+            let hostnames = String::from_utf8_lossy(hostnames.as_bytes());
+            unanswered.extend(hostnames.split(',').map(str::to_owned));
+        }
+        let body = collect(response).await?;
+        let value = serde_json::from_slice(&body).context("invalid response from the node")?;
+        Ok(Partial { value, unanswered })
     }
 
     /// Posts JSON and deserializes the response.

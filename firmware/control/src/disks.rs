@@ -4,8 +4,9 @@ mod share;
 
 use std::time::Duration;
 
-use bramble_api_types::disk::{
-    AddRequest, DiskList, DiskStatus, MountStatus, MoveDataRequest, NodeDisks,
+use bramble_api_types::{
+    disk::{AddRequest, DiskList, DiskStatus, MountStatus, MoveDataRequest, NodeDisks},
+    partial::{Partial, describe_unanswered},
 };
 use bramble_cluster::{
     BackupTarget, ClusterState, Command, DiskCommand, DiskSpec, Feature, NodeId, NodeState,
@@ -44,11 +45,14 @@ pub struct Trial {
 
 /// Lists the disks and shares, and the devices of all nodes.
 pub async fn list(control: &Control) -> DiskList {
-    let nodes = of_responding_nodes(control).await;
+    let Partial { value: nodes, unanswered } = of_responding_nodes(control).await;
     let state = control.cluster.state();
-    let disks =
-        state.disks().iter().map(|(name, disk)| describe(&state, name, disk, &nodes)).collect();
-    DiskList { disks, nodes: nodes.into_iter().map(|(_, node)| node).collect() }
+    let disks = state
+        .disks()
+        .iter()
+        .map(|(name, disk)| describe(&state, name, disk, &nodes, &unanswered))
+        .collect();
+    DiskList { disks, nodes: nodes.into_iter().map(|(_, node)| node).collect(), unanswered }
 }
 
 /// This node's devices and mounts.
@@ -144,7 +148,7 @@ pub async fn remove(control: &Control, name: String) -> Result<(), ControlError>
     if let Some(target) = bramble_planner::backup::targets(&state).into_iter().find(is_on_it) {
         return refuse(format!("receives scheduled backups: change the target {target} first"));
     }
-    let nodes = of_responding_nodes(control).await;
+    let nodes = of_responding_nodes(control).await.value;
     let responded = Vec::from_iter(nodes.iter().map(|(id, _)| *id));
     if let Some(id) = unconfirmed_node(&state, disk, &responded) {
         return refuse(format!(
@@ -221,13 +225,14 @@ async fn adopted(control: &Control, request: &AddRequest) -> Result<DiskSpec, Co
     }
 }
 
-async fn of_responding_nodes(control: &Control) -> Vec<(NodeId, NodeDisks)> {
+async fn of_responding_nodes(control: &Control) -> Partial<Vec<(NodeId, NodeDisks)>> {
     let own = local(control).boxed();
     let answers = peer::ask_all(control, &Call::get(NODE_ROUTE), own, LIST_TIMEOUT).await;
+    let unanswered = peer::unanswered(&answers);
     let found = answers.into_iter().filter_map(|answer| Some((answer.node, answer.result.ok()?)));
     let mut nodes = Vec::from_iter(found);
     nodes.sort_by(|(_, one), (_, other)| one.node.cmp(&other.node));
-    nodes
+    Partial { value: nodes, unanswered }
 }
 
 async fn of_node(control: &Control, node: NodeId) -> Result<NodeDisks, ControlError> {
@@ -252,6 +257,7 @@ fn describe(
     name: &str,
     disk: &DiskSpec,
     nodes: &[(NodeId, NodeDisks)],
+    unanswered: &[String],
 ) -> DiskStatus {
     let mounts = nodes.iter().filter(|(id, it)| disk.belongs_on(*id, &it.node)).map(|(_, node)| {
         let unknown = || MountStatus { state: "mounting".to_owned(), ..MountStatus::default() };
@@ -264,6 +270,15 @@ fn describe(
         || (owner, MountStatus { state: "unreachable".to_owned(), ..MountStatus::default() }),
         |(host, mount)| (Some(host), mount),
     );
+    let mut messages = Vec::new();
+    if let Some(host) = host.filter(|_| !mount.message.is_empty()) {
+        messages.push(format!("{host}: {}", mount.message));
+    }
+    if owner.is_none()
+        && let Some(clause) = describe_unanswered(unanswered)
+    {
+        messages.push(format!("{clause} and may not have mounted it"));
+    }
     DiskStatus {
         name: name.to_owned(),
         path: disk.path.clone(),
@@ -272,13 +287,35 @@ fn describe(
         node: owner.and(host).cloned().unwrap_or_default(),
         read_only: disk.is_read_only,
         state: mount.state,
-        message: match host.filter(|_| !mount.message.is_empty()) {
-            Some(host) => format!("{host}: {}", mount.message),
-            None => String::new(),
-        },
+        message: messages.join("; "),
         size: mount.size,
         free: mount.free,
         containers,
         services: state.users_of_disk(name).map(|service| service.spec.name.clone()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_names_the_nodes_on_which_its_state_is_unknown() {
+        let id = NodeId::from_random(1);
+        let mount = MountStatus {
+            name: "films".to_owned(),
+            state: "mounted".to_owned(),
+            ..MountStatus::default()
+        };
+        let node =
+            NodeDisks { node: "hall".to_owned(), mounts: vec![mount], ..NodeDisks::default() };
+        let nodes = [(id, node)];
+        let state = ClusterState::default();
+        let unanswered = ["attic".to_owned()];
+        let share = describe(&state, "films", &DiskSpec::default(), &nodes, &unanswered);
+        assert_eq!(share.state, "mounted");
+        assert_eq!(share.message, "node attic did not answer and may not have mounted it");
+        let disk = DiskSpec { node: Some((id, "hall".to_owned())), ..DiskSpec::default() };
+        assert_eq!(describe(&state, "films", &disk, &nodes, &unanswered).message, "");
     }
 }

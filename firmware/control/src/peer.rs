@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use crate::{Control, ControlError, lookup};
 
 pub use self::{
-    answers::{NodeAnswer, ask_all, ask_each, ask_others},
+    answers::{NodeAnswer, ask_all, ask_each, ask_others, unanswered},
     request::NodeRequest,
 };
 pub use crate::call::{BodyError, Call, REGISTRY_AUTH, stream_body};
@@ -78,6 +78,17 @@ pub fn others(control: &Control) -> Vec<NodeId> {
     let map = control.node.network_map();
     let ready = map.nodes.iter().filter(|(_, node)| node.is_ready).map(|(id, _)| *id);
     ready.filter(|id| *id != control.cluster.node).collect()
+}
+
+/// The host names of the other nodes, ready or not, that are not among those that `answered`.
+pub fn others_except(control: &Control, answered: &[NodeId]) -> Vec<String> {
+    let mut hostnames = Vec::new();
+    for (id, node) in control.node.network_map().nodes.iter() {
+        if *id != control.cluster.node && !answered.contains(id) {
+            hostnames.push(node.hostname.clone());
+        }
+    }
+    hostnames
 }
 
 /// Sends a request to another node, and gives up when `lost` completes.

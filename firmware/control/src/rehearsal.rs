@@ -8,6 +8,7 @@ use std::{
 };
 
 use bramble_api_types::{
+    partial::describe_unanswered,
     rehearsal::{Move, Rehearsal, ReplicatedVolume, Survival, Volume, Wait},
     replication::Replication,
     volume::ListedVolume,
@@ -62,11 +63,22 @@ pub async fn simulate(control: &Arc<Control>, names: &[String]) -> Result<Rehear
         tokio::join!(rehearsed, volumes, status::list(control), files);
     let mut rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
     rehearsed.add_lost_paths(&state, &files, &lost);
+    let mut unanswered = Vec::new();
+    for (node, listed) in lost.iter().zip(&volumes) {
+        // A witness answers no requests and has no volumes.
+        if listed.is_none() && state.task_nodes().any(|known| known.id == *node) {
+            unanswered.push(state.hostname(*node));
+        }
+    }
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
     let mut rehearsal = describe(&state, &lost, rehearsed, volumes.clone(), &statuses);
     add_backups(control, &lost, volumes, &mut rehearsal.volumes).await;
     if !rehearsal.has_quorum {
         rehearsal.answer += &recovery(&state, &(&copies - &lost));
+    }
+    if let Some(clause) = describe_unanswered(&unanswered) {
+        rehearsal.is_fine = false;
+        rehearsal.answer += &format!(" More volumes may be affected, because {clause}.");
     }
     Ok(rehearsal)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::{
     Json,
-    http::{HeaderName, HeaderValue, header, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use bramble_api::Parameters;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     error::{Code, ErrorResponse},
-    peers::from_all,
+    peers::{self, from_all},
 };
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -43,6 +43,12 @@ struct Referrers {
     manifests: Vec<Referrer>,
 }
 
+struct OtherLists<T> {
+    lists: Vec<T>,
+    /// The headers that name the nodes without a list.
+    warnings: HeaderMap,
+}
+
 /// `GET …/tags/list`
 pub(super) async fn tags(
     control: &Control,
@@ -50,23 +56,25 @@ pub(super) async fn tags(
     parts: &Parts,
 ) -> Result<Response, ErrorResponse> {
     let mut all = control.images.tags(repository);
-    for Tags { tags, .. } in others::<Tags>(control, parts).await {
+    let OtherLists { lists, warnings } = others::<Tags>(control, parts).await;
+    for Tags { tags, .. } in lists {
         all.extend(tags);
     }
     let (tags, next) = page(all, parts)?;
     let next = next.map(|last| format!("/v2/{repository}/tags/list?{last}"));
-    Ok((link(next), Json(Tags { name: repository.to_owned(), tags })).into_response())
+    Ok((warnings, link(next), Json(Tags { name: repository.to_owned(), tags })).into_response())
 }
 
 /// `GET /v2/_catalog`
 pub(super) async fn catalog(control: &Control, parts: &Parts) -> Result<Response, ErrorResponse> {
     let mut all = control.images.repositories();
-    for Catalog { repositories } in others::<Catalog>(control, parts).await {
+    let OtherLists { lists, warnings } = others::<Catalog>(control, parts).await;
+    for Catalog { repositories } in lists {
         all.extend(repositories);
     }
     let (repositories, next) = page(all, parts)?;
     let next = next.map(|last| format!("/v2/_catalog?{last}"));
-    Ok((link(next), Json(Catalog { repositories })).into_response())
+    Ok((warnings, link(next), Json(Catalog { repositories })).into_response())
 }
 
 /// `GET …/referrers/<digest>`
@@ -79,7 +87,8 @@ pub(super) async fn referrers(
     let digest = subject.parse::<ContentDigest>();
     digest.map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?;
     let mut manifests = control.images.referrers(repository, subject).await;
-    for referrers in others::<Referrers>(control, parts).await {
+    let OtherLists { lists, warnings } = others::<Referrers>(control, parts).await;
+    for referrers in lists {
         manifests.extend(referrers.manifests);
     }
     manifests.sort_by(|one, other| one.digest.cmp(&other.digest));
@@ -90,7 +99,7 @@ pub(super) async fn referrers(
         manifests.retain(|it| it.artifact_type.as_deref() == Some(requested));
     }
     let list = Referrers { schema_version: 2, media_type: INDEX.to_owned(), manifests };
-    let mut response = ([(header::CONTENT_TYPE, INDEX)], Json(list)).into_response();
+    let mut response = (warnings, [(header::CONTENT_TYPE, INDEX)], Json(list)).into_response();
     if requested.is_some() {
         response.headers_mut().insert(FILTERS, HeaderValue::from_static("artifactType"));
     }
@@ -98,15 +107,17 @@ pub(super) async fn referrers(
 }
 
 /// The same list from each other node.
-async fn others<T: DeserializeOwned>(control: &Control, parts: &Parts) -> Vec<T> {
+async fn others<T: DeserializeOwned>(control: &Control, parts: &Parts) -> OtherLists<T> {
     let mut lists = Vec::new();
     // Pages are cut from the merged list, so the query is not forwarded.
     let call = Call { path: parts.uri.path().to_owned(), ..Call::from_parts(parts) };
-    for (_, response) in from_all(control, &call).await {
+    let responses = from_all(control, &call).await;
+    let warnings = peers::warnings(control, &call, &responses);
+    for (_, response) in responses {
         let response = axum::body::to_bytes(response.into_body(), 2 * JSON_BYTES).await;
         lists.extend(response.ok().and_then(|response| serde_json::from_slice(&response).ok()));
     }
-    lists
+    OtherLists { lists, warnings }
 }
 
 /// The page that `n` and `last` select, and the query for the next page.

@@ -12,7 +12,7 @@ use bramble_images::{ContentDigest, FoundManifest, PushManifestError, PushedMani
 use crate::{
     CONTENT_DIGEST, NAMED_AT,
     error::{Code, ErrorResponse},
-    peers::{fetch_blob, from, from_all, from_any, newest},
+    peers::{self, fetch_blob, from, from_all, from_any, newest},
 };
 
 /// The size limit of a manifest: the minimum that the specification requires.
@@ -123,7 +123,10 @@ pub(super) async fn delete(
     parts: &Parts,
 ) -> Result<Response, ErrorResponse> {
     let mut existed = control.images.delete_manifest(repository, reference).await?;
-    for (node, response) in from_all(control, &Call::from_parts(parts)).await {
+    let call = Call::from_parts(parts);
+    let responses = from_all(control, &call).await;
+    let warnings = peers::warnings(control, &call, &responses);
+    for (node, response) in responses {
         existed |= response.status().is_success();
         if !response.status().is_success() && response.status() != StatusCode::NOT_FOUND {
             tracing::warn!(%node, repository, reference, "failed to delete a manifest on a node");
@@ -131,8 +134,8 @@ pub(super) async fn delete(
     }
     if !existed {
         let message = format!("{repository}:{reference} not found");
-        return Err(ErrorResponse::new(Code::ManifestUnknown, message));
+        return Ok((warnings, ErrorResponse::new(Code::ManifestUnknown, message)).into_response());
     }
     control.node.images_listed().await;
-    Ok(StatusCode::ACCEPTED.into_response())
+    Ok((StatusCode::ACCEPTED, warnings).into_response())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::{
     body::Body,
-    http::{Method, StatusCode},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::Response,
 };
 use bramble_cluster::NodeId;
@@ -42,6 +42,28 @@ pub(super) async fn from(control: &Control, node: NodeId, call: &Call) -> Option
 pub(super) async fn from_all(control: &Control, call: &Call) -> Vec<(NodeId, Response)> {
     let query = |node| async move { Some((node, send(control, node, call).await?)) };
     join_all(others(control, call).into_iter().map(query)).await.into_iter().flatten().collect()
+}
+
+/// The specification's `Warning` header for each node whose response is missing or a failure.
+pub(super) fn warnings(
+    control: &Control,
+    call: &Call,
+    responses: &[(NodeId, Response)],
+) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if call.headers.contains_key(FORWARDED) {
+        return headers;
+    }
+    let answered = responses.iter().filter(|(_, response)| !response.status().is_server_error());
+    let answered = Vec::from_iter(answered.map(|(node, _)| *node));
+    for hostname in peer::others_except(control, &answered) {
+        if let Ok(value) =
+            HeaderValue::try_from(format!("299 - \"node {hostname} did not answer\""))
+        {
+            headers.append(header::WARNING, value);
+        }
+    }
+    headers
 }
 
 /// The latest time at which another node set the requested tag, and that node.

@@ -515,3 +515,16 @@ async fn every_node_serves_all_images() {
         assert_eq!(registry.status("GET", "/v2/app/manifests/1").await, 404);
     }
 }
+
+#[tokio::test]
+async fn a_list_warns_of_a_node_that_does_not_answer() {
+    let world = World::with_routes(3, &[crate::routes]);
+    let _directories = world.add_image_stores(3);
+    world.disconnect(2);
+    for path in ["/v2/_catalog", "/v2/app/tags/list"] {
+        let response = Registry::new(&world, 1).get(path).await;
+        assert_eq!(response.status, 200, "{path}");
+        assert_eq!(response.headers["warning"], r#"299 - "node board2 did not answer""#);
+        assert_eq!(response.headers.get_all("warning").iter().count(), 1, "{path}");
+    }
+}

@@ -176,3 +176,16 @@ fn files_from_windows_give_the_same_stack() {
         assert_eq!(Entry::read(&bytes).unwrap().document, entry(PHOTOS).document);
     }
 }
+
+#[test]
+fn a_new_port_names_the_nodes_on_which_it_was_not_checked() {
+    let facts = Facts { unanswered: vec!["attic".to_owned()], ..Facts::default() };
+    let answers = Answers::default();
+    let is_named = |stack: &Conversion| stack.notes.concat().contains("attic did not answer");
+    let stack = convert(PHOTOS, &answers, &facts).unwrap();
+    assert_eq!(published(&stack), published(&by_default(PHOTOS)));
+    assert!(is_named(&stack), "{:?}", stack.notes);
+    let updated =
+        update(&entry(PHOTOS), "photos", Origin::default(), &stack.sources, &answers, &facts);
+    assert!(!is_named(&updated.unwrap()), "the update selects no port");
+}

@@ -16,7 +16,11 @@ use clap::{ArgGroup, Args, Subcommand};
 use hyper::Method;
 use serde::Serialize;
 
-use super::{human::decimal_size, output::ListFormat, prompt::is_confirmed};
+use super::{
+    human::decimal_size,
+    output::{ListFormat, warn},
+    prompt::is_confirmed,
+};
 use crate::api::{Client, Query, escape, json_body};
 
 const ROUTE: &str = "/bramble/disks";
@@ -219,9 +223,16 @@ impl MoveData {
 
 async fn add(client: &Client, request: AddRequest) -> Result<()> {
     client.send(Method::POST, ROUTE, &Query::new(), json_body(&request)?).await?;
-    let DiskStatus { name, path, node, read_only, .. } =
+    let DiskStatus { name, path, node, read_only, message, .. } =
         wait_for_mount(client, &request.name).await?;
-    let nodes = if node.is_empty() { "all nodes" } else { &node };
+    let nodes = match node.as_str() {
+        "" if message.is_empty() => "all nodes",
+        "" => {
+            warn(&[message]);
+            "the nodes that answered"
+        }
+        node => node,
+    };
     eprintln!("{name} is at {path} on {nodes}{}", if read_only { ", read-only" } else { "" });
     Ok(())
 }

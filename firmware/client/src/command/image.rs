@@ -21,7 +21,7 @@ use tokio::io::DuplexStream;
 
 use super::{
     human::{ago, decimal_size, short_id},
-    output::{InspectFormat, ListFormat, Table, print},
+    output::{InspectFormat, ListFormat, Table, print, warn_of_unanswered},
     prompt::is_confirmed,
     transfer::{Reader, body, open, progress},
 };
@@ -150,7 +150,9 @@ fn describe_pruned(pruned: &ImagesPruned) -> String {
 
 async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
     let query = Query::new().with_optional("node", node).with("shared-size", "1");
-    let images: Vec<ImageSummary> = client.get("/images/json", &query).await?;
+    let listed = client.get_partial::<Vec<ImageSummary>>("/images/json", &query).await?;
+    warn_of_unanswered(&listed.unanswered);
+    let images = listed.value;
     let mut table = Table::new(&[
         ("REPOSITORY", "Repository"),
         ("TAG", "Tag"),

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Result, bail};
+use bramble_api_types::partial::describe_unanswered;
 use clap::Args;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -69,6 +70,13 @@ impl InspectFormat {
 pub(super) fn warn(warnings: &[String]) {
     for warning in warnings {
         eprintln!("warning: {warning}");
+    }
+}
+
+/// Warns that a list lacks the parts of the nodes with these host names, if there are any.
+pub(super) fn warn_of_unanswered(hostnames: &[String]) {
+    if let Some(clause) = describe_unanswered(hostnames) {
+        warn(&[format!("the list may be incomplete: {clause}")]);
     }
 }
 

@@ -74,7 +74,8 @@ fn missing(message: &str) -> Option<(&str, &str)> {
     if let Some((_, rest)) =
         message.split_once("no such ").or_else(|| message.split_once("No such "))
     {
-        let mut parts = rest.split(": ");
+        // The nodes that did not answer may follow the name.
+        let mut parts = rest.split("; node").next()?.split(": ");
         return Some((parts.next()?.split(" on ").next()?, parts.next()?));
     }
     message.split_once(" not found")?.0.rsplit(": ").next()?.rsplit_once(' ')

@@ -155,7 +155,7 @@ impl Volume {
             Self::Ls { on, format } => list::list(client, on.node.as_deref(), &format).await,
             Self::Inspect { volumes, on, format } => {
                 let mut objects = Vec::new();
-                let all = lookup::list(client, on.node.as_deref(), true).await?;
+                let all = lookup::list(client, on.node.as_deref(), true).await?.value;
                 for name in &volumes {
                     for volume in lookup::require(all.clone(), name, on.node.as_deref())? {
                         objects.push(serde_json::to_value(volume)?);

@@ -1,5 +1,6 @@
 //! Collects the cluster state that a conversion needs.
 
+use bramble_api_types::partial::Partial;
 use bramble_catalog::{Entry, Facts};
 use bramble_cluster::{ContainerNetwork, DeviceSource};
 use serde_json::Value;
@@ -13,7 +14,9 @@ pub(super) async fn gather(
     stack: &str,
 ) -> Result<Facts, ControlError> {
     let mut facts = Facts { seed: random()?, ..Facts::default() };
-    facts.ports.extend(container_ports(control).await);
+    let published = container_ports(control).await;
+    facts.ports.extend(published.value);
+    facts.unanswered = published.unanswered;
     let state = control.cluster.state();
     let ingress = match state.is_ingress_enabled() {
         true => state.ingress_settings().clone(),
@@ -42,9 +45,10 @@ pub(super) async fn gather(
 }
 
 /// The ports that standalone containers publish, which only their nodes know.
-async fn container_ports(control: &Control) -> Vec<u16> {
+async fn container_ports(control: &Control) -> Partial<Vec<u16>> {
     let mut ports = Vec::new();
     let others = peer::ask_others::<Vec<Value>>(control, "/containers/json").await;
+    let unanswered = peer::unanswered(&others);
     // A node that is down must not prevent an installation, and a port conflict loses no data.
     for container in others.into_iter().filter_map(|answer| answer.result.ok()).flatten() {
         if container["Labels"]["com.docker.swarm.task.id"].is_null() {
@@ -56,5 +60,5 @@ async fn container_ports(control: &Control) -> Vec<u16> {
         let attached = control.engine.networks().container(container.state.run);
         ports.extend(attached.unwrap_or_default().ports.iter().map(|port| port.port));
     }
-    ports
+    Partial { value: ports, unanswered }
 }

@@ -50,12 +50,13 @@ pub async fn local(control: &Arc<Control>) -> LocalReport {
 
 /// Reports on all volumes, from any node. `only` restricts the backups to one location.
 pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage {
-    let (mut listed, protection, own, others) = tokio::join!(
+    let (listed, protection, own, others) = tokio::join!(
         listing::list(control, Scope { is_local: false, has_unlisted: true }),
         Protection::survey(control),
         local(control),
         peer::ask_others::<LocalReport>(control, LOCAL_ROUTE),
     );
+    let mut listed = listed.value;
     listed.iter_mut().for_each(|volume| protection.assess(volume));
     let BackupList { mut backups, mut warnings } = match only {
         Some(only) => list_backups(control, Some(only)).await,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_api_types::{escape_component, task::Task};
+use bramble_api_types::{escape_component, partial::qualify_missing, task::Task};
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::FutureExt;
 use hyper::StatusCode;
@@ -47,14 +47,17 @@ pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, Con
     let holders = answers.iter().filter(|answer| matches!(answer.result, Ok(true)));
     let found: Vec<NodeId> = holders.map(|answer| answer.node).collect();
     match found.as_slice() {
-        [] => match answers.iter().find(|answer| answer.result.is_err()) {
+        [] => {
+            let answered = answers.iter().filter(|answer| answer.result.is_ok());
+            let answered = Vec::from_iter(answered.map(|answer| answer.node));
+            let unanswered = peer::others_except(control, &answered);
+            if unanswered.is_empty() {
+                return Ok(None);
+            }
             // The status stays 404, on which `docker inspect` tries other kinds of object.
-            Some(answer) => Err(ControlError::Missing(format!(
-                "No such container: {name}; node {} did not answer and may have it",
-                answer.hostname
-            ))),
-            None => Ok(None),
-        },
+            let message = format!("No such container: {name}");
+            Err(ControlError::Missing(qualify_missing(message, &unanswered)))
+        }
         [node] => Ok(Some(*node)),
         several => {
             let hostname = |node| map.nodes.get(node).map(|it| it.hostname.as_str());

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_api_types::image::references;
+use bramble_api_types::{
+    image::references,
+    partial::{Partial, qualify_missing},
+};
 use bramble_cluster::{Digest, ImageName, NetworkMap, NodeId, Timestamp};
 use bramble_images::ConfigError;
 use bytes::Bytes;
@@ -69,37 +72,37 @@ impl CatalogImage {
     }
 }
 
-struct Survey {
-    images: Vec<CatalogImage>,
-    /// The host name of a ready node whose images are unknown.
-    unanswered: Option<String>,
-}
-
-impl Survey {
-    async fn take(control: &Control, scope: Scope) -> Self {
-        let (local, others) = match scope {
-            Scope::Node => (inventory::list(control).await, Vec::new()),
-            Scope::Cluster => tokio::join!(
-                inventory::list(control),
-                peer::ask_others::<Vec<LocalImage>>(control, NODE_ROUTE)
-            ),
-        };
-        let mut lists = vec![(control.cluster.node, local)];
-        let mut unanswered = None;
-        for answer in others {
-            if answer.has_failed_unexpectedly(control) {
-                unanswered = Some(answer.hostname);
-            } else if let Ok(images) = answer.result {
-                lists.push((answer.node, images));
-            }
+/// Lists the images in a scope, and the nodes whose images are unknown.
+pub(super) async fn survey(control: &Control, scope: Scope) -> Partial<Vec<CatalogImage>> {
+    let (local, others) = match scope {
+        Scope::Node => (inventory::list(control).await, Vec::new()),
+        Scope::Cluster => tokio::join!(
+            inventory::list(control),
+            peer::ask_others::<Vec<LocalImage>>(control, NODE_ROUTE)
+        ),
+    };
+    let unanswered = peer::unanswered(&others);
+    let mut lists = vec![(control.cluster.node, local)];
+    for answer in others {
+        if let Ok(images) = answer.result {
+            lists.push((answer.node, images));
         }
-        Self { images: merge(lists), unanswered }
     }
+    Partial { value: merge(lists), unanswered }
 }
 
 /// Lists the images in a scope. A node that fails is not among the holders, so it keeps its copies.
 pub async fn list(control: &Control, scope: Scope) -> Vec<CatalogImage> {
-    Survey::take(control, scope).await.images
+    survey(control, scope).await.value
+}
+
+/// Adds the nodes that may have a missing image to the error. The status stays 404, on which
+/// Docker's clients pull the image.
+pub(super) fn qualify(error: ControlError, unanswered: &[String]) -> ControlError {
+    if unanswered.is_empty() || !matches!(error, ControlError::NoSuchImage { .. }) {
+        return error;
+    }
+    ControlError::Missing(qualify_missing(error.to_string(), unanswered))
 }
 
 /// The image with this name, digest or unique ID prefix.
@@ -108,14 +111,9 @@ pub async fn get(
     scope: Scope,
     name: &str,
 ) -> Result<CatalogImage, ControlError> {
-    let Survey { images, unanswered } = Survey::take(control, scope).await;
-    match (find(&images, &control.node.network_map(), name).cloned(), unanswered) {
-        // The status stays 404, on which Docker's clients pull the image.
-        (Err(error @ ControlError::NoSuchImage { .. }), Some(host)) => Err(ControlError::Missing(
-            format!("{error}; node {host} did not answer and may have it"),
-        )),
-        (found, _) => found,
-    }
+    let Partial { value: images, unanswered } = survey(control, scope).await;
+    let found = find(&images, &control.node.network_map(), name).cloned();
+    found.map_err(|error| qualify(error, &unanswered))
 }
 
 /// The repositories whose names contain `term`, sorted. Docker Hub's search is not part of the
@@ -124,20 +122,22 @@ pub async fn search(
     control: &Control,
     scope: Scope,
     term: &str,
-) -> Result<BTreeSet<String>, ControlError> {
+) -> Result<Partial<BTreeSet<String>>, ControlError> {
+    let Partial { value: images, unanswered } = survey(control, scope).await;
     let mut repositories = BTreeSet::new();
-    for CatalogImage { image, .. } in list(control, scope).await {
+    for CatalogImage { image, .. } in images {
         let (tags, _) = references(&image.digest, &image.names);
         let names = tags.iter().filter_map(|tag| Some(tag.rsplit_once(':')?.0.to_owned()));
         repositories.extend(names.filter(|name| name.contains(term)));
     }
     if repositories.is_empty() {
-        return Err(ControlError::Unsupported(format!(
+        let message = format!(
             "no image in this cluster matches {term:?}, and Bramble does not search Docker Hub: \
              search https://hub.docker.com, then use `docker pull`"
-        )));
+        );
+        return Err(ControlError::Unsupported(qualify_missing(message, &unanswered)));
     }
-    Ok(repositories)
+    Ok(Partial { value: repositories, unanswered })
 }
 
 /// The OCI configuration document of an image on this node.

@@ -1,5 +1,6 @@
 //! Pushes images to an external registry or to the cluster registry.
 
+use bramble_api_types::partial::{Partial, qualify_missing};
 use bramble_cluster::{ImageName, NetworkMap, NodeId, REGISTRY_PORT, chain};
 use bramble_images::{Credentials, PublishError, Published, PushProgress};
 use hyper::StatusCode;
@@ -40,7 +41,7 @@ pub async fn plan(
     name: &str,
     tag: Option<&str>,
 ) -> Result<Plan, ControlError> {
-    let images = catalog::list(control, scope).await;
+    let Partial { value: images, unanswered } = catalog::survey(control, scope).await;
     let named = |text: &str| -> Result<ImageName, ControlError> {
         text.parse().map_err(|error| ControlError::invalid(&error))
     };
@@ -63,12 +64,13 @@ pub async fn plan(
     };
     let mut targets = Vec::new();
     for name in names {
-        let image = find(&images, &map, &name.familiar())?.clone();
+        let found = find(&images, &map, &name.familiar());
+        let image = found.map_err(|error| catalog::qualify(error, &unanswered))?.clone();
         targets.push(Target { cluster_name: cluster_name(control, &map, &name), name, image });
     }
     let Some(first) = targets.first() else {
         let message = format!("An image does not exist locally with the tag: {name}");
-        return Err(ControlError::Missing(message));
+        return Err(ControlError::Missing(qualify_missing(message, &unanswered)));
     };
     let has_all = |node: &NodeId| targets.iter().all(|it| it.image.holders.contains(node));
     if targets.iter().all(|it| it.cluster_name.is_some()) || has_all(&control.cluster.node) {

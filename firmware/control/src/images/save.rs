@@ -5,7 +5,7 @@ use std::{
     io::{self, BufWriter},
 };
 
-use bramble_api_types::escape_component;
+use bramble_api_types::{escape_component, partial::Partial};
 use bramble_cluster::{Digest, ImageName, NetworkMap};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -39,12 +39,13 @@ pub async fn save(
     if names.is_empty() {
         return Err(ControlError::BadRequest("missing required parameter: names".to_owned()));
     }
-    let images = catalog::list(control, scope).await;
+    let Partial { value: images, unanswered } = catalog::survey(control, scope).await;
     let map = control.node.network_map();
     let mut contents = Contents::new();
     let mut requested: Vec<&CatalogImage> = Vec::new();
     for name in names {
-        for (image, tags) in select(&images, &map, name)? {
+        let selected = select(&images, &map, name);
+        for (image, tags) in selected.map_err(|error| catalog::qualify(error, &unanswered))? {
             contents.entry(image.image.digest.clone()).or_default().extend(tags);
             requested.push(image);
         }

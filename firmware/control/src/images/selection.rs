@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use bramble_api_types::{
     image::{ImageSummary, references},
     json::integer,
+    partial::Partial,
 };
 use bramble_cluster::{ImageName, Timestamp};
 
@@ -21,9 +22,10 @@ pub async fn list(
     scope: Scope,
     filters: Filters,
     has_shared_size: bool,
-) -> Result<Vec<ImageSummary>, ControlError> {
-    let images = catalog::list(control, scope).await;
-    let selection = Selection::new(control, filters, &images)?;
+) -> Result<Partial<Vec<ImageSummary>>, ControlError> {
+    let Partial { value: images, unanswered } = catalog::survey(control, scope).await;
+    let selection = Selection::new(control, filters, &images)
+        .map_err(|error| catalog::qualify(error, &unanswered))?;
     let selected = images.iter().filter(|image| selection.accepts(image));
     let mut images: Vec<_> = selected.map(|image| summary(image, has_shared_size)).collect();
     for image in &mut images {
@@ -31,7 +33,7 @@ pub async fn list(
         selection.retain_matching(&mut image.repo_digests);
     }
     images.sort_by_key(|image| Reverse(image.created));
-    Ok(images)
+    Ok(Partial { value: images, unanswered })
 }
 
 /// A row of the image list. As in Docker, the shared size is -1 unless it is requested.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bramble_api_types::image::ImageUsage;
+use bramble_api_types::{image::ImageUsage, partial::Partial};
 use bramble_cluster::{Image, ImageName, Timestamp};
 use futures_util::future::join_all;
 
@@ -15,14 +15,15 @@ use super::{
 use crate::{Control, ControlError};
 
 /// Lists the images of all nodes that respond, from any node.
-pub async fn list(control: &Control) -> Result<Vec<ImageUsage>, ControlError> {
+pub async fn list(control: &Control) -> Result<Partial<Vec<ImageUsage>>, ControlError> {
     let needed = removal::fetch_needed(control).await?;
-    let images = catalog::list(control, Scope::Cluster).await;
+    let Partial { value: images, unanswered } = catalog::survey(control, Scope::Cluster).await;
     let mut described = Vec::new();
     for entry in &images {
         described.push(describe(control, entry, &needed));
     }
-    join_all(described).await.into_iter().collect()
+    let value = join_all(described).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+    Ok(Partial { value, unanswered })
 }
 
 async fn describe(

@@ -35,6 +35,12 @@ impl<T> NodeAnswer<T> {
     }
 }
 
+/// The host names of the nodes that have no answer, for any reason.
+pub fn unanswered<T>(answers: &[NodeAnswer<T>]) -> Vec<String> {
+    let failed = answers.iter().filter(|answer| answer.result.is_err());
+    failed.map(|answer| answer.hostname.clone()).collect()
+}
+
 /// Waits up to `limit` for `ask` on each of `nodes`, and returns the results in their order.
 pub fn ask_each<'a, T: Send + 'static>(
     control: &Control,

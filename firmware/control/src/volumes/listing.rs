@@ -7,6 +7,7 @@ use std::{
 
 use bramble_api_types::{
     json::rfc3339,
+    partial::Partial,
     replication::{Replication, ReplicationState},
     volume::{ListedBackup, ListedVolume},
 };
@@ -32,7 +33,10 @@ pub struct Scope {
 }
 
 /// Lists volumes by name and node, from any node.
-pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) -> Vec<ListedVolume> {
+pub async fn list(
+    control: &Control,
+    Scope { is_local, has_unlisted }: Scope,
+) -> Partial<Vec<ListedVolume>> {
     let others = async {
         if is_local {
             Vec::new()
@@ -41,6 +45,7 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         }
     };
     let (mut all, others) = tokio::join!(local(control), others);
+    let hostnames = peer::unanswered(&others);
     let mut unanswered = Vec::new();
     for answer in others {
         match answer.result {
@@ -69,7 +74,7 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         add_replication(control, &mut all).await;
     }
     all.sort_by(|one, other| (&one.name, &one.hostname).cmp(&(&other.name, &other.hostname)));
-    all
+    Partial { value: all, unanswered: hostnames }
 }
 
 /// Replaces the recorded replication status with the leader's, if there is a leader.

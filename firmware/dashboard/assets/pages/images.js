@@ -24,9 +24,12 @@ const PRUNE_BATCH = 50;
 /** @type {(image: Image) => string} */
 const describe = (image) => `${image.name} (${shortId(image.Id)}, ${bytes(image.Size)})`;
 
-/** @type {(signal: AbortSignal) => Promise<Image[]>} */
+/** @type {(signal: AbortSignal) => Promise<{images: Image[], unanswered: string[]}>} */
 async function loadImages(signal) {
-  const [images, services] = await Promise.all(['/bramble/images/usage', '/services'].map((at) => get(at, { signal })));
+  const [response, services] =
+    await Promise.all([request('/bramble/images/usage', { signal }), get('/services', { signal })]);
+  const images = await response.json();
+  const unanswered = response.headers.get('bramble-unanswered')?.split(',') ?? [];
   const specs = services.map(({ Spec }) => ({ name: Spec.Name, ...Spec.TaskTemplate.ContainerSpec }));
   const described = images.map((image) => {
     const runs = specs.filter(({ Image: reference }) =>
@@ -37,7 +40,7 @@ async function loadImages(signal) {
     const name = image.RepoTags.join(', ') || image.RepoDigests[0]?.replace(/@.*/, ' (untagged)') || unnamed;
     return { ...image, name, users: [...runs, ...mounts].map((spec) => spec.name).sort() };
   });
-  return described.sort((one, other) => one.name.localeCompare(other.name));
+  return { images: described.sort((one, other) => one.name.localeCompare(other.name)), unanswered };
 }
 
 /**
@@ -203,11 +206,16 @@ export default function ImagesPage() {
   };
   return html`
     <${PageHeader} title="Images" subtitle="Any node can run an image that another one holds">
-      <${Button} changes icon="trash-2" disabled=${!resource.data?.some((image) => image.IsUnused)}
+      <${Button} changes icon="trash-2" disabled=${!resource.data?.images.some((image) => image.IsUnused)}
         onClick=${() => setShown({ dialog: PruneDialog })}>Remove unused<//>
       <${Button} changes icon="upload" onClick=${() => setShown({ dialog: UploadDialog })}>Upload image<//>
       <${Button} changes kind="primary" icon="download" onClick=${() => setShown({ dialog: PullDialog })}>Pull image<//>
     <//>
-    <${Resource} of=${resource}>${(images) => html`<${ImageList} images=${images} reload=${resource.reload} />`}<//>
-    ${shown && html`<${shown.dialog} images=${resource.data} onClose=${close} />`}`;
+    <${Resource} of=${resource}>${({ images, unanswered }) => html`
+      ${unanswered.length > 0 && html`<${Notice} tone="warning" title="Some images may be missing from this page">
+        No response from ${unanswered.join(', ')}. Containers there may use images that are shown as unused.
+      <//>`}
+      <${ImageList} images=${images} reload=${resource.reload} />`}
+    <//>
+    ${shown && html`<${shown.dialog} images=${resource.data?.images} onClose=${close} />`}`;
 }

@@ -5,7 +5,7 @@ use bramble_api_types::disk::{Device, DiskList, DiskStatus, NodeDisks};
 
 use crate::command::{
     human::decimal_size,
-    output::{ListFormat, Table, warn},
+    output::{ListFormat, Table, warn, warn_of_unanswered},
 };
 
 pub(super) fn print(list: &DiskList, format: &ListFormat) -> Result<()> {
@@ -47,6 +47,7 @@ pub(super) fn print(list: &DiskList, format: &ListFormat) -> Result<()> {
         }
     }
     table.print(format)?;
+    warn_of_unanswered(&list.unanswered);
     let failed = list.nodes.iter().filter_map(|node| {
         let data = node.data.as_ref().filter(|data| !data.error.is_empty())?;
         Some(format!("the data of {} was not moved: {}", node.node, data.error))

@@ -8,7 +8,7 @@ use crate::{
     api::Client,
     command::{
         human::{ago, binary_size, decimal_size, short_id},
-        output::{ListFormat, Table},
+        output::{ListFormat, Table, warn_of_unanswered},
     },
 };
 
@@ -28,7 +28,9 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
-    let volumes = lookup::list(client, node, !format.quiet).await?;
+    let listed = lookup::list(client, node, !format.quiet).await?;
+    warn_of_unanswered(&listed.unanswered);
+    let volumes = listed.value;
     let are_plain = volumes.iter().all(|it| it.replication.is_none());
     let mut table = Table::new(&COLUMNS[..COLUMNS.len() - usize::from(are_plain)]);
     let now = jiff::Timestamp::now();

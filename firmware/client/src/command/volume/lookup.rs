@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use bramble_api_types::{
+    partial::{Partial, qualify_missing},
     replication::{Replication, ReplicationState},
     volume::ListedVolume,
 };
@@ -108,7 +109,7 @@ pub(super) fn split_node(text: &str) -> (Option<&str>, &str) {
 
 /// The volumes of one node or of all, including bind mounts and unavailable volumes.
 pub(super) async fn all(client: &Client, node: Option<&str>) -> Result<Vec<ListedVolume>> {
-    list(client, node, false).await
+    Ok(list(client, node, false).await?.value)
 }
 
 /// [`all`], optionally with each volume's surviving backup, for which nodes read their targets.
@@ -116,15 +117,16 @@ pub(super) async fn list(
     client: &Client,
     node: Option<&str>,
     with_backups: bool,
-) -> Result<Vec<ListedVolume>> {
+) -> Result<Partial<Vec<ListedVolume>>> {
     let query = Query::new().with_flag("all", true).with_flag("backups", with_backups);
-    let mut all: Vec<ListedVolume> = client.get("/bramble/volumes", &query).await?;
+    let mut all = client.get_partial::<Vec<ListedVolume>>("/bramble/volumes", &query).await?;
     let Some(node) = resolve_node(client, node).await? else { return Ok(all) };
     // Filtered here, because the node may be down or removed.
-    all.retain(|volume| is_on(volume, &node));
-    if all.is_empty() {
+    all.value.retain(|volume| is_on(volume, &node));
+    all.unanswered.retain(|host| all.value.iter().any(|volume| volume.hostname == *host));
+    if all.value.is_empty() {
         // This fails if there is no such node.
-        return client.get("/bramble/volumes", &Query::new().with("node", node)).await;
+        return client.get_partial("/bramble/volumes", &Query::new().with("node", node)).await;
     }
     Ok(all)
 }
@@ -135,7 +137,9 @@ pub(super) async fn named(
     name: &str,
     node: Option<&str>,
 ) -> Result<Vec<ListedVolume>> {
-    require(all(client, node).await?, name, node)
+    let Partial { value, unanswered } = list(client, node, false).await?;
+    require(value, name, node)
+        .map_err(|error| anyhow!(qualify_missing(error.to_string(), &unanswered)))
 }
 
 /// [`named`] among volumes that are already listed.
