@@ -1,13 +1,27 @@
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, sync::Arc};
 
 use bramble_cluster::{
-    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport,
+    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
     format::SchemaCapabilities,
 };
 use bramble_control::backups;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::fixture::{World, admission, node_id};
+
+/// Creates the volume `db` on the second of two nodes, and enters it in the catalog.
+async fn create_reported_volume(world: &Arc<World>, labels: Value) -> VolumeId {
+    for mut node in [1, 2].map(admission) {
+        node.description.capabilities = SchemaCapabilities::own().clone();
+        world.apply(vec![Command::AdmitNode(Box::new(node))]);
+    }
+    world.node(2).post("/volumes/create", &json!({"Name": "db", "Labels": labels})).await;
+    let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
+    let copies = vec![VolumeCopy { id, name: "db".to_owned(), ..VolumeCopy::default() }];
+    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
+    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    id
+}
 
 #[tokio::test]
 async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
@@ -59,17 +73,9 @@ async fn backups_from_the_previous_release_do_not_replace_each_other() {
 #[tokio::test]
 async fn a_volume_is_replaced_only_while_it_is_unavailable() {
     let world = World::new(2);
-    for mut node in [1, 2].map(admission) {
-        node.description.capabilities = SchemaCapabilities::own().clone();
-        world.apply(vec![Command::AdmitNode(Box::new(node))]);
-    }
     let (holder, other) = (world.node(2), world.node(1));
     let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": "board1/saved:"});
-    holder.post("/volumes/create", &json!({"Name": "db", "Labels": labels})).await;
-    let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
-    let copies = vec![VolumeCopy { id, name: "db".to_owned(), ..VolumeCopy::default() }];
-    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
-    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    let id = create_reported_volume(&world, labels).await;
     assert_eq!(holder.post("/bramble/volumes/db/backups", &json!({})).await.status, 200);
     let listed = other.get("/bramble/storage").await.json()["Volumes"][0].clone();
     assert_eq!(listed["Schedule"]["Target"], "board1/saved:");
@@ -91,15 +97,7 @@ async fn a_volume_is_replaced_only_while_it_is_unavailable() {
 #[tokio::test]
 async fn a_node_that_does_not_answer_is_not_reported_as_empty() {
     let world = World::new(2);
-    for mut node in [1, 2].map(admission) {
-        node.description.capabilities = SchemaCapabilities::own().clone();
-        world.apply(vec![Command::AdmitNode(Box::new(node))]);
-    }
-    world.node(2).post("/volumes/create", &json!({"Name": "db"})).await;
-    let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
-    let copies = vec![VolumeCopy { id, name: "db".to_owned(), ..VolumeCopy::default() }];
-    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
-    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    create_reported_volume(&world, json!({})).await;
     world.disconnect(2);
 
     let storage = world.node(1).get("/bramble/storage").await.json();
