@@ -56,3 +56,7 @@ pub(crate) use spool::has_space;
 pub use state::BackupState;
 pub use trash::NodeTrash;
 pub use turns::{Turn, Turns};
+
+#[cfg(test)]
+#[cfg(feature = "system-tests")]
+mod kills;

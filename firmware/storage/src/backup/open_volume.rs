@@ -226,3 +226,7 @@ impl<T: Write, F: Fn() -> io::Result<()>> Write for Checked<T, F> {
         self.stream.flush()
     }
 }
+
+#[cfg(test)]
+#[cfg(feature = "system-tests")]
+mod tests;

@@ -182,6 +182,7 @@ impl Backups {
             let is_deletable = !item.is_absent() || item.record.age.is_abandoned();
             if item.is_deleted()
                 || item.holds_staged_files()
+                || (item.record.place == Place::Here && item.lacks_awaited_file())
                 || (item.record.age.has_expired() && is_deletable)
             {
                 return item.delete();

@@ -39,8 +39,15 @@ pub(super) fn companions(database: EntryRef<'_>) -> Vec<&'static str> {
     found
 }
 
+/// The suffixes of the journals that exist beside a name.
+pub(super) fn journals(database: EntryRef<'_>) -> Vec<&'static str> {
+    let mut found = companions(database);
+    found.retain(|suffix| JOURNALS.contains(suffix));
+    found
+}
+
 pub(super) fn has_journal(database: EntryRef<'_>) -> bool {
-    companions(database).iter().any(|suffix| JOURNALS.contains(suffix))
+    !journals(database).is_empty()
 }
 
 /// Whether a file is a database, or the journal or index of one.

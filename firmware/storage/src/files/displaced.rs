@@ -1,6 +1,9 @@
 //! Collects the files that one change deletes or overwrites in an item of the trash.
 //!
 //! The item has the layout of its volume, and is created when it gets its first file.
+//!
+//! A database and its journal cannot move in one step. One of them is therefore copied first, and
+//! the item counts once the other has been renamed into it.
 
 use std::{
     fs::{self, File},
@@ -14,6 +17,7 @@ use rustix::fs::{AtFlags, Mode, fstatfs, linkat, mkdirat, renameat, syncfs};
 
 use super::{
     access::if_supported,
+    database::{companions, journals, suffixed},
     error::{FileError, Result},
     path::{VolumePath, text_of},
     root::{EntryRef, Root},
@@ -90,11 +94,50 @@ impl<'a> Displaced<'a> {
         Ok(())
     }
 
+    /// Moves a database out of the volume. An application that starts after an interruption deletes
+    /// a journal without a database, so the item gets the journals first.
+    pub(super) fn take_database(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
+        self.await_file(database, path)?;
+        for suffix in journals(database) {
+            let name = suffixed(database.1, suffix);
+            self.keep(EntryRef(database.0, &name), &path.with_file_name(&name), true)?;
+        }
+        self.take(database, path)?;
+        self.take_companions(database, path)
+    }
+
+    /// Keeps a database that is about to be replaced, and moves its journals out of the volume.
+    pub(super) fn keep_database(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
+        if let Some(suffix) = journals(database).first() {
+            self.await_file(database, &path.with_file_name(suffixed(database.1, suffix)))?;
+        }
+        // If the replacement is interrupted, the application writes to this inode again.
+        self.keep(database, path, true)?;
+        self.take_companions(database, path)
+    }
+
+    /// Moves the journals and the index of a database, which need not exist, out of the volume.
+    pub(super) fn take_companions(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
+        for suffix in companions(database) {
+            let name = suffixed(database.1, suffix);
+            self.take(EntryRef(database.0, &name), &path.with_file_name(&name))?;
+        }
+        Ok(database.0.sync_all()?)
+    }
+
     /// Flushes the item, and returns the ID of its entry.
     pub(super) fn finish(&self) -> io::Result<Option<String>> {
         let Some(locked) = &self.item else { return Ok(None) };
         syncfs(&locked.data)?;
         Ok(Some(locked.item.record.entry().to_owned()))
+    }
+
+    /// Creates the item if there is none, so that it counts only once it has the file at `path`.
+    fn await_file(&mut self, neighbour: EntryRef<'_>, path: &Path) -> Result<()> {
+        if self.item.is_none() && !self.is_in_memory(neighbour)? {
+            self.item = Some(self.create(neighbour, path).map_err(refusal)?);
+        }
+        Ok(())
     }
 
     fn copy(&self, file: &File, to: EntryRef<'_>) -> io::Result<()> {
@@ -114,7 +157,7 @@ impl<'a> Displaced<'a> {
     fn parent(&mut self, entry: EntryRef<'_>, path: &Path) -> io::Result<File> {
         let locked = match self.item.take() {
             Some(locked) => locked,
-            None => self.create(entry)?,
+            None => self.create(entry, &path.with_file_name(entry.1))?,
         };
         let mut directory = self.item.insert(locked).data.try_clone()?;
         let mut original = VolumePath::default();
@@ -132,7 +175,7 @@ impl<'a> Displaced<'a> {
         Ok(directory)
     }
 
-    fn create(&self, entry: EntryRef<'_>) -> io::Result<LockedItem> {
+    fn create(&self, entry: EntryRef<'_>, awaited: &Path) -> io::Result<LockedItem> {
         let top = self.volume.path.canonicalize()?;
         let directory: PathBuf = path_of(entry.0).canonicalize()?;
         // Beside the volume if possible, where its containers do not see it.
@@ -141,7 +184,9 @@ impl<'a> Displaced<'a> {
         fallbacks.extend(top.parent());
         fallbacks.reverse();
         let path = Some(format!("/{}", text_of(self.path.0.as_os_str())));
-        let record = Record { path, ..Record::single(self.volume.name(), self.cause)? };
+        let awaited_file = awaited.to_str().map(str::to_owned);
+        let record =
+            Record { path, awaited_file, ..Record::single(self.volume.name(), self.cause)? };
         let mut item = self.volume.trash().create(record, &directory, &fallbacks)?;
         let _lock = item.lock()?;
         let data = item.data();

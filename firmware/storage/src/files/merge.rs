@@ -111,17 +111,7 @@ impl<'a> Merge<'a> {
                 old.status()?.is_some_and(|found| self.mounted.contains(&identity(&found)));
             return if is_unchanged { Ok(()) } else { self.displaced.keep(old, path, is_mounted) };
         }
-        // If the replacement is interrupted, the application writes to this inode again.
-        self.displaced.keep(old, path, true)?;
-        self.displace_companions(old, path)
-    }
-
-    fn displace_companions(&mut self, old: EntryRef<'_>, path: &Path) -> Result<()> {
-        for suffix in companions(old) {
-            let name = suffixed(old.1, suffix);
-            self.displaced.take(EntryRef(old.0, &name), &path.with_file_name(&name))?;
-        }
-        Ok(old.0.sync_all()?)
+        self.displaced.keep_database(old, path)
     }
 
     /// Whether a file is a database whose journals, if any, belong to the volume.
@@ -187,7 +177,7 @@ impl<'a> Merge<'a> {
         let staged = new.status()?.ok_or(FileError::Missing)?;
         let Some(current) = old.status()? else {
             if self.databases.iter().any(|database| database == path) {
-                self.displace_companions(old, path)?;
+                self.displaced.take_companions(old, path)?;
             }
             let is_stale =
                 self.existing != Existing::Replace && has_database(new) && has_database(old);

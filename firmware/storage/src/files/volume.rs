@@ -205,6 +205,11 @@ impl VolumeFiles {
     pub fn restore_from_trash(&self, key: &str, path: &VolumePath) -> Result<RestoredFiles> {
         let mut item = self.volume.trash().find(key)?.ok_or(FileError::Missing)?;
         let _lock = item.lock()?;
+        if item.lacks_awaited_file() {
+            return Err(FileError::Invalid(
+                "the entry is incomplete, because its command was interrupted: check the volume's files",
+            ));
+        }
         let saved = Root::open(&item.files()?)?;
         // The journals of a database are beside it.
         let is_whole = self.root.only.is_some() || saved.directory(path).is_ok();
@@ -289,33 +294,33 @@ impl VolumeFiles {
         let path = self.removable(path, &lock)?;
         let parent = self.root.parent(&path)?;
         let entry = EntryRef(&parent, path.name());
-        let mut displaced = Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
         if entry.path().symlink_metadata()?.is_dir() && !is_recursive {
             fs::remove_dir(entry.path())?;
-        } else {
-            self.with_databases_closed(&path, lock, || {
-                let mut suffixes = vec![""];
-                if is_database(entry) {
-                    suffixes.extend(companions(entry));
-                }
-                for suffix in suffixes {
-                    let name = suffixed(entry.1, suffix);
-                    let part = EntryRef(&parent, &name);
-                    // An application may delete its journal when it stops.
-                    if part.status()?.is_none() {
-                        continue;
-                    }
-                    if is_permanent {
-                        delete(&part.path(), Reason::Requested)?;
-                    } else {
-                        displaced.take(part, &path.0.with_file_name(&name))?;
-                    }
-                }
-                Ok(())
-            })?;
+            parent.sync_all()?;
+            return Ok(None);
         }
-        parent.sync_all()?;
-        Ok(displaced.finish()?)
+        self.with_databases_closed(&path, lock, || {
+            let mut displaced =
+                Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
+            let is_unit = is_database(entry);
+            if is_permanent {
+                delete(&entry.path(), Reason::Requested)?;
+                for suffix in companions(entry).into_iter().filter(|_| is_unit) {
+                    delete(
+                        &EntryRef(&parent, &suffixed(entry.1, suffix)).path(),
+                        Reason::Requested,
+                    )?;
+                }
+            } else if is_unit {
+                displaced.take_database(entry, &path.0)?;
+            } else if entry.status()?.is_some() {
+                // An application may delete its journal when it stops.
+                displaced.take(entry, &path.0)?;
+            }
+            // The change must be on the disk before an application starts and uses these names.
+            parent.sync_all()?;
+            Ok(displaced.finish()?)
+        })
     }
 
     /// Sets the owner of a path. Symbolic links below it are changed, not followed.
@@ -337,12 +342,12 @@ impl VolumeFiles {
     }
 
     /// Moves or deletes a path. If that affects a database, the volume's containers stop meanwhile.
-    fn with_databases_closed(
+    fn with_databases_closed<T>(
         &self,
         path: &VolumePath,
         lock: LockedVolume,
-        change: impl FnOnce() -> Result<()>,
-    ) -> Result<()> {
+        change: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         let parent = self.root.parent(path)?;
         let entry = EntryRef(&parent, path.name());
         let must_stop = self.volume.is_in_use(&lock)

@@ -75,6 +75,7 @@ impl Item {
         let is_remote = needs_mount || matches!(self.record.place, Place::Hidden(_));
         !self.is_deleted()
             && !self.holds_staged_files()
+            && (is_remote || !self.lacks_awaited_file())
             && (is_remote
                 || self.record.lent_to.is_some()
                 || !matches!(if_exists(self.data().symlink_metadata()), Ok(None)))
@@ -85,6 +86,14 @@ impl Item {
         self.record.staged_inode.is_some_and(|inode| {
             self.data().symlink_metadata().is_ok_and(|found| found.ino() == inode)
         })
+    }
+
+    /// Whether a change to single files has not taken anything from the volume yet. Such an item may
+    /// have a database without its journal, or the reverse.
+    pub(crate) fn lacks_awaited_file(&self) -> bool {
+        let Some(file) = &self.record.awaited_file else { return false };
+        let data = self.data();
+        data.exists() && matches!(if_exists(data.join(file).symlink_metadata()), Ok(None))
     }
 
     /// Forgets the staged inode after a switch, because a copy of the item could get that number.

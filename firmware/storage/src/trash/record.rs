@@ -38,6 +38,9 @@ pub struct Record {
     pub lent_to: Option<PathBuf>,
     /// The inode of the staged files that a restore is about to exchange for the volume's.
     pub staged_inode: Option<u64>,
+    /// For single files: the relative path of the first one that the volume loses. Until the item has
+    /// that file, it holds only copies.
+    pub awaited_file: Option<String>,
 }
 
 /// Where an item's files are.

@@ -1,6 +1,6 @@
 //! Kills a process at each system call with which its restores change or flush a directory.
 
-use std::{env, fs, io, os::unix::process::ExitStatusExt, path::Path, process::Command};
+use std::{fs, io, path::Path};
 
 use bramble_cluster::{
     VolumeId,
@@ -9,14 +9,9 @@ use bramble_cluster::{
 use bramble_containers::{Layout, Replacement};
 
 use super::{STAGED, clean_up, exchange::Exchange};
-use crate::trash::Trash;
+use crate::{backup::kills::kill_at_every_step, trash::Trash};
 
-/// Holds the data directory in the process that is killed.
-const DATA_VARIABLE: &str = "KILLED_DATA_DIRECTORY";
-const SYSTEM_CALLS: &str =
-    "mkdir mkdirat rename renameat renameat2 unlink unlinkat rmdir fsync syncfs";
 const FILES: [&str; 2] = ["row", "photos/cat"];
-const SIGKILL: i32 = 9;
 
 /// The operation `first` restores a backup, and the others restore its entry.
 const JOBS: &[Job] = &[
@@ -131,41 +126,14 @@ fn resume(layout: &Layout) {
     }
 }
 
-/// Runs `work` in a new process of `test` once for each step, kills it there, and calls `recover`.
-fn kill_at_every_step(test: &str, work: fn(&Layout), recover: fn(&Layout)) {
-    let layout_in = |base: &Path| Layout::new(base.join("run"), base, "/");
-    if let Some(base) = env::var_os(DATA_VARIABLE) {
-        work(&layout_in(Path::new(&base)));
-        return;
-    }
-    let mut kills = 0;
-    for call in SYSTEM_CALLS.split(' ') {
-        for number in 1_u32.. {
-            // On a disk, each flush would wait for the writes of all other tests.
-            let base = tempfile::tempdir_in("/dev/shm").unwrap();
-            let layout = layout_in(base.path());
-            fill(&layout.volumes().join("db/data"), "original");
-            let mut strace = Command::new("strace");
-            strace.arg("-f").arg(format!("--trace=?{call}"));
-            strace.arg(format!("--inject=?{call}:signal=KILL:when={number}"));
-            strace.arg(env::current_exe().unwrap()).arg(test).env(DATA_VARIABLE, base.path());
-            let output = strace.output().expect("strace is installed");
-            println!("recovering from {call} number {number}");
-            recover(&layout);
-            if output.status.success() {
-                break;
-            }
-            assert_eq!(output.status.signal(), Some(SIGKILL), "{output:?}");
-            kills += 1;
-        }
-    }
-    assert!(kills > 20, "only {kills} steps were interrupted");
+fn prepare(layout: &Layout) {
+    fill(&layout.volumes().join("db/data"), "original");
 }
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn the_trash_survives_a_kill_at_every_step() {
-    kill_at_every_step("the_trash_survives_a_kill_at_every_step", resume, resume);
+    kill_at_every_step("the_trash_survives_a_kill_at_every_step", prepare, resume, resume);
 }
 
 #[test]
@@ -182,8 +150,13 @@ fn a_killed_local_restore_lists_only_displaced_files() {
         assert_eq!(versions(layout), ["backup", "original"]);
     };
     // Nothing repeats such a restore.
-    kill_at_every_step("a_killed_local_restore_lists_only_displaced_files", restore, |layout| {
-        let found = versions(layout);
-        assert!(found == ["original"] || found == ["backup", "original"], "{found:?}");
-    });
+    kill_at_every_step(
+        "a_killed_local_restore_lists_only_displaced_files",
+        prepare,
+        restore,
+        |layout| {
+            let found = versions(layout);
+            assert!(found == ["original"] || found == ["backup", "original"], "{found:?}");
+        },
+    );
 }
