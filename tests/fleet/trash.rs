@@ -187,6 +187,29 @@ fn a_database_is_deleted_renamed_and_restored_with_its_journal() {
 }
 
 #[tier::core]
+fn every_copy_of_a_database_has_the_rows_in_its_journal() {
+    let project = &Project::new(1);
+    project.run(&format!(
+        "docker volume create app && sqlite3 {VOLUMES}/app/data/db 'pragma journal_mode=wal' \
+         '.dbconfig no_ckpt_on_close on' 'create table t as select 2' && \
+         docker run -d --name app --stop-timeout 0 -v app:/app busybox sleep 1d"
+    ));
+    let rows = |path: &str| project.run(&format!("sqlite3 {path} 'select * from t'"));
+    project.run("bramble volume cp app:db copied:");
+    project.run("bramble volume clone app cloned --from-path db --to-path a/b");
+    project.run("bramble volume cp app:db local.db && bramble volume cp local.db uploaded:");
+    for path in ["copied/data/db", "cloned/data/a/b", "uploaded/data/local.db"] {
+        assert_eq!(rows(&format!("{VOLUMES}/{path}")), "2", "{path}");
+    }
+    assert_eq!(project.run("docker exec app echo resumed"), "resumed");
+
+    // The journal of the first download must not be applied to the second.
+    project.run(&format!("sqlite3 {VOLUMES}/app/data/db 'insert into t values (3)'"));
+    project.run("test -s local.db-wal && bramble volume cp app:db local.db");
+    assert_eq!(rows("local.db"), "2\n3");
+}
+
+#[tier::core]
 fn a_container_that_was_stopped_for_a_change_starts_after_a_power_cut() {
     let project = &Project::new(1);
     // The container ignores the stop signal, so the copy waits until the power is cut.

@@ -6,6 +6,15 @@ use serde::{Deserialize, Serialize};
 pub const EDIT_BYTES: u64 = 1 << 20;
 /// The response header with the version of a file that was read for editing.
 pub const VERSION_HEADER: &str = "bramble-file-version";
+/// The response header that marks the archive of an SQLite database. It lists the suffixes of the
+/// journals in the archive, separated by commas, and is empty if there are none.
+pub const JOURNALS_HEADER: &str = "bramble-journals";
+/// SQLite applies the files with these suffixes to whatever database has their name.
+pub const JOURNALS: [&str; 2] = ["-wal", "-journal"];
+/// The journals, and the index that SQLite can rebuild from them.
+pub const COMPANIONS: [&str; 3] = ["-wal", "-journal", "-shm"];
+/// The first bytes of an SQLite database.
+pub const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 /// The default number of entries in a page.
 pub const PAGE_ENTRIES: usize = 200;
 /// The largest number of entries in a page.

@@ -14,6 +14,7 @@ use axum::{
     routing::{delete, get, post, put},
 };
 use bramble_api_types::{
+    files::JOURNALS_HEADER,
     initial_data::SuppliedData,
     submitted::Submitted,
     volume::{NewVolume, Volume, VolumeList, VolumesPruned},
@@ -210,10 +211,15 @@ async fn copy_out(
     let compression = compression.parse::<Compression>();
     let compression = compression.map_err(|error| ControlError::BadRequest(error.to_string()))?;
     let owned = |key| parameters.get(key).map(str::to_owned);
+    let mut journals = None;
     let (content_type, chunks) = match owned("path") {
         Some(path) => {
             let file = VolumeFile { volume: name, path };
-            (TAR, file.copy_out(&control, owned("name"), compression).await?)
+            let adds_journals = parameters.flag("journals");
+            let archive =
+                file.copy_out(&control, owned("name"), adds_journals, compression).await?;
+            journals = archive.journals.map(|suffixes| [(JOURNALS_HEADER, suffixes.join(","))]);
+            (TAR, archive.chunks)
         }
         None => {
             let files_only = parameters.flag("files");
@@ -221,7 +227,8 @@ async fn copy_out(
             (if capture.kind == BackupKind::Dump { DUMP } else { TAR }, streamed(capture.data))
         }
     };
-    Ok(([(header::CONTENT_TYPE, content_type)], Body::from_stream(chunks)).into_response())
+    Ok(([(header::CONTENT_TYPE, content_type)], journals, Body::from_stream(chunks))
+        .into_response())
 }
 
 /// `POST /bramble/volumes/{id}/use[?replaces=ID]`

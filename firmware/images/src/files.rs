@@ -178,6 +178,23 @@ impl Files {
         pack::pack(&found, self, archive)
     }
 
+    /// [`Self::pack_as`] for a file, followed by the files whose names add a suffix to its own.
+    pub fn pack_with_suffixes(
+        &self,
+        path: &str,
+        name: &str,
+        suffixes: &[&str],
+        archive: impl Write,
+    ) -> Result<(), FilesError> {
+        let mut packer = pack::Packer::new(self, archive);
+        for suffix in std::iter::once(&"").chain(suffixes) {
+            let name = format!("{}{suffix}", name.trim_end_matches('/')).into_bytes();
+            let found = ResolvedPath { name, ..self.find(&format!("{path}{suffix}"))? };
+            walk::walk(&found, self, &mut |visit| packer.write(visit))?;
+        }
+        packer.finish()
+    }
+
     /// Archives all files with names relative to the root. Blocks.
     pub fn pack_all(&self, archive: impl Write) -> Result<(), FilesError> {
         let found = ResolvedPath { name: Vec::new(), ..self.find("/")? };

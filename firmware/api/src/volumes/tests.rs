@@ -120,3 +120,34 @@ async fn a_volume_archive_is_restored_on_another_node() {
         (404, "no such file in volume db: /none")
     );
 }
+
+#[tokio::test]
+async fn a_copied_database_replaces_another_together_with_its_journal() {
+    use std::{
+        fs,
+        os::unix::fs::{PermissionsExt, symlink},
+        path::Path,
+    };
+
+    let world = World::new(1);
+    let node = world.node(1);
+    let created = node.post("/volumes/create", &json!({"Name": "db"})).await.json();
+    let live = Path::new(created["Mountpoint"].as_str().expect("a path"));
+    for name in ["source", "other", "target"] {
+        fs::write(live.join(name), format!("SQLite format 3\0{name}")).unwrap();
+        fs::write(live.join(format!("{name}-wal")), name).unwrap();
+    }
+    fs::set_permissions(live.join("other"), fs::Permissions::from_mode(0o660)).unwrap();
+    symlink("target", live.join("link")).unwrap();
+    let route = "/bramble/volumes/db/archive";
+    for name in ["new", "other", "link"] {
+        let archive = node.get(&format!("{route}?path=/source&name={name}&journals=1")).await;
+        assert_eq!(archive.headers["bramble-journals"], "-wal");
+        assert_eq!(node.send("PUT", &format!("{route}?path=/"), archive.body).await.status, 204);
+    }
+    for name in ["new", "other", "target"] {
+        assert_eq!(fs::read_to_string(live.join(name)).unwrap(), "SQLite format 3\0source");
+        assert_eq!(fs::read_to_string(live.join(format!("{name}-wal"))).unwrap(), "source");
+    }
+    assert_eq!(live.join("other-wal").metadata().unwrap().permissions().mode() & 0o777, 0o660);
+}

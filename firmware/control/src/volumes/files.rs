@@ -1,6 +1,7 @@
 //! Reads and changes the files in the local node's volumes.
 
 use std::{
+    fmt,
     io::{ErrorKind, Read},
     sync::Arc,
 };
@@ -30,6 +31,20 @@ pub struct VolumeFile {
     pub path: String,
 }
 
+/// The archive of a path in a volume.
+pub struct FileArchive {
+    /// Its bytes.
+    pub chunks: Chunks,
+    /// For a database: the suffixes of the journals in it.
+    pub journals: Option<Vec<&'static str>>,
+}
+
+impl fmt::Debug for FileArchive {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("FileArchive").finish_non_exhaustive()
+    }
+}
+
 impl VolumeFile {
     /// Runs an operation on its own thread. `verb` names it in errors.
     pub async fn run<T: Send + 'static>(
@@ -55,20 +70,27 @@ impl VolumeFile {
         })
     }
 
-    /// Archives it, optionally under a new name. Containers are not paused.
+    /// Archives it, optionally under a new name. Containers are paused only to add journals.
     pub async fn copy_out(
         &self,
         control: &Arc<Control>,
         new_name: Option<String>,
+        adds_journals: bool,
         compression: Compression,
-    ) -> Result<Chunks, ControlError> {
+    ) -> Result<FileArchive, ControlError> {
         let path = self.path.clone();
-        let archive = self.run(control, "read", |files, _| files.archive(path, new_name)).await?;
-        Ok(written(move |output| {
+        let opened = self.run(control, "read", move |files, _| match adds_journals {
+            true => files.archive_with_journals(path, new_name),
+            false => files.archive(path, new_name),
+        });
+        let archive = opened.await?;
+        let journals = archive.journals.clone();
+        let chunks = written(move |output| {
             let mut output = Compressor::new(output, compression);
             archive.write(&mut output)?;
             output.finish().map(drop).map_err(FileError::Io)
-        }))
+        });
+        Ok(FileArchive { chunks, journals })
     }
 
     /// Merges an archive into it. A missing volume is created.

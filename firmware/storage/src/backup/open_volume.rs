@@ -15,11 +15,11 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    context::{Backups, on_thread},
+    context::{Backups, on_thread, spawn_thread},
     error::{BackupError, Result, cannot},
     restore::Growth,
     source::Source,
-    spool::has_space,
+    spool::{SpoolReader, has_space, spool, unnamed_file},
     trash::OpenItem,
 };
 use crate::{
@@ -159,6 +159,33 @@ impl OpenVolume {
 
     pub(crate) fn pause_users(&self, lock: &mut LockedVolume) -> Result<()> {
         self.runtime.block_on(lock.pause_users()).map_err(cannot("pause the volume's containers"))
+    }
+
+    /// Keeps the files from changing until the result is dropped. Those in the trash never change.
+    pub(crate) fn pause(&self) -> Result<Option<LockedVolume>> {
+        if self.source.name.starts_with(VOLUME_PREFIX) {
+            return Ok(None);
+        }
+        let mut lock = self.runtime.block_on(self.backups.hold(&self.source))?;
+        self.pause_users(&mut lock)?;
+        Ok(Some(lock))
+    }
+
+    /// Runs `write` on its own thread, and then releases `lock`. A slow reader does not delay that,
+    /// provided that the node has space to stage the output.
+    pub(crate) fn spool(
+        &self,
+        lock: Option<LockedVolume>,
+        write: impl FnOnce(&mut dyn Write) -> std::result::Result<(), String> + Send + 'static,
+    ) -> Result<SpoolReader> {
+        let (mut writer, reader) = spool(unnamed_file(&self.backups.scratch()).ok());
+        spawn_thread(move || {
+            let written = write(&mut writer);
+            drop(lock);
+            // The reader reports a failure.
+            let _ = writer.close(written);
+        })?;
+        Ok(reader)
     }
 
     /// Wraps data that is written to `directory`. Reads wait for a replicated volume to grow, and

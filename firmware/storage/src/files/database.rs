@@ -8,16 +8,12 @@ use std::{
     path::Path,
 };
 
+use bramble_api_types::files::{COMPANIONS, JOURNALS, SQLITE_HEADER};
+
 use super::{
     path::VolumePath,
     root::{EntryRef, Root, identity},
 };
-
-/// SQLite applies these files to whatever database has their name.
-pub(super) const JOURNALS: [&str; 2] = ["-wal", "-journal"];
-/// The journals, and the index that SQLite can rebuild from them.
-const COMPANIONS: [&str; 3] = ["-wal", "-journal", "-shm"];
-const SQLITE_HEADER: &[u8; 16] = b"SQLite format 3\0";
 
 pub(super) fn suffixed(name: &OsStr, suffix: &str) -> OsString {
     let mut name = name.to_owned();

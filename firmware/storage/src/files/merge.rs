@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_api_types::files::{Existing, RestoredFiles};
+use bramble_api_types::files::{Existing, JOURNALS, RestoredFiles};
 use rustix::{
     fs::{FallocateFlags, RenameFlags, fallocate, renameat, renameat_with},
     io::Errno,
@@ -17,7 +17,7 @@ use rustix::{
 
 use super::{
     access::{Owner, Owners, if_supported},
-    database::{JOURNALS, companions, has_journal, is_database, suffixed},
+    database::{companions, has_journal, is_database, suffixed},
     displaced::Displaced,
     error::{FileError, Result},
     path::{DEPTH_MAX, VolumePath, is_reserved},
@@ -209,10 +209,17 @@ impl<'a> Merge<'a> {
                 .push(format!("a file replaced the symbolic link /{}", path.display()));
         }
         let are_files = staged.is_file() && current.is_file();
+        let is_unit = self.databases.iter().any(|database| database == path);
+        let suffixes = if is_unit { companions(new) } else { Vec::new() };
         if are_files && self.owners != Owners::Archive {
             keep_access(&old.file()?, &new.file()?)?;
+            // The application cannot open a database whose journal it may not write.
+            for suffix in suffixes {
+                keep_access(&old.file()?, &EntryRef(new.0, &suffixed(new.1, suffix)).file()?)?;
+            }
         }
-        self.displace(old, path, is_same((new, &staged), (old, &current))?)?;
+        let gains_journal = is_unit && has_journal(new);
+        self.displace(old, path, !gains_journal && is_same((new, &staged), (old, &current))?)?;
         if are_files && self.mounted.contains(&identity(&current)) {
             if !replace_keeping_inode(new, old)? {
                 let path = path.display();

@@ -41,6 +41,8 @@ pub enum SavedFiles {
 pub struct Download {
     /// Its size, if that is known.
     pub length: Option<u64>,
+    /// For the archive of a database: the suffixes of the journals in it.
+    pub journals: Option<Vec<&'static str>>,
     writer: Box<Writer>,
 }
 
@@ -147,7 +149,7 @@ impl Download {
         length: Option<u64>,
         writer: impl FnOnce(&mut dyn Write) -> Result<()> + Send + 'static,
     ) -> Self {
-        Self { length, writer: Box::new(writer) }
+        Self { length, journals: None, writer: Box::new(writer) }
     }
 
     /// A regular file, or an archive of a directory under `name`.

@@ -1,5 +1,7 @@
 //! The operations on the files of one volume on this node.
 
+mod archives;
+
 use std::{
     collections::BTreeSet,
     fs::{self, File},
@@ -8,19 +10,18 @@ use std::{
 };
 
 use bramble_api_types::{
-    files::{Existing, FilePage, PageRequest, RestoredFiles, SavedFile},
+    files::{Existing, FilePage, JOURNALS, PageRequest, RestoredFiles, SavedFile},
     trash::TrashCause,
 };
 use bramble_containers::LockedVolume;
 use bramble_durable::if_exists;
-use bramble_images::{FileInfo, Files, UnpackOptions, decompressed};
+use bramble_images::{FileInfo, Files};
 use rustix::{fs::syncfs, io::Errno};
 
 use super::{
-    access::{Owner, Owners, create_directories, inherit},
+    access::{Owner, create_directories, inherit},
     database::{
-        JOURNALS, companions, has_journal, holds_open_database, is_database, is_part_of_database,
-        suffixed,
+        companions, has_journal, holds_open_database, is_database, is_part_of_database, suffixed,
     },
     displaced::Displaced,
     error::{FileError, NOT_A_FILE, Result},
@@ -97,16 +98,6 @@ impl VolumeFiles {
         Ok(info)
     }
 
-    /// Archives a path in the notation of `docker cp`, optionally under a new name.
-    pub fn archive(self, path: String, name: Option<String>) -> Result<Download> {
-        self.stat_path(&path)?;
-        let files = Files::of_volume(&path_of(&self.root.directory))?;
-        Ok(self.serve(Download::new(None, move |output| match name {
-            Some(name) => Ok(files.pack_as(&path, &name, output)?),
-            None => Ok(files.pack(&path, output)?),
-        })))
-    }
-
     /// Creates or replaces a file, completely or not at all.
     pub fn save(
         &self,
@@ -131,43 +122,6 @@ impl VolumeFiles {
         let merge = self.merge(TrashCause::Overwrite, path);
         let outcome = self.commit(staging.item(), path, merge, || self.check(path, condition))?;
         Ok(SavedFile { version, warnings: outcome.warnings, trash: outcome.trash })
-    }
-
-    /// Merges a complete tar archive into a directory.
-    pub fn extract(
-        &self,
-        path: &VolumePath,
-        archive: impl Read,
-        owners: Owners,
-    ) -> Result<SavedFile> {
-        let path = &self.root.resolve(path)?;
-        let staging = self.stage(path)?;
-        fs::create_dir(staging.item().path())?;
-        let archive = self.volume.pace(decompressed(archive)?, &staging.directory);
-        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
-        let mut warnings =
-            Files::of_volume(&staging.path())?.unpack_with_warnings(ITEM, archive, options)?;
-        syncfs(&staging.directory)?;
-        let top = staging.item().directory()?;
-        let names =
-            Vec::from_iter(fs::read_dir(path_of(&top))?.take(2).flatten().map(|it| it.file_name()));
-        let is_link = |name| {
-            self.root.directory(path).is_ok_and(|it| EntryRef(&it, name).path().is_symlink())
-        };
-        let (item, path) = match (&self.root.only, &names[..]) {
-            (Some(_), [only]) => (EntryRef(&top, only), path.clone()),
-            // Among several files, two could be written to the same target.
-            (None, [only]) if EntryRef(&top, only).file().is_ok() && is_link(only.as_os_str()) => {
-                (EntryRef(&top, only), self.root.resolve(&VolumePath(path.0.join(only)))?)
-            }
-            _ => (staging.item(), path.clone()),
-        };
-        let merge = Merge { owners, ..self.merge(TrashCause::Overwrite, &path) };
-        let outcome = self.commit(item, &path, merge, || Ok(()))?;
-        warnings.extend(outcome.warnings);
-        // The owners of new files were set after the first flush.
-        syncfs(&staging.directory)?;
-        Ok(SavedFile { warnings, trash: outcome.trash, ..SavedFile::default() })
     }
 
     /// Copies a file or directory of a backup to the path `to`.

@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
 
 use super::{
-    copy::{print_warnings, warn_of_journal},
+    copy::{download_path, print_warnings},
     lookup::{self, VolumeRef},
 };
 use crate::{
@@ -56,7 +56,8 @@ impl CloneVolume {
             self.copy_to_path(client, &source, &destination, path).await?
         } else {
             ensure!(source != destination, "cannot replace volume {name} with its own files");
-            let archive = download(client, &source, self.contents(&source)).await?;
+            let archive =
+                body_of(client.open(&source.path("/archive"), &self.contents(&source)).await?);
             let query = destination.query().with_flag("stop", self.overwrite);
             client.send(Method::POST, &destination.path("/restore"), &query, archive).await?
         };
@@ -96,17 +97,15 @@ impl CloneVolume {
                 destination.volume
             );
         }
-        warn_of_journal(client, source, &format!("/{from}")).await;
-        let request = source.query().with("path", format!("/{from}")).with("name", path);
-        let archive = download(client, source, request).await?;
+        let archive =
+            body_of(download_path(client, source, &format!("/{from}"), Some(path)).await?);
         let query = destination.query().with("path", "/");
         client.send(Method::PUT, &destination.path("/archive"), &query, archive).await
     }
 }
 
-async fn download(client: &Client, source: &VolumeRef, query: Query) -> Result<Body> {
-    let response = client.open(&source.path("/archive"), &query).await?;
-    Ok(response.into_body().map_err(std::io::Error::other).boxed())
+fn body_of(response: Response<Incoming>) -> Body {
+    response.into_body().map_err(std::io::Error::other).boxed()
 }
 
 async fn is_directory(client: &Client, volume_ref: &VolumeRef, path: &str) -> Result<bool> {

@@ -1,5 +1,6 @@
 //! `bramble volume cp`: `docker cp` for volumes.
 
+mod journals;
 mod local;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
@@ -7,7 +8,10 @@ mod portable;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::{files::SavedFile, volume::FileInVolume};
+use bramble_api_types::{
+    files::{JOURNALS_HEADER, SavedFile},
+    volume::FileInVolume,
+};
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
@@ -103,9 +107,17 @@ impl Copy {
                 check_output(&file)?;
                 save(download(client, &source, None).await?, &file).await
             }
-            (Endpoint::Volume { .. }, Endpoint::Local(path)) => {
+            (Endpoint::Volume { path: from, .. }, Endpoint::Local(path)) => {
                 let (directory, name) = local::target(&path, source.is_content())?;
-                local::unpack(download(client, &source, name.as_deref()).await?, &directory).await
+                let response = download(client, &source, name.as_deref()).await?;
+                let copied = response.headers().get(JOURNALS_HEADER).cloned();
+                local::unpack(response, &directory).await?;
+                if let Some(copied) = copied
+                    && let Some(name) = name.as_deref().or_else(|| from.rsplit('/').next())
+                {
+                    journals::remove_stale(&directory.join(name), copied.to_str()?)?;
+                }
+                Ok(())
             }
             (_, Endpoint::Volume { node, volume, path }) => {
                 let volume_ref = VolumeRef::find_or_new(client, &volume, node.as_deref()).await?;
@@ -144,8 +156,25 @@ pub(super) async fn print_warnings(response: Response<Incoming>) -> Result<()> {
     Ok(())
 }
 
+/// Requests the archive of one file or directory. An SQLite database comes with its journals, unless
+/// its node runs an earlier release.
+pub(super) async fn download_path(
+    client: &Client,
+    source: &VolumeRef,
+    path: &str,
+    name: Option<&str>,
+) -> Result<Response<Incoming>> {
+    let query = source.query().with("path", path).with_flag("journals", true);
+    let response =
+        client.open(&source.path("/archive"), &query.with_optional("name", name)).await?;
+    if !response.headers().contains_key(JOURNALS_HEADER) {
+        warn_of_journal(client, source, path).await;
+    }
+    Ok(response)
+}
+
 /// Warns if a path is an SQLite database with changes that a copy of that file alone lacks.
-pub(super) async fn warn_of_journal(client: &Client, source: &VolumeRef, path: &str) {
+async fn warn_of_journal(client: &Client, source: &VolumeRef, path: &str) {
     let query = source.query().with("path", format!("{path}-wal"));
     let journal = client.get::<FileInVolume>(&source.path("/file"), &query).await;
     if journal.is_ok_and(|journal| !journal.is_directory && journal.size > 0) {
@@ -177,12 +206,9 @@ async fn download(
     };
     let volume_ref = VolumeRef::find(client, volume, node.as_deref()).await?;
     if path != CONTENT {
-        warn_of_journal(client, &volume_ref, path).await;
+        return download_path(client, &volume_ref, path, name).await;
     }
-    let query = match path == CONTENT {
-        true => volume_ref.query().with_flag("files", true),
-        false => volume_ref.query().with("path", path),
-    };
+    let query = volume_ref.query().with_flag("files", true);
     client.open(&volume_ref.path("/archive"), &query.with_optional("name", name)).await
 }
 

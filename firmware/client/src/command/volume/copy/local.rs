@@ -76,9 +76,14 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
     let files = Files::of_volume(directory)?;
     let (reader, writer) = tokio::io::duplex(CHUNK_BYTES);
     let name = name.map(str::to_owned);
+    let suffixes = super::journals::find(path);
     bramble_threads::spawn_blocking(move || {
         let writer = SyncIoBridge::new(writer);
         let packed = match name {
+            name if !suffixes.is_empty() => {
+                let name = name.as_deref().unwrap_or_else(|| inner.trim_start_matches('/'));
+                files.pack_with_suffixes(&inner, name, &suffixes, writer)
+            }
             Some(name) => files.pack_as(&inner, &name, writer),
             None => files.pack(&inner, writer),
         };

@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tar::{Archive, Builder, EntryType};
 
+use super::journals::{self, suffixed};
 use crate::{api::Body, command::archive};
 
 /// Streams a file or directory under `name`. Without a name, streams a directory's contents.
@@ -21,7 +22,10 @@ pub(super) fn pack(path: &Path, name: Option<&Path>) -> Result<Body> {
 }
 
 fn append_all(builder: &mut Builder<impl Write>, path: PathBuf, name: PathBuf) -> Result<()> {
-    let mut pending = vec![(path, name)];
+    let suffixes = journals::find(&path).into_iter();
+    let mut pending =
+        Vec::from_iter(suffixes.map(|suffix| (suffixed(&path, suffix), suffixed(&name, suffix))));
+    pending.push((path, name));
     while let Some((path, name)) = pending.pop() {
         let failed = || format!("cannot read {}", path.display());
         let is_content = name.as_os_str().is_empty();
