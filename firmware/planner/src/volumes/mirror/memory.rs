@@ -61,6 +61,8 @@ pub struct Memory {
     pub(super) followed_claim: Option<u64>,
     /// The latest claim that the other node is certain to see before the copies connect.
     pub(super) announced_claim: u64,
+    /// Whether the volume has not been recorded as mounted here since another node was its primary.
+    is_successor: bool,
     attempts: u32,
     failures: u32,
 }
@@ -115,8 +117,12 @@ impl Memory {
             self.has_released = false;
         }
         // A takeover needs no announcement: the old primary follows only once it has seen the claim.
-        if node != primary && !record.needs_consent {
-            self.announced_claim = record.epoch.saturating_add(1);
+        if node != primary || record.needs_consent {
+            self.is_successor = !record.needs_consent;
+        } else if self.is_successor {
+            // It also waits for `Mounted`, so the claim may be repeated until then.
+            self.announced_claim = record.claimed;
+            self.is_successor = !record.is_mounted;
         }
     }
 

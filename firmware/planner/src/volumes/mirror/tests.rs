@@ -383,3 +383,29 @@ fn a_takeover_or_a_verified_claim_connects_without_an_announcement() {
     node.record().is_mounted = true;
     node.takes(&LEAD, true);
 }
+
+#[test]
+fn a_repeated_claim_is_announced_only_after_the_takeover_has_ended() {
+    let claim = Step::Propose(Proposal::Claim(copy(PRIMARY)));
+    let mut node = Node::rebooted(PRIMARY).after_claim(Some(5));
+    node.volume.node = NodeId::from_random(SECONDARY);
+    node.record().nominee = Some(node.id);
+    // The claim commits, but its response is lost.
+    node.takes(&claim, false);
+    node.volume.node = node.id;
+    node.record().nominee = None;
+    node.record().is_mounted = false;
+    node.record().claimed = 11;
+    node.record().epoch = 11;
+    node.takes(&claim, true);
+
+    let mut node = node.before_mounted();
+    node.record().is_mounted = true;
+    node.record().claimed = 12;
+    node.record().epoch = 13;
+    node.takes(&LEAD, true);
+
+    node.record().claimed = 14;
+    node.record().epoch = 15;
+    assert!(matches!(node.step(), Some(Step::Propose(Proposal::Fail { .. }))));
+}
