@@ -46,7 +46,7 @@ pub struct Memory {
     pub(super) last_resize: Option<(u64, Duration)>,
     /// When the next growth may be requested.
     pub(super) grow_at: Duration,
-    /// Whether the image was attached since a verification was last prepared.
+    /// Whether the image may have been attached since a verification was last prepared.
     pub(super) is_unverified: bool,
     /// The verification request for which the cache was dropped.
     pub(super) uncached: Option<u64>,
@@ -63,6 +63,8 @@ pub struct Memory {
     pub(super) announced_claim: u64,
     /// Whether the volume has not been recorded as mounted here since another node was its primary.
     is_successor: bool,
+    /// Whether this daemon has observed the copy before.
+    has_observed: bool,
     attempts: u32,
     failures: u32,
 }
@@ -98,6 +100,9 @@ impl Memory {
 
     pub(super) fn observe(&mut self, observed: &Observed) {
         let link = observed.device.unwrap_or_default().link;
+        // The previous daemon may have attached the image and stopped before it could record that.
+        self.is_unverified |= !self.has_observed && link != Link::InSync;
+        self.has_observed = true;
         if matches!(link, Link::Resyncing | Link::InSync) {
             (self.connects, self.unconnected_since) = (0, None);
         }

@@ -255,7 +255,9 @@ impl Node {
 fn only_an_unverified_or_forced_primary_distrusts_its_claim() {
     let distrust = Step::Propose(Proposal::Distrust);
     let mounted = Step::Propose(Proposal::Mounted(copy(PRIMARY)));
-    let mut verified = Node::new(PRIMARY).after_claim(None).before_mounted();
+    let mut verified = Node::new(PRIMARY);
+    assert_eq!(verified.step(), None);
+    let mut verified = verified.after_claim(None).before_mounted();
     verified.takes(&mounted, false);
     verified.record().forced = Some(verified.id);
     verified.takes(&distrust, true);
@@ -408,4 +410,11 @@ fn a_repeated_claim_is_announced_only_after_the_takeover_has_ended() {
     node.record().claimed = 14;
     node.record().epoch = 15;
     assert!(matches!(node.step(), Some(Step::Propose(Proposal::Fail { .. }))));
+}
+
+#[test]
+fn a_copy_stays_unverified_if_the_daemon_restarts_after_attaching_it() {
+    let mut node = Node::rebooted(PRIMARY).after_claim(None).before_mounted();
+    node.memory = Memory::default();
+    node.takes(&Step::Propose(Proposal::Distrust), true);
 }
