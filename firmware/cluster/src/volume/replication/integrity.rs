@@ -44,7 +44,8 @@ impl Mismatch {
         };
         format!(
             "its copies differ in {} KiB{files}, so one disk is damaged: check the data, then \
-             choose the good copy with `bramble volume repair {volume} --keep NODE`",
+             choose the good copy with `bramble volume repair {volume} --keep NODE`, which \
+             discards the other copy permanently",
             self.bytes >> 10
         )
     }
