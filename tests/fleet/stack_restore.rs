@@ -198,6 +198,36 @@ volumes: {data: {}}",
         assert_eq!(read(&site, "shop"), SAVED);
     }
 
+    #[tier::deep]
+    fn a_new_directory_neither_expires_nor_hides_the_offsite_backup_of_a_lost_one() {
+        let disk = tempfile::tempdir().unwrap();
+        let site = Site::new(1, disk.path());
+        let project = &site.project;
+        deploy(&site, 1);
+        let earlier = project.run(&format!(
+            "bramble offsite enable {REPOSITORY} --key-file disk/key --schedule @yearly \
+             --keep 2 --keep-weekly 0"
+        ));
+        remove(&site);
+        project.run("mv ../1/data/paths/srv/bramble-shop lost");
+        project.run(super::DEPLOY);
+        write(&site, "shop", "new");
+        project.run("bramble offsite run");
+        let restore = "bramble stack restore shop --offsite --overwrite";
+        project.refused(restore, &format!("the earlier data with --backup {earlier}"));
+
+        project.run("bramble offsite run");
+        let warning = format!("the last backup of its earlier data is {earlier}");
+        for line in [restore, "bramble offsite restore --volume /srv/bramble-shop --overwrite"] {
+            let output = project.run(&format!("{line} 2>&1"));
+            assert!(output.contains(&warning), "{output}");
+        }
+        project.run(&format!("{restore} --backup {earlier}"));
+        // The restored directory is new too, but its first backup needs no choice.
+        project.run(&format!("bramble offsite run && {restore}"));
+        assert_eq!(read(&site, "shop"), SAVED);
+    }
+
     #[tier::wide]
     fn a_stack_returns_after_the_loss_of_its_node_and_of_the_cluster() {
         let disk = tempfile::tempdir().unwrap();

@@ -198,7 +198,7 @@ impl Job {
                 let setup = reading_setup(control, repository).await?;
                 RestoreInput::Offsite(
                     Box::new(setup),
-                    SavedVolume { id, name: part.name.clone(), snapshot, form },
+                    SavedVolume { id, name: part.name.clone(), snapshot, form, series: None },
                 )
             }
         };

@@ -22,6 +22,10 @@ pub(super) fn part_for(
         }
         (part.node, part.labels) = (volume.node, volume.copy.labels.clone());
         Lineage::extend(&mut part.labels, part.replaces, part.source.backup_name().as_ref());
+        // An off-site backup has no file name, and a new directory without a lineage seems empty.
+        if volume.copy.is_path() && matches!(part.source, RestoreSource::Offsite { .. }) {
+            Lineage::extend(&mut part.labels, Some(volume.copy.id), None);
+        }
     }
     part
 }

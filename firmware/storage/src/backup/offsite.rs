@@ -41,9 +41,18 @@ pub struct SavedVolume {
     pub snapshot: String,
     /// The form of that data.
     pub form: Form,
+    /// Tells a directory from earlier ones at its path, which had the same ID. Earlier releases
+    /// omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub series: Option<String>,
 }
 
 impl SavedVolume {
+    /// Identifies its data across backups: its series, or else its ID.
+    pub fn identity(&self) -> VolumeId {
+        self.series.as_ref().and_then(|series| series.parse().ok()).unwrap_or(self.id)
+    }
+
     /// The IDs of the snapshots that it needs.
     pub fn snapshots(&self) -> impl Iterator<Item = &str> {
         self.snapshot.split('+')

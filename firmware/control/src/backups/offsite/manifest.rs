@@ -85,8 +85,8 @@ impl Manifest {
         if self.volumes.iter().any(|volume| volume.snapshots().count() > 1) { 2 } else { 1 }
     }
 
-    pub(super) fn volume_ids(&self) -> BTreeSet<String> {
-        self.volumes.iter().map(|volume| volume.id.to_string()).collect()
+    pub(super) fn identities(&self) -> BTreeSet<String> {
+        self.volumes.iter().map(|volume| volume.identity().to_string()).collect()
     }
 
     pub(super) fn snapshots(&self) -> BTreeSet<String> {

@@ -167,7 +167,10 @@ impl<'a> Reader<'a> {
             names.extend(requested.iter().map(|volume| volume.name.clone()));
             let Self { restic, all, backup, manifest, .. } = &self;
             let default = DefaultBackup { restic, all, backup, manifest };
-            Box::pin(default.require_suitable(&state, &names)).await?;
+            let warnings = Box::pin(default.require_suitable(&state, &names)).await?;
+            for warning in warnings {
+                self.events.progress(format!("warning: {warning}")).await;
+            }
         }
         // Earlier releases saved a dump in place of volumes that its service only read.
         requested.retain(|volume| {

@@ -93,7 +93,7 @@ pub(super) async fn back_up(
         sequence: older.first().map_or(0, |it| it.sequence).saturating_add(1),
         created_at,
         volumes: manifest.volumes.len() as u64,
-        holds: manifest.volume_ids(),
+        holds: manifest.identities(),
         uses: manifest.snapshots(),
         ..Backup::default()
     };
@@ -123,7 +123,7 @@ async fn delete_expired(
             && let Ok(manifest) = Manifest::read(restic, &backup.id).await
             && let Some(snapshot) = before.iter_mut().find(|snapshot| snapshot.id == backup.id)
         {
-            backup.holds = manifest.volume_ids();
+            backup.holds = manifest.identities();
             snapshot.tags = backup.tags();
         }
     }

@@ -30,6 +30,8 @@ pub(crate) struct OffsiteStack {
     stack: String,
     restic: Restic,
     manifest: Manifest,
+    /// The other backups that the administrator may have meant.
+    warnings: Vec<String>,
 }
 
 impl OffsiteStack {
@@ -50,14 +52,16 @@ impl OffsiteStack {
         for backup in own {
             let (manifest, state) = read(&restic, backup).await?;
             if state.services_of(stack).next().is_some() {
-                if id.is_empty() {
+                let warnings = if id.is_empty() {
                     let names = Vec::from_iter(
                         volumes_of(&state, stack).iter().map(|volume| volume.copy.name.clone()),
                     );
                     let default =
                         DefaultBackup { restic: &restic, all: &all, backup, manifest: &manifest };
-                    Box::pin(default.require_suitable(&control.cluster.state(), &names)).await?;
-                }
+                    Box::pin(default.require_suitable(&control.cluster.state(), &names)).await?
+                } else {
+                    Vec::new()
+                };
                 let origin =
                     format!("off-site backup {:.8} of {}", backup.id, rfc3339(backup.created_at));
                 let stack = stack.to_owned();
@@ -69,6 +73,7 @@ impl OffsiteStack {
                     stack,
                     restic,
                     manifest,
+                    warnings,
                 });
             }
         }
@@ -79,7 +84,8 @@ impl OffsiteStack {
 
     /// The stack's volumes, and the backup's warnings about them. Fails if one could not be saved.
     pub(crate) fn volumes(&self) -> Result<(Vec<VolumeToRestore>, Vec<String>), ControlError> {
-        let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
+        let mut volumes = Vec::new();
+        let mut warnings = self.warnings.clone();
         for volume in volumes_of(&self.state, &self.stack) {
             let name = &volume.copy.name;
             let warning = self.manifest.warning_about(volume);

@@ -35,7 +35,7 @@ pub struct Backup {
     pub created_at: Timestamp,
     /// The number of volumes.
     pub volumes: u64,
-    /// Their IDs. Earlier releases recorded them only in the manifest.
+    /// Their IDs or, for bind mounts, their series. Earlier releases have IDs only in the manifest.
     pub holds: BTreeSet<String>,
     /// The IDs of its snapshots. Older releases of restic abbreviate them.
     pub uses: BTreeSet<String>,

@@ -111,7 +111,7 @@ impl Backups {
                 saved.added_bytes += summary.data_added;
             }
             let form = if root.is_dir() { Form::Directory } else { Form::File };
-            saved.volumes.push(SavedVolume { id: source.id, name: source.name, snapshot, form });
+            saved.volumes.push(manifest_entry(&source, snapshot, form));
         }
         Ok(saved)
     }
@@ -141,13 +141,17 @@ impl SavedGroup {
         sources: impl Iterator<Item = (&'a Source, Form)>,
     ) {
         self.added_bytes += summary.data_added;
-        self.volumes.extend(sources.map(|(source, form)| SavedVolume {
-            id: source.id,
-            name: source.name.clone(),
-            snapshot: summary.snapshot_id.clone(),
-            form,
-        }));
+        self.volumes.extend(
+            sources.map(|(source, form)| manifest_entry(source, summary.snapshot_id.clone(), form)),
+        );
     }
+}
+
+/// A single file gets no series: editors replace it, and each edit would keep a whole backup.
+fn manifest_entry(source: &Source, snapshot: String, form: Form) -> SavedVolume {
+    let has_series = source.series != source.id && form != Form::File;
+    let series = has_series.then(|| source.series.to_string());
+    SavedVolume { id: source.id, name: source.name.clone(), snapshot, form, series }
 }
 
 async fn while_paused<G, T>(
