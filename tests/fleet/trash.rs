@@ -187,6 +187,26 @@ fn a_database_is_deleted_renamed_and_restored_with_its_journal() {
 }
 
 #[tier::core]
+fn only_a_file_that_is_updated_in_place_restarts_its_application() {
+    let project = &Project::new(1);
+    project.run(
+        "echo new > new && docker run -d --name app --stop-timeout 0 -v app:/app busybox sh -c \
+         'cd /app; mkdir -p s; touch conf; echo start >>starts; exec sleep 1d 3<conf 4>>log <>s/db'",
+    );
+    let starts_after = |command: &str| {
+        project.run(command);
+        project
+            .await_output("docker exec app sh -c 'echo $(readlink /proc/1/fd/0).'", "/app/s/db.");
+        project.run("docker exec app cat /app/starts").lines().count()
+    };
+    assert_eq!(starts_after("true"), 1);
+    assert_eq!(starts_after(&format!("bramble volume cp new app:conf && {FILES} rm app:log")), 1);
+    assert_eq!(starts_after("bramble volume cp new app:s/db"), 2);
+    assert_eq!(project.run("docker exec app cat /proc/1/fd/0"), "new");
+    assert_eq!(starts_after(&format!("{FILES} rm -r app:s")), 3);
+}
+
+#[tier::core]
 fn every_copy_of_a_database_has_the_rows_in_its_journal() {
     let project = &Project::new(1);
     project.run(&format!(

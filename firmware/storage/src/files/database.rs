@@ -2,18 +2,13 @@
 
 use std::{
     ffi::{OsStr, OsString},
-    fs,
     io::Read,
     os::unix::ffi::OsStrExt,
-    path::Path,
 };
 
 use bramble_api_types::files::{COMPANIONS, JOURNALS, SQLITE_HEADER};
 
-use super::{
-    path::VolumePath,
-    root::{EntryRef, Root, identity},
-};
+use super::root::EntryRef;
 
 pub(super) fn suffixed(name: &OsStr, suffix: &str) -> OsString {
     let mut name = name.to_owned();
@@ -51,26 +46,4 @@ pub(super) fn is_part_of_database(entry: EntryRef<'_>) -> bool {
     let mut names =
         COMPANIONS.iter().filter_map(|suffix| entry.1.as_bytes().strip_suffix(suffix.as_bytes()));
     is_database(entry) || names.any(|name| is_database(EntryRef(entry.0, OsStr::from_bytes(name))))
-}
-
-/// Whether a process has a database open below a directory that contains no mount's source. It
-/// searches the open files, because the tree may be huge.
-pub(super) fn holds_open_database(root: &Root, directory: &VolumePath) -> bool {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let tables = processes.filter_map(|process| fs::read_dir(process.path().join("fd")).ok());
-    tables.flatten().flatten().any(|open| is_database_below(root, directory, &open.path()))
-}
-
-fn is_database_below(root: &Root, directory: &VolumePath, descriptor: &Path) -> bool {
-    // This is a path in a container, so only its end matches the path in the volume.
-    let Ok(target) = fs::read_link(descriptor) else { return false };
-    let identify = |path: &Path| path.metadata().ok().as_ref().map(identity);
-    let tops = target.ancestors().skip(1).filter(|top| top.ends_with(directory.name()));
-    tops.filter_map(|top| target.strip_prefix(top).ok()).any(|rest| {
-        let path = VolumePath(directory.0.join(rest));
-        root.parent(&path).is_ok_and(|parent| {
-            let entry = EntryRef(&parent, path.name());
-            is_database(entry) && identify(&entry.path()) == identify(descriptor)
-        })
-    })
 }

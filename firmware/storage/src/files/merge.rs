@@ -20,6 +20,7 @@ use super::{
     database::{companions, has_journal, is_database, suffixed},
     displaced::Displaced,
     error::{FileError, Result},
+    open_files::OpenFiles,
     path::{DEPTH_MAX, VolumePath, is_reserved},
     root::{EntryRef, Identity, Root, identity},
 };
@@ -39,6 +40,10 @@ pub(super) struct Merge<'a> {
     pub(super) mounted: BTreeSet<Identity>,
     /// The SQLite databases that it replaces, as [`Self::check`] has found them.
     pub(super) databases: Vec<PathBuf>,
+    /// Empty unless the merge may replace files of a running container.
+    pub(super) open_files: OpenFiles,
+    /// The first file that it replaces although a process updates it in place.
+    pub(super) busy_file: Option<PathBuf>,
     pub(super) displaced: Displaced<'a>,
     pub(super) outcome: RestoredFiles,
 }
@@ -53,6 +58,8 @@ impl<'a> Merge<'a> {
             owners: Owners::Keep,
             mounted: BTreeSet::new(),
             databases: Vec::new(),
+            open_files: OpenFiles::default(),
+            busy_file: None,
             displaced,
             outcome: RestoredFiles::default(),
         }
@@ -156,6 +163,8 @@ impl<'a> Merge<'a> {
             )));
         } else if self.existing == Existing::Refuse && !is_same((new, &staged), (old, &current))? {
             names.push(format!("/{}", path.display()));
+        } else if self.busy_file.is_none() && self.open_files.is_updated_in_place(&current) {
+            self.busy_file = Some(path.to_owned());
         }
         Ok(())
     }

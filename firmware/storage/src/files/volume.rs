@@ -20,13 +20,13 @@ use rustix::{fs::syncfs, io::Errno};
 
 use super::{
     access::{Owner, create_directories, inherit},
-    database::{
-        companions, has_journal, holds_open_database, is_database, is_part_of_database, suffixed,
-    },
+    database::{companions, has_journal, is_database, is_part_of_database, suffixed},
     displaced::Displaced,
     error::{FileError, NOT_A_FILE, Result},
     merge::{Merge, rename_new},
+    open_files::OpenFiles,
     path::{DEPTH_MAX, VolumePath},
+    rename::{clear_destination, rename_database},
     root::{EntryRef, Identity, Root, identity},
     saved::{CHUNK_BYTES, Download, SavedFiles},
     staging::{ITEM, Staging},
@@ -54,6 +54,14 @@ pub struct VolumeFiles {
     /// Closed first, so that the volume can be unmounted.
     root: Root,
     volume: OpenVolume,
+}
+
+/// How a file loses its name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    /// What a process writes to the open file still reaches the volume.
+    Rename,
+    Deletion,
 }
 
 impl VolumeFiles {
@@ -219,18 +227,14 @@ impl VolumeFiles {
         let is_unit = is_database(old);
         if new.status()?.is_some() {
             return Err(Errno::EXIST.into());
-        } else if is_unit && !companions(new).is_empty() {
-            return Err(FileError::Conflict(
-                "another database left its journal at the new path: choose another name".to_owned(),
-            ));
+        } else if is_unit {
+            clear_destination(old, new)?;
         }
-        self.with_databases_closed(&from, lock, || {
-            rename_new(old, new)?;
-            for suffix in companions(old).into_iter().filter(|_| is_unit) {
-                rename_new(
-                    EntryRef(&source, &suffixed(old.1, suffix)),
-                    EntryRef(&target, &suffixed(new.1, suffix)),
-                )?;
+        self.with_databases_closed(&from, Removal::Rename, lock, || {
+            if is_unit {
+                rename_database(&self.volume, &self.root, old, new)?;
+            } else {
+                rename_new(old, new)?;
             }
             Ok(target.sync_all().and_then(|()| source.sync_all())?)
         })
@@ -253,7 +257,7 @@ impl VolumeFiles {
             parent.sync_all()?;
             return Ok(None);
         }
-        self.with_databases_closed(&path, lock, || {
+        self.with_databases_closed(&path, Removal::Deletion, lock, || {
             let mut displaced =
                 Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
             let is_unit = is_database(entry);
@@ -299,14 +303,25 @@ impl VolumeFiles {
     fn with_databases_closed<T>(
         &self,
         path: &VolumePath,
+        removal: Removal,
         lock: LockedVolume,
         change: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
         let parent = self.root.parent(path)?;
         let entry = EntryRef(&parent, path.name());
-        let must_stop = self.volume.is_in_use(&lock)
-            && (is_part_of_database(entry)
-                || (entry.directory().is_ok() && holds_open_database(&self.root, path)));
+        if !self.volume.is_in_use(&lock) {
+            return change();
+        }
+        let open = OpenFiles::scan();
+        let loses_writes = |file: EntryRef<'_>| {
+            removal == Removal::Deletion
+                && matches!(file.status(), Ok(Some(status)) if open.is_updated_in_place(&status))
+        };
+        let must_stop = if entry.directory().is_ok() {
+            open.has_below(&self.root, path, |file| is_database(file) || loses_writes(file))
+        } else {
+            is_part_of_database(entry) || loses_writes(entry)
+        };
         if must_stop { self.volume.while_stopped(lock, change)? } else { change() }
     }
 
@@ -360,9 +375,14 @@ impl VolumeFiles {
             None => create_directories(&self.root, &path.parent().unwrap_or_default())?,
         };
         let entry = EntryRef(&parent, path.name());
+        let is_in_use = self.volume.is_in_use(&lock);
+        if is_in_use && merge.existing == Existing::Replace && entry.status()?.is_some() {
+            merge.open_files = OpenFiles::scan();
+        }
         merge.check(item, entry, &path.0)?;
         // A program that has a database open would keep writing to the replaced file.
-        let database = merge.databases.first().filter(|_| self.volume.is_in_use(&lock)).cloned();
+        let database =
+            merge.databases.first().or(merge.busy_file.as_ref()).filter(|_| is_in_use).cloned();
         if merge.existing == Existing::Replace && database.is_none() {
             merge.mounted = self.mounts_at(entry, &lock, Path::is_file)?;
         }
@@ -377,8 +397,10 @@ impl VolumeFiles {
         check()?;
         if let Some(database) = database {
             self.volume.while_stopped(lock, || merge.apply(item, entry, &path.0))??;
+            let reason =
+                if merge.databases.is_empty() { "was open for writing" } else { "is a database" };
             merge.outcome.warnings.push(format!(
-                "the volume's containers were restarted, because /{} is a database",
+                "the volume's containers were restarted, because /{} {reason}",
                 database.display()
             ));
         } else {

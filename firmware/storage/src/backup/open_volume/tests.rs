@@ -1,4 +1,4 @@
-//! Kills a process at each step with which it deletes or overwrites a single file.
+//! Kills a process at each step with which it deletes, overwrites or renames a single file.
 
 use std::{
     fs,
@@ -147,6 +147,13 @@ fn overwrite(layout: &Layout) {
     assert!(holds(&live(layout), [Some(REPLACEMENT), None]));
 }
 
+fn rename(layout: &Layout) {
+    fs::create_dir_all(live(layout).join("moved/state")).unwrap();
+    let to = VolumePath::parse("moved/state/file").unwrap();
+    with_file(layout, |files, path| files.rename(path, &to).unwrap());
+    assert!(holds(&live(layout), [None, None]));
+}
+
 /// The original must be live, or return from a listed item that has all of it.
 fn recover(layout: &Layout, original: Contents) {
     assert!(!holds(&live(layout), [Some(REPLACEMENT), DATABASE[1]]), "the old journal stayed");
@@ -197,5 +204,20 @@ fn a_killed_overwrite_keeps_a_database_with_its_journal() {
         |layout| prepare(layout, DATABASE),
         overwrite,
         |layout| recover(layout, DATABASE),
+    );
+}
+
+#[test]
+fn a_killed_rename_keeps_a_database_with_its_journal() {
+    kill_at_every_step(
+        "a_killed_rename_keeps_a_database_with_its_journal",
+        |layout| prepare(layout, DATABASE),
+        rename,
+        |layout| {
+            if holds(&live(layout), DATABASE) {
+                rename(layout);
+            }
+            assert!(holds(&live(layout).join("moved"), DATABASE), "the two were separated");
+        },
     );
 }
