@@ -19,7 +19,7 @@ use hyper::{Method, Response, body::Incoming};
 use super::{
     backup::{compression, is_dump},
     lookup::{self, VolumeRef, upload},
-    stored::Stored,
+    stored::{ChoiceRequired, Stored},
     subject::Subject,
 };
 use crate::{
@@ -72,6 +72,14 @@ enum Input<'a> {
     Stored(&'a BackupFile),
 }
 
+/// The latest backups of a stack's unavailable volumes.
+#[derive(Debug, Default)]
+struct Selection<'a> {
+    found: Vec<(&'a ListedVolume, &'a BackupFile)>,
+    /// Why each of the other volumes has none.
+    failures: Vec<String>,
+}
+
 impl Restore {
     pub(super) async fn run(mut self, client: &Client) -> Result<()> {
         self.node = lookup::resolve_node(client, self.node.as_deref()).await?;
@@ -120,13 +128,7 @@ impl Restore {
         if waiting.is_empty() {
             eprintln!("all volumes of stack {stack} are available: nothing to restore");
         }
-        let (mut found, mut failures) = (Vec::new(), Vec::new());
-        for volume in waiting {
-            match stored.latest(&volume.name, Some(volume), count(all, &volume.name)) {
-                Ok(backup) => found.push((volume, backup)),
-                Err(error) => failures.push(format!("{}: {error:#}", volume.name)),
-            }
-        }
+        let Selection { found, mut failures } = Selection::of(&waiting, all, stored)?;
         failures
             .extend(self.replace_all(client, &found).await.err().map(|error| format!("{error:#}")));
         ensure!(
@@ -225,6 +227,31 @@ impl Restore {
             None => client.get(&path, &Query::new()).await?,
         };
         ready(&node).with_context(|| format!("node {node} does not exist or is not ready"))
+    }
+}
+
+impl<'a> Selection<'a> {
+    /// Fails if a backup must be chosen, because that choice may affect the other volumes too.
+    fn of(waiting: &[&'a ListedVolume], all: &[ListedVolume], stored: &'a Stored) -> Result<Self> {
+        let mut selection = Self::default();
+        let mut refusals = Vec::new();
+        for &volume in waiting {
+            let name = &volume.name;
+            match stored.latest(name, Some(volume), count(all, name)) {
+                Ok(backup) => selection.found.push((volume, backup)),
+                Err(error) if error.is::<ChoiceRequired>() => {
+                    refusals.push(format!("{name}: {error}"));
+                }
+                Err(error) => selection.failures.push(format!("{name}: {error:#}")),
+            }
+        }
+        ensure!(
+            refusals.is_empty(),
+            "no volume was restored: restore these with `bramble volume restore VOLUME --backup \
+             NAME`, and then repeat this command:\n  {}",
+            refusals.join("\n  ")
+        );
+        Ok(selection)
     }
 }
 
@@ -342,4 +369,38 @@ async fn volumes_of<'a>(
     let volumes: Vec<_> = all.iter().filter(belongs).collect();
     ensure!(!volumes.is_empty() || !services.is_empty(), "no such stack: {stack}");
     Ok(volumes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BackupFile, ListedVolume, Selection, Stored};
+
+    fn volume(name: &str, id: u8) -> ListedVolume {
+        ListedVolume { name: name.to_owned(), id: format!("{id:025}"), ..ListedVolume::default() }
+    }
+
+    fn backup(name: &str, id: u8) -> BackupFile {
+        let file = format!("{name}-20261222T030{id}00Z-{id:025}-1.tar.zst");
+        BackupFile { file, volume_id: format!("{id:025}"), ..BackupFile::default() }
+    }
+
+    #[test]
+    fn a_refused_backup_stops_the_whole_stack_but_a_missing_one_does_not() {
+        let all = [volume("photos", 3), volume("db", 2)];
+        let select = |mut files: Vec<BackupFile>| {
+            files.push(backup("photos", 3));
+            let stored = Stored::new(files);
+            let selection = Selection::of(&all.each_ref(), &all, &stored);
+            selection.map(|selected| [selected.found.len(), selected.failures.len()])
+        };
+        assert_eq!(select(vec![backup("db", 2)]).unwrap(), [2, 0]);
+        assert_eq!(select(Vec::new()).unwrap(), [1, 1]);
+
+        let earlier = BackupFile { bytes: 100, is_orphaned: true, ..backup("db", 1) };
+        let refusal = select(vec![earlier, backup("db", 2)]).unwrap_err().to_string();
+        assert!(refusal.contains("may be empty"), "{refusal}");
+        let rejected = BackupFile { is_rolled_back: true, ..backup("db", 2) };
+        let refusal = select(vec![rejected]).unwrap_err().to_string();
+        assert!(refusal.contains("rolled back"), "{refusal}");
+    }
 }

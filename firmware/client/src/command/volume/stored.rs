@@ -38,6 +38,11 @@ pub(super) struct Stored {
     is_incomplete: bool,
 }
 
+/// The newest backup may be empty or was rolled back, so the administrator must name one.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct ChoiceRequired(String);
+
 impl Backups {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let mut table = Table::new(&[
@@ -80,7 +85,7 @@ impl Stored {
         Ok(Self { is_incomplete: !list.warnings.is_empty(), ..Self::new(list.backups) })
     }
 
-    fn new(files: Vec<BackupFile>) -> Self {
+    pub(super) fn new(files: Vec<BackupFile>) -> Self {
         let parsed = files.into_iter().filter_map(|file| {
             Some((
                 Candidate {
@@ -129,7 +134,7 @@ impl Stored {
         let is_own = |index: usize| volume.is_some_and(|it| it.id == self.files[index].volume_id);
         let latest = latest_of(&self.candidates, id, &lineage, &is_own);
         let choice = choose_file(&self.candidates, name, latest, &lineage);
-        if let Some(choice) = choice.map_err(anyhow::Error::msg)? {
+        if let Some(choice) = choice.map_err(ChoiceRequired)? {
             warn(&choice.warnings);
             return Ok(&self.files[choice.index]);
         }
