@@ -33,6 +33,10 @@ pub struct VolumeReport {
     pub is_dumped: bool,
     /// Its newest backup or, if it has none yet, the one that it was restored from.
     pub latest_backup: Option<BackupFile>,
+    /// Why a restore must not default to `latest_backup`, so that the administrator has to choose.
+    pub restore_refusal: Option<String>,
+    /// The other backups that the administrator may prefer to `latest_backup`.
+    pub restore_warnings: Vec<String>,
     /// The file names of the backups of all volumes with its name.
     pub backup_files: Vec<String>,
     /// Set if its backup has failed or is overdue.

@@ -13,7 +13,8 @@ use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupRule, BackupTarget, Labels, NodeId, TIME_ZONE_LABEL,
 };
 use bramble_planner::backup::{
-    Lineage, SERVICE_KEY, ServiceRules, effective_labels, latest_of, service_rules,
+    Lineage, SERVICE_KEY, ServiceRules, choice::choose_file, effective_labels, latest_of,
+    service_rules,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,7 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
         let is_own = |index: usize| backups[index].volume_id == volume.id;
         let lineage = Lineage::of(&volume.labels);
         let latest = latest_of(&candidates, volume.id.parse().ok(), &lineage, &is_own);
+        let choice = choose_file(&candidates, name, latest, &lineage);
         let named = backups.iter().zip(&candidates).filter(|(_, it)| it.name.is_named(name));
         let size = volume.size.or_else(|| node?.bind_sizes.get(name).copied());
         VolumeReport {
@@ -95,6 +97,12 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
             is_dumped: labels.get(BACKUP_COMMAND_LABEL).is_some_and(|it| !it.is_empty())
                 && node.is_none_or(|report| !report.idle_databases.contains(name)),
             latest_backup: latest.map(|index| backups[index].clone()),
+            restore_refusal: choice.as_ref().err().cloned(),
+            restore_warnings: choice
+                .ok()
+                .flatten()
+                .map(|chosen| chosen.warnings)
+                .unwrap_or_default(),
             backup_files: named.map(|(file, _)| file.file.clone()).collect(),
             backup_warning: node.and_then(|it| it.warnings.get(name).cloned()),
         }

@@ -16,7 +16,8 @@ import { restoreAll } from './restore.js';
 /** @type {(props: {volumes: Volume[], controls: Controls}) => View} */
 export function RestoreAllButton({ volumes, controls }) {
   // A surviving copy of a replicated volume is usually newer than its backup.
-  const restorable = volumes.filter((volume) => volume.LatestBackup && !volumeActions(volume, controls).promote);
+  const restorable = volumes.filter((volume) =>
+    (volume.LatestBackup || volume.RestoreRefusal) && !volumeActions(volume, controls).promote);
   return restorable.length > 1 && html`<div>
     <${Button} changes kind="primary" onClick=${() => restoreAll(restorable).finally(controls.reload)}>Restore all<//>
   </div>`;

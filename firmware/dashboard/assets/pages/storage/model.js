@@ -17,6 +17,7 @@ import { useEffect, useRef, useResource } from '../../ui.js';
  *   CreatedAt: string, Options: Record<string, string>, Users: string[], Services: string[],
  *   Replication?: Replication, IsAvailable: boolean, NeedsRestore: boolean, Schedule: ?Schedule, IsDumped: boolean,
  *   LatestBackup: ?Backup, BackupFiles: string[], BackupWarning: ?string, BackupRisk?: string,
+ *   RestoreRefusal: ?string, RestoreWarnings: string[],
  *   SurvivingBackup?: {Kind: string, CreatedAt: string}, HoldsBackups: boolean}} Volume
  * @typedef {{Volumes: Volume[], Backups: Backup[], Warnings: string[]}} Storage
  * @typedef {{volume: Volume, storage: Storage, reload: () => unknown, onClose: () => void}} VolumeDialogProps

@@ -67,15 +67,29 @@ async function replace(volume, source, { node: chosen, onProgress }) {
   return { isDumpPending: (await response.json()).IsDumpPending };
 }
 
+/** Says why the latest backup may be the wrong one. @type {(props: {volume: Volume}) => View} */
+function ChoiceNotices({ volume: { Name, RestoreRefusal: refusal, RestoreWarnings: warnings } }) {
+  // The advice after a refusal's colon is for the CLI.
+  return html`
+    ${refusal && html`<${Notice} tone="warning" title="Choose the backup of ${Name}">${refusal.split(': ')[0]}.<//>`}
+    ${warnings?.map((warning) => html`<${Notice} tone="warning">${warning}.<//>`)}`;
+}
+
 /** @type {(volumes: Volume[]) => Promise<boolean>} */
 export function restoreAll(volumes) {
+  const notices = volumes.map((volume) => html`<${ChoiceNotices} volume=${volume} />`);
+  const refused = volumes.filter((volume) => volume.RestoreRefusal).map(displayName);
+  if (refused.length > 0) {
+    const message = html`<p>Restore ${refused.join(', ')} separately, and then the other volumes.</p>${notices}`;
+    return confirm({ title: 'Nothing was restored', message, action: 'OK', danger: false }).then(() => false);
+  }
   const steps = volumes.flatMap(({ ID, Name, LatestBackup: backup }) => (backup ? [{ ID, Name, backup }] : []));
   const wanted = steps.map(({ ID, backup }) =>
     ({ ID, Backup: backup.File, Location: backup.Location, Holder: backup.NodeID }));
   return confirm({
     title: `Restore ${count(steps.length, 'volume')}?`,
-    message: 'Each is restored from its latest backup on a running node. An application restarts once all its volumes '
-      + 'are ready.',
+    message: html`<p>Each is restored from its latest backup on a running node. An application restarts once all its
+      volumes are ready.</p>${notices}`,
     losses: steps.map(({ Name, backup }) => `Changes to ${Name} since ${dateTime(backup.CreatedAt)}`),
     action: 'Restore all',
     run: () => post('/bramble/restores', { Volumes: wanted, Stop: true }).then(operationStarted),
@@ -91,7 +105,8 @@ function BackupField({ volume, backups, source, onChange }) {
     value: backupKey(backup),
     label: `${dateTime(backup.CreatedAt)} · ${bytes(backup.Bytes)} · ${backupLocation(backup)}`,
   }));
-  return html`<${SelectField} label="Backup" value=${chosen ? backupKey(chosen) : ''}
+  return html`<${ChoiceNotices} volume=${volume} />
+  <${SelectField} label="Backup" value=${chosen ? backupKey(chosen) : ''}
     options=${[{ value: '', label: 'Choose a backup', disabled: true }, ...options]}
     hint=${isForeign ? 'This backup is of an earlier or different volume with the same name.' : undefined}
     onChange=${(key) => onChange({ backup: backups.find((backup) => backupKey(backup) === key) })} />`;
@@ -137,12 +152,13 @@ function Consequences({ volume, source }) {
     effect = `A new volume takes the place of the one on ${volume.Hostname}${users && ` for ${users}`}. `
       + 'If the old one returns, it is kept but no longer used.';
   }
-  const fate = volume.IsAvailable && !(source && holdsDump(source)) ? 'go to the trash' : 'will be lost';
+  const fate = volume.IsAvailable ? 'go to the trash' : 'will be lost';
   return html`<${Notice} tone="warning" title="Changes since ${since} ${fate}">${effect}<//>`;
 }
 
 /** @type {(props: VolumeDialogProps & {backup?: Backup}) => View} */
-export function RestoreDialog({ volume, storage, backup = volume.LatestBackup ?? undefined, reload, onClose }) {
+export function RestoreDialog({ volume, storage, backup: named, reload, onClose }) {
+  const backup = named ?? (volume.RestoreRefusal ? null : volume.LatestBackup);
   const backups = backupsOf(volume, storage);
   const suggested = backup ? { backup } : null;
   const [origin, setOrigin] = useState(backups.length > 0 ? 'stored' : 'file');
