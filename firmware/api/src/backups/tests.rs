@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, fs, sync::Arc};
+use std::{collections::BTreeMap, fs, path::Path, sync::Arc};
 
 use bramble_cluster::{
     Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
@@ -7,7 +7,7 @@ use bramble_cluster::{
 use bramble_control::backups;
 use serde_json::{Value, json};
 
-use crate::fixture::{World, admission, node_id};
+use crate::fixture::{World, admission, node_id, unique};
 
 /// Creates the volume `db` on the second of two nodes, and enters it in the catalog.
 async fn create_reported_volume(world: &Arc<World>, labels: Value) -> VolumeId {
@@ -92,6 +92,47 @@ async fn a_volume_is_replaced_only_while_it_is_unavailable() {
     let listed = other.get("/bramble/storage").await.json()["Volumes"][0].clone();
     assert_eq!(listed["NeedsRestore"], true);
     assert_eq!(listed["LatestBackup"]["VolumeID"], id.to_string());
+}
+
+/// Stores a large backup of a removed volume in `directory`, and returns its file name.
+fn store_earlier_backup(directory: &Path, volume: &str) -> String {
+    let file = format!("{volume}-20200101T030000Z-{}-1.tar.zst", VolumeId::from_random(7));
+    fs::write(directory.join(&file), vec![1_u8; 100_000]).unwrap();
+    file
+}
+
+#[tokio::test]
+async fn the_first_backup_of_a_recreated_volume_is_not_offered_as_the_default() {
+    let world = World::new(2);
+    let disk = tempfile::tempdir().unwrap();
+    let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": disk.path()});
+    create_reported_volume(&world, labels).await;
+    let node = world.node(2);
+    assert_eq!(node.post("/bramble/volumes/db/backups", &json!({})).await.status, 200);
+    let storage = node.get("/bramble/storage").await.json();
+    assert_eq!(storage["Volumes"][0].get("RestoreRefusal"), Some(&Value::Null), "{storage}");
+
+    let earlier = store_earlier_backup(disk.path(), "db");
+    let storage = node.get("/bramble/storage").await.json();
+    assert!(storage["Volumes"][0]["RestoreRefusal"].to_string().contains(&earlier), "{storage}");
+}
+
+#[tokio::test]
+async fn a_plan_names_the_backup_of_a_removed_volume() {
+    let world = World::new(2);
+    let disk = tempfile::tempdir().unwrap();
+    let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": disk.path()});
+    create_reported_volume(&world, labels).await;
+    let node = world.node(2);
+    assert_eq!(node.post("/bramble/volumes/db/backups", &json!({})).await.status, 200);
+    let earlier = store_earlier_backup(disk.path(), unique("shop.data"));
+
+    let compose = "services: {web: {image: whoami, volumes: [./data:/data, ./new:/new]}}";
+    let request = json!({"Compose": compose, "Files": {}});
+    let plan = node.post(unique("/bramble/stacks/shop?dry-run=1"), &request).await.json();
+    let warnings = plan["Warnings"].to_string();
+    assert!(warnings.contains(&format!("--backup {earlier} --stop")), "{plan}");
+    assert_eq!(warnings.matches("is created again").count(), 1, "{plan}");
 }
 
 #[tokio::test]

@@ -42,7 +42,7 @@ pub(super) fn distinct(mut list: BackupList) -> BackupList {
 }
 
 /// The backups that each node lists within `limit`.
-pub(super) async fn search(
+pub(crate) async fn search(
     control: &Arc<Control>,
     only: Option<BackupTarget>,
     limit: Duration,

@@ -3,18 +3,28 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Component, Path, PathBuf},
+    sync::Arc,
+    time::Duration,
 };
 
 use bramble_cluster::{
-    ClusterState, DIRECTORY_LABEL, MountedData, ServiceMode, Slot, StackDeployment, Volume,
+    BackupName, ClusterState, DIRECTORY_LABEL, MountedData, ServiceMode, Slot, StackDeployment,
+    Volume,
 };
-use bramble_planner::volumes::changes::{MountChange, Origin, data_of, mount_changes};
+use bramble_planner::{
+    backup::rollbacks::Rollbacks,
+    volumes::changes::{MountChange, Origin, data_of, mount_changes},
+};
 
 use crate::{
     Control, ControlError,
+    backups::stored,
     protection::untracked::{self, Freshness},
     volume_survey::{Query, Survey},
 };
+
+/// Every new volume causes a search for backups, so a silent node or a sleeping disk is skipped.
+const BACKUP_SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Names the data outside the mounts of the containers that a deployment replaces. Unless it
 /// `is_rolling`, unchanged services restart too.
@@ -61,6 +71,66 @@ pub(super) async fn warnings(
     let survey = Survey::take(control, &Query { paths, ..Query::default() }).await;
     let inventory = Inventory { state, survey, is_rollback };
     changes.iter().filter_map(|change| inventory.describe(change)).collect()
+}
+
+/// Names each removed volume that the deployment creates again although it has backups.
+pub(super) async fn restorable(
+    control: &Arc<Control>,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+) -> Vec<String> {
+    let created = created_volumes(state, deployment);
+    if created.is_empty() {
+        return Vec::new();
+    }
+    let list = stored::search(control, None, BACKUP_SEARCH_TIMEOUT).await;
+    let rollbacks = Rollbacks::of(state);
+    let mut found = BTreeMap::new();
+    for name in created {
+        let files = list.backups.iter().filter_map(|backup| BackupName::parse(&backup.file));
+        let usable = files.filter(|file| file.is_named(&name) && !rollbacks.rejects_file(file));
+        let newest = usable.max_by_key(|file| (file.taken_at, file.sequence));
+        found.extend(newest.map(|file| (name, file)));
+    }
+    if found.is_empty() {
+        return Vec::new();
+    }
+    // A volume that was just restored may not be in the catalog yet.
+    let survey = Survey::take(control, &Query::default()).await;
+    found.retain(|name, _| survey.volumes().all(|volume| volume.name != *name));
+    let warnings = found.iter().map(|(name, file)| {
+        format!(
+            "volume {name} no longer exists and is created again, but `bramble volume backups \
+             {name}` lists its earlier data. To restore the newest, deploy and then run `bramble \
+             volume restore {name} --backup {file} --stop`"
+        )
+    });
+    warnings.collect()
+}
+
+/// The volumes of a deployment that are neither in the catalog nor awaited by its services.
+fn created_volumes(state: &ClusterState, deployment: &StackDeployment) -> BTreeSet<String> {
+    let mut created = BTreeSet::new();
+    for (id, spec) in &deployment.services {
+        for (_, data) in data_of(state, *id, spec) {
+            if is_plain(&data) && copies(state, &data.name).is_empty() {
+                created.insert(data.name);
+            }
+        }
+    }
+    remove_awaited(state, &deployment.name, &mut created);
+    created
+}
+
+/// The volumes of a service that has not started yet do not exist either, but are not `missing`.
+fn remove_awaited(state: &ClusterState, stack: &str, missing: &mut BTreeSet<String>) {
+    for service in state.services_of(stack).filter(|service| {
+        !service.is_stopped && service.spec.mode != ServiceMode::Replicated { replicas: 0 }
+    }) {
+        for (_, data) in data_of(state, service.id, &service.spec) {
+            missing.remove(&data.name);
+        }
+    }
 }
 
 /// Names each added mount whose volume has files from a version that is no longer deployed. A
@@ -122,14 +192,7 @@ pub(super) async fn require_volumes(
             }
         }
     }
-    // The volumes of a service that has not started yet do not exist either.
-    for service in state.services_of(&deployment.name).filter(|service| {
-        !service.is_stopped && service.spec.mode != ServiceMode::Replicated { replicas: 0 }
-    }) {
-        for (_, data) in data_of(state, service.id, &service.spec) {
-            missing.remove(&data.name);
-        }
-    }
+    remove_awaited(state, &deployment.name, &mut missing);
     if !missing.is_empty() {
         let survey = Survey::take(control, &Query::default()).await;
         missing.retain(|name| survey.volumes().all(|volume| volume.name != *name));

@@ -39,7 +39,7 @@ const NETWORK_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Validates a deployment and, unless `is_check`, applies it. Runs from any node.
 pub async fn submit(
-    control: &Control,
+    control: &Arc<Control>,
     name: &str,
     request: &DeployRequest,
     (is_check, credentials): (bool, Option<Credentials>),
@@ -58,9 +58,14 @@ pub async fn submit(
                 data_plan::unmounted(control, &transaction.state, &transaction.deployment, true)
                     .boxed()
                     .await;
+            let restorable =
+                data_plan::restorable(control, &transaction.state, &transaction.deployment)
+                    .boxed()
+                    .await;
             let mut accepted = transaction.with_data_warnings(false).await.accepted;
             accepted.warnings.extend(databases);
             accepted.warnings.extend(unmounted);
+            accepted.warnings.extend(restorable);
             Ok(accepted)
         } else {
             transaction.commit().await
