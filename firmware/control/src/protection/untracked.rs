@@ -88,10 +88,20 @@ pub(crate) async fn survey(
     paths: BTreeSet<String>,
     freshness: Freshness,
 ) -> Files {
+    survey_within(control, paths, freshness, TIMEOUT).await
+}
+
+/// [`survey`] that waits up to `limit` for each node.
+pub(crate) async fn survey_within(
+    control: &Control,
+    paths: BTreeSet<String>,
+    freshness: Freshness,
+    limit: Duration,
+) -> Files {
     let query = if freshness == Freshness::Recent { "?recent=1" } else { "" };
     let call = Call::post(format!("{ROUTE}{query}"), &paths);
     let own = report(control, paths, freshness).map(Ok).boxed();
-    let answers = peer::ask_all(control, &call, own, TIMEOUT).await;
+    let answers = peer::ask_all(control, &call, own, limit).await;
     let mut files = Files::default();
     for NodeAnswer { node, result, .. } in answers {
         // The planner treats the files of a node that is not among the responders as unknown.
@@ -99,6 +109,8 @@ pub(crate) async fn survey(
         files.responders.insert(node);
         if let Some(layers) = report.layers {
             files.add_layers(node, layers);
+        } else {
+            files.outdated.insert(node);
         }
         files.containers.extend(report.containers.into_iter().map(|name| (name, node)));
         for path in report.paths {

@@ -4,17 +4,19 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Component, Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bramble_cluster::{
-    BackupName, ClusterState, DIRECTORY_LABEL, MountedData, ServiceMode, Slot, StackDeployment,
-    Volume,
+    BackupName, ClusterState, DIRECTORY_LABEL, MountedData, ServiceId, ServiceMode, ServiceSpec,
+    Slot, StackDeployment, Volume,
 };
 use bramble_planner::{
     backup::rollbacks::Rollbacks,
+    data::loss::Unmounted,
     volumes::changes::{MountChange, Origin, data_of, mount_changes},
 };
+use tokio::time::sleep;
 
 use crate::{
     Control, ControlError,
@@ -26,14 +28,60 @@ use crate::{
 /// Every new volume causes a search for backups, so a silent node or a sleeping disk is skipped.
 const BACKUP_SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Names the data outside the mounts of the containers that a deployment replaces. Unless it
-/// `is_rolling`, unchanged services restart too.
+/// How long an update waits for the reports of writable layers. The rest of its plan must also fit
+/// in the time that a forwarding node gives the leader.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
+/// No request is repeated after this time, so that the last one has time to finish.
+const RETRY_PERIOD: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Names the data outside the mounts of the containers that a deployment replaces.
 pub(super) async fn unmounted(
     control: &Control,
     state: &ClusterState,
     deployment: &StackDeployment,
-    is_rolling: bool,
 ) -> Vec<String> {
+    let replaced = successors(state, deployment, true);
+    if replaced.is_empty() {
+        return Vec::new();
+    }
+    let files = untracked::survey(control, BTreeSet::new(), Freshness::Current).await;
+    let Unmounted { found, pending, unchecked } = files.unmounted(state, &replaced);
+    found.into_iter().chain(pending).chain(unchecked).collect()
+}
+
+/// [`unmounted`] for an update. A node that is restarting fails at once, so it is asked again.
+pub(super) async fn await_unmounted(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+    is_rolling: bool,
+) -> Unmounted {
+    let replaced = successors(state, deployment, is_rolling);
+    if replaced.is_empty() {
+        return Unmounted::default();
+    }
+    let started_at = Instant::now();
+    loop {
+        let limit = REPORT_TIMEOUT.saturating_sub(started_at.elapsed());
+        let files =
+            untracked::survey_within(control, BTreeSet::new(), Freshness::Current, limit).await;
+        // A node may have been marked as down in the meantime.
+        let result = files.unmounted(&control.cluster.state(), &replaced);
+        if result.pending.is_empty() || started_at.elapsed() >= RETRY_PERIOD {
+            return result;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// The next definition of each service whose containers a deployment replaces. Unless it
+/// `is_rolling`, unchanged services restart too.
+fn successors<'a>(
+    state: &'a ClusterState,
+    deployment: &'a StackDeployment,
+    is_rolling: bool,
+) -> BTreeMap<ServiceId, &'a ServiceSpec> {
     let mut replaced = BTreeMap::new();
     for service in state.services_of(&deployment.name) {
         let deployed = deployment.services.iter().find(|(id, _)| *id == service.id);
@@ -45,13 +93,7 @@ pub(super) async fn unmounted(
             replaced.insert(service.id, new);
         }
     }
-    if replaced.is_empty() {
-        return Vec::new();
-    }
-    let files = untracked::survey(control, BTreeSet::new(), Freshness::Current).await;
-    let warnings =
-        replaced.into_iter().flat_map(|(id, new)| files.replacement_warnings(state, id, new));
-    Vec::from_iter(BTreeSet::from_iter(warnings))
+    replaced
 }
 
 /// Names each mount that loses its data, with the command that carries the data over, and

@@ -55,7 +55,7 @@ pub async fn submit(
         if is_check {
             let databases = transaction.database_warnings(&request.unbuilt).boxed().await;
             let unmounted =
-                data_plan::unmounted(control, &transaction.state, &transaction.deployment, true)
+                data_plan::unmounted(control, &transaction.state, &transaction.deployment)
                     .boxed()
                     .await;
             let restorable =

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, MountClass, NodeId, Service, ServiceId, ServiceSpec, Slot, is_within,
+    ClusterState, Feature, MountClass, NodeId, Service, ServiceId, ServiceSpec, Slot, is_within,
 };
 
 use super::{input_holders, of_slot, of_volume};
@@ -23,6 +23,19 @@ pub struct Files {
     pub layers: Vec<Layer>,
     /// The nodes that have named the service of each such layer.
     pub scanned: BTreeSet<NodeId>,
+    /// The responders whose release does not report writable layers.
+    pub outdated: BTreeSet<NodeId>,
+}
+
+/// The messages about data outside the mounts of the containers that a deployment replaces.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Unmounted {
+    /// The data that new containers would start without. An update needs consent.
+    pub found: BTreeSet<String>,
+    /// The nodes that did not respond. An update waits for them.
+    pub pending: BTreeSet<String>,
+    /// The nodes that cannot be checked during an upgrade. They do not prevent an update.
+    pub unchecked: BTreeSet<String>,
 }
 
 /// Why the loss of one node may destroy data, from best to worst.
@@ -63,33 +76,44 @@ impl Files {
         self.layers.extend(layers);
     }
 
-    /// Describes the data outside a service's mounts that `successor` would start without, and names
-    /// the nodes that run the service and may have more.
-    pub fn replacement_warnings(
+    /// Describes the data outside their mounts that the `successors` of services would start without,
+    /// and names the nodes that run those services and may have more.
+    pub fn unmounted(
         &self,
         state: &ClusterState,
-        service: ServiceId,
-        successor: &ServiceSpec,
-    ) -> Vec<String> {
-        let name = &successor.name;
-        let container = &successor.task.container;
-        if disposable_paths(container).iter().any(|path| path == "/") {
-            return Vec::new();
+        successors: &BTreeMap<ServiceId, &ServiceSpec>,
+    ) -> Unmounted {
+        let mut unmounted = Unmounted::default();
+        for (service, successor) in successors {
+            let name = &successor.name;
+            let container = &successor.task.container;
+            if disposable_paths(container).iter().any(|path| path == "/") {
+                continue;
+            }
+            let layers = self.layers.iter().filter(|layer| layer.service == *name);
+            unmounted.found.extend(layers.filter_map(|layer| layer.replacement_warning(container)));
+            let running = state.tasks_of(*service).filter(|task| state.runs(task));
+            let nodes = running.filter_map(|task| task.node);
+            for node in nodes.filter(|node| !self.scanned.contains(node)) {
+                let host = state.hostname(node);
+                let unknown = |reason: &str| {
+                    format!("{name}: data outside its mounts is unknown, because {host} {reason}")
+                };
+                if self.outdated.contains(&node) {
+                    let reason = "runs an earlier release, which deletes such data";
+                    unmounted.unchecked.insert(unknown(reason));
+                } else if self.responders.contains(&node) {
+                    let reason = "cannot report it: check that node's free space and try again";
+                    unmounted.found.insert(unknown(reason));
+                } else if state.supports(Feature::Trash) {
+                    unmounted.pending.insert(unknown("did not respond"));
+                } else {
+                    // The node may run a release that does not know the request.
+                    unmounted.unchecked.insert(unknown("did not respond"));
+                }
+            }
         }
-        let layers = self.layers.iter().filter(|layer| layer.service == *name);
-        let found = layers.filter_map(|layer| layer.replacement_warning(container));
-        let running = state.tasks_of(service).filter(|task| state.runs(task));
-        let nodes = running.filter_map(|task| task.node);
-        let unknown = nodes.filter(|node| !self.scanned.contains(node)).map(|node| {
-            let host = state.hostname(node);
-            let reason = if self.responders.contains(&node) {
-                "cannot report it: check that node's version and free space"
-            } else {
-                "did not respond: wait for that node"
-            };
-            format!("{name}: data outside its mounts is unknown, because {host} {reason}")
-        });
-        found.chain(unknown).collect()
+        unmounted
     }
 
     /// The nodes that have content at a path.

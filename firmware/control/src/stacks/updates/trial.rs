@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bramble_api_types::{
     container::write_image,
     escape,
-    stack_update::{ImageChange, UpdatePlan, UpdateRequest},
+    stack_update::{ImageChange, TrialPlan, UpdatePlan, UpdateRequest},
 };
 use bramble_cluster::{ClusterState, Feature, StackDeployment};
 use bramble_images::Credentials;
+use bramble_planner::data::loss::Unmounted;
 use futures_util::FutureExt;
 
 use super::{databases, entry::EntryUpdate, images, mounts, services_of};
@@ -95,12 +96,13 @@ impl<'a> Prepared<'a> {
                     .push(format!("{service}: this image has failed or was rolled back before"));
             }
         }
-        let update =
+        let mut update =
             PlannedUpdate::new(control, deployment.clone(), &request.options).boxed().await?;
         plan.mount_changes = data_plan::warnings(control, &state, deployment, false).boxed().await;
         plan.mount_changes.extend(data_plan::leftovers(control, &state, deployment).boxed().await);
-        let unmounted = data_plan::unmounted(control, &state, deployment, update.plan.is_rolling);
-        plan.mount_changes.extend(unmounted.boxed().await);
+        let unmounted =
+            data_plan::await_unmounted(control, &state, deployment, update.plan.is_rolling);
+        add_unmounted(&mut plan, &mut update.plan, unmounted.boxed().await, request);
         if !awaits_builds(request) {
             plan.mount_changes
                 .extend(databases::warnings(control, &state, deployment, &[]).boxed().await);
@@ -160,6 +162,22 @@ impl<'a> Prepared<'a> {
             Some(update.start(self.control).await?.id)
         };
         Ok(UpdatePlan { operation, ..self.plan })
+    }
+}
+
+fn add_unmounted(
+    plan: &mut UpdatePlan,
+    trial: &mut TrialPlan,
+    unmounted: Unmounted,
+    request: &UpdateRequest,
+) {
+    plan.mount_changes.extend(unmounted.found);
+    plan.warnings.extend(unmounted.unchecked);
+    if request.allow_mount_changes || trial.obstacle.is_some() {
+        plan.warnings.extend(unmounted.pending);
+    } else if !unmounted.pending.is_empty() {
+        let reasons = Vec::from_iter(unmounted.pending).join("; ");
+        trial.obstacle = Some(format!("{reasons}; nothing was changed: try again in a minute"));
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
     backup::stack_group,
     data::{
         self,
-        loss::{Cause, Files},
+        loss::{Cause, Files, Unmounted},
     },
     layer::{DISPOSABLE_LABEL, Layer},
     operation::update::Coverage,
@@ -107,17 +107,25 @@ fn data_outside_mounts_is_unknown_until_the_node_of_the_task_reports_it() {
     let mut spec = on(2, with("app", 1, &["rows"]));
     let service = site.deploy(spec.clone());
     let state = &site.world.state;
-    let warnings = |files: &Files| files.replacement_warnings(state, service, &spec).join("; ");
+    let check = |files: &Files| files.unmounted(state, &[(service, &spec)].into());
     let mut files = Files::default();
     files.add_layers(id(1), Vec::new());
-    assert!(warnings(&files).contains(&format!("{} did not respond", state.hostname(id(2)))));
+    let silence = format!("{} did not respond", state.hostname(id(2)));
+    assert!(check(&files).pending.first().unwrap().contains(&silence));
+
     files.responders.insert(id(2));
+    files.outdated.insert(id(2));
+    let outdated = check(&files);
+    assert!(outdated.found.is_empty() && outdated.pending.is_empty());
+    assert!(outdated.unchecked.first().unwrap().contains("earlier release"));
+
+    files.outdated.clear();
     files.add_layers(id(2), vec![Layer::default()]);
-    assert!(warnings(&files).contains("cannot report it"));
+    assert!(check(&files).found.first().unwrap().contains("cannot report it"));
     files.add_layers(id(2), Vec::new());
-    assert_eq!(warnings(&files), "");
+    assert_eq!(check(&files), Unmounted::default());
 
     let task = Arc::make_mut(&mut spec.task);
     task.container.labels.insert(DISPOSABLE_LABEL.to_owned(), "/".to_owned());
-    assert!(Files::default().replacement_warnings(state, service, &spec).is_empty());
+    assert_eq!(Files::default().unmounted(state, &[(service, &spec)].into()), Unmounted::default());
 }
