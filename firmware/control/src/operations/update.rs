@@ -22,6 +22,7 @@ use bramble_planner::{
         RestorePlanner,
         update::{Coverage, plan_rollback},
     },
+    updates::databases::external_warnings,
 };
 
 use crate::{Control, ControlError, backups::stack::definition, stacks::rollback};
@@ -86,6 +87,7 @@ impl PlannedUpdate {
         plan.asks_because =
             operation.update().and_then(|work| work.risk.clone()).filter(|_| !plan.is_rolling);
         plan.warnings.extend(sharers(&operation));
+        plan.warnings.extend(external_warnings(&after, &name, plan.is_rolling));
         (plan.volumes, plan.obstacle) =
             Box::pin(space::measure(control, &operation, &settings, &mut plan.warnings)).await?;
         let is_new = state.stacks().get(&name).is_some_and(|stack| stack.updates != settings);

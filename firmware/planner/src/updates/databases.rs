@@ -1,6 +1,7 @@
-//! Finds the databases that a deployment would start on files which they may not find or open.
+//! Finds the databases that a deployment would start on files which they may not find or open, and
+//! those that its rollback would not restore.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use bramble_cluster::{
     ClusterState, ServiceSpec, StackDeployment,
@@ -48,6 +49,40 @@ pub fn successions<'a>(
         }
     }
     found
+}
+
+/// Warns of each database outside a stack that shares a network with one of its applications. An
+/// update that `is_rolling` cannot ask before its rollback, so its advice differs.
+pub fn external_warnings(state: &ClusterState, stack: &str, is_rolling: bool) -> Vec<String> {
+    let is_database =
+        |spec: &ServiceSpec| Server::named(&spec.task.container.image.name).is_database();
+    let clients = state.services_of(stack).filter(|service| !is_database(&service.spec));
+    let joined = BTreeSet::from_iter(clients.flat_map(|service| networks(state, &service.spec)));
+    let remedy = if is_rolling {
+        "`bramble stack deploy` to avoid the automatic rollback"
+    } else {
+        "--manual-rollback"
+    };
+    let mut warnings = Vec::new();
+    for service in state.services().values() {
+        let spec = &service.spec;
+        if spec.stack() != Some(stack)
+            && is_database(spec)
+            && !networks(state, spec).is_disjoint(&joined)
+        {
+            let name = &spec.name;
+            warnings.push(format!(
+                "database {name} is outside the stack, so a rollback does not restore it: if the stack uses it, back it up first and use {remedy}"
+            ));
+        }
+    }
+    warnings
+}
+
+/// The names of the networks that a service is attached to.
+fn networks(state: &ClusterState, spec: &ServiceSpec) -> BTreeSet<String> {
+    let attached = spec.task.networks.iter().filter_map(|used| state.network(&used.target));
+    attached.map(|network| network.spec.name.clone()).collect()
 }
 
 impl Succession<'_> {

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use bramble_cluster::{Command, Entry, MountClass, STACK_LABEL, VolumeCommand};
+use bramble_cluster::{
+    Command, Entry, MountClass, NetworkAttachment, NetworkId, NetworkSpec, STACK_LABEL,
+    VolumeCommand,
+};
 
 use super::{Site, on, with};
 use crate::{
@@ -14,7 +17,8 @@ use crate::{
     layer::{DISPOSABLE_LABEL, Layer},
     operation::update::Coverage,
     rehearsal::Rehearsal,
-    world::id,
+    updates::databases::external_warnings,
+    world::{self, World, id},
 };
 
 const INSTALLED: &str = "/usr/lib/unifi/data";
@@ -128,4 +132,32 @@ fn data_outside_mounts_is_unknown_until_the_node_of_the_task_reports_it() {
     let task = Arc::make_mut(&mut spec.task);
     task.container.labels.insert(DISPOSABLE_LABEL.to_owned(), "/".to_owned());
     assert_eq!(Files::default().unmounted(state, &[(service, &spec)].into()), Unmounted::default());
+}
+
+#[test]
+fn an_update_warns_of_another_stacks_database_on_a_shared_network() {
+    let mut world = World::new(1);
+    for (number, name) in [(101, "shared"), (102, "private")] {
+        let spec = Box::new(NetworkSpec { name: name.to_owned(), ..NetworkSpec::default() });
+        world.apply(vec![Command::CreateNetwork { id: NetworkId::from_random(number), spec }]);
+    }
+    for [stack, image, network] in [
+        ["shop", "app", "shared"],
+        ["shop", "mariadb", "shared"],
+        ["common", "postgres", "shared"],
+        ["proxy", "caddy", "shared"],
+        ["wiki", "postgres", "private"],
+    ] {
+        let mut spec = world::spec(&format!("{stack}_{image}"), 1);
+        spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
+        let task = Arc::make_mut(&mut spec.task);
+        task.container.image.name = format!("{image}:15");
+        task.networks = vec![NetworkAttachment { target: network.to_owned(), aliases: Vec::new() }];
+        world.create(spec);
+    }
+    let warnings = external_warnings(&world.state, "shop", false);
+    assert_eq!(warnings.len(), 1, "{warnings:?}");
+    assert!(warnings[0].contains("common_postgres") && warnings[0].contains("--manual-rollback"));
+    assert!(external_warnings(&world.state, "shop", true)[0].contains("stack deploy"));
+    assert!(external_warnings(&world.state, "common", false).is_empty());
 }
