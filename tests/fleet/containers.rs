@@ -9,7 +9,10 @@ use std::{
 
 use bramble_images::{FileContent, ImageBuilder};
 
-use crate::lab::{Lab, all_output};
+use crate::{
+    http::request,
+    lab::{Lab, all_output},
+};
 
 /// A single-node lab with an image `shell` that runs the busybox shell.
 fn lab_with_shell() -> Lab {
@@ -162,4 +165,21 @@ fn restart_policies_apply_after_an_exit_and_a_node_restart() {
     lab.wait("`always` containers restart", || running() == ["lasting"]);
     std::thread::sleep(Duration::from_secs(1));
     assert_eq!(running(), ["lasting"]);
+}
+
+/// `xargs` starts its commands with `vfork`, which a single request to freeze can miss.
+#[tier::wide]
+fn a_container_that_keeps_starting_processes_can_be_paused() {
+    let lab = lab_with_shell();
+    let line = "busybox yes | busybox xargs -n 1 /bin/true";
+    lab.docker(1, &["run", "-d", "--name", "one", "shell", "sh", "-c", line]);
+    let call = |method: &str, route: &str| {
+        let path = format!("/containers/one/{route}");
+        request(&lab.socket(1), method, &path, None, Duration::from_secs(20)).unwrap()
+    };
+    for _ in 0..200 {
+        assert_eq!(call("POST", "pause").status, 204);
+        assert_eq!(call("GET", "json").body["State"]["Paused"], true);
+        assert_eq!(call("POST", "unpause").status, 204);
+    }
 }

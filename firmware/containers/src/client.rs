@@ -325,8 +325,17 @@ impl Supervisor {
         id: impl Into<ContainerId>,
         is_paused: bool,
     ) -> Result<(), CallError> {
-        let cgroup = self.layout().container_cgroup(id.into());
-        self.change(cgroup, move |all, cgroup| all.freeze(cgroup, is_paused)).await
+        let id = id.into();
+        let cgroup = self.layout().container_cgroup(id);
+        let thaw = || self.change(cgroup, |all, cgroup| all.freeze(cgroup, false));
+        if !is_paused {
+            return thaw().await;
+        }
+        let frozen = hold::freeze_and_wait(self, id).await;
+        if frozen.is_err() {
+            thaw().await?;
+        }
+        frozen
     }
 
     /// Whether a container is paused.

@@ -397,20 +397,27 @@ fn resolve(directory: &Path) -> PathBuf {
     MountTable::read().unwrap_or_default().resolve(directory)
 }
 
-async fn freeze_and_wait(supervisor: &Supervisor, id: ContainerId) -> Result<(), CallError> {
+pub(super) async fn freeze_and_wait(
+    supervisor: &Supervisor,
+    id: ContainerId,
+) -> Result<(), CallError> {
     let cgroup = supervisor.layout().container_cgroup(id);
     let started_at = Instant::now();
     let all = Hierarchies::find();
     let all = all.map_err(|source| CallError::File { path: cgroup.clone(), source })?;
-    // On another thread, the freeze could land after a cancelled caller has resumed the container.
-    all.freeze(&cgroup, true).map_err(|source| CallError::File { path: cgroup.clone(), source })?;
-    while !all.is_freeze_complete(&cgroup) {
+    loop {
+        // On another thread, the freeze could land after a cancelled caller has resumed the container.
+        // The request is repeated, because cgroup v1 misses a process that is entering `vfork`.
+        all.freeze(&cgroup, true)
+            .map_err(|source| CallError::File { path: cgroup.clone(), source })?;
+        if all.is_freeze_complete(&cgroup) {
+            return Ok(());
+        }
         if started_at.elapsed() > FREEZE_TIMEOUT {
             return Err(CallError::File { path: cgroup, source: io::ErrorKind::TimedOut.into() });
         }
         sleep(POLL_INTERVAL).await;
     }
-    Ok(())
 }
 
 /// The directory with a file for each container that is paused while a volume is copied.
