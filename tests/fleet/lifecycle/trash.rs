@@ -32,6 +32,8 @@ pub(super) struct Overwrite {
 #[derive(Clone)]
 pub(super) struct Entry {
     pub(super) id: String,
+    /// The step that created it.
+    pub(super) step: usize,
     pub(super) revision: Revision,
     /// Its volumes, and where they were.
     pub(super) volumes: BTreeMap<Volume, Placed>,
@@ -89,7 +91,13 @@ impl World {
         }
         let place = |&volume: &Volume| (volume, self.volume(volume).unwrap());
         let volumes = overwrite.volumes.iter().map(place).collect();
-        self.undoable = Some(Entry { id: text(&entry["ID"]), revision, volumes, states });
+        self.undoable = Some(Entry {
+            id: text(&entry["ID"]),
+            step: self.step_number(),
+            revision,
+            volumes,
+            states,
+        });
     }
 
     /// Checks that an entry has survived a failed undo.

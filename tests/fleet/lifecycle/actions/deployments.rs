@@ -101,17 +101,19 @@ pub(super) fn remove_image(world: &mut World) -> Option<Effect> {
     let revision = edited(world, world.stack.serving()?);
     let dockerfile = format!("FROM app\nLABEL edition={}\n", revision.edition);
     world.site.project.write("earlier/Dockerfile", &dockerfile);
-    world.run("docker build -t earlier earlier");
+    // A deployment refuses an image that an earlier update has replaced.
+    let image = format!("earlier{}", revision.edition);
+    world.run(&format!("docker build -t {image} earlier"));
     let mut file = revision.compose(world.layout);
-    file["services"]["app"]["image"] = json!("earlier");
+    file["services"]["app"]["image"] = json!(image);
     world.site.project.write("own/compose.yaml", &file.to_string());
     world.run("bramble stack deploy -c own/compose.yaml shop");
     write(world, revision);
     world.run(UPDATE);
     world.previous = None;
-    world.refuse("docker rmi earlier", "checkpoint");
-    world.run("docker rmi --force earlier");
-    world.refuse("bramble stack rollback shop --with-data --yes", "earlier");
+    world.refuse(&format!("docker rmi {image}"), "checkpoint");
+    world.run(&format!("docker rmi --force {image}"));
+    world.refuse("bramble stack rollback shop --with-data --yes", &image);
     Some(world.unchanged().leaves(Stack::Running(revision)))
 }
 

@@ -17,6 +17,10 @@ pub(super) fn restore_entry(world: &mut World) -> Option<Effect> {
         world.volume(volume).filter(|now| now.id == earlier.id && now.node == earlier.node)?;
     }
     world.previous = None;
+    // If the entry's command returned data that had been rolled back, this rejects that data again.
+    if world.rolled_back.iter().any(|&step| step < entry.step) {
+        world.rolled_back.extend(entry.step..=world.step_number());
+    }
     let volumes = Vec::from_iter(entry.volumes.keys().copied());
     let keeps_definition = world.random.percent(25);
     let option = match volumes.len() {
