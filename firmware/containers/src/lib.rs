@@ -45,9 +45,12 @@
 //! - Paths inside an image or a container are only ever resolved with `RESOLVE_IN_ROOT`.
 //! - A new supervisor cleans up after a killed one before it serves requests.
 
+#[expect(clippy::disallowed_methods, reason = "it deletes runtime files, not data")]
 mod bundle;
 mod cgroups;
+#[expect(clippy::disallowed_methods, reason = "it deletes runtime files, not data")]
 mod client;
+pub mod deletion;
 mod disk_paths;
 mod file_system;
 mod health;
@@ -55,9 +58,11 @@ mod health_status;
 mod host_paths;
 mod in_root;
 mod layout;
+#[expect(clippy::disallowed_methods, reason = "it deletes only logs")]
 pub mod logs;
 mod medium;
 mod mount_table;
+#[expect(clippy::disallowed_methods, reason = "it deletes runtime files, not data")]
 pub mod oci;
 mod packet;
 mod processes;
@@ -70,6 +75,7 @@ mod seccomp;
 mod spec;
 mod start_failure;
 mod status;
+#[expect(clippy::disallowed_methods, reason = "it deletes runtime files, not data")]
 pub mod supervisor;
 mod terminal_size;
 mod unwritable;

@@ -27,7 +27,12 @@ use bramble_cluster::{
 };
 use rustix::fs::OFlags;
 
-use crate::{Layout, in_root, layout::DISKLESS};
+use crate::{
+    Layout,
+    deletion::{Reason, delete_tree, unlink},
+    in_root,
+    layout::DISKLESS,
+};
 pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError, mount_source};
@@ -166,7 +171,7 @@ pub(crate) fn ensure(
     mount(layout, id, name)?;
     // The volume no longer counts as an unused migrated copy.
     let volume_dir = volumes.join(name);
-    drop(fs::remove_file(volume_dir.join(relocation::ARRIVED)));
+    drop(unlink(&volume_dir.join(relocation::ARRIVED), Reason::Scratch));
     let files = data(&volumes, name);
     let mode = volume.labels.get(initial_mode::DIRECTORY_MODE_LABEL);
     if let Some(mode) = mode.and_then(|it| initial_mode::parse_directory_mode(it)) {
@@ -296,11 +301,11 @@ pub(crate) fn create(
     metadata.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
     let created = metadata.write(&staging).and_then(|()| match fs::rename(&staging, &volume_dir) {
         // The volume was created concurrently.
-        Err(_) if volume_dir.exists() => fs::remove_dir_all(&staging).map(|()| false),
+        Err(_) if volume_dir.exists() => delete_tree(&staging, Reason::Scratch).map(|()| false),
         result => result.map(|()| true),
     });
     if created.is_err() {
-        drop(fs::remove_dir_all(&staging));
+        drop(delete_tree(&staging, Reason::Scratch));
     }
     created.map_err(fail(name, &volume_dir))
 }
@@ -356,15 +361,15 @@ fn populate(rootfs: &Path, volume: &NewVolume, volume_dir: &Path, files: &Path) 
         // After a failover, files that were not flushed would be empty.
         rustix::fs::syncfs(File::open(files)?)?;
     }
-    if is_local { fs::remove_file(&marker) } else { Ok(()) }
+    if is_local { unlink(&marker, Reason::Scratch) } else { Ok(()) }
 }
 
 fn clear(files: &Path) -> io::Result<()> {
     for entry in fs::read_dir(files)? {
         let entry = entry?;
         match entry.file_type()?.is_dir() {
-            true => fs::remove_dir_all(entry.path())?,
-            false => fs::remove_file(entry.path())?,
+            true => delete_tree(&entry.path(), Reason::Scratch)?,
+            false => unlink(&entry.path(), Reason::Scratch)?,
         }
     }
     Ok(())
@@ -375,7 +380,7 @@ pub(crate) fn release(layout: &Layout, id: ContainerId) -> Result<(), VolumeErro
     let entries = fs::read_dir(layout.run_dir().join("mounted")).into_iter().flatten().flatten();
     for name in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
         let users = users(layout, &name);
-        if fs::remove_file(users.join(id.to_string())).is_err() {
+        if unlink(&users.join(id.to_string()), Reason::Scratch).is_err() {
             continue;
         }
         let volume_dir = layout.volumes().join(&name);
@@ -405,11 +410,11 @@ pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
         let unmounted = device::unmount(&files);
         unmounted.map_err(|source| VolumeError::Mount { name: name.to_owned(), source })?;
     }
-    drop(fs::remove_dir_all(users(layout, name)));
+    drop(delete_tree(&users(layout, name), Reason::Scratch));
     // The rename makes the removal atomic.
     let staging = volumes.join(temporary_name(name));
     fs::rename(&volume_dir, &staging).map_err(fail(name, &volume_dir))?;
-    fs::remove_dir_all(&staging).map_err(fail(name, &staging))?;
+    delete_tree(&staging, Reason::Removed).map_err(fail(name, &staging))?;
     Ok(true)
 }
 
@@ -426,11 +431,11 @@ pub(crate) fn remove_anonymous(layout: &Layout, id: ContainerId) -> Result<(), V
 pub(crate) fn clean(volumes: &Path) {
     let entries = fs::read_dir(volumes).into_iter().flatten().flatten();
     for entry in entries.filter(|it| it.file_name().as_encoded_bytes().starts_with(b".")) {
-        drop(fs::remove_dir_all(entry.path()));
+        drop(delete_tree(&entry.path(), Reason::Staged));
     }
     for name in names(volumes) {
         let volume_dir = volumes.join(name);
-        drop(fs::remove_dir_all(volume_dir.join(REPLACEMENT)));
+        drop(delete_tree(&volume_dir.join(REPLACEMENT), Reason::Staged));
         // Reports a corrupt record at startup. Otherwise only a deployment reads it.
         delivery::Record::read(&volume_dir);
     }

@@ -18,12 +18,13 @@ pub mod mirror;
 pub mod transfer;
 pub mod trash;
 
-mod deletion;
 mod directory_watch;
 mod disk;
 mod free_space;
 mod reconciler;
 mod tree;
 mod tree_copy;
+
+use bramble_containers::deletion;
 
 pub use self::{disk::Disk, reconciler::Reconciler};

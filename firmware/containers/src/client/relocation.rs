@@ -1,11 +1,20 @@
 //! The source and destination sides of a volume migration. The caller decides when and where.
 
+// Unlike the rest of the client, this module deletes the files of volumes.
+#![warn(clippy::disallowed_methods)]
+
 use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{Labels, Timestamp};
 
 use super::{Shared, Supervisor, hold::HoldError, hold::LockedVolume};
-use crate::{VolumeError, VolumeIdentity, volumes, volumes::VolumeMetadata, volumes::relocation};
+use crate::{
+    VolumeError, VolumeIdentity,
+    deletion::{Reason, delete_tree},
+    volumes,
+    volumes::VolumeMetadata,
+    volumes::relocation,
+};
 
 impl Supervisor {
     /// Allows containers to mount a migrated volume again, because the cluster expects it here.
@@ -123,7 +132,7 @@ impl IncomingVolume {
 impl Drop for IncomingVolume {
     fn drop(&mut self) {
         // A finished volume has been renamed, so this does nothing.
-        let _ = std::fs::remove_dir_all(&self.volume_dir);
+        let _ = delete_tree(&self.volume_dir, Reason::Scratch);
         self.shared.volume_locks.unlock(&self.name);
     }
 }

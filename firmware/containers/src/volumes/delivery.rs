@@ -26,6 +26,7 @@ use self::{
     merge::{Action, Comparison},
 };
 use super::{metadata::load, subpath::open};
+use crate::deletion::{Reason, delete_tree};
 
 const RECORD: &str = "delivery.json";
 /// The directory inside the volume that holds files until they are complete.
@@ -110,7 +111,7 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
     let (root, source) = (File::open(files)?, File::open(content)?);
     let mut record = Record::of(home, &root);
     if files.join(STAGING).exists() {
-        fs::remove_dir_all(files.join(STAGING))?;
+        delete_tree(&files.join(STAGING), Reason::Scratch)?;
     }
     if record.image.is_empty() && fs::read_dir(files)?.next().is_none() {
         Access::of(&source)?.set(&root)?;
@@ -135,7 +136,7 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
     image.clone_into(&mut record.image);
     bramble_durable::write(&home.join(RECORD), &serde_json::to_vec(&record)?)?;
     write_mark(&root, image)?;
-    fs::remove_dir_all(files.join(STAGING))?;
+    delete_tree(&files.join(STAGING), Reason::Scratch)?;
     root.sync_all()
 }
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{VolumeError, VolumeMetadata, fail, temporary_name};
+use crate::deletion::{Reason, delete_tree};
 
 /// Marks a migrated volume that has not been used yet.
 pub(crate) const ARRIVED: &str = "arrived";
@@ -40,7 +41,7 @@ pub(crate) fn finish_arrival(
         if replaces {
             let old = volumes.join(temporary_name(name));
             fs::rename(&volume_dir, &old)?;
-            fs::remove_dir_all(old)?;
+            delete_tree(&old, Reason::Moved)?;
         }
         fs::rename(staging, &volume_dir)?;
         bramble_durable::sync_directory(volumes)

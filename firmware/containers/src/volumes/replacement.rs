@@ -25,7 +25,11 @@ use super::{
     replicated::{self, state_directory},
     temporary_name,
 };
-use crate::{Layout, mount_table::MountTable};
+use crate::{
+    Layout,
+    deletion::{Reason, delete_file, delete_tree},
+    mount_table::MountTable,
+};
 
 const DATA: &str = "data";
 /// The parent of the staged `data`, which becomes the directory of a new named volume.
@@ -134,7 +138,7 @@ impl Replacement {
         if self.has(SWITCHING)? {
             return Err(io::Error::other("the files were already switched"));
         }
-        if_exists(fs::remove_dir_all(self.files()))?;
+        if_exists(delete_tree(&self.files(), Reason::Scratch))?;
         fs::create_dir_all(self.files())?;
         if self.target.is_dir() { copy_access(&self.target, &self.files()) } else { Ok(()) }
     }
@@ -267,7 +271,7 @@ impl Replacement {
         if self.is_inside() {
             if self.has(EMPTIED)? {
                 move_entries(&target, &staged)?;
-                bramble_durable::remove_file(&self.file(EMPTIED))?;
+                delete_file(&self.file(EMPTIED), Reason::Scratch)?;
             }
             let old = self.file(OLD);
             return move_entries(&old, &target).and_then(|()| copy_access(&old, &target));
@@ -280,7 +284,7 @@ impl Replacement {
 
     /// Deletes the staged files or, after a switch, those that they replaced.
     pub fn discard(&self) -> io::Result<()> {
-        if_exists(fs::remove_dir_all(&self.staging)).map(drop)
+        if_exists(delete_tree(&self.staging, Reason::Staged)).map(drop)
     }
 
     /// Whether the staging directory is inside the target, which is then a mount point.
@@ -333,7 +337,7 @@ impl Replacement {
                 device::unmount(&home.join(DATA)).map_err(io::Error::other)?;
             }
             // With this marker, the next container would clear the volume.
-            bramble_durable::remove_file(&home.join(POPULATING_MARKER))?;
+            delete_file(&home.join(POPULATING_MARKER), Reason::Scratch)?;
         }
         let exchanges = to.try_exists()? && !self.has(CREATES)?;
         let flags = if exchanges { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };

@@ -20,7 +20,10 @@ use super::{
     POPULATING_MARKER, REPLACEMENT, VolumeError, VolumeIdentity, VolumeMetadata,
     device::is_mounted, is_valid_name, lock, temporary_name,
 };
-use crate::Layout;
+use crate::{
+    Layout,
+    deletion::{Reason, delete_file, delete_tree, unlink},
+};
 
 const DATA: &str = "data";
 /// The parent of the mount points, in the runtime directory.
@@ -103,7 +106,7 @@ impl ReplicatedDirectory {
         if withheld > Some(claim) {
             return Ok(false);
         }
-        if_exists(fs::remove_file(marker)).map(|_| true)
+        if_exists(unlink(&marker, Reason::Scratch)).map(|_| true)
     }
 
     /// The directory with a plain volume's files: its own, or the one that it has adopted.
@@ -179,7 +182,7 @@ impl ReplicatedDirectory {
 
     /// Frees the space that an interrupted restore took in the image. Call it after mounting.
     pub fn clean(&self) -> io::Result<()> {
-        remove_tree(&self.mount_point.join(REPLACEMENT))
+        remove_staged(&self.mount_point.join(REPLACEMENT))
     }
 
     /// Copies the files out of the mounted image, and flushes them. See [`Self::import`].
@@ -222,7 +225,7 @@ impl ReplicatedDirectory {
             return Ok(());
         }
         let (_lock, exported) = (lock(&home)?, home.join(EXPORTED));
-        bramble_durable::remove_file(&home.join(IMPORTED))?;
+        delete_file(&home.join(IMPORTED), Reason::Scratch)?;
         if mount_point(&home).is_some() {
             if !continues_here {
                 return self.staged(name, |staging| bramble_durable::rename(&home, staging));
@@ -230,7 +233,7 @@ impl ReplicatedDirectory {
             copy_state(&exported, &home)?;
             exchange(&exported.join(DATA), &home.join(DATA))?;
         }
-        remove_tree(&exported)
+        remove_staged(&exported)
     }
 
     fn home(&self, name: &str) -> io::Result<PathBuf> {
@@ -242,7 +245,7 @@ impl ReplicatedDirectory {
     fn staged(&self, name: &str, work: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let staging = self.volumes.join(temporary_name(name));
         fs::create_dir_all(&staging)?;
-        let (done, removed) = (work(&staging), remove_tree(&staging));
+        let (done, removed) = (work(&staging), remove_staged(&staging));
         done.and(removed)
     }
 }
@@ -307,7 +310,7 @@ fn transfer(
 fn copy_state(from: &Path, to: &Path) -> io::Result<()> {
     STATE_FILES.iter().try_for_each(|name| match if_exists(fs::read(from.join(name)))? {
         Some(bytes) => bramble_durable::write(&to.join(name), &bytes),
-        None => bramble_durable::remove_file(&to.join(name)),
+        None => delete_file(&to.join(name), Reason::Scratch),
     })
 }
 
@@ -316,8 +319,8 @@ fn exchange(new: &Path, current: &Path) -> io::Result<()> {
     current.parent().map_or(Ok(()), sync_directory)
 }
 
-fn remove_tree(path: &Path) -> io::Result<()> {
-    if_exists(fs::remove_dir_all(path)).map(drop)
+fn remove_staged(path: &Path) -> io::Result<()> {
+    if_exists(delete_tree(path, Reason::Staged)).map(drop)
 }
 
 #[cfg(test)]

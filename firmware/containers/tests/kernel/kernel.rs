@@ -6,6 +6,7 @@ mod attachments;
 mod cycles;
 mod lifecycle;
 mod limits;
+#[expect(clippy::disallowed_methods, reason = "it replaces a program of its own image")]
 mod profile;
 mod speed;
 mod survival;

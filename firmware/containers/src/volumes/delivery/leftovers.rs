@@ -13,14 +13,17 @@ use std::{
 };
 
 use bramble_cluster::limits;
-use rustix::fs::{AtFlags, OFlags, unlinkat};
+use rustix::fs::OFlags;
 
 use super::{
     Record,
     entry::{Entry, Kind},
     merge::Comparison,
 };
-use crate::volumes::subpath::open;
+use crate::{
+    deletion::{Reason, unlink_at},
+    volumes::subpath::open,
+};
 
 /// Removes or lists the files that `image` lacks, and adds it to the record's history.
 pub(super) fn settle(
@@ -79,6 +82,6 @@ fn advance_history(
 fn remove(root: &File, path: &Path) -> io::Result<()> {
     let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
     let parent = open(root, parent, OFlags::DIRECTORY)?;
-    unlinkat(&parent, name, AtFlags::empty())?;
+    unlink_at(&parent, name, Reason::Withdrawn)?;
     parent.sync_all()
 }

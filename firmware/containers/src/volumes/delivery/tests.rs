@@ -1,6 +1,7 @@
 use std::os::unix::fs::{MetadataExt, symlink};
 
 use super::*;
+use crate::deletion::unlink;
 
 struct Volume(tempfile::TempDir);
 
@@ -45,7 +46,7 @@ fn changed_files_are_delivered_and_service_writes_are_kept() {
     let volume = Volume::new();
     volume.deliver("one", &[("a", "1"), ("b", "1"), ("gone", "1"), ("key", "1"), ("old", "1")]);
     put(&volume.files(), &[("b", "service")]);
-    fs::remove_file(volume.files().join("gone")).unwrap();
+    unlink(&volume.files().join("gone"), Reason::Scratch).unwrap();
     let second = [("a", "2"), ("b", "2"), ("gone", "1"), ("key", ""), ("new/c", "2")];
     assert_eq!(volume.deliver("two", &second), ["b", "key"]);
     assert_eq!(volume.contents(), "a=2 b=service key=1 new/c=2 old=1");
@@ -150,7 +151,7 @@ fn changed_owners_and_modes_arrive_unless_the_service_changed_them() {
         assert_eq!(["", "sub", "sub/edited"].map(found), [access(user, mode); 3]);
         let kept = [access(7, mode), access(user, 0o700), access(user, 0o750)];
         assert_eq!(["owned", "private", "key"].map(found), kept);
-        fs::remove_file(volume.0.path().join(RECORD)).unwrap();
+        unlink(&volume.0.path().join(RECORD), Reason::Scratch).unwrap();
     }
     assert_eq!(volume.contents(), "key=secret owned=1 private=moved sub/edited=service");
 }

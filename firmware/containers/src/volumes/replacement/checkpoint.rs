@@ -10,7 +10,12 @@ use std::{
 use bramble_durable::if_exists;
 
 use super::{HIDDEN_PREFIX, KEPT_PREFIX, Replacement, unsuitable};
-use crate::{Layout, mount_table::MountTable, volumes::replicated::state_directory};
+use crate::{
+    Layout,
+    deletion::{Reason, delete_file},
+    mount_table::MountTable,
+    volumes::replicated::state_directory,
+};
 
 const DELIVERY_RECORD: &str = "delivery.json";
 /// File systems that lack an atomic exchange, owners or stable inode numbers.
@@ -75,6 +80,6 @@ impl Replacement {
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     match if_exists(fs::read(from))? {
         Some(bytes) => bramble_durable::write(to, &bytes),
-        None => bramble_durable::remove_file(to),
+        None => delete_file(to, Reason::Scratch),
     }
 }

@@ -44,10 +44,10 @@ fn a_round_trip_keeps_the_latest_files_when_steps_are_repeated() {
         directory.link(volume).unwrap();
         fs::write(file, text).unwrap();
         directory.export("db", 7, copy).unwrap();
-        bramble_durable::remove_file(&state_directory(&home).join(POPULATING_MARKER)).unwrap();
+        delete_file(&state_directory(&home).join(POPULATING_MARKER), Reason::Scratch).unwrap();
     }
     directory.export("db", 7, full).unwrap_err();
-    fs::remove_dir_all(directory.mount_point()).unwrap();
+    delete_tree(directory.mount_point(), Reason::Scratch).unwrap();
     for _ in 0..2 {
         directory.unlink("db", true).unwrap();
     }
@@ -117,7 +117,8 @@ fn the_dump_marker_moves_into_the_image_and_does_not_return_once_cleared() {
     directory.import(volume, copy).unwrap();
     directory.link(volume).unwrap();
     assert_eq!(dump_marker(&home), None);
-    fs::remove_file(directory.mount_point().join(AWAITING_DUMP)).expect("the image has the file");
+    unlink(&directory.mount_point().join(AWAITING_DUMP), Reason::Scratch)
+        .expect("the image has the file");
     directory.export("db", 7, copy).unwrap();
     directory.unlink("db", true).unwrap();
     assert!(!dump_marker(&home).unwrap().exists());
