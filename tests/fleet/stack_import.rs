@@ -44,6 +44,8 @@ fn supplied_data_is_there_at_the_first_start_and_never_replaces_used_data() {
         ))
     };
     assert_eq!(upload("/app.db", "old/file", ""), "200");
+    assert_eq!(upload("/named", "contents.tgz", ""), "200");
+    project.run("echo edited > note; bramble volume cp note shop_named:");
     for (file, more, status) in [
         ("whole.tar", "", "200"),
         ("whole.tar", "&strip=1", "200"),
@@ -54,6 +56,8 @@ fn supplied_data_is_there_at_the_first_start_and_never_replaces_used_data() {
     ] {
         assert_eq!(upload("/named", file, more), status, "{file}{more}");
     }
+    let notes = "for id in $(bramble trash ls -q); do bramble trash cat $id:note || true; done";
+    assert_eq!(project.run(notes), "edited", "the trash has the replaced upload");
     let deploy =
         "bramble stack deploy -c shop --data app:/conf=contents.tgz --data app:/app.ini=old/file";
     project.refused(&format!("{deploy} --data app:/typo=old"), "app:/anonymous");

@@ -173,15 +173,15 @@ impl Trash {
 }
 
 /// Moves the files of an unused plain volume into a new entry, and leaves the volume empty. A volume
-/// with driver options is left alone, because its removal deletes no files.
-pub fn take_volume(layout: &Layout, volume: &Volume) -> io::Result<()> {
+/// with driver options is left alone, because its removal deletes no files. Returns the entry's ID.
+pub fn take_volume(layout: &Layout, volume: &Volume) -> io::Result<Option<String>> {
     let home = layout.volumes().join(&volume.name);
     if !volume.options.is_empty() || Backing::of(&home) != Backing::Plain {
-        return Ok(());
+        return Ok(None);
     }
     let files = home.join("data");
     if fs::read_dir(&files)?.next().is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let labels = volume.labels.clone();
     let record = Record { labels, ..Record::single(&volume.name, TrashCause::Overwrite)? };
@@ -192,7 +192,8 @@ pub fn take_volume(layout: &Layout, volume: &Volume) -> io::Result<()> {
     fs::create_dir(&data)?;
     renameat_with(CWD, &files, CWD, &data, RenameFlags::EXCHANGE)?;
     data.parent().map_or(Ok(()), sync_directory)?;
-    sync_directory(&home)
+    sync_directory(&home)?;
+    Ok(Some(item.record.entry().to_owned()))
 }
 
 fn directories_in(home: &Path) -> io::Result<Vec<PathBuf>> {

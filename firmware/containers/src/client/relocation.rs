@@ -10,7 +10,7 @@ use bramble_cluster::{Labels, Timestamp};
 use super::{Shared, Supervisor, hold::HoldError, hold::LockedVolume};
 use crate::{
     VolumeError, VolumeIdentity,
-    deletion::{Reason, delete_tree},
+    deletion::{Reason, delete_file, delete_tree},
     volumes,
     volumes::VolumeMetadata,
     volumes::relocation,
@@ -95,6 +95,15 @@ impl IncomingVolume {
     pub fn existing(&self) -> io::Result<Option<VolumeIdentity>> {
         let volume_dir = self.shared.layout.volumes().join(&self.name);
         self.replaces.then(|| VolumeIdentity::of(&volume_dir)).transpose()
+    }
+
+    /// Makes the volume that this one would replace no longer count as an unused copy. Blocks.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn unmark_existing(&self) -> io::Result<()> {
+        let volume_dir = self.shared.layout.volumes().join(&self.name);
+        delete_file(&volume_dir.join(relocation::ARRIVED), Reason::Scratch)
     }
 
     /// Sets the volume's identity. Without one, it becomes a new volume. Blocks.

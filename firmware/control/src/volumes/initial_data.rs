@@ -1,11 +1,15 @@
 //! Creates a volume on this node from supplied data. It never replaces data that has been in use.
+//! An earlier upload goes to the trash, because its owner may have edited it or deleted its source.
 
 use std::{fs, io::Read, sync::Arc};
 
-use bramble_api_types::initial_data::{SUPPLIED_LABEL, SuppliedData};
+use bramble_api_types::{
+    initial_data::{SUPPLIED_LABEL, SuppliedData},
+    trash::undo_advice,
+};
 use bramble_cluster::{Labels, chain};
 use bramble_containers::Volume;
-use bramble_storage::{files::FileError, initial_data::InitialData};
+use bramble_storage::{files::FileError, initial_data::InitialData, trash::take_volume};
 
 use super::{catalog, emit, files::VolumeFile, primary, users};
 use crate::{Control, ControlError, backups, transfers::on_thread, volume_survey::is_supplied};
@@ -23,16 +27,29 @@ pub async fn receive(
     let staged = staged.map_err(|error| ControlError::Conflict(chain(&error)))?;
     let staged =
         staged.ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
-    if let Some(existing) = control.engine.volumes().find(name).await {
-        require_replaceable(control, &existing).await?;
-        data.labels.extend(existing.labels);
+    let existing = control.engine.volumes().find(name).await;
+    if let Some(existing) = &existing {
+        require_replaceable(control, existing).await?;
+        data.labels.extend(existing.labels.clone());
     }
     data.labels.insert(SUPPLIED_LABEL.to_owned(), origin.to_owned());
     let now = (control.cluster.now)();
+    let layout = control.engine.supervisor().layout().clone();
     let written = on_thread(move || -> Result<_, FileError> {
-        let supplied = data.write(&staged, upload)?;
+        let mut supplied = data.write(&staged, upload)?;
         if let Some(identity) = staged.existing()? {
             staged.identify(identity)?;
+        }
+        if let Some(existing) = existing {
+            // After a crash, the emptied volume must not pass for the earlier upload.
+            staged.unmark_existing()?;
+            if let Some(entry) = take_volume(&layout, &existing)? {
+                supplied.warnings.push(format!(
+                    "the previous files of {} are in the trash; {}",
+                    existing.name,
+                    undo_advice(&entry)
+                ));
+            }
         }
         Ok(staged.finish(data.labels, Labels::new(), now).map(|()| supplied))
     });

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::initial_data::{DataState, DataVolume, SuppliedData};
+use bramble_api_types::initial_data::{DataVolume, SuppliedData};
 use bramble_images::{Files, TreeSummary};
 use bytes::Bytes;
 use flate2::CrcWriter;
@@ -90,7 +90,7 @@ impl Tree {
         let checksum = packed.try_recv().ok().transpose().with_context(|| self.unreadable())?;
         let sent: SuppliedData = sent.map_err(super::explain_missing_route)?;
         if checksum.as_ref() != Some(&sent.checksum) {
-            remove(client, volume).await.context("failed to remove a corrupt copy")?;
+            remove(client, volume, false).await.context("failed to remove a corrupt copy")?;
             bail!("the data was corrupted in transit");
         }
         Ok(sent)
@@ -120,11 +120,14 @@ impl Tree {
     }
 }
 
-/// Deletes a volume that no container uses.
-pub(in crate::command::stack) async fn remove(client: &Client, volume: &DataVolume) -> Result<()> {
+/// Removes a volume that no container uses. Its files are deleted unless it `uses_trash`.
+pub(in crate::command::stack) async fn remove(
+    client: &Client,
+    volume: &DataVolume,
+    uses_trash: bool,
+) -> Result<()> {
     let query = Query::new().with("node", &volume.node).with_flag("force", true);
-    // An application may have written to a volume that is more than an unfinished upload.
-    let query = query.with_flag("trash", volume.state == DataState::Exists);
+    let query = query.with_flag("trash", uses_trash);
     client.delete(&format!("/bramble/volumes/{}", escape(&volume.volume)), &query).await
 }
 

@@ -206,7 +206,10 @@ impl Plan {
                         .any(|it| it.service == member.container.service())),
                 "{hostname} has another CPU architecture ({architecture}), and the files of a database server may not be portable: leave those out with --skip and move them as a dump, and copy the rest with --cross-architecture"
             );
-            needed += if volume.state == DataState::New { source.summary.allocated } else { 0 };
+            // A replaced volume keeps its space in the trash.
+            let is_kept = volume.state == DataState::Supplied
+                && volume.origin == Some(self.origin(source.summary.version));
+            needed += if is_kept { 0 } else { source.summary.allocated };
         }
         ensure!(
             needed <= *free,

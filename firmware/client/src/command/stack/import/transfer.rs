@@ -55,19 +55,25 @@ pub(super) async fn discard(client: &Client, plan: &Plan, has_stack: bool) -> Re
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     for (_, volume) in plan.volumes(&plan.data)? {
         if volume.state == DataState::Exists && plan.owns(volume) {
-            print_status(format!("Removing volume {}", volume.volume));
-            let earlier = trash_entries(client, volume).await;
-            while let Err(error) = tree::remove(client, volume).await {
-                if status(&error) != Some(StatusCode::CONFLICT) || Instant::now() > deadline {
-                    return Err(error);
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-            let entries = trash_entries(client, volume).await;
-            if let Some(entry) = entries.iter().find(|entry| !earlier.contains(entry)) {
-                print_status(undo_advice(entry));
-            }
+            move_to_trash(client, volume, deadline).await?;
         }
+    }
+    Ok(())
+}
+
+/// Removes a volume, and prints how to get it back. Its containers have until `deadline` to end.
+async fn move_to_trash(client: &Client, volume: &DataVolume, deadline: Instant) -> Result<()> {
+    print_status(format!("Removing volume {}", volume.volume));
+    let earlier = trash_entries(client, volume).await;
+    while let Err(error) = tree::remove(client, volume, true).await {
+        if status(&error) != Some(StatusCode::CONFLICT) || Instant::now() > deadline {
+            return Err(error);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let entries = trash_entries(client, volume).await;
+    if let Some(entry) = entries.iter().find(|entry| !earlier.contains(entry)) {
+        print_status(undo_advice(entry));
     }
     Ok(())
 }
@@ -151,8 +157,7 @@ async fn copy_volume(
             print_status(format!("Keeping volume {}: its source has not changed", volume.volume));
             return Ok(());
         }
-        // The disk may not have space for both versions.
-        tree::remove(client, volume).await?;
+        move_to_trash(client, volume, Instant::now()).await?;
     }
     print_status(format!(
         "Copying {} ({})",
