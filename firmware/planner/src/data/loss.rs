@@ -173,7 +173,8 @@ impl Files {
         BTreeSet::from_iter(risks).into_iter().collect()
     }
 
-    fn temporary_holder(&self, state: &ClusterState, service: &Service) -> Option<NodeId> {
+    /// A node on which a task of the service has files in a temporary volume.
+    pub fn temporary_holder(&self, state: &ClusterState, service: &Service) -> Option<NodeId> {
         if service.spec.mode.is_job() || service.spec.may_leave_volumes() {
             return None;
         }

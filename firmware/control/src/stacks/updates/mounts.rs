@@ -8,15 +8,16 @@ use std::{
 };
 
 use bramble_api_types::container::write_image;
-use bramble_cluster::{ClusterState, ServiceSpec, StackDeployment};
+use bramble_cluster::{ClusterState, Service, ServiceSpec, StackDeployment};
 use bramble_images::ImageConfig;
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use tokio::time::timeout;
 
 use crate::{
     Control,
     images::{resolve, stored_config},
     lookup,
+    protection::untracked::{self, Freshness},
     services::data::is_anonymous,
 };
 
@@ -50,17 +51,29 @@ pub(super) async fn emptied(
         let restarts = (!is_rolling || old.task != new.task)
             && !deployment.removed_services.contains(&service.id);
         if restarts && !new.mode.is_job() && !new.may_leave_volumes() {
-            checks.push(of_service(control, old, new));
+            checks.push(of_service(control, state, service, new));
         }
     }
     join_all(checks).await.concat()
 }
 
-async fn of_service(control: &Control, old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+async fn of_service(
+    control: &Control,
+    state: &ClusterState,
+    service: &Service,
+    new: &ServiceSpec,
+) -> Vec<String> {
+    let old = &service.spec;
     let (name, image) = (&new.name, &new.task.container.image);
     let (before, after) = tokio::join!(declared(control, old), declared(control, new));
     if after.is_none() && *image != old.task.container.image {
         return vec![format!("{name}: failed to read which volumes {} declares", image.name)];
+    }
+    let mut holder = None;
+    if before.is_none() {
+        // Without the old image's declarations, only the nodes know of its temporary volumes.
+        let files = untracked::survey(control, BTreeSet::new(), Freshness::Recent).boxed().await;
+        holder = files.temporary_holder(state, service);
     }
     let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
     let anonymous = old.task.container.mounts.iter().filter(|mount| is_anonymous(mount));
@@ -69,6 +82,14 @@ async fn of_service(control: &Control, old: &ServiceSpec, new: &ServiceSpec) -> 
     let mut found = Vec::from_iter(temporary.iter().map(|path| {
         format!("{name}: {} is a temporary volume, which a restart empties: save its files with `docker cp`, and mount a named volume there", path.display())
     }));
+    if let Some(node) = holder {
+        found.push(format!(
+            "{name}: its task on {} has files in a temporary volume, which a restart empties: find \
+             its path with `docker inspect`, save the files with `docker cp`, and mount a named \
+             volume there",
+            state.hostname(node)
+        ));
+    }
     for path in after.difference(&before).filter(|path| !is_mounted(old, path)) {
         let advice = match before.difference(&after).next() {
             Some(earlier) => format!(
