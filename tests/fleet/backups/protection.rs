@@ -110,11 +110,10 @@ fn backups_outlive_their_stack(lab: &Lab) {
     assert!(
         all_output(&lab.try_docker(1, &["volume", "rm", "-f", "safe"])).contains("holds backups")
     );
-    assert!(try_volume(lab, "rm --delete-backups copied").unwrap_err().contains("--node board1"));
-    assert!(try_volume(lab, "rm copied --node board1").unwrap_err().contains("--delete-backups"));
+    assert!(try_volume(lab, "rm copied").unwrap_err().contains("--delete-backups"));
     assert!(copied.exists() && volume(lab, "backups --quiet").contains("shop_data-"));
     assert_eq!(volume(lab, "ls").matches("(holds backups)").count(), 2);
-    volume(lab, "rm --delete-backups copied --node board1");
+    volume(lab, "rm --delete-backups copied");
     assert!(!copied.exists());
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
 use bramble_api_types::{
-    partial::{Partial, describe_unanswered, qualify_missing},
+    partial::{Partial, qualify_missing},
     replication::{Replication, ReplicationState},
     volume::ListedVolume,
 };
@@ -53,8 +53,7 @@ impl VolumeRef {
         name: &str,
         node: Option<&str>,
     ) -> Result<Self> {
-        let listed = list(client, node, false).await?;
-        let found = removable(listed.value, name, node)?;
+        let found = removable(all(client, node).await?, name, node)?;
         match found.as_slice() {
             [it] if it.status == "superseded"
                 && replication(it).is_some()
@@ -62,7 +61,6 @@ impl VolumeRef {
             {
                 Self::new(client, &it.id, None).await
             }
-            _ if node.is_none() => choose_removed(&found, name, &listed.unanswered).map(Self::of),
             _ => Self::select(found, node),
         }
     }
@@ -183,28 +181,6 @@ fn removable(
         );
     }
     require(volumes, name, node)
-}
-
-/// [`choose`] for a removal, which is permanent. The name may mean an untracked volume on a node that
-/// did not answer, unless the chosen one is in use and would be preferred to it anyway.
-fn choose_removed<'a>(
-    found: &'a [ListedVolume],
-    name: &str,
-    unanswered: &[String],
-) -> Result<&'a ListedVolume> {
-    let chosen = choose(found)?;
-    if chosen.name == name
-        && chosen.services.is_empty()
-        && chosen.users.is_empty()
-        && let Some(clause) = describe_unanswered(unanswered)
-    {
-        let hostname = &chosen.hostname;
-        bail!(
-            "{clause} and may also have a volume named {name}: to remove the one on {hostname}, \
-             add `--node {hostname}`"
-        );
-    }
-    Ok(chosen)
 }
 
 /// The bind source whose files have moved into a volume. A copy or an unfinished import has none.
@@ -347,16 +323,6 @@ mod tests {
         assert!(error.contains("in volume path.opt.app"), "{error}");
         let error = require(listed, "/opt/app/db", None).unwrap_err().to_string();
         assert!(error.contains("`/opt/app:/db`"), "{error}");
-    }
-
-    #[test]
-    fn a_name_alone_removes_no_volume_while_a_node_is_silent() {
-        let found = [ListedVolume { id: "abc".into(), ..volume("pi-1", &[]) }];
-        let silent = ["pi-2".to_owned()];
-        let error = choose_removed(&found, "db", &silent).unwrap_err().to_string();
-        assert!(error.contains("pi-2 did not answer") && error.contains("--node pi-1"), "{error}");
-        assert_eq!(choose_removed(&found, "abc", &silent).unwrap(), &found[0]);
-        assert_eq!(choose_removed(&found, "db", &[]).unwrap(), &found[0]);
     }
 
     #[test]
