@@ -73,7 +73,18 @@ fn destroy_node(world: &mut World, node: u8) -> Option<Effect> {
     wait_for_managers(world);
     world.load_missing_images(&["postgres", "app", "restic"]);
     world.review_stored_backups();
-    Some(recover(world, &losses, effect))
+    let effect = recover(world, &losses, effect);
+    discard_other_losses(world);
+    Some(effect)
+}
+
+/// Gives up the lost volumes of removed applications. Until then, off-site backups are incomplete.
+fn discard_other_losses(world: &mut World) {
+    for volume in world.list("/bramble/volumes?all=1") {
+        if volume["Status"] == "lost" && !VOLUMES.contains(&text(&volume["Name"]).as_str()) {
+            world.run(&format!("bramble volume discard {}", volume["ID"]));
+        }
+    }
 }
 
 fn recover(world: &mut World, losses: &[Loss], mut effect: Effect) -> Effect {
