@@ -168,6 +168,7 @@ fn recover(layout: &Layout, original: Contents) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_deletion_keeps_the_file() {
     kill_at_every_step(
         "a_killed_deletion_keeps_the_file",
@@ -178,6 +179,7 @@ fn a_killed_deletion_keeps_the_file() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_overwrite_keeps_the_file() {
     kill_at_every_step(
         "a_killed_overwrite_keeps_the_file",
@@ -188,6 +190,7 @@ fn a_killed_overwrite_keeps_the_file() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_deletion_keeps_a_database_with_its_journal() {
     kill_at_every_step(
         "a_killed_deletion_keeps_a_database_with_its_journal",
@@ -198,6 +201,7 @@ fn a_killed_deletion_keeps_a_database_with_its_journal() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_overwrite_keeps_a_database_with_its_journal() {
     kill_at_every_step(
         "a_killed_overwrite_keeps_a_database_with_its_journal",
@@ -208,6 +212,7 @@ fn a_killed_overwrite_keeps_a_database_with_its_journal() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_killed_rename_keeps_a_database_with_its_journal() {
     kill_at_every_step(
         "a_killed_rename_keeps_a_database_with_its_journal",
