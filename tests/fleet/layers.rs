@@ -28,6 +28,7 @@ fn photos_beside_a_mistyped_mount_return_from_the_trash() {
     project.refused("bramble stack update shop -c compose.yaml --dry-run", warning);
     let output = project.run("bramble stack deploy shop 2>&1");
     assert!(output.contains(warning), "{output}");
+    project.await_output("bramble problems", "container of shop_app will expire");
     project.await_output(ENTRIES, ENTRY);
     let id = project.run("bramble trash ls -q");
     project.refused(&format!("bramble trash restore {id}"), "bramble trash cat");

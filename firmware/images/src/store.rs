@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{Digest, Image, ImageName, Platform};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use super::{
     BlobError, ImageConfig, IndexError, Limits, Registries, StoredImage,
@@ -79,6 +79,7 @@ pub(super) struct Inner {
     pub(super) trash: Trash,
     pub(super) loads: Arc<Semaphore>,
     pub(super) served: Semaphore,
+    pub(super) layer_retired: Notify,
     state: Mutex<State>,
     /// Held while an index is written.
     index_lock: Mutex<()>,
@@ -208,6 +209,7 @@ impl ImageStore {
             trash,
             loads: Arc::new(Semaphore::new(MAX_LOADS)),
             served: Semaphore::new(MAX_TRANSFERS),
+            layer_retired: Notify::new(),
             state: Mutex::new(State::new(images, containers, pushed)),
             index_lock: Mutex::default(),
             changes: watch::Sender::new(0),

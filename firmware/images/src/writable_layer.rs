@@ -1,5 +1,5 @@
 //! Finds the files that a container has written, and keeps its writable layer beyond its removal.
-//! Everything here blocks.
+//! Every synchronous function here blocks.
 
 use std::{
     collections::VecDeque,
@@ -108,7 +108,14 @@ impl ImageStore {
         let directory = self.writable_layer(container).directory;
         // A cold start uses a container's name again.
         let inode = rustix::fs::stat(&directory)?.st_ino;
-        fs::rename(directory, self.inner.directory.join(format!("{RETIRED_PREFIX}{inode}")))
+        fs::rename(directory, self.inner.directory.join(format!("{RETIRED_PREFIX}{inode}")))?;
+        self.inner.layer_retired.notify_one();
+        Ok(())
+    }
+
+    /// Waits until a layer has been retired since the previous wait. Only one task may wait.
+    pub async fn await_retired_layer(&self) {
+        self.inner.layer_retired.notified().await;
     }
 
     /// The retired layers. The caller takes them over, and the store never deletes them.

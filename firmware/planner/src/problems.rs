@@ -20,6 +20,7 @@ mod volume;
 mod warning;
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, btree_map::Entry},
     time::Duration,
 };
@@ -162,7 +163,11 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
         problem.severity = Severity::Info;
         problem.remedies.clear();
     }
-    problems.sort_by_cached_key(|it| (it.severity, it.subject.kind, it.title.clone()));
+    problems.sort_by_cached_key(|problem| {
+        // The titles of trash entries differ only in their random IDs.
+        let recency = (problem.kind == warning::TRASHED_DATA).then_some(Reverse(problem.since));
+        (problem.severity, problem.subject.kind, recency, problem.title.clone())
+    });
     problems
 }
 

@@ -153,6 +153,19 @@ fn only_a_lost_node_makes_a_move_a_failover() {
 }
 
 #[test]
+fn the_trash_entry_that_was_reported_last_comes_first() {
+    let mut world = World::new(2);
+    for (node, entry) in [(1, "aaa"), (2, "zzz")] {
+        let warning = About::TrashedLayer(entry.to_owned()).warning("it will expire".to_owned());
+        let label = Onsets::default().label(id(node), world.now, [("trash", warning)]);
+        publish(&mut world, node, CONDITIONS_LABEL, label);
+        world.advance_clock(SETTLE);
+    }
+    let keys = Vec::from_iter(problems(&world).into_iter().map(|problem| problem.key));
+    assert_eq!(keys, ["trashed_data/cluster/zzz", "trashed_data/cluster/aaa"]);
+}
+
+#[test]
 fn a_new_leader_continues_a_warning() {
     let (mut world, mut successor) = (World::new(2), Onsets::default());
     let warning = |text: &str| {

@@ -23,6 +23,8 @@ use crate::{
 pub const CONDITIONS_LABEL: &str = "board.conditions";
 /// Replaces the node in the key of a warning that does not depend on which node raises it.
 pub(super) const SHARED: &str = "cluster";
+/// The kind of the problem for [`About::TrashedLayer`].
+pub(super) const TRASHED_DATA: &str = "trashed_data";
 /// The part of an object's name that a key includes.
 pub(super) const NAME_BYTES_MAX: usize = 300;
 /// The longest path that a remedy names.
@@ -224,7 +226,7 @@ impl Record {
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
             About::UnmountedData { service, .. } => ("unmounted_data", service),
-            About::TrashedLayer(entry) => ("trashed_data", entry),
+            About::TrashedLayer(entry) => (TRASHED_DATA, entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
         }
     }

@@ -115,14 +115,12 @@ impl Backups {
     }
 
     /// Counts and expires items forever, and passes the current health warnings to `warn`.
-    pub async fn sweep_trash(self, warn: impl Fn(Vec<Warning>) + Send) -> Infallible {
+    pub async fn sweep_trash(self, warn: impl Fn(Vec<Warning>) + Send + Sync) -> Infallible {
         // The ages also advance on a disk that is too full to store them.
         let mut ages = BTreeMap::<String, Age>::new();
+        let mut shortage: Option<String> = None;
         loop {
-            tokio::time::sleep(SWEEP_INTERVAL).await;
-            if let Err(error) = self.collect_layers().await {
-                tracing::warn!(%error, "failed to put a writable layer in the trash");
-            }
+            self.report_until_sweep(shortage.as_deref(), &warn).await;
             let items = self.on_trash("read the trash", Trash::items).await.unwrap_or_default();
             let earlier = std::mem::take(&mut ages);
             for item in items.into_iter().flatten() {
@@ -139,10 +137,7 @@ impl Backups {
                 ages.insert(key, age);
             }
             if let Ok(warning) = self.on_trash("read the trash", space_warning).await {
-                let layers = self.on_trash("read the trash", Trash::layer_warnings).await;
-                let mut warnings = Warning::plain(Vec::from_iter(warning));
-                warnings.extend(layers.unwrap_or_default());
-                warn(warnings);
+                shortage = warning;
             }
         }
     }
@@ -156,6 +151,30 @@ impl Backups {
         let found = self.on_trash("read the trash", move |trash| trash.find(&wanted)).await?;
         let missing = || BackupError::NotFound(format!("this node's trash has no item {key}"));
         Ok(self.mount_item(found.ok_or_else(missing)?).await)
+    }
+
+    /// Collects the retired layers and reports the warnings: at once, and after each new layer.
+    async fn report_until_sweep(
+        &self,
+        shortage: Option<&str>,
+        warn: &(impl Fn(Vec<Warning>) + Sync),
+    ) {
+        let images = self.engine.runtime().images.clone();
+        let deadline = tokio::time::Instant::now() + SWEEP_INTERVAL;
+        loop {
+            if let Err(error) = self.collect_layers().await {
+                tracing::warn!(%error, "failed to put a writable layer in the trash");
+            }
+            if let Ok(layers) = self.on_trash("read the trash", Trash::layer_warnings).await {
+                let mut warnings = Warning::plain(Vec::from_iter(shortage.map(str::to_owned)));
+                warnings.extend(layers);
+                warn(warnings);
+            }
+            tokio::select! {
+                () = tokio::time::sleep_until(deadline) => return,
+                () = images.await_retired_layer() => {}
+            }
+        }
     }
 
     async fn collect_layers(&self) -> Result<()> {

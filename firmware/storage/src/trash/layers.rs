@@ -1,6 +1,8 @@
 //! Takes over the writable layers that the agent has retired because they have data.
 
 use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -32,26 +34,15 @@ const DATA_LABEL: &str = "bramble.unmounted-data";
 const DUPLICATE_AGE_MAX: Duration = Duration::from_secs(86_400);
 /// Leaves space for the node's other warnings.
 const WARNINGS_MAX: usize = 3;
+/// Keeps the summary within the 256 bytes at which a node truncates a warning.
+const NAMES_BYTES_MAX: usize = 166;
 
 impl Trash {
-    /// Names the entries with a container's data that expire first.
+    /// Names the newest entries with a container's data, and the applications of the others.
     pub(crate) fn layer_warnings(&self) -> io::Result<Vec<Warning>> {
         let mut items = Vec::from_iter(self.items()?.into_iter().flatten());
         items.retain(|item| item.record.labels.contains_key(DATA_LABEL) && item.is_listed(false));
-        items.sort_by_key(|item| item.record.created_at);
-        let more = match items.len().saturating_sub(WARNINGS_MAX) {
-            0 => String::new(),
-            count => format!(" (`bramble trash ls` has {count} more)"),
-        };
-        let warnings = items.iter().take(WARNINGS_MAX).map(|item| {
-            let id = item.record.entry();
-            About::TrashedLayer(id.to_owned()).warning(format!(
-                "the files of a {} will expire: download them with `bramble trash cat {id}:/ \
-                 >files.tar`, or delete them with `bramble trash rm {id}`{more}",
-                item.record.volume
-            ))
-        });
-        Ok(warnings.collect())
+        Ok(warnings_of(items.into_iter().map(|item| item.record).collect()))
     }
 
     /// Makes an entry of each retired layer. One that fails stays for the next call.
@@ -82,6 +73,47 @@ impl Trash {
         }
         self.put(record, &retired.files(), &retired.directory)?;
         delete(&retired.directory, Reason::Scratch).map(drop)
+    }
+}
+
+fn warnings_of(mut records: Vec<Record>) -> Vec<Warning> {
+    records.sort_by_key(|record| Reverse(record.created_at));
+    let older = records.split_off(records.len().min(WARNINGS_MAX));
+    let mut warnings = Vec::from_iter(records.iter().map(|record| {
+        let id = record.entry();
+        About::TrashedLayer(id.to_owned()).warning(format!(
+            "the files of a {} will expire: download them with `bramble trash cat {id}:/ \
+             >files.tar`, or delete them with `bramble trash rm {id}`",
+            record.volume
+        ))
+    }));
+    if let Some(last) = records.last().filter(|_| !older.is_empty()) {
+        // A separate warning has its own size limit, and becomes part of that entry's problem.
+        let id = last.entry();
+        warnings.push(About::TrashedLayer(id.to_owned()).warning(format!(
+            "`bramble trash ls` has {} more from before {id}, with files of {}",
+            older.len(),
+            list_applications(&older)
+        )));
+    }
+    warnings
+}
+
+/// Names each application once, in the order of `records`, and counts those that do not fit.
+fn list_applications(records: &[Record]) -> String {
+    let mut seen = BTreeSet::new();
+    let mut names = Vec::new();
+    let mut bytes = 0;
+    for record in records {
+        let name = record.labels.get(STACK_LABEL).map_or("an unknown service", String::as_str);
+        if seen.insert(name) && bytes + name.len() <= NAMES_BYTES_MAX {
+            bytes += name.len() + ", ".len();
+            names.push(name);
+        }
+    }
+    match seen.len() - names.len() {
+        0 => names.join(", "),
+        count => format!("{} and {count} more", names.join(", ")),
     }
 }
 
@@ -136,7 +168,35 @@ fn adds_nothing(layer: &Layer, files: &Path, kept: &Path) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::{DATA_LABEL, Layer, STACK_LABEL, adds_nothing, fs, record_of};
+    use bramble_cluster::Timestamp;
+
+    use super::{DATA_LABEL, Layer, Record, STACK_LABEL, adds_nothing, fs, record_of, warnings_of};
+
+    /// The warnings about `count` entries, of which each stack has two in a row.
+    fn warnings(count: u64) -> Vec<String> {
+        let records = (0..count).map(|number| {
+            let stack = format!("shop{}", number / 2);
+            let service = format!("{stack}_app{number}");
+            let record = record_of(&Layer { stack, service, ..Layer::default() }).unwrap();
+            Record { created_at: Timestamp::from_millis(number), ..record }
+        });
+        warnings_of(records.collect()).into_iter().map(|warning| warning.text).collect()
+    }
+
+    #[test]
+    fn warnings_name_the_newest_entries_and_the_applications_of_the_others() {
+        assert!(warnings(0).is_empty());
+        assert_eq!(warnings(3).len(), 3);
+        let texts = warnings(7);
+        for (text, service) in texts.iter().zip(["shop3_app6", "shop2_app5", "shop2_app4"]) {
+            assert!(text.contains(service), "{text}");
+        }
+        assert!(texts[3].contains("has 4 more"), "{texts:?}");
+        assert!(texts[3].ends_with("files of shop1, shop0"), "{texts:?}");
+
+        let summary = warnings(199).pop().unwrap();
+        assert!(summary.len() <= 256 && summary.ends_with("shop77 and 77 more"), "{summary}");
+    }
 
     #[test]
     fn a_layer_without_the_result_of_its_scan_gets_a_warning() {
