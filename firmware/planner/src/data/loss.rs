@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, Feature, MountClass, NodeId, Service, ServiceId, ServiceSpec, Slot, is_within,
+    ClusterState, Feature, MountClass, NodeId, NodeState, Service, ServiceId, ServiceSpec, Slot,
+    TaskState, is_within,
 };
 
 use super::{input_holders, of_slot, of_volume};
@@ -34,7 +35,7 @@ pub struct Unmounted {
     pub found: BTreeSet<String>,
     /// The nodes that did not respond. An update waits for them.
     pub pending: BTreeSet<String>,
-    /// The nodes that cannot be checked during an upgrade. They do not prevent an update.
+    /// The nodes that are down, or cannot be checked during an upgrade. They prevent no update.
     pub unchecked: BTreeSet<String>,
 }
 
@@ -92,8 +93,9 @@ impl Files {
             }
             let layers = self.layers.iter().filter(|layer| layer.service == *name);
             unmounted.found.extend(layers.filter_map(|layer| layer.replacement_warning(container)));
+            let down = down_nodes(state, *service);
             let running = state.tasks_of(*service).filter(|task| state.runs(task));
-            let nodes = running.filter_map(|task| task.node);
+            let nodes = running.filter_map(|task| task.node).chain(down.iter().copied());
             for node in nodes.filter(|node| !self.scanned.contains(node)) {
                 let host = state.hostname(node);
                 let unknown = |reason: &str| {
@@ -102,6 +104,13 @@ impl Files {
                 if self.outdated.contains(&node) {
                     let reason = "runs an earlier release, which deletes such data";
                     unmounted.unchecked.insert(unknown(reason));
+                } else if down.contains(&node) {
+                    let mut reason =
+                        "is down: any such files go to the trash when it returns".to_owned();
+                    if !state.supports(Feature::Trash) {
+                        reason.push_str(", unless it runs an earlier release, which deletes them");
+                    }
+                    unmounted.unchecked.insert(unknown(&reason));
                 } else if self.responders.contains(&node) {
                     let reason = "cannot report it: check that node's free space and try again";
                     unmounted.found.insert(unknown(reason));
@@ -210,4 +219,13 @@ pub fn unsaved_paths(state: &ClusterState, service: &Service) -> Vec<String> {
             })
     });
     unsaved.map(|data| data.name).collect()
+}
+
+/// The nodes that went down with a container of the service, even if its task has been replaced.
+fn down_nodes(state: &ClusterState, service: ServiceId) -> BTreeSet<NodeId> {
+    let tasks = state.tasks_of(service).filter(|task| {
+        matches!(task.status.state, TaskState::Starting | TaskState::Running | TaskState::Orphaned)
+    });
+    let nodes = tasks.filter_map(|task| state.member(task.node?));
+    nodes.filter(|node| node.status.state == NodeState::Down).map(|node| node.id).collect()
 }

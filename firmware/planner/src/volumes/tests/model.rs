@@ -135,6 +135,27 @@ fn data_outside_mounts_is_unknown_until_the_node_of_the_task_reports_it() {
 }
 
 #[test]
+fn an_update_warns_of_the_layer_on_a_node_that_is_down() {
+    let mut world = World::new(2);
+    let spec = world::spec("web", 2);
+    let service = world.create(spec.clone());
+    world.converge();
+    world.fail_node(2);
+    world.converge();
+    let mut files = Files::default();
+    files.add_layers(id(1), Vec::new());
+    let unmounted = files.unmounted(&world.state, &[(service, &spec)].into());
+    assert!(unmounted.found.is_empty() && unmounted.pending.is_empty(), "{unmounted:?}");
+    let warning = "unknown, because pi-2 is down: any such files go to the trash when it returns";
+    assert!(unmounted.unchecked.first().unwrap().contains(warning), "{unmounted:?}");
+
+    let spec = world::spec("later", 1);
+    let service = world.create(spec.clone());
+    world.converge();
+    assert_eq!(files.unmounted(&world.state, &[(service, &spec)].into()), Unmounted::default());
+}
+
+#[test]
 fn an_update_warns_of_another_stacks_database_on_a_shared_network() {
     let mut world = World::new(1);
     for (number, name) in [(101, "shared"), (102, "private")] {
