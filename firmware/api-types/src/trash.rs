@@ -118,6 +118,11 @@ pub struct TrashDeleted {
     pub warnings: Vec<String>,
 }
 
+/// The error for an `object` that a listing with these `warnings` lacks, and that may still exist.
+pub fn describe_unlisted(object: &str, warnings: &[String]) -> String {
+    format!("cannot find {object}, but {}", warnings.join("; "))
+}
+
 /// The clause that tells the user how to get the data of an entry back.
 pub fn undo_advice(entry: &str) -> String {
     format!("to undo this, run `bramble trash restore {entry}`")

@@ -193,7 +193,8 @@ async fn empty(client: &Client, application: Option<&str>, skips_prompt: bool) -
     warn(&listing.warnings);
     let mut is_complete = listing.warnings.is_empty();
     if listing.entries.is_empty() {
-        eprintln!("found no entries to delete");
+        let scope = if is_complete { "" } else { " in the reachable part of the trash" };
+        eprintln!("found no entries to delete{scope}");
     } else {
         if !skips_prompt {
             eprint!("{}", entries::table(&listing.entries)?.render(&ListFormat::default())?);

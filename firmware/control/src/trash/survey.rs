@@ -9,7 +9,7 @@ use std::{
 
 use bramble_api_types::{
     json::rfc3339,
-    trash::{TrashCause, TrashEntry, TrashItem},
+    trash::{TrashCause, TrashEntry, TrashItem, describe_unlisted},
 };
 use bramble_cluster::{ClusterState, NodeId, STACK_LABEL};
 use bramble_planner::trash::{displaced_volumes, operation_of};
@@ -95,10 +95,8 @@ impl Survey {
         let matching = self.entries.iter().filter(|entry| lookup::has_prefix(&entry.id, id));
         let matching = Vec::from_iter(matching);
         if matching.is_empty() && !self.warnings.is_empty() {
-            let reasons = self.warnings.join("; ");
-            return Err(ControlError::Unavailable(format!(
-                "cannot find entry {id}, but {reasons}"
-            )));
+            let message = describe_unlisted(&format!("entry {id}"), &self.warnings);
+            return Err(ControlError::Unavailable(message));
         }
         lookup::only("trash entry", id, matching)
     }

@@ -3,7 +3,7 @@
 use anyhow::{Error, Result, anyhow, bail};
 use bramble_api_types::{
     escape_component,
-    trash::{TrashEntry, TrashItem, TrashListing},
+    trash::{TrashEntry, TrashItem, TrashListing, describe_unlisted},
 };
 use clap::Args;
 
@@ -32,8 +32,11 @@ pub(super) struct TrashPath {
 impl TrashPath {
     pub(super) async fn item(&self, client: &Client) -> Result<TrashItem> {
         let id = self.target.split(':').next().unwrap_or_default();
-        let entry = find(client, id).await?;
-        choose_item(&entry, self.volume.as_deref()).cloned()
+        let listing = list(client, None).await?;
+        let entry = choose_entry(&listing, id)?;
+        let item = choose_item(entry, self.volume.as_deref(), &listing.warnings)?;
+        warn(&listing.warnings);
+        Ok(item.clone())
     }
 
     pub(super) fn path(&self) -> &str {
@@ -65,12 +68,19 @@ pub(super) async fn list(client: &Client, application: Option<&str>) -> Result<T
 
 /// The only entry whose ID starts with `id`.
 pub(super) async fn find(client: &Client, id: &str) -> Result<TrashEntry> {
-    let mut listing = list(client, None).await?;
+    let listing = list(client, None).await?;
+    let entry = choose_entry(&listing, id)?;
     warn(&listing.warnings);
-    listing.entries.retain(|entry| !id.is_empty() && entry.id.starts_with(id));
-    match listing.entries.as_slice() {
-        [] => bail!("no such trash entry: {id}"),
-        [entry] => Ok(entry.clone()),
+    Ok(entry.clone())
+}
+
+fn choose_entry<'a>(listing: &'a TrashListing, id: &str) -> Result<&'a TrashEntry> {
+    let found = listing.entries.iter().filter(|entry| !id.is_empty() && entry.id.starts_with(id));
+    let found = Vec::from_iter(found);
+    match found.as_slice() {
+        [] if listing.warnings.is_empty() => bail!("no such trash entry: {id}"),
+        [] => bail!(describe_unlisted(&format!("entry {id}"), &listing.warnings)),
+        [entry] => Ok(*entry),
         several => bail!("ID {id} is ambiguous: it matches {} trash entries", several.len()),
     }
 }
@@ -111,7 +121,11 @@ fn describe(item: &TrashItem) -> String {
 }
 
 /// Selects an item by its volume, or by its own name where volumes have the same name.
-fn choose_item<'a>(entry: &'a TrashEntry, volume: Option<&str>) -> Result<&'a TrashItem> {
+fn choose_item<'a>(
+    entry: &'a TrashEntry,
+    volume: Option<&str>,
+    warnings: &[String],
+) -> Result<&'a TrashItem> {
     let id = &entry.id;
     let is_wanted = |name: &str| volume.is_none_or(|wanted| wanted.trim_end_matches('/') == name);
     let found = entry.items.iter().filter(|item| is_wanted(&item.volume) || is_wanted(&item.name));
@@ -120,6 +134,10 @@ fn choose_item<'a>(entry: &'a TrashEntry, volume: Option<&str>) -> Result<&'a Tr
     match (found.as_slice(), missing) {
         ([item], _) if missing.is_none() || volume.is_some() => Ok(*item),
         ([], Some(name)) => bail!("volume {name} of trash entry {id} cannot be reached"),
+        ([], None) if !warnings.is_empty() => {
+            let object = format!("that volume among those of entry {id} ({})", choices(entry));
+            bail!(describe_unlisted(&object, warnings))
+        }
         ([], None) => bail!("trash entry {id} has no such volume: it has {}", choices(entry)),
         _ => bail!("trash entry {id} has several volumes: use --volume with {}", choices(entry)),
     }

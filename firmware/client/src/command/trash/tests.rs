@@ -61,6 +61,21 @@ async fn emptying_fails_if_data_may_remain() -> Result<()> {
 }
 
 #[tokio::test]
+async fn only_a_complete_listing_shows_that_something_does_not_exist() -> Result<()> {
+    let partial = LISTING.replacen('{', r#"{"Warnings": ["pi-2 may have more"], "#, 1);
+    for line in
+        ["trash inspect bb", "trash files bb:", "trash cat bb:a", "trash files aa1 --volume mail"]
+    {
+        let error = run(line, &[LISTING]).await?.error;
+        assert!(error.contains("no such"), "{line}: {error}");
+        let error = run(line, &[partial.as_str()]).await?.error;
+        assert!(!error.contains("no such"), "{line}: {error}");
+        assert!(error.ends_with("but pi-2 may have more"), "{line}: {error}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn browsing_needs_one_entry_and_one_volume() -> Result<()> {
     let error = run("trash files aa", &[LISTING]).await?.error;
     assert!(error.contains("ambiguous"), "{error}");
