@@ -221,6 +221,18 @@ impl Files {
         archive: impl Read,
         options: UnpackOptions,
     ) -> Result<Vec<String>, FilesError> {
+        self.unpack_observed(path, archive, options, &mut |_| Ok(()))
+    }
+
+    /// [`Self::unpack_with_warnings`], which also calls `after_file` with the name in the archive of
+    /// each regular file that it has written.
+    pub fn unpack_observed(
+        &self,
+        path: &str,
+        archive: impl Read,
+        options: UnpackOptions,
+        after_file: &mut dyn FnMut(&Path) -> io::Result<()>,
+    ) -> Result<Vec<String>, FilesError> {
         let found = self.find(&format!("{path}/."))?;
         if FileType::from_raw_mode(found.stat.st_mode) != FileType::Directory {
             return Err(FilesError::NotDirectory { path: path.to_owned() });
@@ -234,7 +246,7 @@ impl Files {
             FilesError::Entry { path: path.to_owned(), reason: error.to_string() }
         })?;
         let root = root.map_err(|source| failed(path, source))?;
-        unpack::unpack(root, &directory, archive, options, self)
+        unpack::unpack(root, &directory, archive, options, self, after_file)
     }
 
     /// Resolves a path to its parent directory, following links, and its name there.

@@ -1,9 +1,13 @@
 //! Extracts an archive into a container.
 
 use std::{
+    ffi::OsStr,
     fs::File,
     io::{self, Read},
-    os::fd::{AsFd, OwnedFd},
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::ffi::OsStrExt,
+    },
     path::Path,
 };
 
@@ -59,6 +63,7 @@ pub(super) fn unpack(
     archive: impl Read,
     options: UnpackOptions,
     files: &Files,
+    after_file: &mut dyn FnMut(&Path) -> io::Result<()>,
 ) -> Result<Vec<String>, FilesError> {
     let limits = &files.limits;
     let display_path = readable(directory.as_bytes());
@@ -90,6 +95,10 @@ pub(super) fn unpack(
             unpacker.attributes = std::mem::take(&mut entry.attributes);
         }
         unpacker.apply(&entry, &mut archive)?;
+        if matches!(entry.kind, EntryKind::File | EntryKind::HardLink) {
+            after_file(Path::new(OsStr::from_bytes(&entry.path)))
+                .map_err(|error| failed(&readable(&entry.path), error))?;
+        }
     }
     if options.is_full_volume {
         archive.expect_end()?;

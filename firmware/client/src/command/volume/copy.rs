@@ -107,17 +107,10 @@ impl Copy {
                 check_output(&file)?;
                 save(download(client, &source, None).await?, &file).await
             }
-            (Endpoint::Volume { path: from, .. }, Endpoint::Local(path)) => {
+            (Endpoint::Volume { .. }, Endpoint::Local(path)) => {
                 let (directory, name) = local::target(&path, source.is_content())?;
                 let response = download(client, &source, name.as_deref()).await?;
-                let copied = response.headers().get(JOURNALS_HEADER).cloned();
-                local::unpack(response, &directory).await?;
-                if let Some(copied) = copied
-                    && let Some(name) = name.as_deref().or_else(|| from.rsplit('/').next())
-                {
-                    journals::remove_stale(&directory.join(name), copied.to_str()?)?;
-                }
-                Ok(())
+                local::unpack(response, &directory).await
             }
             (_, Endpoint::Volume { node, volume, path }) => {
                 let volume_ref = VolumeRef::find_or_new(client, &volume, node.as_deref()).await?;

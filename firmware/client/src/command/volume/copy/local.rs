@@ -53,7 +53,9 @@ fn extract(archive: impl std::io::Read, directory: &Path) -> Result<Vec<String>>
 
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
     let options = UnpackOptions { owner, ..UnpackOptions::default() };
-    Ok(Files::of_volume(directory)?.unpack_with_warnings("/", archive, options)?)
+    let mut stale = super::journals::StaleJournals::new(directory);
+    let files = Files::of_volume(directory)?;
+    Ok(files.unpack_observed("/", archive, options, &mut |name| stale.after_file(name))?)
 }
 
 /// Streams a file or directory as an archive.

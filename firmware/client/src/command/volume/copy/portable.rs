@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tar::{Archive, Builder, EntryType};
 
-use super::journals::{self, suffixed};
+use super::journals::{self, StaleJournals, suffixed};
 use crate::{api::Body, command::archive};
 
 /// Streams a file or directory under `name`. Without a name, streams a directory's contents.
@@ -46,6 +46,7 @@ fn append_all(builder: &mut Builder<impl Write>, path: PathBuf, name: PathBuf) -
 pub(super) fn extract(reader: impl Read, dir: &Path) -> Result<Vec<String>> {
     let (mut archive, mut warnings) = (Archive::new(reader), Vec::new());
     let (mut names, mut directories) = (BTreeSet::new(), Vec::new());
+    let mut stale = StaleJournals::new(dir);
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -61,6 +62,7 @@ pub(super) fn extract(reader: impl Read, dir: &Path) -> Result<Vec<String>> {
             EntryType::Directory => directories.push(entry),
             EntryType::Regular | EntryType::Link => {
                 ensure!(entry.unpack_in(dir)?, "invalid path {name:?}");
+                stale.after_file(&entry.path()?)?;
             }
             // Windows requires a privilege for symbolic links.
             EntryType::Symlink if cfg!(unix) => {
