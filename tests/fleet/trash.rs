@@ -216,6 +216,7 @@ fn every_copy_of_a_database_has_the_rows_in_its_journal() {
     ));
     let rows = |path: &str| project.run(&format!("sqlite3 {path} 'select * from t'"));
     project.run("bramble volume cp app:db copied:");
+    project.run("bramble volume cp app: whole");
     project.run("bramble volume clone app cloned --from-path db --to-path a/b");
     project.run("bramble volume cp app:db local.db && bramble volume cp local.db uploaded:");
     for path in ["copied/data/db", "cloned/data/a/b", "uploaded/data/local.db"] {
@@ -227,6 +228,41 @@ fn every_copy_of_a_database_has_the_rows_in_its_journal() {
     project.run(&format!("sqlite3 {VOLUMES}/app/data/db 'insert into t values (3)'"));
     project.run("test -s local.db-wal && bramble volume cp app:db local.db");
     assert_eq!(rows("local.db"), "2\n3");
+    project.run("test -s whole/db-wal && bramble volume cp app: whole");
+    assert_eq!(rows("whole/db"), "2\n3");
+}
+
+#[tier::core]
+fn a_change_of_only_a_journal_is_undone_with_its_database() {
+    let project = &Project::new(1);
+    let live = format!("{VOLUMES}/app/data");
+    let write = |text: &str| {
+        project.run(&format!(
+            "printf 'SQLite format 3\\000{text} ' >{live}/db; echo {text} >{live}/db-wal"
+        ))
+    };
+    let state = || project.run(&format!("echo $(cat {live}/db* | tail -c +17)"));
+    project.run(
+        "echo other >other && docker run -d --name app --stop-timeout 0 -v app:/app busybox sleep 1d",
+    );
+    for command in [
+        "files rm app:db-wal",
+        "files mv app:db-wal moved",
+        "files mv app:moved db-journal",
+        "cp other app:db-wal",
+        "cp other app:db-journal",
+    ] {
+        write("old");
+        let output = project.run(&format!("bramble volume {command} 2>&1"));
+        assert!(output.contains("were restarted"), "{command}: {output}");
+        write("new");
+        let newer = state();
+        let redo = advice(&project.run(&advice(&output)));
+        assert_eq!(state(), "old old", "{command}");
+        project.run(&redo);
+        assert_eq!(state(), newer, "{command}");
+        project.run(&format!("rm -f {live}/db-journal"));
+    }
 }
 
 #[tier::core]

@@ -14,6 +14,7 @@ mod open_files;
 mod page;
 mod path;
 mod rename;
+mod restart;
 mod root;
 mod saved;
 mod staging;

@@ -76,11 +76,16 @@ pub(super) async fn copy_in(request: FileRequest, body: Body) -> Result<Response
         _ => return Err(invalid("owners", "keep, inherit or archive")),
     };
     let saved = file.copy_in(&control, reader(body), owners).await?;
+    Ok(respond(saved, true))
+}
+
+/// The response to a change. It has a body only if there are warnings that the client accepts.
+fn respond(saved: SavedFile, accepts_warnings: bool) -> Response {
     let entry = saved.trash.clone().map(|entry| [(ENTRY_HEADER, entry)]);
-    Ok(match saved.warnings.is_empty() {
-        true => (StatusCode::NO_CONTENT, entry, ()).into_response(),
-        false => (entry, Json(saved)).into_response(),
-    })
+    match accepts_warnings && !saved.warnings.is_empty() {
+        true => (entry, Json(saved)).into_response(),
+        false => (StatusCode::NO_CONTENT, entry, ()).into_response(),
+    }
 }
 
 impl FromRequestParts<Arc<Control>> for FileRequest {
@@ -190,21 +195,22 @@ async fn create_directory(request: FileRequest) -> Result<StatusCode, ApiError> 
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn rename(request: FileRequest) -> Result<StatusCode, ApiError> {
+async fn rename(request: FileRequest) -> Result<Response, ApiError> {
     let FileRequest { control, file, parameters } = request.for_change()?;
     let to = parameters.non_empty("to").ok_or_else(|| invalid("to", "the new path"))?.to_owned();
-    file.run(&control, "rename", move |files, path| files.rename(path, &VolumePath::parse(&to)?))
-        .await?;
-    Ok(StatusCode::NO_CONTENT)
+    let renamed = file.run(&control, "rename", move |files, path| {
+        files.rename_path(path, &VolumePath::parse(&to)?)
+    });
+    Ok(respond(renamed.await?, parameters.flag("warnings")))
 }
 
 async fn remove(request: FileRequest) -> Result<Response, ApiError> {
     let FileRequest { control, file, parameters } = request.for_change()?;
+    let accepts_warnings = parameters.flag("warnings");
     let removed = file.run(&control, "delete", move |files, path| {
-        files.remove(path, parameters.flag("recursive"), parameters.flag("permanent"))
+        files.remove_path(path, parameters.flag("recursive"), parameters.flag("permanent"))
     });
-    let entry = removed.await?.map(|entry| [(ENTRY_HEADER, entry)]);
-    Ok((StatusCode::NO_CONTENT, entry, ()).into_response())
+    Ok(respond(removed.await?, accepts_warnings))
 }
 
 async fn set_owner(request: FileRequest) -> Result<StatusCode, ApiError> {

@@ -4,6 +4,7 @@ use std::{
     ffi::{OsStr, OsString},
     io::Read,
     os::unix::ffi::OsStrExt,
+    path::Path,
 };
 
 use bramble_api_types::files::{COMPANIONS, JOURNALS, SQLITE_HEADER};
@@ -39,6 +40,22 @@ pub(super) fn journals(database: EntryRef<'_>) -> Vec<&'static str> {
 
 pub(super) fn has_journal(database: EntryRef<'_>) -> bool {
     !journals(database).is_empty()
+}
+
+/// The name of the existing database whose journal has this name. The journal need not exist.
+pub(super) fn database_of(journal: EntryRef<'_>) -> Option<&OsStr> {
+    let name = journal.1.as_bytes();
+    let stem = JOURNALS.iter().find_map(|suffix| name.strip_suffix(suffix.as_bytes()))?;
+    let database = OsStr::from_bytes(stem);
+    is_database(EntryRef(journal.0, database)).then_some(database)
+}
+
+/// The warning about a journal that was changed without its database.
+pub(super) fn journal_warning(journal: &Path) -> String {
+    format!(
+        "/{} is the journal of a database, which may have lost changes or be damaged now",
+        journal.display()
+    )
 }
 
 /// Whether a file is a database, or the journal or index of one.

@@ -98,10 +98,7 @@ impl<'a> Displaced<'a> {
     /// a journal without a database, so the item gets the journals first.
     pub(super) fn take_database(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
         self.await_file(database, path)?;
-        for suffix in journals(database) {
-            let name = suffixed(database.1, suffix);
-            self.keep(EntryRef(database.0, &name), &path.with_file_name(&name), true)?;
-        }
+        self.copy_journals(database, path)?;
         self.take(database, path)?;
         self.take_companions(database, path)
     }
@@ -114,6 +111,29 @@ impl<'a> Displaced<'a> {
         // If the replacement is interrupted, the application writes to this inode again.
         self.keep(database, path, true)?;
         self.take_companions(database, path)
+    }
+
+    /// Copies a closed database with its journals, before only a journal changes. A journal fits one
+    /// state of its database, so it cannot be restored alone.
+    pub(super) fn copy_database(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
+        if self.is_in_memory(database)? {
+            return Ok(());
+        }
+        let parent = self.parent(database, path).map_err(refusal)?;
+        if EntryRef(&parent, database.1).status()?.is_some() {
+            return Ok(());
+        }
+        let had_files = self.has_files;
+        let copied =
+            self.copy_journals(database, path).and_then(|()| self.keep(database, path, true));
+        if copied.is_err() {
+            for suffix in journals(EntryRef(&parent, database.1)) {
+                delete(&EntryRef(&parent, &suffixed(database.1, suffix)).path(), Reason::Scratch)?;
+            }
+            self.has_files = had_files;
+        }
+        copied?;
+        Ok(syncfs(&parent)?)
     }
 
     /// Moves the journals and the index of a database, which need not exist, out of the volume.
@@ -133,9 +153,17 @@ impl<'a> Displaced<'a> {
     }
 
     /// Creates the item if there is none, so that it counts only once it has the file at `path`.
-    fn await_file(&mut self, neighbour: EntryRef<'_>, path: &Path) -> Result<()> {
+    pub(super) fn await_file(&mut self, neighbour: EntryRef<'_>, path: &Path) -> Result<()> {
         if self.item.is_none() && !self.is_in_memory(neighbour)? {
             self.item = Some(self.create(neighbour, path).map_err(refusal)?);
+        }
+        Ok(())
+    }
+
+    fn copy_journals(&mut self, database: EntryRef<'_>, path: &Path) -> Result<()> {
+        for suffix in journals(database) {
+            let name = suffixed(database.1, suffix);
+            self.keep(EntryRef(database.0, &name), &path.with_file_name(&name), true)?;
         }
         Ok(())
     }

@@ -17,11 +17,12 @@ use rustix::{
 
 use super::{
     access::{Owner, Owners, if_supported},
-    database::{companions, has_journal, is_database, suffixed},
+    database::{companions, database_of, has_journal, is_database, journal_warning, suffixed},
     displaced::Displaced,
     error::{FileError, Result},
     open_files::OpenFiles,
     path::{DEPTH_MAX, VolumePath, is_reserved},
+    restart::Restart,
     root::{EntryRef, Identity, Root, identity},
 };
 use crate::tree::{copy_attributes, has_same_content, path_of};
@@ -40,6 +41,8 @@ pub(super) struct Merge<'a> {
     pub(super) mounted: BTreeSet<Identity>,
     /// The SQLite databases that it replaces, as [`Self::check`] has found them.
     pub(super) databases: Vec<PathBuf>,
+    /// The journals that it adds or replaces while their databases stay.
+    pub(super) lone_journals: Vec<PathBuf>,
     /// Empty unless the merge may replace files of a running container.
     pub(super) open_files: OpenFiles,
     /// The first file that it replaces although a process updates it in place.
@@ -58,6 +61,7 @@ impl<'a> Merge<'a> {
             owners: Owners::Keep,
             mounted: BTreeSet::new(),
             databases: Vec::new(),
+            lone_journals: Vec::new(),
             open_files: OpenFiles::default(),
             busy_file: None,
             displaced,
@@ -89,6 +93,17 @@ impl<'a> Merge<'a> {
                 "nothing was changed, because files in the volume differ from the backup: {}",
                 names.join(", ")
             ))),
+        }
+    }
+
+    /// Why the volume's containers must stop, after [`Self::check`].
+    pub(super) fn restart_warning(&self) -> Option<String> {
+        if let Some(database) = self.databases.first() {
+            Some(Restart::Database.warning(database))
+        } else if let Some(journal) = self.lone_journals.first() {
+            Some(Restart::PartOfDatabase.warning(journal))
+        } else {
+            self.busy_file.as_ref().map(|file| Restart::BusyFile.warning(file))
         }
     }
 
@@ -128,6 +143,16 @@ impl<'a> Merge<'a> {
             && (self.root.only.is_none() || companions(old).is_empty())
     }
 
+    /// Whether the merge writes a journal, but not the database that is beside it.
+    fn is_lone_journal(&self, new: EntryRef<'_>, old: EntryRef<'_>, path: &Path) -> Result<bool> {
+        let Some(name) = database_of(old).filter(|_| self.root.only.is_none()) else {
+            return Ok(false);
+        };
+        let is_written =
+            self.existing == Existing::Replace || (old.status()?.is_none() && !has_database(new));
+        Ok(is_written && !self.databases.contains(&path.with_file_name(name)))
+    }
+
     fn conflicts(
         &mut self,
         new: EntryRef<'_>,
@@ -136,6 +161,9 @@ impl<'a> Merge<'a> {
         names: &mut Vec<String>,
     ) -> Result<()> {
         let Some(staged) = new.status()? else { return Ok(()) };
+        if !staged.is_dir() && self.is_lone_journal(new, old, path)? {
+            self.lone_journals.push(path.to_owned());
+        }
         let Some(current) = old.status()? else {
             if is_database(new) && !(companions(old).is_empty() && companions(new).is_empty()) {
                 self.databases.push(path.to_owned());
@@ -184,6 +212,12 @@ impl<'a> Merge<'a> {
         user: Owner,
     ) -> Result<()> {
         let staged = new.status()?.ok_or(FileError::Missing)?;
+        if self.lone_journals.iter().any(|journal| journal == path)
+            && let Some(name) = database_of(old)
+        {
+            self.displaced.copy_database(EntryRef(old.0, name), &path.with_file_name(name))?;
+            self.outcome.warnings.push(journal_warning(path));
+        }
         let Some(current) = old.status()? else {
             if self.databases.iter().any(|database| database == path) {
                 self.displaced.take_companions(old, path)?;

@@ -1,10 +1,11 @@
 //! The operations on the files of one volume on this node.
 
 mod archives;
+mod removal;
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
+    fs::File,
     io::{self, BufReader, Read},
     path::Path,
 };
@@ -20,20 +21,18 @@ use rustix::{fs::syncfs, io::Errno};
 
 use super::{
     access::{Owner, create_directories, inherit},
-    database::{companions, has_journal, is_database, is_part_of_database, suffixed},
+    database::{has_journal, is_database, suffixed},
     displaced::Displaced,
     error::{FileError, NOT_A_FILE, Result},
     merge::{Merge, rename_new},
     open_files::OpenFiles,
     path::{DEPTH_MAX, VolumePath},
-    rename::{clear_destination, rename_database},
     root::{EntryRef, Identity, Root, identity},
     saved::{CHUNK_BYTES, Download, SavedFiles},
     staging::{ITEM, Staging},
 };
 use crate::{
     backup::OpenVolume,
-    deletion::{Reason, delete},
     tree::{self, path_of},
 };
 
@@ -54,14 +53,6 @@ pub struct VolumeFiles {
     /// Closed first, so that the volume can be unmounted.
     root: Root,
     volume: OpenVolume,
-}
-
-/// How a file loses its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Removal {
-    /// What a process writes to the open file still reaches the volume.
-    Rename,
-    Deletion,
 }
 
 impl VolumeFiles {
@@ -211,76 +202,6 @@ impl VolumeFiles {
         create_directories(&self.root, &path).map(drop)
     }
 
-    /// Renames a file or directory. The new path must not exist.
-    pub fn rename(&self, from: &VolumePath, to: &VolumePath) -> Result<()> {
-        let lock = self.lock()?;
-        let (from, to) = (self.removable(from, &lock)?, self.root.resolve_parent(to)?);
-        if to.0.starts_with(&from.0) && to != from {
-            return Err(FileError::Invalid("a directory cannot be moved into itself"));
-        }
-        let source = self.root.parent(&from)?;
-        let target = if_exists(self.root.parent(&to))?;
-        let target =
-            target.ok_or(FileError::Invalid("the destination directory does not exist"))?;
-        let old = EntryRef(&source, from.name());
-        let new = EntryRef(&target, to.name());
-        let is_unit = is_database(old);
-        if new.status()?.is_some() {
-            return Err(Errno::EXIST.into());
-        } else if is_unit {
-            clear_destination(old, new)?;
-        }
-        self.with_databases_closed(&from, Removal::Rename, lock, || {
-            if is_unit {
-                rename_database(&self.volume, &self.root, old, new)?;
-            } else {
-                rename_new(old, new)?;
-            }
-            Ok(target.sync_all().and_then(|()| source.sync_all())?)
-        })
-    }
-
-    /// Deletes a file, a symbolic link itself, or a directory. Returns the entry of the trash that has
-    /// it, unless the deletion `is_permanent` or the directory was empty.
-    pub fn remove(
-        &self,
-        path: &VolumePath,
-        is_recursive: bool,
-        is_permanent: bool,
-    ) -> Result<Option<String>> {
-        let lock = self.lock()?;
-        let path = self.removable(path, &lock)?;
-        let parent = self.root.parent(&path)?;
-        let entry = EntryRef(&parent, path.name());
-        if entry.path().symlink_metadata()?.is_dir() && !is_recursive {
-            fs::remove_dir(entry.path())?;
-            parent.sync_all()?;
-            return Ok(None);
-        }
-        self.with_databases_closed(&path, Removal::Deletion, lock, || {
-            let mut displaced =
-                Displaced::new(&self.volume, &self.root, TrashCause::Deletion, &path);
-            let is_unit = is_database(entry);
-            if is_permanent {
-                delete(&entry.path(), Reason::Requested)?;
-                for suffix in companions(entry).into_iter().filter(|_| is_unit) {
-                    delete(
-                        &EntryRef(&parent, &suffixed(entry.1, suffix)).path(),
-                        Reason::Requested,
-                    )?;
-                }
-            } else if is_unit {
-                displaced.take_database(entry, &path.0)?;
-            } else if entry.status()?.is_some() {
-                // An application may delete its journal when it stops.
-                displaced.take(entry, &path.0)?;
-            }
-            // The change must be on the disk before an application starts and uses these names.
-            parent.sync_all()?;
-            Ok(displaced.finish()?)
-        })
-    }
-
     /// Sets the owner of a path. Symbolic links below it are changed, not followed.
     pub fn set_owner(&self, path: &VolumePath, owner: Owner, is_recursive: bool) -> Result<()> {
         let _lock = self.lock()?;
@@ -297,32 +218,6 @@ impl VolumeFiles {
             top.walk(DEPTH_MAX, &mut |entry, _| Ok(if_exists(owner.set(entry)).map(drop)?))?;
         }
         Ok(syncfs(parent)?)
-    }
-
-    /// Moves or deletes a path. If that affects a database, the volume's containers stop meanwhile.
-    fn with_databases_closed<T>(
-        &self,
-        path: &VolumePath,
-        removal: Removal,
-        lock: LockedVolume,
-        change: impl FnOnce() -> Result<T>,
-    ) -> Result<T> {
-        let parent = self.root.parent(path)?;
-        let entry = EntryRef(&parent, path.name());
-        if !self.volume.is_in_use(&lock) {
-            return change();
-        }
-        let open = OpenFiles::scan();
-        let loses_writes = |file: EntryRef<'_>| {
-            removal == Removal::Deletion
-                && matches!(file.status(), Ok(Some(status)) if open.is_updated_in_place(&status))
-        };
-        let must_stop = if entry.directory().is_ok() {
-            open.has_below(&self.root, path, |file| is_database(file) || loses_writes(file))
-        } else {
-            is_part_of_database(entry) || loses_writes(entry)
-        };
-        if must_stop { self.volume.while_stopped(lock, change)? } else { change() }
     }
 
     /// Keeps the volume mounted during a download.
@@ -381,9 +276,8 @@ impl VolumeFiles {
         }
         merge.check(item, entry, &path.0)?;
         // A program that has a database open would keep writing to the replaced file.
-        let database =
-            merge.databases.first().or(merge.busy_file.as_ref()).filter(|_| is_in_use).cloned();
-        if merge.existing == Existing::Replace && database.is_none() {
+        let restart = merge.restart_warning().filter(|_| is_in_use);
+        if merge.existing == Existing::Replace && restart.is_none() {
             merge.mounted = self.mounts_at(entry, &lock, Path::is_file)?;
         }
         if !merge.mounted.is_empty() {
@@ -395,14 +289,9 @@ impl VolumeFiles {
             .mounted
             .extend(entry.status()?.filter(|_| self.root.only.is_some()).as_ref().map(identity));
         check()?;
-        if let Some(database) = database {
+        if let Some(warning) = restart {
             self.volume.while_stopped(lock, || merge.apply(item, entry, &path.0))??;
-            let reason =
-                if merge.databases.is_empty() { "was open for writing" } else { "is a database" };
-            merge.outcome.warnings.push(format!(
-                "the volume's containers were restarted, because /{} {reason}",
-                database.display()
-            ));
+            merge.outcome.warnings.push(warning);
         } else {
             merge.apply(item, entry, &path.0)?;
         }
@@ -432,24 +321,5 @@ impl VolumeFiles {
         let mut sources = self.volume.mount_sources(lock);
         sources.retain(|it| is_wanted(it) && it.ancestors().any(|above| of(above) == Some(top)));
         Ok(sources.iter().filter_map(|source| of(source)).collect())
-    }
-
-    /// Resolves a path that no mount depends on.
-    fn removable(&self, path: &VolumePath, lock: &LockedVolume) -> Result<VolumePath> {
-        let path = self.root.resolve_parent(path)?;
-        let is_mounted_file =
-            self.volume.mounted_file().is_some_and(|name| path.0 == Path::new(name));
-        if path.is_root() || self.root.only.is_some() || is_mounted_file {
-            return Err(FileError::Invalid("it is the volume itself"));
-        }
-        match self
-            .mounts_at(EntryRef(&self.root.parent(&path)?, path.name()), lock, |_| true)?
-            .is_empty()
-        {
-            true => Ok(path),
-            false => Err(FileError::Conflict(
-                "a running container mounts it: stop the container first".to_owned(),
-            )),
-        }
     }
 }

@@ -11,9 +11,10 @@ use bramble_api_types::{
     trash::TrashItem,
 };
 use clap::Subcommand;
-use hyper::{Method, StatusCode};
+use hyper::{Method, Response, StatusCode, body::Incoming};
 
 use self::remote::{BackupChoice, FileArgument, Remote};
+use super::copy::print_warnings;
 use crate::{
     api::{ApiError, Client, no_body},
     command::{
@@ -113,7 +114,8 @@ impl Files {
             Self::Mv { file, new_path } => {
                 let to = file.destination(&new_path)?;
                 let file = file.find(client).await?;
-                client.trigger(&file.route("/rename"), &file.query().with("to", to)).await.map(drop)
+                let query = file.query().with("to", to).with_flag("warnings", true);
+                report(client.trigger(&file.route("/rename"), &query).await?).await
             }
             Self::Rm { file, recursive, permanent } => {
                 remove(client, &file.find(client).await?, recursive, permanent).await
@@ -206,13 +208,13 @@ async fn remove(
     is_permanent: bool,
 ) -> Result<()> {
     let route = file.route("");
-    let query =
-        file.query().with_flag("recursive", is_recursive).with_flag("permanent", is_permanent);
+    let query = file
+        .query()
+        .with_flag("recursive", is_recursive)
+        .with_flag("permanent", is_permanent)
+        .with_flag("warnings", true);
     let error = match client.send(Method::DELETE, &route, &query, no_body()).await {
-        Ok(response) => {
-            undo::advise(undo::entry_of(&response).as_deref());
-            return Ok(());
-        }
+        Ok(response) => return report(response).await,
         Err(error) => error,
     };
     if !is_recursive
@@ -222,6 +224,14 @@ async fn remove(
         return Err(anyhow!("{error:#}; use -r to delete a directory with its contents"));
     }
     Err(error)
+}
+
+/// Prints the warnings about a change, and how to undo it.
+async fn report(response: Response<Incoming>) -> Result<()> {
+    let entry = undo::entry_of(&response);
+    print_warnings(response).await?;
+    undo::advise(entry.as_deref());
+    Ok(())
 }
 
 async fn restore(
