@@ -135,8 +135,18 @@ fn prepare(layout: &Layout, original: Contents) {
 }
 
 fn remove(layout: &Layout) {
-    with_file(layout, |files, path| assert!(files.remove(path, false, false).unwrap().is_some()));
+    with_file(layout, |files, path| {
+        assert!(files.remove_path(path, false, false).unwrap().trash.is_some());
+    });
     assert!(holds(&live(layout), [None, None]));
+}
+
+fn remove_journal(layout: &Layout) {
+    let journal = VolumePath::parse(PATHS[1]).unwrap();
+    with_file(layout, |files, _| {
+        files.remove_path(&journal, false, false).unwrap();
+    });
+    assert!(holds(&live(layout), [DATABASE[0], None]));
 }
 
 fn overwrite(layout: &Layout) {
@@ -150,7 +160,9 @@ fn overwrite(layout: &Layout) {
 fn rename(layout: &Layout) {
     fs::create_dir_all(live(layout).join("moved/state")).unwrap();
     let to = VolumePath::parse("moved/state/file").unwrap();
-    with_file(layout, |files, path| files.rename(path, &to).unwrap());
+    with_file(layout, |files, path| {
+        files.rename_path(path, &to).unwrap();
+    });
     assert!(holds(&live(layout), [None, None]));
 }
 
@@ -224,5 +236,16 @@ fn a_killed_rename_keeps_a_database_with_its_journal() {
             }
             assert!(holds(&live(layout).join("moved"), DATABASE), "the two were separated");
         },
+    );
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
+fn a_killed_deletion_keeps_a_journal_with_its_database() {
+    kill_at_every_step(
+        "a_killed_deletion_keeps_a_journal_with_its_database",
+        |layout| prepare(layout, DATABASE),
+        remove_journal,
+        |layout| recover(layout, DATABASE),
     );
 }

@@ -203,19 +203,3 @@ impl VolumeFiles {
         }
     }
 }
-
-#[cfg(test)]
-impl VolumeFiles {
-    pub(crate) fn rename(&self, from: &VolumePath, to: &VolumePath) -> Result<()> {
-        self.rename_path(from, to).map(drop)
-    }
-
-    pub(crate) fn remove(
-        &self,
-        path: &VolumePath,
-        is_recursive: bool,
-        is_permanent: bool,
-    ) -> Result<Option<String>> {
-        Ok(self.remove_path(path, is_recursive, is_permanent)?.trash)
-    }
-}
