@@ -1,7 +1,7 @@
 //! Standalone containers, driven by the Docker CLI.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::Write,
     process::{Command, Output, Stdio},
     time::Duration,
@@ -173,13 +173,20 @@ fn a_container_that_keeps_starting_processes_can_be_paused() {
     let lab = lab_with_shell();
     let line = "busybox yes | busybox xargs -n 1 /bin/true";
     lab.docker(1, &["run", "-d", "--name", "one", "shell", "sh", "-c", line]);
-    let call = |method: &str, route: &str| {
+    let post = |route: &str| {
         let path = format!("/containers/one/{route}");
-        request(&lab.socket(1), method, &path, None, Duration::from_secs(20)).unwrap()
+        request(&lab.socket(1), "POST", &path, None, Duration::from_secs(20)).unwrap().status
+    };
+    let read_cgroups = |process: u32| fs::read_to_string(format!("/proc/{process}/cgroup")).ok();
+    let cgroups = lab.container_processes(1).into_iter().find_map(read_cgroups).unwrap();
+    let state_file = match cgroups.lines().find_map(|line| line.split(":freezer:").nth(1)) {
+        Some(cgroup) => format!("/sys/fs/cgroup/freezer{cgroup}/freezer.state"),
+        None => format!("/sys/fs/cgroup{}/cgroup.events", cgroups.trim().trim_start_matches("0::")),
     };
     for _ in 0..200 {
-        assert_eq!(call("POST", "pause").status, 204);
-        assert_eq!(call("GET", "json").body["State"]["Paused"], true);
-        assert_eq!(call("POST", "unpause").status, 204);
+        assert_eq!(post("pause"), 204);
+        let state = fs::read_to_string(&state_file).unwrap();
+        assert!(state.contains("FROZEN") || state.contains("frozen 1"), "{state}");
+        assert_eq!(post("unpause"), 204);
     }
 }

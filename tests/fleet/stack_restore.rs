@@ -210,6 +210,9 @@ volumes: {data: {}}",
         ));
         remove(&site);
         project.run("mv ../1/data/paths/srv/bramble-shop lost");
+        project.run(&format!("{} --detach", super::DEPLOY));
+        project.await_output("bramble stack ps --no-trunc shop", "missing from the disk");
+        project.run("bramble volume discard /srv/bramble-shop --node board1");
         project.run(super::DEPLOY);
         write(&site, "shop", "new");
         project.run("bramble offsite run");
