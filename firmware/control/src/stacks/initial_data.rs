@@ -61,7 +61,7 @@ async fn plan_on_leader(
     let node = choose(&state, &criteria).map_err(ControlError::Conflict)?;
     let volumes = requested.into_iter().map(|(name, (mount, mounts))| DataVolume {
         mounts,
-        ..describe(&state, &survey, node, &name, mount)
+        ..describe(&state, &survey, node, stack, &name, mount)
     });
     Ok(DataPlan {
         node: node.id.to_string(),
@@ -108,6 +108,7 @@ fn describe(
     state: &ClusterState,
     survey: &Survey,
     node: &Node,
+    stack: &str,
     name: &str,
     mount: &Mount,
 ) -> DataVolume {
@@ -130,10 +131,15 @@ fn describe(
             "volume {name} has driver options or a name for each node: create it, and fill it with `bramble volume cp`"
         ));
     }
+    let own_prefix = format!("{stack}:");
     let replicated_import = state.volumes().named(name).find(|record| {
         record.replication.is_some()
             && !record.is_superseded
-            && record.copy.labels.get(SUPPLIED_LABEL).is_some_and(|origin| !origin.is_empty())
+            && record
+                .copy
+                .labels
+                .get(SUPPLIED_LABEL)
+                .is_some_and(|origin| origin.starts_with(&own_prefix))
     });
     if let Some(record) = replicated_import {
         return unsupported(record.overwrite_refusal());
