@@ -3,7 +3,7 @@
 use std::{
     fmt,
     fs::File,
-    io::{self, BufRead, BufReader, Read},
+    io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -76,21 +76,8 @@ fn looks_same(found: &Statx, other: &Path) -> bool {
 /// Compares the files at `path` in both trees, which have the same size.
 fn has_same_content(newer: &Path, copy: &Path, path: &Path) -> io::Result<bool> {
     let Some(newer) = open_file(newer, path)? else { return Ok(false) };
-    let Some(mut copy) = open_file(copy, path)? else { return Ok(false) };
-    let mut newer = BufReader::new(newer);
-    let mut expected = Vec::<u8>::new();
-    loop {
-        let chunk = newer.fill_buf()?;
-        if chunk.is_empty() {
-            return Ok(true);
-        }
-        expected.resize(chunk.len(), 0);
-        copy.read_exact(&mut expected)?;
-        if chunk != expected.as_slice() {
-            return Ok(false);
-        }
-        newer.consume(expected.len());
-    }
+    let Some(copy) = open_file(copy, path)? else { return Ok(false) };
+    super::has_same_content(&newer, &copy)
 }
 
 /// Returns `None` unless `path` leads to a regular file without a symbolic link.
