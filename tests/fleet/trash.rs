@@ -217,6 +217,8 @@ fn every_copy_of_a_database_has_the_rows_in_its_journal() {
     let rows = |path: &str| project.run(&format!("sqlite3 {path} 'select * from t'"));
     project.run("bramble volume cp app:db copied:");
     project.run("bramble volume cp app: whole");
+    assert_eq!(project.run("bramble volume cp app:db - 2>warning | tar -t"), "db");
+    assert!(project.run("cat warning").contains("lacks the changes"));
     project.run("bramble volume clone app cloned --from-path db --to-path a/b");
     project.run("bramble volume cp app:db local.db && bramble volume cp local.db uploaded:");
     for path in ["copied/data/db", "cloned/data/a/b", "uploaded/data/local.db"] {

@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use hyper::{Method, Response, body::Incoming};
 
 use super::{
-    copy::{download_path, print_warnings},
+    copy::{Journals, download_path, print_warnings},
     lookup::{self, VolumeRef},
 };
 use crate::{
@@ -97,8 +97,10 @@ impl CloneVolume {
                 destination.volume
             );
         }
-        let archive =
-            body_of(download_path(client, source, &format!("/{from}"), Some(path)).await?);
+        let archive = body_of(
+            download_path(client, source, &format!("/{from}"), Some(path), Journals::Include)
+                .await?,
+        );
         let query = destination.query().with("path", "/");
         client.send(Method::PUT, &destination.path("/archive"), &query, archive).await
     }

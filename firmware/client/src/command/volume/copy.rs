@@ -105,11 +105,12 @@ impl Copy {
             }
             (Endpoint::Volume { .. }, Endpoint::Local(file)) if file == Path::new("-") => {
                 check_output(&file)?;
-                save(download(client, &source, None).await?, &file).await
+                save(download(client, &source, None, Journals::Omit).await?, &file).await
             }
             (Endpoint::Volume { .. }, Endpoint::Local(path)) => {
                 let (directory, name) = local::target(&path, source.is_content())?;
-                let response = download(client, &source, name.as_deref()).await?;
+                let response =
+                    download(client, &source, name.as_deref(), Journals::Include).await?;
                 local::unpack(response, &directory).await
             }
             (_, Endpoint::Volume { node, volume, path }) => {
@@ -149,15 +150,25 @@ pub(super) async fn print_warnings(response: Response<Incoming>) -> Result<()> {
     Ok(())
 }
 
-/// Requests the archive of one file or directory. An SQLite database comes with its journals, unless
-/// its node runs an earlier release.
+/// Whether the archive of a single SQLite database also has its journals.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Journals {
+    /// It has them, unless the volume is locked or its node runs an earlier release.
+    Include,
+    /// For standard output, where scripts expect one member and `tar -xO` would concatenate several.
+    Omit,
+}
+
+/// Requests the archive of one file or directory, and warns if it lacks a database's journal.
 pub(super) async fn download_path(
     client: &Client,
     source: &VolumeRef,
     path: &str,
     name: Option<&str>,
+    journals: Journals,
 ) -> Result<Response<Incoming>> {
-    let query = source.query().with("path", path).with_flag("journals", true);
+    let query =
+        source.query().with("path", path).with_flag("journals", journals == Journals::Include);
     let response =
         client.open(&source.path("/archive"), &query.with_optional("name", name)).await?;
     if !response.headers().contains_key(JOURNALS_HEADER) {
@@ -182,7 +193,7 @@ async fn read(client: &Client, source: &Endpoint, name: Option<&str>) -> Result<
     match source {
         Endpoint::Local(path) => local::pack(path, name),
         Endpoint::Volume { .. } => {
-            let response = download(client, source, name).await?;
+            let response = download(client, source, name, Journals::Include).await?;
             Ok(response.into_body().map_err(std::io::Error::other).boxed())
         }
     }
@@ -193,13 +204,14 @@ async fn download(
     client: &Client,
     source: &Endpoint,
     name: Option<&str>,
+    journals: Journals,
 ) -> Result<Response<Incoming>> {
     let Endpoint::Volume { node, volume, path } = source else {
         bail!("the source must be a volume")
     };
     let volume_ref = VolumeRef::find(client, volume, node.as_deref()).await?;
     if path != CONTENT {
-        return download_path(client, &volume_ref, path, name).await;
+        return download_path(client, &volume_ref, path, name, journals).await;
     }
     let query = volume_ref.query().with_flag("files", true);
     client.open(&volume_ref.path("/archive"), &query.with_optional("name", name)).await

@@ -16,6 +16,7 @@ use rustix::fs::syncfs;
 
 use super::VolumeFiles;
 use crate::{
+    backup::BackupError,
     deletion::{Reason, delete},
     files::{
         access::Owners,
@@ -55,7 +56,11 @@ impl VolumeFiles {
             download.journals = Some(Vec::new());
             return Ok(download);
         }
-        let lock = self.volume.pause()?;
+        let lock = match self.volume.pause() {
+            // A backup can hold the lock for hours. The client warns of the missing journal.
+            Err(BackupError::Conflict(_)) => return self.archive(path, name),
+            paused => paused?,
+        };
         let files = Files::of_volume(&path_of(&self.root.directory))?;
         let name = name.unwrap_or(info.name);
         let suffixes = journals(entry);
