@@ -30,6 +30,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.backup.command", &[Service, Volume]),
     ("bramble.backup.dumps", &[Service]),
     ("bramble.backup.exclude", &[Service]),
+    ("bramble.backup.format", &[Service, Volume]),
     ("bramble.backup.keep", &[Service, Volume]),
     ("bramble.backup.restore", &[Service, Volume]),
     ("bramble.backup.timeout", &[Service, Volume]),

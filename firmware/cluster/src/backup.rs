@@ -2,6 +2,7 @@
 //!
 //! The labels are not part of the task spec, so changing them restarts nothing.
 
+mod format;
 mod medium;
 mod name;
 
@@ -9,6 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::format::{BACKUP_FORMAT_LABEL, BackupFormat};
 pub use self::medium::Medium;
 pub use self::name::{BackupKind, BackupName};
 use crate::{Labels, Rejection, Schedule, Timestamp};
@@ -93,6 +95,7 @@ impl BackupRule {
     /// # Errors
     /// If a label is invalid.
     pub fn of(labels: &Labels) -> Result<Option<Self>, Rejection> {
+        BackupFormat::of(labels)?;
         let Some(schedule) = Schedule::by(labels, BACKUP_LABEL)? else { return Ok(None) };
         let Some(target) = labels.get(BACKUP_TARGET_LABEL) else {
             let reason = format!(
@@ -194,6 +197,7 @@ mod tests {
             (&[daily, (BACKUP_TARGET_LABEL, "usb")], BACKUP_TARGET_LABEL),
             (&[daily, (BACKUP_TARGET_LABEL, "/a/../b")], BACKUP_TARGET_LABEL),
             (&[daily, (BACKUP_TARGET_LABEL, "/a:/b")], ""),
+            (&[daily, to, (BACKUP_FORMAT_LABEL, "zip")], "expected archive or repository"),
             (&[daily, to, (BACKUP_KEEP_LABEL, "0")], BACKUP_KEEP_LABEL),
         ] {
             match rule(labels) {

@@ -75,6 +75,8 @@ pub enum Feature {
     InstalledData,
     /// The record that a replicated volume was claimed with an unverified copy.
     UnverifiedClaims,
+    /// Incremental backups in restic repositories, and the policies that use them.
+    Repositories,
 }
 
 /// A member's release lacks a feature.
@@ -101,6 +103,7 @@ impl Feature {
                 Command::Volume(ReplicationStep::Grow(0).at(VolumeId::from_random(0), 0))
             }
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
+            Self::Repositories => long_pauses(),
             Self::Disks | Self::ComposeTasks => {
                 Command::Disk(crate::DiskCommand::Remove(String::new()))
             }
@@ -181,6 +184,7 @@ impl fmt::Display for Feature {
             Self::Replication => "replicated volumes",
             Self::Verification => "volume verification",
             Self::Protection => "protection policies",
+            Self::Repositories => "incremental backups",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",
@@ -251,4 +255,9 @@ fn explained_task() -> Command {
         error: String::new(),
         reason: Some(StatusReason::Unhealthy),
     }
+}
+
+/// The sample of [`Feature::Repositories`].
+fn long_pauses() -> Command {
+    Command::Protection(crate::ProtectionCommand::SetLongPauses(VolumeId::from_random(0), true))
 }

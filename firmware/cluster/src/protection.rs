@@ -30,6 +30,8 @@ pub struct Protection {
     pub targets: BTreeMap<String, String>,
     /// The bind mounts that are being copied into volumes, or failed to be, by path.
     pub imports: BTreeMap<String, PathImport>,
+    /// The volumes whose backups pause their application too long to run every hour.
+    pub long_pauses: BTreeSet<crate::VolumeId>,
 }
 
 /// Scheduled backups, as the labels `bramble.backup*` describe them.
@@ -98,6 +100,8 @@ pub enum ProtectionCommand {
     Replicate(crate::VolumeId),
     /// Leader: switches the services that still bind an imported path to its volume.
     Redirect,
+    /// Adds a volume to [`Protection::long_pauses`], or removes it.
+    SetLongPauses(crate::VolumeId, bool),
 }
 
 impl BackupPolicy {

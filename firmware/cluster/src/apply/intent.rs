@@ -160,6 +160,7 @@ impl<'a> Intent<'a> {
             | ProtectionCommand::StartImport(..)
             | ProtectionCommand::AbortImport(..)
             | ProtectionCommand::Replicate(..)
+            | ProtectionCommand::SetLongPauses(..)
             | ProtectionCommand::Redirect => Self::Unrestricted,
         }
     }

@@ -49,6 +49,12 @@ impl ClusterState {
             }
             ProtectionCommand::Replicate(id) => next.replicate_managed(*id, stamp)?,
             ProtectionCommand::Redirect => next.redirect_services(stamp),
+            ProtectionCommand::SetLongPauses(id, are_long) => {
+                let volumes = &mut next.protection_mut().long_pauses;
+                volumes.remove(id);
+                volumes.extend(are_long.then_some(*id));
+                volumes.retain(|volume| self.volumes.get(*volume).is_some());
+            }
         }
         *self = next;
         Ok(Applied::Done)
