@@ -53,8 +53,11 @@ pub struct BackupSchedule {
     pub time_zone: Option<String>,
     /// Where the backups go.
     pub target: String,
-    /// How many are kept.
+    /// How many are kept; with tiers, the upper limit.
     pub keep: usize,
+    /// The tiers, such as `24h,7d,4w,12m`; absent for a plain count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tiers: Option<String>,
     /// The service that has the labels; `None` if the volume itself has them.
     pub service: Option<String>,
 }

@@ -217,9 +217,7 @@ async fn store(
     parameters: &Parameters,
     body: Body,
 ) -> Result<StoredBackup, ControlError> {
-    let keep = required(parameters, "keep")?.parse().ok().filter(|keep| *keep > 0);
-    let keep =
-        keep.ok_or_else(|| ControlError::BadRequest("keep must be at least 1".to_owned()))?;
+    let keep = required(parameters, "keep")?.parse().map_err(ControlError::BadRequest)?;
     let deposit = Deposit { target: location(target)?, name: file_name(file)?, keep };
     Ok(backups::local(control).store(deposit, reader_with_timeout(body, RECEIVE_TIMEOUT)).await?)
 }

@@ -5,6 +5,7 @@
 mod format;
 mod medium;
 mod name;
+mod retention;
 
 use std::fmt;
 
@@ -13,13 +14,14 @@ use serde::{Deserialize, Serialize};
 pub use self::format::{BACKUP_FORMAT_LABEL, BackupFormat};
 pub use self::medium::Medium;
 pub use self::name::{BackupKind, BackupName};
+pub use self::retention::{Retention, Tiers};
 use crate::{Labels, Rejection, Schedule, Timestamp};
 
 /// The label with the cron schedule, such as `0 3 * * *`, in the zone of `bramble.time-zone`.
 pub const BACKUP_LABEL: &str = "bramble.backup";
 /// The label with the target: `/mnt/usb/backups`, `usb:directory`, `pi-2/backups:`.
 pub const BACKUP_TARGET_LABEL: &str = "bramble.backup.to";
-/// The label with the number of backups to keep.
+/// The label with the backups to keep: a count, or tiers such as `24h,7d,4w,12m`.
 pub const BACKUP_KEEP_LABEL: &str = "bramble.backup.keep";
 /// The label with a command that runs in the container and writes the backup to stdout.
 pub const BACKUP_COMMAND_LABEL: &str = "bramble.backup.command";
@@ -35,7 +37,7 @@ pub const BACKUP_TIMEOUT_LABEL: &str = "bramble.backup.timeout";
 pub const RESTORED_FROM_LABEL: &str = "bramble.restored-from";
 
 /// The default number of backups to keep.
-const KEEP_DEFAULT: usize = 7;
+const KEEP_DEFAULT: Retention = Retention::Last(7);
 /// The maximum number of backups to keep.
 const KEEP_MAX: usize = 1_000;
 
@@ -46,8 +48,8 @@ pub struct BackupRule {
     pub schedule: Schedule,
     /// The target.
     pub target: BackupTarget,
-    /// The number of backups to keep.
-    pub keep: usize,
+    /// The backups to keep.
+    pub keep: Retention,
 }
 
 /// The destination of backups.
@@ -109,8 +111,10 @@ impl BackupRule {
             Rejection::invalid(BACKUP_TARGET_LABEL, reason)
         })?;
         let keep = labels.get(BACKUP_KEEP_LABEL).map_or(Ok(KEEP_DEFAULT), |text| {
-            let keep = text.parse().ok().filter(|keep| (1..=KEEP_MAX).contains(keep));
-            let reason = || format!("`{text}` is not a number from 1 to {KEEP_MAX}");
+            let keep = text.parse::<Retention>().ok().filter(|keep| keep.count() <= KEEP_MAX);
+            let reason = || {
+                format!("`{text}` is not a number from 1 to {KEEP_MAX}, or tiers such as 24h,7d,4w")
+            };
             keep.ok_or_else(|| Rejection::invalid(BACKUP_KEEP_LABEL, reason()))
         })?;
         Ok(Some(Self { schedule, target, keep }))
@@ -185,7 +189,7 @@ mod tests {
             assert_eq!((rule.target.to_string().as_str(), rule.keep), (target, KEEP_DEFAULT));
         }
         let with_limit = rule(&[daily, (BACKUP_TARGET_LABEL, "/b"), (BACKUP_KEEP_LABEL, "30")]);
-        assert_eq!(with_limit.unwrap().unwrap().keep, 30);
+        assert_eq!(with_limit.unwrap().unwrap().keep, Retention::Last(30));
     }
 
     #[test]

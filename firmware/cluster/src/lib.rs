@@ -121,7 +121,7 @@ pub use backup::{
     BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_FORMAT_LABEL,
     BACKUP_KEEP_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
     BACKUP_TIMEOUT_LABEL, BackupFormat, BackupHistory, BackupKind, BackupName, BackupRule,
-    BackupTarget, Medium, RESTORED_FROM_LABEL,
+    BackupTarget, Medium, RESTORED_FROM_LABEL, Retention, Tiers,
 };
 pub use cause::chain;
 pub use changes::{Change, Changes};

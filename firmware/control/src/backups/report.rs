@@ -118,7 +118,8 @@ fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {
         when: labels.get(BACKUP_LABEL)?.clone(),
         time_zone: labels.get(TIME_ZONE_LABEL).cloned(),
         target: rule.target.to_string(),
-        keep: rule.keep,
+        keep: rule.keep.count(),
+        tiers: rule.keep.is_tiered().then(|| rule.keep.to_string()),
         service: labels.get(SERVICE_KEY).filter(|_| is_inherited).cloned(),
     })
 }

@@ -6,7 +6,9 @@ mod snapshots;
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{BackupRule, BackupTarget, Offsite, OffsiteReport, Timestamp, VolumeId};
+use bramble_cluster::{
+    BackupRule, BackupTarget, Offsite, OffsiteReport, Retention, Timestamp, VolumeId,
+};
 
 pub(crate) use self::need::has_copy;
 pub use self::{
@@ -93,7 +95,7 @@ pub fn warnings(offsite: &Offsite, zones: &str, now: Timestamp) -> Vec<String> {
 fn rule(Offsite { settings, .. }: &Offsite, zones: &str) -> Option<BackupRule> {
     let target = BackupTarget::Directory(settings.repository.public_address());
     let schedule = settings.parse_schedule(zones).ok()?;
-    Some(BackupRule { schedule, target, keep: settings.keep as usize })
+    Some(BackupRule { schedule, target, keep: Retention::Last(settings.keep as usize) })
 }
 
 #[cfg(test)]

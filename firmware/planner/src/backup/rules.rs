@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
     BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, CLUSTER_ZONE_KEY, ClusterState, Labels, NodeId,
-    Service, Slot, TIME_ZONE_LABEL,
+    Retention, Service, Slot, TIME_ZONE_LABEL,
 };
 
 use super::capture::{Group, groups, has_data, stack_group};
@@ -105,10 +105,14 @@ pub fn stack_targets(state: &ClusterState, stack: &str) -> BTreeSet<String> {
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
-/// How many backups of a stack to keep in a target; `None` if no schedule manages that target.
-pub fn stack_keep(state: &ClusterState, group: &Group<'_>, target: &BackupTarget) -> Option<usize> {
+/// Which backups of a stack to keep in a target; `None` if no schedule manages that target.
+pub fn stack_keep(
+    state: &ClusterState,
+    group: &Group<'_>,
+    target: &BackupTarget,
+) -> Option<Retention> {
     let rules = rules_of(state, group, &mut BTreeMap::new()).into_iter().flatten();
-    rules.filter(|rule| rule.target == *target).map(|rule| rule.keep).max()
+    rules.filter(|rule| rule.target == *target).map(|rule| rule.keep).reduce(Retention::union)
 }
 
 /// Every backup target that a service or a volume names, including those of lost volumes.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bramble_cluster::{
     BACKUP_EXCLUDE_LABEL, BACKUP_TARGET_LABEL, BackupKind, BackupName, BackupRule, BackupTarget,
-    VolumeId,
+    Retention, VolumeId,
 };
 use bramble_containers::now;
 use bramble_images::Compression;
@@ -25,8 +25,6 @@ use super::{
     target,
 };
 
-/// The `keep` of a target that no schedule manages.
-const KEEP_ALL: usize = u32::MAX as usize;
 /// How long paused containers wait for dumps.
 const MAX_PAUSE: Duration = Duration::from_secs(1_800);
 
@@ -140,7 +138,7 @@ impl Backups {
         let (output, mut streams) = mpsc::channel(1);
         let deposit = deposit(moment, &dump.source, BackupKind::Dump, target);
         // Only the archive applies retention, so dumps never displace the last archive.
-        let storing = self.store_next(Deposit { keep: KEEP_ALL, ..deposit }, &mut streams);
+        let storing = self.store_next(Deposit { keep: Retention::ALL, ..deposit }, &mut streams);
         let dumping = self.stream_dump(dump, DUMP_TIMEOUT, Compression::Zstd, &output);
         tokio::try_join!(dumping, storing).map(drop)
     }
@@ -168,7 +166,7 @@ fn deposit(moment: &Moment, source: &Source, kind: BackupKind, target: &BackupTa
     let stem = BackupName::stem_of(&source.name);
     let name = BackupName { stem, taken_at: now(), volume: Some(source.series), sequence: 0, kind };
     let files = 1 + moment.extra_dumps.iter().filter(|dump| dump.source.id == source.id).count();
-    let keep = rule_for(source, target).map_or(KEEP_ALL, |rule| rule.keep * files);
+    let keep = rule_for(source, target).map_or(Retention::ALL, |rule| rule.keep.for_files(files));
     Deposit { target: target.clone(), name, keep }
 }
 

@@ -1,5 +1,6 @@
 //! A directory of backup files, which several nodes and volumes may share. All methods block.
 
+mod expiry;
 mod stacks;
 
 use std::{
@@ -12,9 +13,9 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{BackupName, BackupTarget};
+use bramble_cluster::{BackupName, BackupTarget, Retention};
 use bramble_containers::TemporaryMount;
-use bramble_planner::backup::{expired, next_sequence};
+use bramble_planner::backup::next_sequence;
 use rustix::{
     fs::{CWD, Mode, OFlags, RenameFlags, openat, renameat_with},
     io::Errno,
@@ -35,8 +36,8 @@ pub struct Deposit {
     pub target: BackupTarget,
     /// Its name. The repository assigns the sequence number.
     pub name: BackupName,
-    /// How many backups of the volume to keep.
-    pub keep: usize,
+    /// Which backups of the volume to keep.
+    pub keep: Retention,
 }
 
 /// A file in a repository.
@@ -123,7 +124,7 @@ impl Repository {
     pub(super) fn store(
         &self,
         name: BackupName,
-        keep: usize,
+        keep: Retention,
         data: impl Read,
     ) -> io::Result<StoredBackup> {
         self.remove_stale(&name);
@@ -139,11 +140,7 @@ impl Repository {
         });
         let stored = stored.inspect_err(|_| drop(delete_file(&temporary, Reason::Scratch)))?;
         if let Some(volume) = stored.name.volume {
-            let (names, pinned) = (self.names()?, self.pinned()?);
-            let old = expired(&names, volume, keep).into_iter().map(ToString::to_string);
-            for file in old.filter(|file| !pinned.contains(file)) {
-                delete_file(&self.path(&file), Reason::Expired)?;
-            }
+            self.expire_volume(volume, keep)?;
         }
         Ok(stored)
     }
@@ -237,7 +234,9 @@ mod tests {
         let repository = Repository::new(File::open(&directory).unwrap().into(), None);
         let volumes = [None, None, None, Some(1), Some(2), Some(2), Some(2)];
         for (number, volume) in volumes.into_iter().enumerate() {
-            repository.store(name(volume), 2, number.to_string().as_bytes()).unwrap();
+            repository
+                .store(name(volume), Retention::Last(2), number.to_string().as_bytes())
+                .unwrap();
         }
         assert_eq!(contents(directory.path()), ["0", "1", "2", "3", "5", "6"]);
     }
@@ -247,7 +246,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let repository = Repository::new(File::open(&directory).unwrap().into(), None);
         let store = |bytes: u64| {
-            repository.store(name(Some(1)), 1, io::repeat(b'x').take(bytes)).unwrap();
+            repository
+                .store(name(Some(1)), Retention::Last(1), io::repeat(b'x').take(bytes))
+                .unwrap();
             Vec::from_iter(contents(directory.path()).iter().map(String::len))
         };
         assert_eq!(store(9_000), [9_000]);
@@ -261,13 +262,13 @@ mod tests {
     fn a_failed_backup_deletes_only_stale_temporary_files() {
         let directory = tempfile::tempdir().unwrap();
         let repository = Repository::new(File::open(&directory).unwrap().into(), None);
-        repository.store(name(Some(1)), 1, &b"good"[..]).unwrap();
+        repository.store(name(Some(1)), Retention::Last(1), &b"good"[..]).unwrap();
         let temporary = |volume| directory.path().join(format!(".{}.unfinished", name(volume)));
         fs::write(temporary(Some(1)), "crashed").unwrap();
         fs::write(temporary(Some(2)), "running").unwrap();
         File::create(temporary(None)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         let interrupted = b"half".chain(spool(None).1);
-        assert!(repository.store(name(Some(1)), 1, interrupted).is_err());
+        assert!(repository.store(name(Some(1)), Retention::Last(1), interrupted).is_err());
         assert_eq!(contents(directory.path()), ["good", "running"]);
     }
 }

@@ -248,7 +248,7 @@ impl StagedVolume {
         let source = self.backups.source(&self.part.name).await.ok();
         let rule = source.and_then(|source| BackupRule::of(&source.labels).ok()?);
         // A new backup would expire the only backup of the overwritten data.
-        if rule.is_none_or(|rule| rule.keep < 2) {
+        if rule.is_none_or(|rule| rule.keep.count() < 2) {
             return;
         }
         let origin = match &self.part.source {

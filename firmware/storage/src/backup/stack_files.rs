@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, io::Read};
 
-use bramble_cluster::BackupTarget;
+use bramble_cluster::{BackupTarget, Retention};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -51,15 +51,15 @@ impl Backups {
         self.open_named(target, file.to_string()).await
     }
 
-    /// Deletes a stack's backups beyond the newest `keep`.
+    /// Applies a stack's retention.
     pub async fn expire_stack(
         &self,
         target: &BackupTarget,
         stack: String,
-        keep: usize,
+        keep: Retention,
     ) -> Result<()> {
         let repository = self.prepare(target).await?;
         let failed = cannot(format!("delete old backups from {target}"));
-        on_thread(move || repository.expire_stack(&stack, keep).map_err(failed)).await
+        on_thread(move || repository.expire_stack(&stack, keep.count()).map_err(failed)).await
     }
 }

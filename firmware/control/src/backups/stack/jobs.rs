@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bramble_cluster::{BackupTarget, NodeId};
+use bramble_cluster::{BackupTarget, NodeId, Retention};
 use bramble_storage::backup::{Inventory, Participant, StackFile, StoredVolume};
 use hyper::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ pub struct Capture {
 pub struct Finish {
     pub(super) target: String,
     pub(super) stack: String,
-    pub(super) keep: Option<usize>,
+    pub(super) keep: Option<Retention>,
 }
 
 impl NodeRequest for Prepare {
