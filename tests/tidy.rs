@@ -181,7 +181,9 @@ fn every_crate_opens_with_what_it_owns() {
 #[test]
 fn unsafe_code_is_only_where_the_kernel_demands_it() {
     for krate in import_table().keys() {
-        if ["allocator", "host", "containers", "drbd", "network"].contains(&krate.as_str()) {
+        if ["allocator", "host", "containers", "drbd", "durable", "network"]
+            .contains(&krate.as_str())
+        {
             continue;
         }
         let directory = root().join("firmware").join(krate).join("src");

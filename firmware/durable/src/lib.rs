@@ -8,9 +8,11 @@
 //!
 //! [`write_unsynced`] is the exception: it is atomic, but makes no promise about a power cut.
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 pub mod corruption;
+#[cfg(target_os = "linux")]
+pub mod paced;
 
 use std::{
     fs::{self, File},
