@@ -184,8 +184,8 @@ impl<'a> Files<'a> {
         // The name is only a hint. The digest is computed from the content.
         let named =
             path.strip_prefix(BLOBS_DIRECTORY).and_then(|hex| format!("sha256:{hex}").parse().ok());
-        if named.is_some_and(|digest| self.store.blobs.size(digest).is_none()) {
-            writer.enable_writeback();
+        if named.is_some_and(|digest| self.store.blobs.size(digest).is_some()) {
+            writer.disable_pacing();
         }
         let mut chunk = vec![0; CHUNK_BYTES];
         loop {

@@ -15,6 +15,7 @@ use std::{
 };
 
 use bramble_cluster::Digest;
+use bramble_durable::paced::Pacer;
 
 use super::{
     ContentDigest, Limits,
@@ -22,7 +23,6 @@ use super::{
     content_digest::Sha512Hasher,
     limits::OverLimit,
     space::{DiskFull, SpaceMonitor, disk_full},
-    writeback::Writeback,
 };
 
 mod background_hasher;
@@ -211,7 +211,7 @@ impl BlobStore {
             hasher: BackgroundHasher::new(),
             size: 0,
             space,
-            writeback: None,
+            pacer: Some(Pacer::default()),
         })
     }
 
@@ -270,23 +270,19 @@ pub(super) struct BlobWriter {
     hasher: BackgroundHasher,
     size: u64,
     space: SpaceMonitor,
-    writeback: Option<Writeback>,
+    pacer: Option<Pacer>,
 }
 
 impl BlobWriter {
-    /// Sends the data to disk as it arrives. Call it before the first write, and only for a blob
-    /// that is likely to be committed: a duplicate is otherwise often deleted before it is flushed.
-    pub(super) fn enable_writeback(&mut self) {
-        self.writeback = Some(Writeback::default());
+    /// Leaves the data in the page cache, where a duplicate is often deleted before it is flushed.
+    pub(super) fn disable_pacing(&mut self) {
+        self.pacer = None;
     }
 
     pub(super) fn append(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
-        write_sparse(&mut self.file, bytes, &mut self.space)
+        write_sparse(&mut self.file, bytes, &mut self.space, self.pacer.as_mut())
             .map_err(failed("write", &self.spool.path))?;
         self.hasher.update(bytes);
-        if let Some(writeback) = &mut self.writeback {
-            writeback.after_write(&self.file, bytes.len());
-        }
         self.size += bytes.len() as u64;
         Ok(())
     }
@@ -321,6 +317,7 @@ pub(super) fn write_sparse(
     file: &mut File,
     bytes: &[u8],
     space: &mut SpaceMonitor,
+    pacer: Option<&mut Pacer>,
 ) -> io::Result<()> {
     const HOLE_BYTES: usize = 4_096;
     if bytes.len() >= HOLE_BYTES && bytes.iter().all(|byte| *byte == 0) {
@@ -329,7 +326,8 @@ pub(super) fn write_sparse(
         return Ok(());
     }
     space.before_write(&*file, bytes.len())?;
-    file.write_all(bytes)
+    file.write_all(bytes)?;
+    pacer.map_or(Ok(()), |pacer| pacer.after_write(file, bytes.len() as u64))
 }
 
 /// A complete file that is not yet committed to the store.

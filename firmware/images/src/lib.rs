@@ -89,7 +89,6 @@ mod upload;
 mod usage;
 mod workspace;
 mod writable_layer;
-mod writeback;
 
 pub use archive::archive_directory;
 pub use blobs::{BlobError, digest_of};

@@ -12,6 +12,7 @@ use std::{
 };
 
 use bramble_cluster::Digest;
+use bramble_durable::paced::Pacer;
 
 use super::{
     Limits,
@@ -20,7 +21,6 @@ use super::{
     limits::OverLimit,
     space::{DiskFull, SpaceMonitor, disk_full},
     tar_stream::{Entry, EntryKind, TarError, TarReader},
-    writeback::Writeback,
 };
 
 mod lower;
@@ -316,21 +316,20 @@ impl<'a> Unpacker<'a> {
         mut file: Option<&mut File>,
         chunk: &mut [u8],
     ) -> Result<(), UnpackError> {
-        let mut writeback = Writeback::default();
+        let mut pacer = Pacer::default();
         loop {
             let count =
                 fill(archive, chunk).map_err(|error| self.unreadable(TarError::Read(error)))?;
             if count == 0 {
-                return Ok(());
+                let finished = file.map_or(Ok(()), |file| pacer.finish(file));
+                return finished.map_err(|source| self.failed(entry, source));
             }
             self.spend(count)?;
             if let Some(file) = file.as_deref_mut() {
-                write_sparse(file, &chunk[..count], &mut self.space)
-                    .map_err(|source| self.failed(entry, source))?;
                 // Only layers are synced.
-                if self.is_layer {
-                    writeback.after_write(file, count);
-                }
+                let pacer = self.is_layer.then_some(&mut pacer);
+                write_sparse(file, &chunk[..count], &mut self.space, pacer)
+                    .map_err(|source| self.failed(entry, source))?;
             }
         }
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bramble_cluster::Digest;
+use bramble_durable::paced::Pacer;
 
 use super::{BlobError, BlobStore, Hasher, commit, failed};
 use crate::{compression::CHUNK_BYTES, space::SpaceMonitor};
@@ -22,6 +23,7 @@ pub(crate) struct PartialBlob {
     hasher: Hasher,
     offset: u64,
     space: SpaceMonitor,
+    pacer: Pacer,
 }
 
 impl BlobStore {
@@ -56,6 +58,7 @@ impl BlobStore {
             hasher,
             offset,
             space,
+            pacer: Pacer::default(),
         })
     }
 
@@ -96,6 +99,11 @@ impl PartialBlob {
             .before_write(&self.file, bytes.len())
             .and_then(|()| self.file.write_all(bytes))
             .map_err(failed("write", &self.path))?;
+        if let Err(error) = self.pacer.after_write(&self.file, bytes.len() as u64) {
+            // A resumed download would hash cached pages that never reached the disk.
+            let _ = fs::remove_file(&self.path);
+            return Err(failed("write", &self.path)(error));
+        }
         self.hasher.update(bytes);
         self.offset += bytes.len() as u64;
         Ok(())

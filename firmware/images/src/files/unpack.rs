@@ -11,6 +11,7 @@ use std::{
     path::Path,
 };
 
+use bramble_durable::paced::Pacer;
 use rustix::io::Errno;
 
 use super::{Files, FilesError, failed};
@@ -246,12 +247,13 @@ impl Unpacker<'_> {
         archive: &mut TarReader<R>,
     ) -> Result<(), WriteEntryError> {
         let mut space = SpaceMonitor::new(Path::new(""), 0);
+        let mut pacer = Pacer::default();
         loop {
             let count = fill(archive, &mut self.chunk)?;
             if count == 0 {
-                return Ok(());
+                return Ok(pacer.finish(file)?);
             }
-            write_sparse(file, &self.chunk[..count], &mut space)?;
+            write_sparse(file, &self.chunk[..count], &mut space, Some(&mut pacer))?;
         }
     }
 
