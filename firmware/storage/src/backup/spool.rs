@@ -14,10 +14,13 @@ use std::{
     time::Duration,
 };
 
+use bramble_durable::paced::{PacedWriter, Pacer};
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, fstatvfs};
 
 pub(super) const CHUNK_BYTES: usize = 128 << 10;
 const MEMORY_CHUNKS: usize = 32;
+/// A smaller overflow is not paced, because it is usually read before the kernel writes it.
+const UNPACED_BYTES: u64 = 16 << 20;
 /// How long a writer without space waits for the reader, while the application is paused.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -49,6 +52,7 @@ pub(super) struct SpoolWriter {
     shared: Arc<Shared>,
     buffer: Vec<u8>,
     file_length: u64,
+    pacer: Pacer,
 }
 
 /// The bytes of a backup while it is being made. Reads block, and fail if the backup does.
@@ -61,7 +65,12 @@ pub struct SpoolReader {
 /// Creates a spool that overflows to `file`, if there is one.
 pub(super) fn spool(file: Option<File>) -> (SpoolWriter, SpoolReader) {
     let shared = Arc::new(Shared { queue: Mutex::default(), changed: Condvar::new(), file });
-    let writer = SpoolWriter { shared: Arc::clone(&shared), buffer: Vec::new(), file_length: 0 };
+    let writer = SpoolWriter {
+        shared: Arc::clone(&shared),
+        buffer: Vec::new(),
+        file_length: 0,
+        pacer: Pacer::default(),
+    };
     (writer, SpoolReader { shared, current: Cursor::default() })
 }
 
@@ -72,10 +81,11 @@ pub(super) fn unnamed_file(directory: &Path) -> io::Result<File> {
 }
 
 /// Copies to a file, but fails before its disk is full.
-pub(super) fn copy_within_reserve(mut data: impl Read, mut file: &File) -> io::Result<u64> {
+pub(super) fn copy_within_reserve(mut data: impl Read, file: &File) -> io::Result<u64> {
     // A check costs a round trip on a network file system.
     const CHECK_BYTES: u64 = 2 << 20;
     let (mut buffer, mut total, mut next_check) = (vec![0; CHUNK_BYTES], 0, CHECK_BYTES);
+    let mut writer = PacedWriter::new(file);
     while let count @ 1.. = data.read(&mut buffer)? {
         if total >= next_check {
             if !has_space(file) {
@@ -83,9 +93,10 @@ pub(super) fn copy_within_reserve(mut data: impl Read, mut file: &File) -> io::R
             }
             next_check += CHECK_BYTES;
         }
-        file.write_all(&buffer[..count])?;
+        writer.write_all(&buffer[..count])?;
         total += count as u64;
     }
+    writer.flush()?;
     Ok(total)
 }
 
@@ -132,6 +143,19 @@ impl SpoolWriter {
         }
         true
     }
+
+    /// Paces the chunk that has just overflowed, if the reader is far behind.
+    fn pace(&mut self) -> io::Result<()> {
+        let oldest = self.shared.lock().chunks.iter().find_map(|chunk| match chunk {
+            Chunk::Disk(range) => Some(range.start),
+            Chunk::Memory(_) => None,
+        });
+        let is_behind = oldest.is_some_and(|start| self.file_length - start > UNPACED_BYTES);
+        match &self.shared.file {
+            Some(file) if is_behind => self.pacer.after_write(file, CHUNK_BYTES as u64),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Write for SpoolWriter {
@@ -163,6 +187,9 @@ impl Write for SpoolWriter {
             } else {
                 drop(queue);
                 is_disk_full = !self.overflow();
+                if !is_disk_full {
+                    self.pace()?;
+                }
             }
         }
         shared.changed.notify_all();

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bramble_api_types::trash::TrashCause;
-use bramble_durable::sync_directory;
+use bramble_durable::{paced::PacedWriter, sync_directory};
 use rustix::fs::{AtFlags, Mode, fstatfs, linkat, mkdirat, renameat, syncfs};
 
 use super::{
@@ -169,8 +169,8 @@ impl<'a> Displaced<'a> {
     }
 
     fn copy(&self, file: &File, to: EntryRef<'_>) -> io::Result<()> {
-        let mut copy = bramble_durable::PendingFile::create(&to.path())?;
-        io::copy(&mut self.volume.pace(file, to.0), &mut copy)?;
+        let copy = bramble_durable::PendingFile::create(&to.path())?;
+        io::copy(&mut self.volume.pace(file, to.0), &mut PacedWriter::new(copy.file()))?;
         if_supported(copy_attributes(file, copy.file()))?;
         copy.commit()
     }

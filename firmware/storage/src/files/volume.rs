@@ -15,7 +15,7 @@ use bramble_api_types::{
     trash::TrashCause,
 };
 use bramble_containers::LockedVolume;
-use bramble_durable::if_exists;
+use bramble_durable::{if_exists, paced::PacedWriter};
 use bramble_images::{FileInfo, Files};
 use rustix::{fs::syncfs, io::Errno};
 
@@ -109,7 +109,7 @@ impl VolumeFiles {
         let staging = self.stage(path)?;
         let mut data =
             BufReader::with_capacity(CHUNK_BYTES, self.volume.pace(data, &staging.directory));
-        io::copy(&mut data, &mut File::create_new(staging.item().path())?)?;
+        io::copy(&mut data, &mut PacedWriter::new(&File::create_new(staging.item().path())?))?;
         let directory = self.root.nearest(path)?;
         inherit(staging.item(), Owner::of(&directory)?, &directory)?;
         let version = match staging.item().read() {

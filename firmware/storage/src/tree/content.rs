@@ -2,12 +2,13 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead, BufReader, Read},
+    io::{self, BufRead, BufReader, Read, Write},
     ops::Range,
     os::unix::fs::{FileExt, PermissionsExt, chown},
     path::Path,
 };
 
+use bramble_durable::paced::PacedWriter;
 use rustix::{
     fs::{
         AtFlags, CWD, FallocateFlags, SeekFrom, StatxTimestamp, Timespec, Timestamps, XattrFlags,
@@ -41,6 +42,7 @@ impl Buffers {
             Err(Errno::NXIO) => Ok(length),
             found => found.map(|found| found.min(length)),
         };
+        let mut writer = PacedWriter::new(&to);
         while offset < length {
             let start = next(&from, SeekFrom::Data(offset))?;
             if start > offset && next(&to, SeekFrom::Data(offset))? < start {
@@ -48,8 +50,9 @@ impl Buffers {
                 fallocate(&to, flags, offset, start - offset).or_else(|_| to.set_len(offset))?;
             }
             offset = next(&from, SeekFrom::Hole(start))?;
-            self.copy_range(&from, &to, start..offset, pace)?;
+            self.copy_range(&from, &to, &mut writer, start..offset, pace)?;
         }
+        writer.flush()?;
         if to.metadata()?.len() == length { Ok(()) } else { to.set_len(length) }
     }
 
@@ -57,6 +60,7 @@ impl Buffers {
         &mut self,
         from: &File,
         to: &File,
+        writer: &mut PacedWriter<'_>,
         Range { mut start, end }: Range<u64>,
         pace: &mut Pace<'_>,
     ) -> io::Result<()> {
@@ -70,7 +74,7 @@ impl Buffers {
             for (new, old) in new.chunks(step).zip(old.chunks(step)) {
                 if !is_present || new != old {
                     pace(new.len() as u64)?;
-                    to.write_all_at(new, start)?;
+                    writer.write_all_at(new, start)?;
                 }
                 start += new.len() as u64;
             }
