@@ -13,6 +13,7 @@ use std::{
 
 use bramble_cluster::VolumeId;
 use bramble_containers::now;
+use bramble_durable::paced::lower_priority;
 use bramble_images::TrackedFiles;
 use tokio_util::io::SyncIoBridge;
 
@@ -66,7 +67,11 @@ async fn pass(
     roots: Vec<(VolumeId, PathBuf)>,
     markers: PathBuf,
 ) -> Result<(Summary, Vec<TrackedFiles>)> {
-    let mut volumes = on_thread(move || scan(&roots, &markers)).await?;
+    let mut volumes = on_thread(move || {
+        lower_priority();
+        scan(&roots, &markers)
+    })
+    .await?;
     let mut arguments = vec!["--tag", "live"];
     arguments.extend(volumes.iter().map(|volume| volume.snapshot_path.as_str()));
     let summary = restic.save(&arguments, true).await?;

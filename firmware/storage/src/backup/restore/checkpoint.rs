@@ -20,6 +20,7 @@ use bramble_cluster::{
     operation::{RestorePart, RestoreSource},
 };
 use bramble_containers::{Backing, Replacement};
+use bramble_durable::paced::lower_priority;
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -116,8 +117,11 @@ impl Checkpoint {
         self.begin().await?;
         let (cancel, session) = (CancellationToken::new(), self.session());
         let (mut pace, _cancel) = (self.pace(cancel.clone()), cancel.drop_guard());
-        self.on_disk("copy the files", move |store| store.precopy(session.as_deref(), &mut pace))
-            .await
+        self.on_disk("copy the files", move |store| {
+            lower_priority();
+            store.precopy(session.as_deref(), &mut pace)
+        })
+        .await
     }
 
     /// Completes the copy while nothing uses the volume. It never changes afterwards.
