@@ -27,16 +27,13 @@ impl Disk {
     pub fn attach(lab: &Lab, node: u8, mebibytes: u64) -> Self {
         let directory = PathBuf::from(format!("{}-disk{node}", lab.directory().display()));
         let image = directory.with_extension("image");
-        let data = lab.directory().join(node.to_string()).join("data");
         lab.kill(node);
         fs::create_dir(&directory).expect("a mount point");
         File::create(&image).and_then(|file| file.set_len(mebibytes << 20)).expect("a file");
         run("mkfs.ext4", &["-q", "-m", "0", "-b", "4096"], &[&image]);
         run("mount", &["-o", "loop,noatime"], &[&image, &directory]);
         let disk = Self { node, directory, image };
-        run("cp", &["-a"], &[&data.join("."), &disk.directory]);
-        fs::remove_dir_all(&data).expect("the data is moved");
-        std::os::unix::fs::symlink(&disk.directory, &data).expect("the data is found");
+        move_data(lab, node, &disk.directory);
         lab.start(node);
         disk
     }
@@ -105,7 +102,15 @@ impl Drop for Disk {
     }
 }
 
-fn run(program: &str, options: &[&str], paths: &[&Path]) {
+/// Moves the data of a node that is powered off to `directory`.
+pub(crate) fn move_data(lab: &Lab, node: u8, directory: &Path) {
+    let data = lab.directory().join(node.to_string()).join("data");
+    run("cp", &["-a"], &[&data.join("."), directory]);
+    fs::remove_dir_all(&data).expect("the data is moved");
+    std::os::unix::fs::symlink(directory, &data).expect("the data is found");
+}
+
+pub(crate) fn run(program: &str, options: &[&str], paths: &[&Path]) {
     let output = Command::new(program).args(options).args(paths).output();
     let output = output.unwrap_or_else(|error| panic!("{program}: {error}"));
     let output_text = String::from_utf8_lossy(&output.stderr);

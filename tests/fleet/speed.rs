@@ -2,7 +2,9 @@
 //! tests.
 
 mod backups;
+mod card;
 mod catalog;
+mod changes;
 mod containers;
 mod files;
 mod idle;

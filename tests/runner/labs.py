@@ -17,3 +17,7 @@ def remove_abandoned(program: Path) -> None:
     for directory in abandoned(Path("/run")):
         print(f"removing the abandoned lab {directory}")
         subprocess.run([program, "lab", "--dir", directory, "down"], check=False)
+        # A benchmark's card occupies gigabytes until it is unmounted.
+        for card in directory.parent.glob(f"{directory.name}-card*"):
+            if subprocess.run(["umount", "--lazy", card], check=False).returncode == 0:
+                card.rmdir()

@@ -21,6 +21,14 @@ bench() {
     return "$status"
 }
 
+# Measures only incremental backups and checkpoints, and prints each figure at once. It checks no limit.
+bench_backups() {
+    BRAMBLE_BINARY="${BRAMBLE_BENCH_BACKUPS_BINARY:-$(builder firmware)}"
+    export BRAMBLE_BINARY
+    [[ "$BRAMBLE_BINARY" = /* && -x "$BRAMBLE_BINARY" ]] || { echo '--binary needs the absolute path of a program' >&2; return 1; }
+    SUITE_TIER=release run_tests --no-capture
+}
+
 # The sizes of the appliance's binary and of the Pi image.
 build_figures() {
     stat --format %s "$(builder firmware --arch aarch64 --card)" | awk '{ print "appliance-binary|" $1 / 1e6 "|MB" }'
