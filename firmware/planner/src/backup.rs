@@ -11,7 +11,7 @@ mod schedule;
 mod selection;
 
 pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
-pub use retention::{StackRecord, expired, expired_stack_files, next_sequence, outsized};
+pub use retention::{Listing, Shrinkage, StackRecord, next_sequence};
 pub use rules::{
     GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,
     service_rules, stack_keep, stack_targets, targets,

@@ -1,14 +1,35 @@
 //! Numbering and retention within one directory.
 
+mod shrinkage;
+#[cfg(test)]
+mod tests;
+mod tiers;
+
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
 };
 
-use bramble_cluster::{BackupKind, BackupName, VolumeId};
+use bramble_cluster::{BackupKind, BackupName, Retention, Tiers, Timestamp, VolumeId};
 
-/// A backup that shrank by less than this has not shrunk sharply, however small it is.
-const SHRINKAGE_BYTES_MIN: u64 = 1_024;
+pub use self::shrinkage::Shrinkage;
+use self::tiers::{Entry, select};
+
+/// How many backups [`Listing::thinned`] gives up at a time.
+const THINNING_STEP: usize = 3;
+
+/// The contents of a directory, as retention sees them.
+#[derive(Debug, Clone, Default)]
+pub struct Listing {
+    /// The size of each file and snapshot, by name.
+    pub sizes: BTreeMap<String, u64>,
+    /// The names that stand for snapshots, whose sizes are not compressed.
+    pub snapshots: BTreeSet<String>,
+    /// The stack backups.
+    pub records: Vec<StackRecord>,
+    /// The large backups whose smaller successors the administrator has accepted.
+    pub accepted: Vec<BackupName>,
+}
 
 /// A stack backup, as retention sees it.
 #[derive(Debug, Clone)]
@@ -29,73 +50,165 @@ pub fn next_sequence(stored: &[BackupName], volume: VolumeId) -> u64 {
     own.map(|name| name.sequence).max().unwrap_or(0).saturating_add(1)
 }
 
-/// The backups to delete so that a volume's newest `keep` remain. The newest always remains. Legacy
-/// files never expire, because they do not record which volume wrote them.
-pub fn expired(stored: &[BackupName], volume: VolumeId, keep: usize) -> Vec<&BackupName> {
-    let mut own: Vec<_> = stored.iter().filter(|name| name.volume == Some(volume)).collect();
-    own.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));
-    own.into_iter().skip(keep.max(1)).collect()
+impl StackRecord {
+    fn backups(&self) -> impl Iterator<Item = BackupName> {
+        self.files.iter().filter_map(|file| BackupName::parse(file))
+    }
+
+    fn volumes(&self) -> BTreeSet<VolumeId> {
+        self.backups().filter_map(|name| name.volume).collect()
+    }
+
+    /// One time for all of its volumes, whose nodes' clocks may be in different hours.
+    fn taken_at(&self) -> Timestamp {
+        self.backups().map(|name| name.taken_at).min().unwrap_or_default()
+    }
 }
 
-/// The backups that are more than twice as large as every later one of their volume and kind, given
-/// the size of each file. They do not expire, because they may be the last with deleted data.
-/// Together they take less than twice the space of the largest.
-pub fn outsized(sizes: &BTreeMap<String, u64>) -> BTreeSet<String> {
-    let mut names = Vec::from_iter(sizes.keys().filter_map(|file| BackupName::parse(file)));
-    names.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));
-    let mut largest = BTreeMap::new();
-    let mut found = BTreeSet::new();
-    for name in names {
-        let file = name.to_string();
-        let bytes = sizes[&file];
-        let later = largest.entry((name.volume, name.kind == BackupKind::Dump)).or_insert(bytes);
-        if bytes.saturating_sub(*later) > SHRINKAGE_BYTES_MIN.max(*later) {
-            found.insert(file);
-        }
-        *later = bytes.max(*later);
+impl Listing {
+    /// The backups that a volume's retention deletes. The newest always remains. Legacy files never
+    /// expire, because they do not record which volume wrote them.
+    pub fn expired(&self, volume: VolumeId, keep: Retention) -> Vec<String> {
+        let mut files = self.surplus(volume, keep);
+        files.retain(|file| self.records.iter().all(|record| !record.files.contains(file)));
+        files
     }
-    found
+
+    /// The files that a stack's retention deletes. Manifests come first, so that an interruption
+    /// breaks no backup.
+    pub fn expired_of_stack(&self, stack: &str, keep: Retention) -> Vec<String> {
+        let records = self.surplus_records(stack, keep);
+        let volumes = BTreeSet::from_iter(records.iter().flat_map(|record| record.volumes()));
+        // A volume that has moved to another node has no newer files in this directory.
+        let old =
+            BTreeSet::from_iter(volumes.into_iter().flat_map(|volume| self.surplus(volume, keep)));
+        let mut files = self.released(&records);
+        files.retain(|file| volume_of(file).is_none() || old.contains(file));
+        files
+    }
+
+    /// The files to delete when the target is short of space, manifests first: a volume's oldest few
+    /// backups, which share the least data with the others, and the stack backups that need them.
+    pub fn thinned(&self, volume: VolumeId) -> Vec<String> {
+        let last = Tiers::LAST_MIN;
+        let floor = Retention::Last(last);
+        let stacks = BTreeSet::from_iter(self.records.iter().map(|record| record.stack.as_str()));
+        let mut records =
+            Vec::from_iter(stacks.into_iter().flat_map(|stack| self.surplus_records(stack, floor)));
+        let needed = self.needed_without(&records);
+        let history = self.history(volume);
+        let mut chosen = self.surplus(volume, floor);
+        for kind in [BackupKind::Files, BackupKind::Dump] {
+            let newest = history.iter().filter(|name| name.kind == kind).take(last);
+            let newest = Vec::from_iter(newest.map(ToString::to_string));
+            chosen.retain(|file| !newest.contains(file) && !needed.contains(file));
+        }
+        chosen.reverse();
+        chosen.truncate(THINNING_STEP);
+        records.retain(|record| chosen.iter().any(|file| record.files.contains(file)));
+        let mut files = self.released(&records);
+        // The stack's other volumes may have a plain count, which thinning must not reduce.
+        files.retain(|file| volume_of(file).is_none());
+        files.extend(chosen);
+        files
+    }
+
+    /// A volume's backups, newest first.
+    fn history(&self, volume: VolumeId) -> Vec<BackupName> {
+        let id = volume.to_string();
+        let files = self.sizes.keys().filter(|file| file.contains(&id));
+        let mut own = Vec::from_iter(files.filter_map(|file| BackupName::parse(file)));
+        own.retain(|name| name.volume == Some(volume));
+        own.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));
+        own
+    }
+
+    /// A stack's backups, newest first.
+    fn stack_history(&self, stack: &str) -> Vec<&StackRecord> {
+        let mut own = Vec::from_iter(self.records.iter().filter(|record| record.stack == stack));
+        own.sort_by_key(|record| Reverse(record.sequence));
+        own
+    }
+
+    /// The volumes in a stack's newest backup.
+    fn members(&self, stack: &str) -> BTreeSet<VolumeId> {
+        self.stack_history(stack).first().map(|record| record.volumes()).unwrap_or_default()
+    }
+
+    /// Whether a volume, or another one of its stack, has shrunk sharply.
+    fn is_suspended(&self, volume: VolumeId) -> bool {
+        let stacks = BTreeSet::from_iter(self.records.iter().map(|record| record.stack.as_str()));
+        let groups = stacks.into_iter().map(|stack| self.members(stack));
+        let mut related =
+            groups.filter(|members| members.contains(&volume)).flatten().chain([volume]);
+        related.any(|member| self.shrinkage(member).is_some())
+    }
+
+    /// The backups that a volume does not need for itself, newest first.
+    fn surplus(&self, volume: VolumeId, keep: Retention) -> Vec<String> {
+        if self.is_suspended(volume) {
+            return Vec::new();
+        }
+        let entries = Vec::from_iter(self.history(volume).into_iter().map(|name| {
+            let file = name.to_string();
+            let record = self.records.iter().find(|record| record.files.contains(&file));
+            Entry {
+                taken_at: record.map_or(name.taken_at, StackRecord::taken_at),
+                is_dump: name.kind == BackupKind::Dump,
+                is_snapshot: self.snapshots.contains(&file),
+                file,
+            }
+        }));
+        let mut kept = select(&entries, keep);
+        kept.extend(self.outsized(volume).iter().map(ToString::to_string));
+        entries.into_iter().map(|entry| entry.file).filter(|file| !kept.contains(file)).collect()
+    }
+
+    /// The backups that a stack does not need, newest first.
+    ///
+    /// Retention also applies to the backups with each volume separately. A stack that was deployed
+    /// again on empty volumes therefore never displaces the backups of its lost data. A backup with
+    /// an outsized file stays whole.
+    fn surplus_records(&self, stack: &str, keep: Retention) -> Vec<&StackRecord> {
+        if self.members(stack).into_iter().any(|volume| self.shrinkage(volume).is_some()) {
+            return Vec::new();
+        }
+        let mut own = self.stack_history(stack);
+        let mut series = BTreeMap::<Option<VolumeId>, Vec<Entry>>::new();
+        for record in &own {
+            let entry = Entry {
+                file: record.manifest.clone(),
+                taken_at: record.taken_at(),
+                is_dump: false,
+                is_snapshot: !record.files.is_disjoint(&self.snapshots),
+            };
+            for volume in record.volumes().into_iter().map(Some).chain([None]) {
+                series.entry(volume).or_default().push(entry.clone());
+            }
+        }
+        let kept = BTreeSet::from_iter(series.values().flat_map(|entries| select(entries, keep)));
+        let outsized = series.keys().flatten().flat_map(|volume| self.outsized(*volume));
+        let held = BTreeSet::from_iter(outsized.map(|name| name.to_string()));
+        own.retain(|record| !kept.contains(&record.manifest) && record.files.is_disjoint(&held));
+        own
+    }
+
+    /// The files of all other stack backups.
+    fn needed_without(&self, deleted: &[&StackRecord]) -> BTreeSet<&String> {
+        let manifests = BTreeSet::from_iter(deleted.iter().map(|record| &record.manifest));
+        let others = self.records.iter().filter(|record| !manifests.contains(&record.manifest));
+        others.flat_map(|record| &record.files).collect()
+    }
+
+    /// The manifests of stack backups, and then the files that no other stack backup needs.
+    fn released(&self, deleted: &[&StackRecord]) -> Vec<String> {
+        let needed = self.needed_without(deleted);
+        let mut files = BTreeSet::from_iter(deleted.iter().flat_map(|record| &record.files));
+        files.retain(|file| !needed.contains(*file));
+        deleted.iter().map(|record| &record.manifest).chain(files).cloned().collect()
+    }
 }
 
-/// The files to delete so that a stack's newest `keep` backups remain. Manifests come first, so that
-/// an interruption breaks no backup.
-///
-/// A backup expires only when each of its volumes is in `keep` newer ones. A stack that was deployed
-/// again on empty volumes therefore never displaces the backups of its lost data. A backup with one
-/// of the `held` files stays whole.
-pub fn expired_stack_files(
-    records: &[StackRecord],
-    stored: &[BackupName],
-    held: &BTreeSet<String>,
-    stack: &str,
-    keep: usize,
-) -> Vec<String> {
-    let (mut own, mut kept): (Vec<_>, Vec<_>) =
-        records.iter().partition(|record| record.stack == stack);
-    own.sort_by_key(|record| Reverse(record.sequence));
-    let volume_of = |file: &String| BackupName::parse(file)?.volume;
-    let (mut manifests, mut released) = (Vec::new(), BTreeSet::new());
-    let mut counts = BTreeMap::<VolumeId, usize>::new();
-    for (index, record) in own.into_iter().enumerate() {
-        let mut newer = index;
-        for volume in record.files.iter().filter_map(volume_of) {
-            let count = counts.entry(volume).or_default();
-            newer = newer.min(*count);
-            *count += 1;
-        }
-        if newer < keep.max(1) || !record.files.is_disjoint(held) {
-            kept.push(record);
-        } else {
-            manifests.push(record.manifest.clone());
-            released.extend(record.files.iter().cloned());
-        }
-    }
-    // A volume that has moved to another node has no newer files in this directory.
-    let is_old = |file: &String| {
-        volume_of(file).is_none_or(|volume| {
-            expired(stored, volume, keep).iter().any(|name| name.to_string() == *file)
-        })
-    };
-    released.retain(|file| is_old(file) && kept.iter().all(|record| !record.files.contains(file)));
-    manifests.into_iter().chain(released).collect()
+fn volume_of(file: &str) -> Option<VolumeId> {
+    BackupName::parse(file)?.volume
 }

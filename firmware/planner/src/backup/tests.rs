@@ -1,8 +1,8 @@
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use bramble_cluster::{
     BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupKind, BackupName, BackupRule, Labels,
-    Timestamp, VolumeId,
+    Retention, Timestamp, VolumeId,
 };
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
 
@@ -37,6 +37,13 @@ fn succeeded(rule: &BackupRule, at: Timestamp) -> BackupHistory {
 fn name(volume: u128, sequence: u64, taken_at: Timestamp) -> BackupName {
     let volume = Some(VolumeId::from_random(volume));
     BackupName { stem: "db".to_owned(), taken_at, volume, sequence, kind: BackupKind::Files }
+}
+
+fn listing(names: &[BackupName]) -> Listing {
+    Listing {
+        sizes: names.iter().map(|name| (name.to_string(), 1)).collect(),
+        ..Listing::default()
+    }
 }
 
 fn candidates(names: &[BackupName]) -> Vec<Candidate> {
@@ -108,8 +115,8 @@ proptest! {
             prop_assert!(!made.contains(&new));
             made.push(new.clone());
             stored.push(new.clone());
-            let deleted: Vec<_> = expired(&stored, id, keep).into_iter().cloned().collect();
-            stored.retain(|name| !deleted.contains(name));
+            let deleted = listing(&stored).expired(id, Retention::Last(keep));
+            stored.retain(|name| !deleted.contains(&name.to_string()));
             let chosen = latest(&candidates(&stored), id, &Lineage::default());
             prop_assert_eq!(&stored[chosen.unwrap()], &new);
         }
@@ -182,9 +189,10 @@ fn stack_retention_keeps_shared_files_and_the_backups_of_lost_volumes() {
             }
         }));
     let stored = [file(1, 1), file(2, 1), file(2, 2), file(2, 3)];
-    let expired = |keep| expired_stack_files(&records, &stored, &BTreeSet::new(), "shop", keep);
+    let mut directory = Listing { records, ..listing(&stored) };
+    let expired = |keep| directory.expired_of_stack("shop", Retention::Last(keep));
     assert_eq!(expired(1), ["m3", "m2", &file(2, 1).to_string(), "unused"]);
     assert_eq!(expired(3), [""; 0]);
-    let held = BTreeSet::from([file(2, 1).to_string()]);
-    assert_eq!(expired_stack_files(&records, &stored, &held, "shop", 1), ["m3"]);
+    directory.sizes.insert(file(2, 1).to_string(), 9_000);
+    assert_eq!(directory.expired_of_stack("shop", Retention::Last(1)), ["m3"]);
 }

@@ -60,6 +60,6 @@ impl Backups {
     ) -> Result<()> {
         let repository = self.prepare(target).await?;
         let failed = cannot(format!("delete old backups from {target}"));
-        on_thread(move || repository.expire_stack(&stack, keep.count()).map_err(failed)).await
+        on_thread(move || repository.expire_stack(&stack, keep).map_err(failed)).await
     }
 }

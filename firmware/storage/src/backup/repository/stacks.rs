@@ -1,7 +1,7 @@
 //! The files that stack backups add to a repository: manifests and images.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fmt,
     fs::OpenOptions,
     io::{self, Read},
@@ -9,7 +9,7 @@ use std::{
 };
 
 use bramble_cluster::{BackupName, Digest};
-use bramble_planner::backup::{StackRecord, expired_stack_files, outsized};
+use bramble_planner::backup::StackRecord;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Repository, rename_unless_taken};
@@ -122,23 +122,7 @@ impl Repository {
         stored
     }
 
-    /// Deletes a stack's backups beyond the newest `keep`.
-    pub(in crate::backup) fn expire_stack(&self, stack: &str, keep: usize) -> io::Result<()> {
-        let records = self.stack_records()?;
-        let own = self.sizes()?;
-        let expired = expired_stack_files(&records, &self.names()?, &outsized(&own), stack, keep);
-        // A manifest must not make retention delete anything but backups in this directory.
-        let mut files = expired.iter().filter(|file| own.contains_key(*file));
-        files.try_for_each(|file| delete_file(&self.path(file), Reason::Expired))
-    }
-
-    /// The files that stack backups need, and those whose successors shrank sharply.
-    pub(super) fn pinned(&self) -> io::Result<BTreeSet<String>> {
-        let needed = self.stack_records()?.into_iter().flat_map(|record| record.files);
-        Ok(needed.chain(outsized(&self.sizes()?)).collect())
-    }
-
-    fn stack_records(&self) -> io::Result<Vec<StackRecord>> {
+    pub(super) fn stack_records(&self) -> io::Result<Vec<StackRecord>> {
         let manifests = self.inventory::<Manifest>()?.manifests.into_iter();
         let records = manifests.filter_map(|(manifest, parsed)| {
             let Contents { stack, sequence, volumes, images } = parsed?.contents;
