@@ -51,6 +51,7 @@ mod apply;
 mod assignment;
 mod attached_container;
 mod backup;
+mod backup_keys;
 mod cause;
 mod changes;
 mod clock_steps;
@@ -123,6 +124,7 @@ pub use backup::{
     BACKUP_TIMEOUT_LABEL, BackupFormat, BackupHistory, BackupKind, BackupName, BackupRule,
     BackupTarget, Medium, RESTORED_FROM_LABEL, Retention, Tiers,
 };
+pub use backup_keys::{BackupKey, BackupKeys};
 pub use cause::chain;
 pub use changes::{Change, Changes};
 pub use clock_steps::ClockSteps;

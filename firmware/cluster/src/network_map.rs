@@ -62,6 +62,8 @@ pub struct NetworkMap {
     pub disks: crate::DiskSpecs,
     /// The settings for all nodes.
     pub settings: crate::settings::Settings,
+    /// The keys of volume and stack backups.
+    pub backup_keys: crate::BackupKeys,
 }
 
 /// A node's names and addresses.
@@ -212,6 +214,8 @@ pub struct NetworkMapChange {
     pub disks: Delta<String, crate::DiskSpec>,
     /// The new settings; `None` if they are unchanged.
     pub settings: Option<crate::settings::Settings>,
+    /// The new backup keys; `None` if they are unchanged.
+    pub backup_keys: Option<crate::BackupKeys>,
 }
 
 impl NetworkMap {
@@ -249,6 +253,7 @@ impl NetworkMap {
             ingress: (before.ingress != self.ingress).then(|| self.ingress.clone()),
             disks: Delta::between(&before.disks, &self.disks),
             settings: (before.settings != self.settings).then(|| self.settings.clone()),
+            backup_keys: (before.backup_keys != self.backup_keys).then(|| self.backup_keys.clone()),
         }
     }
 
@@ -278,6 +283,7 @@ impl NetworkMap {
         map.survey = change.survey.clone().unwrap_or(map.survey);
         map.ingress = change.ingress.clone().unwrap_or(map.ingress);
         map.settings = change.settings.clone().unwrap_or(map.settings);
+        map.backup_keys = change.backup_keys.clone().unwrap_or(map.backup_keys);
         Some(map)
     }
 

@@ -32,6 +32,8 @@ pub struct Protection {
     pub imports: BTreeMap<String, PathImport>,
     /// The volumes whose backups pause their application too long to run every hour.
     pub long_pauses: BTreeSet<crate::VolumeId>,
+    /// The keys that encrypt and open backups.
+    pub keys: crate::BackupKeys,
 }
 
 /// Scheduled backups, as the labels `bramble.backup*` describe them.
@@ -102,6 +104,10 @@ pub enum ProtectionCommand {
     Redirect,
     /// Adds a volume to [`Protection::long_pauses`], or removes it.
     SetLongPauses(crate::VolumeId, bool),
+    /// Sets the key of new backups, or ends their encryption.
+    Encrypt(Option<crate::BackupKey>),
+    /// Adds a key for reading backups.
+    Unlock(crate::BackupKey),
 }
 
 impl BackupPolicy {

@@ -64,6 +64,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         ingress: ingress::mapped(state).map(Into::into),
         disks: state.disks().clone(),
         settings: state.settings().clone(),
+        backup_keys: state.backup_keys().clone(),
     }
 }
 
@@ -83,6 +84,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || before.volumes() != after.volumes()
         || before.stacks().keys().ne(after.stacks().keys())
         || before.disks() != after.disks()
+        || before.backup_keys() != after.backup_keys()
         || (after.is_ingress_enabled() && before.may_alter_proxy(after))
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {

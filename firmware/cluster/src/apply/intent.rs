@@ -161,6 +161,8 @@ impl<'a> Intent<'a> {
             | ProtectionCommand::AbortImport(..)
             | ProtectionCommand::Replicate(..)
             | ProtectionCommand::SetLongPauses(..)
+            | ProtectionCommand::Encrypt(..)
+            | ProtectionCommand::Unlock(..)
             | ProtectionCommand::Redirect => Self::Unrestricted,
         }
     }

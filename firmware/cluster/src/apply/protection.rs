@@ -48,6 +48,10 @@ impl ClusterState {
                 next.abort_import(path, reason, stamp)?
             }
             ProtectionCommand::Replicate(id) => next.replicate_managed(*id, stamp)?,
+            ProtectionCommand::Encrypt(key) => {
+                next.protection_mut().keys.set_current(key.as_ref())?;
+            }
+            ProtectionCommand::Unlock(key) => next.protection_mut().keys.add(key)?,
             ProtectionCommand::Redirect => next.redirect_services(stamp),
             ProtectionCommand::SetLongPauses(id, are_long) => {
                 let volumes = &mut next.protection_mut().long_pauses;
@@ -58,6 +62,13 @@ impl ClusterState {
         }
         *self = next;
         Ok(Applied::Done)
+    }
+
+    /// Installs the policies of a cluster backup, and keeps the keys that this cluster has.
+    pub(super) fn restore_protection(&mut self, restored: Option<Arc<Protection>>) {
+        let Some(restored) = restored else { return };
+        let keys = self.backup_keys().merged(&restored.keys);
+        self.protection = Some(Arc::new(Protection { keys, ..Arc::unwrap_or_clone(restored) }));
     }
 
     fn protection_mut(&mut self) -> &mut Protection {

@@ -161,7 +161,7 @@ impl ClusterState {
         }
         self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());
         self.restore_acme(acme);
-        self.protection = protection.or_else(|| self.protection.take());
+        self.restore_protection(protection);
         Arc::make_mut(&mut self.disks).extend(disks);
         // The password and credentials of the person who restores must keep working.
         self.admin_password = self.admin_password.take().or(password);

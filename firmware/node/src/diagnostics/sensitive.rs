@@ -83,6 +83,7 @@ impl Sensitive {
             service.previous_spec.iter().for_each(|spec| self.add_service(spec));
         }
         self.add_settings(state.settings());
+        self.credentials.extend(state.backup_keys().all().map(|key| key.0.clone()));
         if let Some(ca) = state.local_ca() {
             self.add(&String::from_utf8_lossy(&ca.issuer.key));
         }
@@ -100,6 +101,7 @@ impl Sensitive {
     pub(super) fn add_network_map(&mut self, map: &NetworkMap) {
         self.names.extend(map.nodes.values().map(|node| node.hostname.clone()));
         self.add_settings(&map.settings);
+        self.credentials.extend(map.backup_keys.all().map(|key| key.0.clone()));
         self.names.extend(map.services.values().cloned());
         map.volumes.values().for_each(|volume| self.add_labels(&volume.copy.labels));
     }

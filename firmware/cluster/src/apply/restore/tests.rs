@@ -1,6 +1,7 @@
 use crate::{
-    ClusterBackup, ClusterId, ClusterState, Command, Labels, NetworkSpec, Outcome, RestoreStep,
-    SecretOrConfigKind, SecretOrConfigSpec, Stack, StackRevision, Version, format, limits,
+    BackupKey, BackupKeys, ClusterBackup, ClusterId, ClusterState, Command, Labels, NetworkSpec,
+    Outcome, ProtectionCommand, RestoreStep, SecretOrConfigKind, SecretOrConfigSpec, Stack,
+    StackRevision, Version, format, limits,
     sample::{
         admission, apply_one, at, cluster, full_state, network_id, node_id, secret_or_config_id,
         service_id, spec, subnet,
@@ -141,4 +142,25 @@ fn a_subnet_that_overlaps_the_new_lan_is_allocated_again() {
     let new = restored(&old.backup(at(0)).unwrap());
     assert!(new.network("n1").unwrap().subnets.is_empty());
     assert_eq!(new.network("n2"), old.network("n2"));
+}
+
+#[test]
+fn a_restored_cluster_continues_to_encrypt_and_keeps_the_keys_that_it_had() {
+    let key = |text: &str| BackupKey(text.to_owned());
+    let mut old = full_state();
+    let encrypt = ProtectionCommand::Encrypt(Some(key("sesame")));
+    apply_one(&mut old, 3_500, Command::Protection(encrypt)).unwrap();
+    let mut backup = old.backup(at(3_600)).unwrap();
+    assert!(!String::from_utf8_lossy(&format::encode(&backup)).contains("sesame"));
+    backup.set_backup_keys(old.backup_keys().clone());
+
+    let mut new = blank();
+    for text in ["sesame", "other"] {
+        let unlock = ProtectionCommand::Unlock(key(text));
+        apply_one(&mut new, 4_500, Command::Protection(unlock)).unwrap();
+    }
+    let commit = stage(&mut new, 1, &backup);
+    step(&mut new, 1, commit).unwrap();
+    let expected = BackupKeys { current: Some(key("sesame")), others: vec![key("other")] };
+    assert_eq!(*new.backup_keys(), expected);
 }
