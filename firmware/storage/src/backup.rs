@@ -17,6 +17,7 @@ mod error;
 mod exposure;
 mod group;
 mod holdings;
+mod keys;
 mod moment;
 pub mod offsite;
 mod open_volume;

@@ -16,6 +16,7 @@ use hyper::{Request, StatusCode};
 use super::{BARRIER_ROUTE, read_or_default, stack, stored::file_path};
 use crate::{
     Control, ControlError, leader,
+    membership::MembershipState,
     peer::{self, Call},
     transfers::streamed,
     volumes::catalog::fetch_obstacle,
@@ -34,6 +35,10 @@ impl ClusterAccess for Access {
 
     fn map(&self) -> Arc<NetworkMap> {
         self.0.node.network_map()
+    }
+
+    fn is_standalone(&self) -> bool {
+        matches!(self.0.membership.state(), MembershipState::Standalone)
     }
 
     fn tasks(&self) -> Vec<LocalTask> {

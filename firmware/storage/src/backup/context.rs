@@ -37,6 +37,10 @@ pub trait ClusterAccess: Send + Sync + 'static {
     fn node(&self) -> NodeId;
     /// The latest map of nodes and volumes that this node has received.
     fn map(&self) -> Arc<NetworkMap>;
+    /// Whether this node is outside any cluster, so that no map will arrive.
+    fn is_standalone(&self) -> bool {
+        false
+    }
     /// The tasks that have a container on this node.
     fn tasks(&self) -> Vec<LocalTask>;
     /// Fetches the rules for this node's volumes from the leader.

@@ -81,6 +81,7 @@ impl Backups {
 
     /// Fetches the services' rules. If that fails, the last known rules stay in effect.
     pub(super) async fn refresh_rules(&self) -> Result<()> {
+        self.state.record_encryption(&self.cluster.map()).await;
         let rules = self.cluster.rules().await?;
         let update = self.state.update(|saved| {
             let stacks: Vec<_> = rules.values().flat_map(scheduled_stacks).collect();

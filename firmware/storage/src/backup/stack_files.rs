@@ -42,6 +42,18 @@ impl Backups {
         on_thread(move || repository.store_stack_file(&file, data).map_err(failed)).await
     }
 
+    /// Replaces a manifest atomically with the result of `convert`.
+    pub async fn convert_manifest(
+        &self,
+        target: &BackupTarget,
+        file: StackFile,
+        convert: impl FnOnce(&[u8]) -> std::io::Result<Vec<u8>> + Send + 'static,
+    ) -> Result<()> {
+        let repository = self.prepare(target).await?;
+        let failed = cannot(format!("replace {file} in {target}"));
+        on_thread(move || repository.convert_manifest(&file, convert).map_err(failed)).await
+    }
+
     /// Opens a manifest or an image. Reads block.
     pub async fn open_stack_file(
         &self,

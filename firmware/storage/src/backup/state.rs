@@ -68,6 +68,8 @@ pub(super) struct Saved {
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.
     pub(super) awaiting_dump: BTreeSet<String>,
+    /// Whether the cluster encrypted its backups in the last map, or that record was lost.
+    pub(super) needs_key: bool,
 }
 
 impl BackupState {
@@ -75,14 +77,17 @@ impl BackupState {
     pub fn open(data_dir: &Path) -> Arc<Self> {
         let path = data_dir.join(FILE);
         let saved = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
-        if saved.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+        let is_lost = saved.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound);
+        if is_lost {
             let effect = "the backup history was reset; stored backups are not affected";
             bramble_durable::corruption::report(&path, effect);
         }
         Arc::new(Self {
             restores: Turns::default(),
             path,
-            saved: Mutex::new(saved.unwrap_or_default()),
+            saved: Mutex::new(
+                saved.unwrap_or_else(|_| Saved { needs_key: is_lost, ..Saved::default() }),
+            ),
             writing: Mutex::default(),
             statuses: Mutex::default(),
             status_changed: Notify::new(),

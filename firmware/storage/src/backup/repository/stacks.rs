@@ -20,6 +20,7 @@ use crate::{
 
 const MANIFEST_SUFFIX: &str = ".stack.json";
 const IMAGE_SUFFIX: &str = ".oci.tar";
+const ENCRYPTED_IMAGE_SUFFIX: &str = ".oci.tar.age";
 /// The size limit of a manifest.
 pub const MANIFEST_BYTES: u64 = 64 << 20;
 
@@ -69,9 +70,17 @@ impl StackFile {
         Self(format!("image-{}{IMAGE_SUFFIX}", digest.to_string().trim_start_matches("sha256:")))
     }
 
+    /// The archive of an image, encrypted with the key that has this ID.
+    pub fn encrypted_image(digest: Digest, key_id: u32) -> Self {
+        let digest = digest.to_string();
+        let hex = digest.trim_start_matches("sha256:");
+        Self(format!("image-{hex}-{key_id:08x}{ENCRYPTED_IMAGE_SUFFIX}"))
+    }
+
     /// Parses a file name. `None` means that stack backups do not own the file.
     pub fn parse(file: &str) -> Option<Self> {
-        let is_image = file.starts_with("image-") && file.ends_with(IMAGE_SUFFIX);
+        let is_image = file.starts_with("image-")
+            && (file.ends_with(IMAGE_SUFFIX) || file.ends_with(ENCRYPTED_IMAGE_SUFFIX));
         let is_plain = !file.starts_with('.') && BackupName::stem_of(file) == file;
         (is_plain && (is_image || file.ends_with(MANIFEST_SUFFIX))).then(|| Self(file.to_owned()))
     }
@@ -96,6 +105,24 @@ impl Repository {
             }
         }
         Ok(Inventory { files, manifests })
+    }
+
+    /// Replaces a manifest atomically with another form of it.
+    pub(in crate::backup) fn convert_manifest(
+        &self,
+        StackFile(name): &StackFile,
+        convert: impl FnOnce(&[u8]) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
+        let converted = convert(&self.read_manifest(name)?)?;
+        let path = self.path(&Self::temporary_name(name)?);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let stored = copy_within_reserve(converted.as_slice(), &file).and_then(|_| {
+            file.sync_all()?;
+            drop(file);
+            std::fs::rename(&path, self.path(name))?;
+            bramble_durable::sync_directory(&self.path(""))
+        });
+        stored.inspect_err(|_| drop(delete_file(&path, Reason::Scratch)))
     }
 
     /// Writes a file that only its owner can read. Another node may have written it to a share.
