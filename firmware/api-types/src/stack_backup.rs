@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::stack::StackSpec;
 
-/// Changes when an older release would restore a stack backup incorrectly.
+/// Changes when an older release would restore a stack backup incorrectly. Format 2 is taken: it is
+/// an encrypted manifest of this format.
 pub const MANIFEST_FORMAT: u32 = 1;
 
 /// The file `NAME.stack.json` in a backup target. It holds secrets.

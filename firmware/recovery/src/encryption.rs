@@ -18,7 +18,7 @@ const WORK_FACTOR: u8 = 10;
 const WORK_FACTOR_MAX: u8 = 15;
 
 /// Encrypts a stream. The file is incomplete until [`StreamWriter::finish`].
-pub(crate) fn encrypt<W: Write>(key: &RecoveryKey, output: W) -> io::Result<StreamWriter<W>> {
+pub fn encrypt<W: Write>(key: &RecoveryKey, output: W) -> io::Result<StreamWriter<W>> {
     let mut recipient = scrypt::Recipient::new(key.expose().into());
     recipient.set_work_factor(WORK_FACTOR);
     let encryptor = Encryptor::with_recipients(once(&recipient as _)).map_err(io::Error::other)?;
@@ -26,7 +26,7 @@ pub(crate) fn encrypt<W: Write>(key: &RecoveryKey, output: W) -> io::Result<Stre
 }
 
 /// Decrypts a stream. It ends without an error only after the authenticated last chunk.
-pub(crate) fn decrypt(key: &RecoveryKey, mut input: impl Read) -> Result<impl Read, ReadError> {
+pub fn decrypt(key: &RecoveryKey, mut input: impl Read) -> Result<impl Read, ReadError> {
     let mut start = Vec::new();
     input.by_ref().take(HEADER_BYTES_MAX).read_to_end(&mut start)?;
     if !start.starts_with(MAGIC) {

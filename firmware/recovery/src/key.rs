@@ -53,6 +53,12 @@ impl RecoveryKey {
         }
     }
 
+    /// A number that tells keys apart without revealing them. File names contain it.
+    pub fn id(&self) -> u32 {
+        let hash = digest(&SHA256, &[b"bramble key id".as_slice(), self.0.as_slice()].concat());
+        u32::from_be_bytes(std::array::from_fn(|index| hash.as_ref()[index]))
+    }
+
     /// The canonical text, which is the passphrase for other tools.
     pub fn expose(&self) -> String {
         Vec::from_iter(self.0.chunks(GROUP_DIGITS).map(String::from_utf8_lossy)).join("-")

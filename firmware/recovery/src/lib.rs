@@ -17,6 +17,7 @@ mod key;
 mod state;
 
 pub use archive::{BackupWriter, Contents, Manifest, OwnImage, for_each_blob, read_backup};
+pub use encryption::{decrypt, encrypt};
 pub use error::ReadError;
 pub use key::{KeyError, RecoveryKey};
 pub use state::{STATE_BYTES, decode_state, encode_state};

@@ -17,7 +17,7 @@ use bramble_control::{
         self, BARRIER_ROUTE, location,
         stack::{
             self, Inventories,
-            jobs::{Capture, Finish, Prepare},
+            jobs::{Capture, Encrypt, Finish, Prepare},
         },
     },
     peer::NodeRequest,
@@ -44,6 +44,7 @@ pub(super) fn add_routes(routes: Routes) -> Routes {
         .change("/bramble/stack-backups/files/{file}", get(download).put(receive))
         .change(Prepare::ROUTE, post(run_job::<Prepare>))
         .change(Capture::ROUTE, post(run_job::<Capture>))
+        .change(Encrypt::ROUTE, post(run_job::<Encrypt>))
         .change(Finish::ROUTE, post(run_job::<Finish>))
         .change(BARRIER_ROUTE, post(arrive))
 }

@@ -4,6 +4,7 @@
 //! - A backup is listed only while all of its files are available.
 
 pub(crate) mod definition;
+mod encryption;
 pub mod jobs;
 mod save;
 mod stored;

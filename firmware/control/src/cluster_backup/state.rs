@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bramble_api_types::{cluster_backup::Restored, json::rfc3339};
 use bramble_cluster::{
-    ClusterBackup, ClusterState, Command, Entry, RestoreStep, VOLUME_LABEL, format,
+    BackupKeys, ClusterBackup, ClusterState, Command, Entry, RestoreStep, VOLUME_LABEL, format,
 };
 use bramble_recovery::{STATE_BYTES, decode_state, encode_state};
 use bytes::Bytes;
@@ -27,10 +27,22 @@ const ENTRY_COMMANDS: usize = 1_000;
 /// The leader's state or, without a leader, this manager's. It holds secrets and is not encrypted.
 pub async fn export_state(control: &Control) -> Result<Vec<u8>, ControlError> {
     let Some(response) = forward(control, &Call::get(STATE_ROUTE)).await? else {
-        return local_state(control);
+        return with_keys(local_state(control)?, control.cluster.state().backup_keys().clone());
     };
     let body = Limited::new(peer::check(response).await?, STATE_BYTES).collect().await;
-    Ok(body.map_err(|error| ControlError::internal(&*error))?.to_bytes().into())
+    let state: Vec<u8> = body.map_err(|error| ControlError::internal(&*error))?.to_bytes().into();
+    let map = control.node.network_map();
+    with_keys(state, control.backups.known_keys(&map).await?)
+}
+
+/// Adds the keys of encrypted backups, which no route returns.
+fn with_keys(state: Vec<u8>, keys: BackupKeys) -> Result<Vec<u8>, ControlError> {
+    if keys == BackupKeys::default() {
+        return Ok(state);
+    }
+    let mut backup = decode_state(&state)?;
+    backup.set_backup_keys(keys);
+    Ok(encode_state(&backup))
 }
 
 /// Exports this node's copy of the state.

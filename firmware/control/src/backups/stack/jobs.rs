@@ -7,7 +7,10 @@ use bramble_storage::backup::{Inventory, Participant, StackFile, StoredVolume};
 use hyper::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
 
-use super::stored::{Header, file_path, hostname};
+use super::{
+    encryption::{current_key, encrypt_manifest},
+    stored::{Header, file_path, hostname},
+};
 use crate::{
     Control, ControlError,
     backups::{coordinator::parse_ids, local, location},
@@ -35,6 +38,13 @@ pub struct Finish {
     pub(super) target: String,
     pub(super) stack: String,
     pub(super) keep: Option<Retention>,
+}
+
+/// Encrypts manifests that were written before encryption was turned on.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Encrypt {
+    pub(super) target: String,
+    pub(super) manifests: Vec<String>,
 }
 
 impl NodeRequest for Prepare {
@@ -65,6 +75,26 @@ impl NodeRequest for Finish {
         backups.record_stack(&self.stack, &target).await;
         let Some(keep) = self.keep else { return Ok(()) };
         Ok(backups.expire_stack(&target, self.stack, keep).await?)
+    }
+}
+
+impl NodeRequest for Encrypt {
+    const ROUTE: &'static str = "/bramble/stack-backups/jobs/encrypt";
+    type Output = ();
+
+    async fn run(self, control: &Arc<Control>) -> Result<(), ControlError> {
+        let target = location(&self.target)?;
+        let key = current_key(&control.node.network_map().backup_keys)?;
+        let key = key.ok_or_else(|| {
+            ControlError::Unavailable("this node has no key for encrypted backups".to_owned())
+        })?;
+        for name in &self.manifests {
+            let Some(file) = StackFile::parse(name) else { continue };
+            let key = key.clone();
+            let convert = move |manifest: &[u8]| encrypt_manifest(&key, manifest);
+            local(control).convert_manifest(&target, file, convert).await?;
+        }
+        Ok(())
     }
 }
 

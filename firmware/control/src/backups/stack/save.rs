@@ -22,7 +22,8 @@ use tokio::{
 
 use super::{
     definition,
-    jobs::{Capture, Finish, Prepare, run_on, store_on},
+    encryption::{ENCRYPTED_FORMAT, current_key, encrypt_image, encrypt_manifest, image_file},
+    jobs::{Capture, Encrypt, Finish, Prepare, run_on, store_on},
     stored::{Views, assemble, hostname},
 };
 use crate::{
@@ -154,6 +155,9 @@ impl Draft<'_> {
         contents.name =
             format!("{}-{stamp}-{}", BackupName::stem_of(self.stack), contents.sequence);
         let backup = self.publish(&manifest).await?;
+        if self.state.backup_keys().current.is_some() {
+            self.encrypt_earlier_manifests(&views).await;
+        }
         self.finish().await;
         Ok(backup)
     }
@@ -179,12 +183,13 @@ impl Draft<'_> {
         images.retain(|image| needed.contains(&image.digest));
         let mut saved = Vec::new();
         for image in images {
-            let stored = StackFile::image(image.digest);
+            let key = current_key(self.state.backup_keys())?;
+            let stored = image_file(image.digest, key.as_ref());
             let file = stored.to_string();
             if !views[&holder].files.contains_key(&file) {
                 report(self.events, format!("saving image {}", image.label()));
                 let archive = cluster_backup::export_image(control, &image).await?;
-                store_on(control, holder, self.target, stored, archive).await?;
+                store_on(control, holder, self.target, stored, encrypt_image(key, archive)).await?;
             }
             saved.push(StackImage {
                 digest: image.digest.to_string(),
@@ -218,10 +223,34 @@ impl Draft<'_> {
         volumes.collect()
     }
 
+    /// The stack's earlier manifests hold the same secrets. After a failure, its next backup retries.
+    async fn encrypt_earlier_manifests(&self, views: &Views) {
+        for (&node, view) in views {
+            let manifests = Vec::from_iter(view.manifests.iter().filter_map(|(file, header)| {
+                let header = header.as_ref()?;
+                let is_plain = header.format < ENCRYPTED_FORMAT;
+                (is_plain && header.contents.stack == self.stack).then(|| file.clone())
+            }));
+            if manifests.is_empty() {
+                continue;
+            }
+            let job = Encrypt { target: self.target.to_string(), manifests };
+            if let Err(error) = run_on(self.control, node, job).await {
+                tracing::warn!(stack = self.stack, %error, "failed to encrypt earlier manifests");
+                report(self.events, format!("warning: earlier manifests are unencrypted: {error}"));
+            }
+        }
+    }
+
     /// Writes the manifest, and checks that the backup is listed.
     async fn publish(&self, manifest: &StackManifest) -> Result<StackBackup, ControlError> {
         let name = &manifest.contents.name;
-        let bytes = serde_json::to_vec(manifest).map_err(|error| ControlError::internal(&error))?;
+        let mut bytes =
+            serde_json::to_vec(manifest).map_err(|error| ControlError::internal(&error))?;
+        if let Some(key) = current_key(self.state.backup_keys())? {
+            let encrypted = bramble_threads::blocking(move || encrypt_manifest(&key, &bytes));
+            bytes = encrypted.await.map_err(|error| ControlError::internal(&error))?;
+        }
         let file = StackFile::manifest(name).filter(|_| bytes.len() as u64 <= MANIFEST_BYTES);
         let file = file.ok_or_else(|| {
             ControlError::BadRequest("the stack's name or definition is too long".to_owned())

@@ -8,18 +8,20 @@ use std::{
 
 use bramble_api_types::{
     escape_component,
-    stack_backup::{
-        MANIFEST_FORMAT, StackBackup, StackBackupList, StackContents, StackImage, StackManifest,
-    },
+    stack_backup::{StackBackup, StackBackupList, StackContents, StackImage, StackManifest},
 };
 use bramble_cluster::{BackupTarget, Digest, NodeId};
+use bramble_recovery::ReadError;
 use bramble_storage::backup::{Inventory, MANIFEST_BYTES, StackFile};
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio_util::io::StreamReader;
 
-use super::ROUTE;
+use super::{
+    ROUTE,
+    encryption::{ENCRYPTED_FORMAT, decrypt_image, image_file, parse_manifest, reading_keys},
+};
 use crate::{
     Control, ControlError,
     backups::{
@@ -35,7 +37,7 @@ use crate::{
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Header {
-    format: u32,
+    pub(super) format: u32,
     pub(super) contents: StackContents,
 }
 
@@ -114,8 +116,12 @@ pub async fn read_manifest(
     let mut bytes = Vec::new();
     let read = StreamReader::new(chunks).take(MANIFEST_BYTES).read_to_end(&mut bytes).await;
     read.map_err(|error| ControlError::internal(&error))?;
-    // The parser's message could quote a secret.
-    serde_json::from_slice(&bytes).map_err(|_| damaged(backup))
+    let keys = reading_keys(control);
+    match bramble_threads::blocking(move || parse_manifest(&keys, &bytes)).await {
+        Ok(manifest) => Ok(manifest),
+        Err(ReadError::WrongKey) => Err(locked(backup)),
+        Err(_) => Err(damaged(backup)),
+    }
 }
 
 /// Opens an image for [`crate::cluster_backup::import_image`], which verifies it.
@@ -126,7 +132,13 @@ pub async fn open_image(
 ) -> Result<(OwnImage, Chunks), ControlError> {
     let digest = image.digest.parse::<Digest>().map_err(|_| damaged(backup))?;
     let holder = backup.holders.get(&image.file).ok_or_else(|| damaged(backup))?;
-    let chunks = open(control, backup, holder, &StackFile::image(digest)).await?;
+    let mut keys = reading_keys(control).into_iter();
+    let key = keys.find(|key| image_file(digest, Some(key)).to_string() == image.file);
+    let file = image_file(digest, key.as_ref());
+    if file.to_string() != image.file {
+        return Err(locked(backup));
+    }
+    let chunks = decrypt_image(key, open(control, backup, holder, &file).await?);
     Ok((OwnImage { digest, names: image.names.clone(), holders: Vec::new() }, chunks))
 }
 
@@ -158,7 +170,7 @@ pub(super) fn assemble(
             continue;
         }
         let holders = match *format {
-            ..=MANIFEST_FORMAT => holders(contents, views, node),
+            ..=ENCRYPTED_FORMAT => holders(contents, views, node),
             _ => Err("it was made by a newer release".to_owned()),
         };
         match holders {
@@ -215,6 +227,14 @@ async fn open(
     }
     let response = peer::open(control, node, &Call::get(file_path(file, &target))).await?;
     Ok(async_reader(peer::check(response).await?).into_inner())
+}
+
+fn locked(backup: &StackBackup) -> ControlError {
+    ControlError::Conflict(format!(
+        "backup {} is encrypted with a recovery key that this cluster does not have: run `bramble \
+         protection unlock --key-file FILE`",
+        backup.contents.name
+    ))
 }
 
 fn damaged(backup: &StackBackup) -> ControlError {

@@ -93,9 +93,11 @@ async fn open_stored(
         );
         return Err(ControlError::Missing([vec![hint], list.warnings].concat().join("; ")));
     };
-    let backup = list.backups[index].clone();
+    let mut backup = list.backups[index].clone();
     let StackManifest { contents, spec, external, .. } =
         stack::read_manifest(control, &backup).await?;
+    // The listing of an encrypted backup lacks the names of its images.
+    backup.contents.images.clone_from(&contents.images);
     let origin = format!("backup {}", contents.name);
     let mut warnings = Vec::new();
     if request.backup.is_none() {
