@@ -15,6 +15,12 @@ use super::{ImageListing, LeaderConnection, Search, Session, search::update};
 /// After this long without a heartbeat response, other managers are tried in parallel.
 const SEARCH_AFTER: Duration = Duration::from_millis(500);
 
+/// How long a search is kept, without being polled, once the leader has responded again.
+const SUSPENSION: Duration = Duration::from_secs(1);
+
+/// How long after the connection's end the welcome of the session that replaces it may arrive.
+const WELCOME_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// After this long without a response, the connection is closed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -34,6 +40,12 @@ pub(super) enum SessionEnd {
     Closed(String),
 }
 
+/// A search that is no longer needed, but whose hello the leader may yet accept.
+struct SuspendedSearch {
+    search: Search,
+    since: Instant,
+}
+
 /// An established session.
 pub(super) struct ActiveSession<'a> {
     session: &'a mut Session,
@@ -47,6 +59,7 @@ pub(super) struct ActiveSession<'a> {
     sent: VecDeque<(u64, Timestamp)>,
     last_response_at: Instant,
     search: Option<Search>,
+    suspended: Option<SuspendedSearch>,
     /// The last assignment received, which is the base for the next delta.
     assignment: Arc<Assignment>,
     map: Arc<NetworkMap>,
@@ -74,6 +87,7 @@ impl<'a> ActiveSession<'a> {
             sent: VecDeque::new(),
             last_response_at: Instant::now(),
             search: None,
+            suspended: None,
             assignment: Arc::default(),
             map: Arc::default(),
         }
@@ -90,6 +104,7 @@ impl<'a> ActiveSession<'a> {
         }
         loop {
             let event = self.next(&pulse).await;
+            let is_message = matches!(event, Event::Received(Ok(Some(_))));
             let outcome = match event {
                 Event::LeaderFound(connection) => return SessionEnd::Replaced(connection),
                 Event::Received(Ok(Some(message))) => self.handle_message(message),
@@ -102,10 +117,21 @@ impl<'a> ActiveSession<'a> {
                 Event::Devices => self.describe().await,
                 Event::Leaving => self.announce_leaving().await,
             };
-            if let Err(end) = outcome {
-                return end;
+            match outcome {
+                Ok(()) => {}
+                Err(end) if is_message => return end,
+                Err(end) => return self.replacement().await.unwrap_or(end),
             }
         }
+    }
+
+    /// A slow leader closes the connection when it accepts a search's hello. The node must take that
+    /// session, because another handshake can take a busy node longer than its heartbeat timeout.
+    async fn replacement(&mut self) -> Option<SessionEnd> {
+        let suspended = self.suspended.take().map(|suspended| suspended.search);
+        let search = self.search.take().or(suspended)?;
+        let connection = timeout(WELCOME_TIMEOUT, search).await.ok()?;
+        Some(SessionEnd::Replaced(Box::new(connection)))
     }
 
     /// Sends all state that a new leader needs, even if an earlier leader received it.
@@ -195,16 +221,20 @@ impl<'a> ActiveSession<'a> {
             }
         }
         self.last_response_at = Instant::now();
-        self.search = None;
+        if let Some(search) = self.search.take() {
+            self.suspended = Some(SuspendedSearch { search, since: Instant::now() });
+        }
         // Repeat this on every response, since peers may have named another leader meanwhile.
         let leader = Some(self.welcome.leader);
         self.session.managers.send_if_modified(|known| known.update(leader, Vec::new()));
     }
 
     async fn beat(&mut self) -> Result<(), SessionEnd> {
+        self.suspended.take_if(|suspended| suspended.since.elapsed() >= SUSPENSION);
         let since_response = self.last_response_at.elapsed();
         if since_response >= SEARCH_AFTER && self.search.is_none() {
             tracing::info!(leader = %self.welcome.leader, "the leader is not responding; trying other managers");
+            self.suspended = None;
             self.search = Some(self.session.search());
         }
         if since_response >= RESPONSE_TIMEOUT

@@ -325,6 +325,23 @@ async fn a_leader_that_responds_again_is_kept() {
 }
 
 #[tokio::test]
+async fn a_session_that_a_slow_leader_replaces_needs_no_further_connection() {
+    let mut fixture = fixture(1, 99);
+    let mut first = fixture.accept_as_leader(1, 1).await;
+    let number = first.heartbeat().await;
+    let mut second = fixture.accept(1).await;
+    first.ack_heartbeat(number).await;
+    // Messages are handled in order, so this one shows that the response has ended the search.
+    first.send(LeaderMessage::ImagesTaken { sequence: 7 }).await;
+    fixture.listed.wait_for(|listed| *listed == 7).await.expect("the session runs");
+    drop(first);
+    let now = Timestamp::from_millis(1_000_000);
+    let welcome = Welcome { leader: peer(1).id, term: 1, now, managers: Vec::new() };
+    second.send(LeaderMessage::Welcome(welcome)).await;
+    assert_eq!(second.heartbeat().await, 1);
+}
+
+#[tokio::test]
 async fn a_slow_leader_learns_of_a_change_that_an_abandoned_search_carried() {
     let mut fixture = fixture(1, 99);
     let mut leader = fixture.accept_as_leader(1, 1).await;
