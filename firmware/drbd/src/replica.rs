@@ -249,7 +249,8 @@ impl Replica {
         Ok(())
     }
 
-    fn drbd_status(&self) -> Result<Option<Status>> {
+    /// A cheaper [`Self::status`], without the size, the mount and disk errors.
+    pub fn drbd_status(&self) -> Result<Option<Status>> {
         let text = if_exists(fs::read_to_string(PROC_DRBD)).context("read", PROC_DRBD)?;
         Ok(text.and_then(|text| Status::parse(&text, self.minor)))
     }

@@ -7,6 +7,7 @@
 
 mod local;
 mod preservation;
+mod queue;
 mod status;
 mod worker;
 
@@ -19,7 +20,10 @@ use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::timeout};
 
 pub use self::status::{MirrorStatus, Mirrors};
-use self::worker::{Worker, minor_of};
+use self::{
+    queue::Queue,
+    worker::{Worker, minor_of},
+};
 use crate::Reconciler;
 
 /// How long the leader may take to begin a handover for a node that is shutting down.
@@ -64,6 +68,7 @@ pub async fn run(
 ) -> Infallible {
     let (mut workers, mut names) = (JoinSet::new(), BTreeMap::new());
     let mut statuses = mirrors.subscribe();
+    let queue = Queue::new();
     loop {
         let map = Arc::clone(&maps.borrow_and_update());
         let retired = map.survey.iter().flat_map(|it| &it.retired).map(|it| it.volume);
@@ -73,7 +78,14 @@ pub async fn run(
             names.entry(id).or_insert_with(|| {
                 let name =
                     map.volumes.get(&id).map_or_else(|| id.to_string(), |it| it.copy.name.clone());
-                let worker = Worker::new(node.clone(), mirrors.clone(), id, name.clone(), minor);
+                let worker = Worker::new(
+                    node.clone(),
+                    mirrors.clone(),
+                    queue.clone(),
+                    id,
+                    name.clone(),
+                    minor,
+                );
                 workers.spawn(worker.run(maps.clone()));
                 name
             });

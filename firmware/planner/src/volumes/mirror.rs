@@ -6,6 +6,7 @@
 
 mod memory;
 mod preservation;
+mod turns;
 mod upkeep;
 
 use std::time::Duration;
@@ -15,7 +16,10 @@ use bramble_cluster::{
     ReplicationStep, Volume,
 };
 
-pub use self::memory::Memory;
+pub use self::{
+    memory::Memory,
+    turns::{Demand, Turns},
+};
 use crate::timing::{DISK_STALL_TIMEOUT, PRIMARY_GRACE};
 
 /// After this many refused connections in a row, the copies have no common history.

@@ -14,9 +14,11 @@ use bramble_cluster::{
     RetiredCopy, Volume, VolumeCommand, VolumeId, chain,
 };
 use bramble_containers::LockedVolume;
-use bramble_drbd::{Connection, Disk, Status};
+use bramble_drbd::{Connection, Disk, Replica, Status};
 use bramble_network::mesh::VolumeTunnel;
-use bramble_planner::volumes::mirror::{Device, Image, Link, Memory, Observed, Step, next_step};
+use bramble_planner::volumes::mirror::{
+    Demand, Device, Image, Link, Memory, Observed, Step, next_step,
+};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{
     sync::watch,
@@ -27,12 +29,16 @@ use tracing::{info, warn};
 use self::gauges::Gauges;
 use super::{
     local::{LocalCopy, Record},
+    queue::Queue,
     status::{MirrorStatus, Mirrors},
 };
 use crate::Reconciler;
 
 /// How often the device is observed. A frozen writer waits this long for the daemon to notice.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// An idle copy is observed in full only at one poll in this many, or when DRBD's state changes. That
+/// takes dozens of system calls, on the threads that also send the node's heartbeats.
+const IDLE_POLLS: u32 = 5;
 /// The pause after a failure grows by [`POLL_INTERVAL`], up to this many times.
 const BACKOFF_STEPS: u32 = 10;
 /// After this, the outcome of a proposal is unknown and the step is decided again. It is short
@@ -64,6 +70,7 @@ struct Job {
 pub(super) struct Worker {
     node: Reconciler,
     mirrors: Mirrors,
+    queue: Queue,
     id: VolumeId,
     name: String,
     minor: u16,
@@ -107,6 +114,7 @@ impl Worker {
     pub(super) fn new(
         node: Reconciler,
         mirrors: Mirrors,
+        queue: Queue,
         id: VolumeId,
         name: String,
         minor: u16,
@@ -115,6 +123,7 @@ impl Worker {
             local: LocalCopy::new(node.disk.engine.supervisor().layout(), id, minor),
             node,
             mirrors,
+            queue,
             id,
             name,
             minor,
@@ -144,6 +153,7 @@ impl Worker {
             let is_wanted = minor_of(&map, self.node.disk.node, self.id) == Some(self.minor);
             if !is_wanted && self.device.is_none() && job.is_none() {
                 self.mirrors.set(self.id, None);
+                self.queue.leave(self.id);
                 return self.id;
             }
             match self.round(&map, &mut job).await {
@@ -157,9 +167,11 @@ impl Worker {
                     (self.failures, self.error) = (BACKOFF_STEPS.min(self.failures + 1), error);
                 }
             }
+            let is_idle = job.is_none() && self.failures == 0;
             tokio::select! {
                 Ok(()) = maps.changed() => {}
-                () = sleep(POLL_INTERVAL * self.failures.max(1)) => {}
+                () = sleep(POLL_INTERVAL * self.failures.max(1)), if !is_idle => {}
+                () = wait_for_change(&self.local.replica, self.device), if is_idle => {}
             }
         }
     }
@@ -211,7 +223,10 @@ impl Worker {
         let is_pausing =
             self.refusal.as_ref().is_some_and(|last| last.at.elapsed() < PRESERVE_PAUSE);
         let step = step.filter(|step| !is_pausing || *step != Step::Preserve);
-        let Some(step) = step.filter(|it| job.is_none() || !it.is_slow()) else {
+        let step = step.filter(|step| job.is_none() || !step.is_slow());
+        let running = job.as_ref().map(|job| &job.step);
+        let has_turn = self.has_turn(map, volume, running, step.as_ref());
+        let Some(step) = step.filter(|_| has_turn) else {
             return self.adopt(replication, observed.image).await.map(|()| false);
         };
         let started = Instant::now();
@@ -224,6 +239,18 @@ impl Worker {
         }
         let outcome = (&mut new.work).await;
         self.finish(&new, outcome)
+    }
+
+    /// Tells the node's other copies about this one's bulk work, and returns whether `next` may run.
+    fn has_turn(
+        &self,
+        map: &NetworkMap,
+        volume: &Volume,
+        running: Option<&Step>,
+        next: Option<&Step>,
+    ) -> bool {
+        let volumes = map.volumes.values().map(|other| &**other);
+        self.queue.admit(self.id, Demand::of(volume, self.device, running, next, volumes))
     }
 
     fn finish(
@@ -331,6 +358,7 @@ impl Worker {
     }
 
     async fn retire(&mut self, map: &NetworkMap, retired: RetiredCopy) -> Outcome {
+        self.queue.leave(self.id);
         if self.deleted == Some(retired) {
             return Ok(());
         }
@@ -353,6 +381,20 @@ impl Worker {
 
     fn propose(&self, command: VolumeCommand) -> BoxFuture<'static, Outcome> {
         propose(&self.node, command, self.failures)
+    }
+}
+
+/// Returns when DRBD's state differs from `known`, or after [`IDLE_POLLS`].
+async fn wait_for_change(replica: &Replica, known: Option<Device>) {
+    let Device { is_mounted, has_failed, bytes, .. } = known.unwrap_or_default();
+    for _ in 0..IDLE_POLLS {
+        sleep(POLL_INTERVAL).await;
+        let Ok(status) = replica.drbd_status() else { return };
+        let current =
+            status.map(|status| Device { is_mounted, has_failed, bytes, ..device(&status) });
+        if current != known {
+            return;
+        }
     }
 }
 

@@ -38,19 +38,19 @@ impl Worker {
                 let source = self.source(replication).await?;
                 self.lock(replication.source.is_some().then(|| source.clone())).await?;
                 let record = self.new_record(replication)?;
-                self.spawn(move |it| it.import(&copy, &source, &record))
+                self.spawn_bulk(move |local| local.import(&copy, &source, &record))
             }
             Step::Measure => {
                 // If the files cannot be found, the import reports the error.
                 let source = self.source(replication).await.unwrap_or_default();
-                let bytes = self.spawn(move |_| Ok(footprint(&source, || true))).await?;
+                let bytes = self.spawn_bulk(move |_| Ok(footprint(&source, || true))).await?;
                 self.propose(
                     ReplicationStep::Fit(managed_size(bytes)).at(self.id, replication.epoch),
                 )
             }
             Step::Create => {
                 let record = self.new_record(replication)?;
-                self.spawn(move |it| it.create(&record))
+                self.spawn_bulk(move |local| local.create(&record))
             }
             Step::Attach => self.spawn(move |it| it.attach(&copy)),
             Step::Connect { peer, discard } => {
@@ -83,13 +83,13 @@ impl Worker {
             Step::Report => self.report(replication.epoch),
             Step::Preserve => {
                 let claim = replication.claimed;
-                self.spawn(move |local| preserve(local, &copy, claim))
+                self.spawn_bulk(move |local| preserve(local, &copy, claim))
             }
             Step::Export => {
                 self.lock(None).await?;
                 self.may_have_export = true;
                 let epoch = replication.epoch;
-                self.spawn(move |local| Ok(local.export(&copy.name, epoch)?))
+                self.spawn_bulk(move |local| Ok(local.export(&copy.name, epoch)?))
             }
         })
     }
@@ -123,6 +123,17 @@ impl Worker {
             result.await.map_err(|error| chain(&error))?.map_err(|error| chain(&error))
         }
         .boxed()
+    }
+
+    /// As [`Self::spawn`], at a low priority, which the thread's programs and threads inherit.
+    fn spawn_bulk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&LocalCopy) -> Result<T, CopyError> + Send + 'static,
+    ) -> BoxFuture<'static, Outcome<T>> {
+        self.spawn(move |local| {
+            bramble_durable::paced::lower_priority();
+            work(local)
+        })
     }
 
     /// Does not wait for them to exit: they cannot while the device is frozen.
