@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
-use bramble_cluster::{Applied, Command, NodeId, Timestamp};
+use bramble_cluster::{Applied, Command, NodeId, NodeState, Timestamp};
 use bramble_peering::Clock;
 use bramble_planner::{
     Plan, Planner, SessionView,
@@ -204,6 +204,10 @@ impl Leader {
         for (command, outcome) in commands.iter().zip(&outcomes) {
             if let Err(rejection) = outcome {
                 tracing::debug!(?command, %rejection, "a planned command was rejected");
+            } else if let Command::SetNodeState { id, state: NodeState::Down, message, .. } =
+                command
+            {
+                tracing::info!(node = %id, reason = %message, "marked a node as down");
             }
         }
         outcomes.iter().any(|outcome| outcome.as_ref().is_ok_and(|it| *it != Applied::Unchanged))

@@ -1,5 +1,6 @@
 //! What an administrator does with replicated volumes, while the database writes.
 
+mod bulk;
 mod damage;
 mod protection;
 mod trash;

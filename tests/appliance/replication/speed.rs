@@ -82,7 +82,7 @@ fn outage(cluster: &mut Cluster, node: u8) -> f64 {
 }
 
 /// The longest time between two commits since row number `first`.
-fn longest_gap(cluster: &Cluster, first: usize) -> f64 {
+pub(super) fn longest_gap(cluster: &Cluster, first: usize) -> f64 {
     let times: Vec<_> = cluster.ledger.state().acknowledged.values().map(|it| it.1).collect();
     times[first..].windows(2).map(|pair| (pair[1] - pair[0]).as_secs_f64()).fold(0.0, f64::max)
 }

@@ -108,7 +108,7 @@ fn verified_primary(cluster: &Cluster) -> u8 {
 }
 
 /// Waits until all volumes are verified, and returns the primary.
-fn settle(cluster: &Cluster) -> u8 {
+pub(super) fn settle(cluster: &Cluster) -> u8 {
     for volume in [VOLUME, UPLOADS, "app_conf"] {
         cluster.wait(&format!("{volume} is verified"), || {
             let status = cluster.status(1, volume);

@@ -29,7 +29,7 @@ fn update(cluster: &Cluster, command: &str, monitor: &str) {
     );
 }
 
-fn outcome(cluster: &Cluster, node: u8) -> serde_json::Value {
+pub(super) fn outcome(cluster: &Cluster, node: u8) -> serde_json::Value {
     cluster.until("the update ends", || {
         Some(cluster.get(node, "/bramble/operations")[0].clone())
             .filter(|status| status["Phase"] == "finished")
