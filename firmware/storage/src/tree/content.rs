@@ -1,6 +1,7 @@
 //! Gives one file the data and the attributes of another, writing only what differs.
 
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, BufRead, BufReader, Read, Write},
     ops::Range,
@@ -11,8 +12,9 @@ use std::{
 use bramble_durable::paced::PacedWriter;
 use rustix::{
     fs::{
-        AtFlags, CWD, FallocateFlags, SeekFrom, StatxTimestamp, Timespec, Timestamps, XattrFlags,
-        fallocate, getxattr, listxattr, listxattr_query, removexattr, seek, setxattr, utimensat,
+        AtFlags, CWD, FallocateFlags, Mode, OFlags, SeekFrom, StatxTimestamp, Timespec, Timestamps,
+        XattrFlags, fallocate, getxattr, listxattr, listxattr_query, removexattr, seek, setxattr,
+        utimensat,
     },
     io::Errno,
 };
@@ -36,7 +38,7 @@ impl Buffers {
     }
 
     pub(super) fn copy(&mut self, from: &File, to: &File, pace: &mut Pace<'_>) -> io::Result<()> {
-        let (from, to) = (read(from)?, File::options().read(true).write(true).open(path_of(to))?);
+        let (from, to) = (read(from)?, open_copy(to)?);
         let (length, mut offset) = (from.metadata()?.len(), 0);
         let next = |file: &File, position| match seek(file, position) {
             Err(Errno::NXIO) => Ok(length),
@@ -130,6 +132,39 @@ pub(crate) fn copy_attributes(from: &File, to: &File) -> io::Result<()> {
     };
     let (last_access, last_modification) = (time(status.stx_atime), time(status.stx_mtime));
     Ok(utimensat(CWD, &to, &Timestamps { last_access, last_modification }, AtFlags::empty())?)
+}
+
+/// Whether [`copy_attributes`] would change at most the access time.
+pub(super) fn has_same_attributes(from: &File, to: &File) -> io::Result<bool> {
+    let source = status_of(from)?;
+    let copy = status_of(to)?;
+    Ok(source.stx_uid == copy.stx_uid
+        && source.stx_gid == copy.stx_gid
+        && source.stx_mode == copy.stx_mode
+        && source.stx_mtime.tv_sec == copy.stx_mtime.tv_sec
+        && source.stx_mtime.tv_nsec == copy.stx_mtime.tv_nsec
+        && extended_attributes(&path_of(from))? == extended_attributes(&path_of(to))?)
+}
+
+/// Keeps the access time if possible, so that a comparison does not write the inode.
+fn open_copy(entry: &File) -> io::Result<File> {
+    let open = |flags: OFlags| {
+        rustix::fs::open(path_of(entry), flags | OFlags::RDWR | OFlags::CLOEXEC, Mode::empty())
+    };
+    Ok(open(OFlags::NOATIME).or_else(|_| open(OFlags::empty()))?.into())
+}
+
+fn extended_attributes(path: &Path) -> io::Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    let mut attributes = BTreeMap::new();
+    for name in attribute_names(path)? {
+        let mut value = vec![0_u8; ATTRIBUTE_BYTES];
+        let length = match getxattr(path, &name[..], &mut value[..]) {
+            Err(Errno::NODATA) => continue,
+            length => length?,
+        };
+        attributes.insert(name, value[..length].to_vec());
+    }
+    Ok(attributes)
 }
 
 fn attribute_names(path: &Path) -> io::Result<Vec<Vec<u8>>> {

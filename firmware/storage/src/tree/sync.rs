@@ -19,8 +19,9 @@ use rustix::fs::{
 
 pub(crate) use super::content::Pace;
 use super::{
-    MAX_DEPTH, content::Buffers, copy_attributes, kind, locate, names, open, path_of, status,
-    status_of,
+    MAX_DEPTH,
+    content::{Buffers, has_same_attributes},
+    copy_attributes, kind, locate, names, open, path_of, status, status_of,
 };
 use crate::{
     deletion::{Reason, delete},
@@ -45,7 +46,7 @@ pub(crate) struct Pass<'a> {
     /// The result of the previous pass, if nothing has written to the copy since.
     pub(crate) unchanged: &'a [u64],
     /// A Unix time after which the source was flushed. A write through a mapping changes the ctime
-    /// only if the page was clean, so only entries with an earlier ctime get a fingerprint.
+    /// only if the page was clean, so only entries with an earlier ctime get a new fingerprint.
     pub(crate) flushed_after: Duration,
 }
 
@@ -123,7 +124,7 @@ impl Progress<'_, '_> {
         // The name may lead to another entry by now.
         let source = status_of(&from)?;
         let form = kind(&source);
-        if !copy.is_some_and(|copy| kind(&copy) == form && (form.is_dir() || form.is_file())) {
+        if !copy.is_some_and(|copy| is_reusable(&from, &source, to, &copy)) {
             (self.pace)(INODE_BYTES)?;
             create(&from, &source, to)?;
         }
@@ -135,7 +136,8 @@ impl Progress<'_, '_> {
         } else if form.is_file() {
             self.buffers.copy(&from, &to, self.pace)?;
         }
-        if !(form.is_dir() && self.is_current(path, &source, &status_of(&to)?)) {
+        let is_current = form.is_dir() && self.is_current(path, &source, &status_of(&to)?);
+        if !is_current && !has_same_attributes(&from, &to)? {
             copy_attributes(&from, &to)?;
         }
         self.record(path, &source, &status_of(&to)?);
@@ -201,7 +203,8 @@ impl Progress<'_, '_> {
     }
 
     fn record(&mut self, path: &Path, source: &Statx, copy: &Statx) {
-        if is_unchanged_since(source, self.pass.flushed_after)
+        if (is_unchanged_since(source, self.pass.flushed_after)
+            || self.is_current(path, source, copy))
             && self.fingerprints.len() < MAX_FINGERPRINTS
         {
             self.fingerprints.push(fingerprint(path, source, copy));
@@ -215,6 +218,18 @@ pub(super) fn is_unchanged_since(entry: &Statx, since: Duration) -> bool {
     let tick = if time.tv_nsec == 0 { COARSE_TICK } else { CLOCK_TICK };
     let changed = Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec);
     changed.saturating_add(tick) < since
+}
+
+/// Whether an existing entry of the copy can be made equal to the source without replacing it.
+fn is_reusable(from: &File, source: &Statx, (parent, name): EntryRef<'_>, copy: &Statx) -> bool {
+    let device = |entry: &Statx| makedev(entry.stx_rdev_major, entry.stx_rdev_minor);
+    match kind(source) {
+        form if form != kind(copy) => false,
+        FileType::Directory | FileType::RegularFile => true,
+        FileType::Symlink => readlinkat(from, c"", Vec::new())
+            .is_ok_and(|target| readlinkat(parent, name, Vec::new()) == Ok(target)),
+        _ => device(source) == device(copy),
+    }
 }
 
 fn create(from: &File, source: &Statx, (parent, name): EntryRef<'_>) -> io::Result<()> {
