@@ -244,6 +244,37 @@ mod extended {
     }
 
     #[tier::deep]
+    fn the_third_update_refreshes_the_first_checkpoint() {
+        let project = Project::new(1);
+        let volumes = "../1/data/volumes";
+        compose(&project, "busybox", "data:/data");
+        project.run("bramble stack deploy shop");
+        project.run(&format!("echo cat >{volumes}/shop_data/data/photo"));
+        let update = |version: &str| {
+            project.run(&format!("echo {version} >{volumes}/shop_data/data/row"));
+            let image = format!("app:{version}");
+            build(&project, &image, version, "");
+            compose(&project, &image, "data:/data");
+            project.run(&format!("{UPDATE} -c compose.yaml"));
+        };
+        let inode = format!("stat -c '%i %z' {volumes}/+restore-checkpoint-*/new/data/photo");
+        let spare = format!("cat {volumes}/+spare-*/new/data/row");
+        update("first");
+        let first = project.run(&inode);
+        update("second");
+        project.await_output(&spare, "first");
+        update("third");
+        project.await_output(&spare, "second");
+        assert_eq!(project.run(&inode), first);
+
+        project.run(&format!("echo later >{volumes}/shop_data/data/row"));
+        project.run("bramble stack rollback shop --with-data --yes");
+        assert_eq!(project.run(&format!("{VERSION} /data/row /data/photo")), "second\nthird\ncat");
+        project.run("bramble stack checkpoint shop --discard");
+        assert!(!project.run(&format!("ls {volumes}")).contains("+spare-"));
+    }
+
+    #[tier::deep]
     fn new_files_are_tried_and_a_question_is_answered_through_another_node() {
         let mut project = Project::new(2);
         project.node = 3 - project.lab.leader(1).unwrap();

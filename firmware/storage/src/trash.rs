@@ -154,7 +154,7 @@ impl Trash {
     }
 
     /// The directories that can hold items.
-    fn homes(&self) -> io::Result<Vec<PathBuf>> {
+    pub(crate) fn homes(&self) -> io::Result<Vec<PathBuf>> {
         let mut homes = vec![self.volumes.clone()];
         for entry in if_exists(fs::read_dir(&self.volumes))?.into_iter().flatten() {
             homes.extend(self.image_of(&entry?.file_name().to_string_lossy()));

@@ -24,11 +24,21 @@ use bramble_planner::{
     },
     updates::databases::external_warnings,
 };
+use futures_util::future::join_all;
+use tokio::time::timeout;
 
-use crate::{Control, ControlError, backups::stack::definition, stacks::rollback};
+use self::jobs::Job;
+use crate::{
+    Control, ControlError,
+    backups::stack::definition,
+    peer::{self, NodeRequest},
+    stacks::rollback,
+};
 
 const MONITOR_SECONDS: u32 = 30;
 const IDLE_TIMEOUT_SECONDS: u32 = 600;
+/// How long a discard waits for a node to delete its spares. The node continues afterwards.
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An update that has been checked and not started.
 #[derive(Debug)]
@@ -141,21 +151,43 @@ pub async fn roll_back(
     super::start(control, super::id_or_new(None)?, vec![operation]).await
 }
 
-/// Deletes a stack's checkpoint before it expires. The files of failed updates stay in the trash.
-pub async fn discard(control: &Control, stack: &str) -> Result<(), ControlError> {
+/// Deletes a stack's checkpoint and spares. The files of failed updates stay in the trash.
+pub async fn discard(control: &Arc<Control>, stack: &str) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let mut kept = state
         .operations()
         .filter(|operation| !operation.is_settled())
         .filter_map(Operation::update);
     if !kept.any(|work| work.change.stack == stack && work.kept_until.is_some()) {
-        return Err(ControlError::Missing(format!("stack {stack} has no checkpoint")));
+        return match discard_spares(control, stack).await {
+            true => Ok(()),
+            false => Err(ControlError::Missing(format!("stack {stack} has no checkpoint"))),
+        };
     }
     control
         .cluster
         .change(Command::Operation(OperationCommand::DiscardCheckpoints(stack.to_owned())))
-        .await
-        .map(drop)
+        .await?;
+    discard_spares(control, stack).await;
+    Ok(())
+}
+
+/// Returns whether a node has deleted a spare, or is still working on the request.
+async fn discard_spares(control: &Arc<Control>, stack: &str) -> bool {
+    let mut calls = Vec::new();
+    for node in peer::others(control).into_iter().chain([control.cluster.node]) {
+        let job = Job::DiscardSpares(stack.to_owned());
+        calls.push(timeout(DISCARD_TIMEOUT, job.run_on(control, node)));
+    }
+    let mut had_spares = false;
+    for response in join_all(calls).await {
+        match response {
+            Ok(Ok(response)) => had_spares |= response.had_spares,
+            Ok(Err(error)) => tracing::warn!(stack, %error, "failed to discard spare checkpoints"),
+            Err(_) => had_spares = true,
+        }
+    }
+    had_spares
 }
 
 async fn checked_rollback(

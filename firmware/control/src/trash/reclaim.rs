@@ -1,5 +1,5 @@
-//! Frees a nearly full disk of this node: first of unused images, and then of the entries that
-//! backups also hold, oldest first. An entry goes as a whole, and any doubt keeps it.
+//! Frees a nearly full disk of this node: first of spare checkpoints and unused images, and then of
+//! the entries that backups also hold, oldest first. An entry goes as a whole, and any doubt keeps it.
 
 use std::{
     collections::BTreeMap,
@@ -46,6 +46,9 @@ async fn free_space(
     compared: &mut BTreeMap<String, Instant>,
 ) -> Result<(), ControlError> {
     let backups = local(control);
+    if let Err(error) = backups.sweep_spares().await {
+        tracing::warn!(%error, "failed to sweep the spare checkpoints");
+    }
     let crowding = backups.crowding_entries().await?;
     if crowding.is_empty() {
         return Ok(());

@@ -5,6 +5,7 @@
 
 mod coverage;
 mod exposure;
+pub mod spare;
 mod trial;
 
 use bramble_cluster::{

@@ -38,6 +38,10 @@ pub enum Job {
     Probe(Vec<(TaskId, BTreeMap<u16, String>)>),
     /// Work on the volume with this index in a checkpoint.
     Part(OperationId, usize, Box<RestorePart>, PartJob),
+    /// Keep the volume with this index in a checkpoint as a spare of this stack.
+    Retire(OperationId, usize, Box<RestorePart>, String),
+    /// Delete the spare checkpoints of this stack.
+    DiscardSpares(String),
 }
 
 /// The methods of a volume's checkpoint. Variants are only ever appended.
@@ -60,6 +64,7 @@ pub struct JobResponse {
     pub(super) copy: Option<Box<VolumeCopy>>,
     pub(super) space: Option<CheckpointSpace>,
     pub(super) is_full: bool,
+    pub(super) had_spares: bool,
     /// For each probed task that runs: the passed checks, its CPU time and its traffic.
     pub(super) samples: Vec<Option<(BTreeSet<Check>, Duration, u64)>>,
 }
@@ -99,6 +104,10 @@ impl NodeRequest for Job {
                 Self::Part(id, index, part, job) => {
                     on_part(&control, (id, index), *part, job).boxed().await
                 }
+                Self::Retire(id, index, part, stack) => {
+                    retire(&control, id, index, *part, stack).boxed().await
+                }
+                Self::DiscardSpares(stack) => discard_spares(&control, stack).boxed().await,
             }
         });
         task.await.map_err(|error| ControlError::internal(&error))?
@@ -144,6 +153,32 @@ async fn probe(control: &Control, tasks: Vec<(TaskId, BTreeMap<u16, String>)>) -
     JobResponse { samples: join_all(samples).await, ..JobResponse::default() }
 }
 
+async fn retire(
+    control: &Arc<Control>,
+    id: OperationId,
+    index: usize,
+    part: RestorePart,
+    stack: String,
+) -> Result<JobResponse, ControlError> {
+    let _turn = control.backups.restores.take(id, false).await;
+    let checkpoint = local(control).checkpoint(part, key(id, index)).boxed().await?;
+    checkpoint.retire(stack).boxed().await?;
+    Ok(JobResponse::default())
+}
+
+async fn discard_spares(
+    control: &Arc<Control>,
+    stack: String,
+) -> Result<JobResponse, ControlError> {
+    let had_spares = local(control).discard_spares(stack).await?;
+    Ok(JobResponse { had_spares, ..JobResponse::default() })
+}
+
+/// Names one volume of a checkpoint on its node.
+fn key(id: OperationId, index: usize) -> String {
+    format!("{id}-{index}")
+}
+
 async fn on_part(
     control: &Arc<Control>,
     (id, index): (OperationId, usize),
@@ -154,8 +189,7 @@ async fn on_part(
     if !control.node.network_map().nodes.contains_key(&control.cluster.node) {
         return Err(ControlError::Unavailable("the node is starting".to_owned()));
     }
-    let (backups, key, mut answer) =
-        (local(control), format!("{id}-{index}"), JobResponse::default());
+    let (backups, key, mut answer) = (local(control), key(id, index), JobResponse::default());
     let mut turn = control.backups.restores.take(id, matches!(job, PartJob::Clean { .. })).await;
     let open = || backups.checkpoint(part.clone(), key.clone()).boxed();
     match job {

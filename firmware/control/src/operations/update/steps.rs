@@ -12,7 +12,7 @@ use bramble_cluster::{
 };
 use bramble_planner::{
     detached_task,
-    operation::update::{Observation, Sample, Trial, baseline, probed_ports},
+    operation::update::{Observation, Sample, Trial, baseline, probed_ports, spare},
 };
 use futures_util::{
     FutureExt,
@@ -103,6 +103,9 @@ pub(crate) async fn act(
         }
         PartAction::Clean => PartJob::Clean { keeps_displaced: work.risk.is_some() },
     };
+    if action == PartAction::Clean {
+        retire(control, work, index, node).boxed().await;
+    }
     let first = work.parts[index].node;
     if action == PartAction::Clean && first != node && is_up(&control.cluster.state(), first) {
         // A volume that was converted since has left its checkpoint there. Otherwise this fails.
@@ -125,6 +128,21 @@ pub(super) async fn inspect(
 ) -> Result<Vec<String>, ControlError> {
     let answers = on_parts(control, operation, PartJob::Inspect).await?;
     Ok(answers.into_iter().flat_map(|(_, answer)| answer.notes).collect())
+}
+
+/// Offers a part to its node as a spare. If the node fails, or its release has no spares, the job
+/// that follows deletes the part.
+async fn retire(control: &Arc<Control>, work: &Update, index: usize, node: NodeId) {
+    let stack = &work.change.stack;
+    let part = &work.parts[index];
+    let now = (control.cluster.now)();
+    let is_superseded = control.cluster.state().checkpoint_of(stack, now).is_some();
+    if spare::is_kept(work, part, is_superseded) {
+        let job = Job::Retire(work.checkpoint, index, Box::new(part.clone()), stack.clone());
+        if let Err(error) = job.run_on(control, node).await {
+            tracing::debug!(volume = part.name, %error, "failed to keep a spare checkpoint");
+        }
+    }
 }
 
 async fn pull_and_probe(control: &Arc<Control>, work: &Update) -> Result<Baseline, ControlError> {

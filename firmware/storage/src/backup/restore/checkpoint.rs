@@ -4,8 +4,10 @@
 
 mod discard;
 mod displaced;
+mod retirement;
 mod revert;
 mod space;
+mod spare;
 mod store;
 
 use std::{

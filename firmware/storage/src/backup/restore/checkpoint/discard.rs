@@ -110,6 +110,10 @@ impl Store {
             return Err(io::Error::other(reason));
         }
         let notes = self.set_aside(keeps_displaced)?;
+        if self.is_unused()? {
+            // This node may have been down when the administrator discarded the spares.
+            self.delete_spares()?;
+        }
         // Remove the marker first, so that no later job trusts a partly deleted checkpoint.
         delete_file(&staging.file(BEGUN), Reason::Scratch)?;
         delete_file(&staging.file(SEALED), Reason::Scratch)?;

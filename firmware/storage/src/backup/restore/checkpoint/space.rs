@@ -45,7 +45,13 @@ impl Store {
     pub(super) fn measure(&self, image_size: Option<u64>) -> io::Result<CheckpointSpace> {
         self.require_suitable()?;
         let target = self.staging.target();
-        let (space, disk) = (statvfs(target)?, fs::metadata(target)?.dev());
+        let (mut space, disk) = (statvfs(target)?, fs::metadata(target)?.dev());
+        // A checkpoint refreshes the spares on its disk, or deletes them if it needs their space.
+        let spares = self.spares().into_iter().filter(|spare| spare.disk == disk);
+        for record in spares.filter_map(|spare| spare.record) {
+            space.f_bavail = space.f_bavail.saturating_add(record.bytes / space.f_frsize.max(1));
+            space.f_ffree = space.f_ffree.saturating_add(record.inodes);
+        }
         let mut free = spare_bytes(&space);
         if !self.is_copied() {
             return Ok(CheckpointSpace { needed: 0, free, disk, missing: Vec::new() });

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File},
     io::{self, BufWriter, Write},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::{Duration, Instant, UNIX_EPOCH},
 };
@@ -11,12 +12,13 @@ use std::{
 use bramble_cluster::Labels;
 use bramble_containers::{Layout, Replacement, now};
 use bramble_durable::{PendingFile, if_exists};
-use rustix::fs::{FallocateFlags, fallocate, syncfs};
+use rustix::fs::{AtFlags, CWD, FallocateFlags, StatxFlags, fallocate, statx, syncfs};
 use serde::{Deserialize, Serialize};
 
+use super::spare::Spare;
 use crate::{
     backup::holdings::is_repository_file,
-    deletion::{Reason, delete_file},
+    deletion::{Reason, delete, delete_file},
     tree::{
         changes::{self, ChangeCount},
         listing,
@@ -34,8 +36,12 @@ pub(super) const REVERTED: &str = "reverted";
 pub(super) const EXCLUDED: &str = "excluded";
 /// Lists the copied files of a mount point, whose containers can reach them.
 const COPIED: &str = "copied";
-/// The session of the last pre-copy, followed by its fingerprints.
+/// The session of the last pass, followed by its fingerprints.
 const INDEX: &str = "index";
+/// Marks a copy that began as a spare, until a pre-copy has deleted its outdated files.
+const REFRESHED: &str = "refreshed";
+/// `STATX_MNT_ID_UNIQUE`. Before Linux 6.8, the result is an ID that a later mount can reuse.
+const UNIQUE_MOUNT_ID: StatxFlags = StatxFlags::from_bits_retain(0x4000);
 const RECORD: &str = "checkpoint.json";
 /// Space and inodes for a revert. Containers may use up the first before they have stopped.
 pub(super) const BALLASTS: [&str; 2] = ["ballast-stop", "ballast-revert"];
@@ -110,6 +116,9 @@ impl Store {
             return Ok(());
         }
         self.staging.begin(&self.layout, Labels::new())?;
+        if let Err(error) = self.adopt_spare() {
+            tracing::warn!(volume = self.name, %error, "failed to reuse a spare checkpoint");
+        }
         let record = self.staging.delivery_record().and_then(|path| fs::metadata(path).ok());
         let bytes = (BALLAST_BYTES + record.map_or(0, |file| file.len())) / BALLAST_FILES;
         for ballast in BALLASTS.map(|name| self.staging.file(name)) {
@@ -134,15 +143,13 @@ impl Store {
         let (time, started) = (clock(), Instant::now());
         syncfs(&directory)?;
         let fingerprints = self.copy(session, time, pace)?;
+        delete_file(&self.staging.file(REFRESHED), Reason::Scratch)?;
         syncfs(&directory)?;
         // If the clock was set back, recent changes looked old.
         let is_reliable = time + started.elapsed() < clock() + CLOCK_TICK / 2
             && self.staging.has_reliable_ctimes()?;
         let Some(session) = session.filter(|_| is_reliable) else { return Ok(()) };
-        let mut index = BufWriter::new(PendingFile::create(&self.staging.file(INDEX))?);
-        index.write_all(session.as_bytes())?;
-        fingerprints.iter().try_for_each(|entry| index.write_all(&entry.to_le_bytes()))?;
-        index.into_inner()?.commit()
+        self.save_index(session, &fingerprints)
     }
 
     /// Nothing may write to the copied files meanwhile.
@@ -151,8 +158,9 @@ impl Store {
         if staging.has(SEALED)? {
             return Ok(());
         }
+        let mut fingerprints = Vec::new();
         if self.is_copied() {
-            self.copy(session, Duration::ZERO, pace)?;
+            fingerprints = self.copy(session, Duration::ZERO, pace)?;
             staging.save_delivery_record()?;
             if staging.is_inside() {
                 let all = [PathBuf::new()];
@@ -165,7 +173,38 @@ impl Store {
         self.save(&Record { sealed_at, repositories, ..self.record()? })?;
         // This descriptor reports every write error since it was opened.
         syncfs(&directory)?;
+        if let Some(session) = self.lasting_session(session)
+            && !fingerprints.is_empty()
+            && let Err(error) = self.save_index(&session, &fingerprints)
+        {
+            tracing::debug!(volume = self.name, %error, "a refresh will compare all files");
+        }
         staging.mark(SEALED)
+    }
+
+    /// Whether the checkpoint is complete, and no revert has begun.
+    pub(super) fn is_unused(&self) -> io::Result<bool> {
+        Ok(self.staging.has(SEALED)? && !self.staging.has_begun_switch()?)
+    }
+
+    /// The directory that lists the volume's spare.
+    pub(super) fn spare_home(&self) -> PathBuf {
+        let staging = self.staging.file("");
+        let is_hidden = staging.file_name().is_some_and(Replacement::is_staging);
+        match staging.parent() {
+            Some(parent) if !is_hidden => parent.to_owned(),
+            _ => self.layout.volumes(),
+        }
+    }
+
+    /// The spares, of any volume, that can be on this one's disk.
+    pub(super) fn spares(&self) -> Vec<Spare> {
+        Spare::list(&self.spare_home())
+    }
+
+    /// Deletes this volume's spares.
+    pub(super) fn delete_spares(&self) -> io::Result<()> {
+        self.spares().iter().filter(|spare| spare.is_of(&self.name)).try_for_each(Spare::delete)
     }
 
     /// The changes since the seal that a revert would not undo.
@@ -238,16 +277,70 @@ impl Store {
         flushed_after: Duration,
         pace: &mut Pace<'_>,
     ) -> io::Result<Vec<u64>> {
-        let (unchanged, skips) = (&self.take_index(session)?, &|path: &Path| self.skips(path));
+        let skips = &|path: &Path| self.skips(path);
         let (source, copy) = (self.staging.target(), &self.staging.files());
-        Pass { source, copy, skips, unchanged, flushed_after }.run(pace)
+        loop {
+            let unchanged = &self.take_index(session)?;
+            let result = Pass { source, copy, skips, unchanged, flushed_after }.run(pace);
+            let is_full =
+                result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+            if !is_full || !self.free_spares()? {
+                return result;
+            }
+        }
+    }
+
+    /// Replaces the empty copy with the volume's spare, if there is one.
+    fn adopt_spare(&self) -> io::Result<()> {
+        let Some(spare) = self.spares().into_iter().find(|spare| spare.is_of(&self.name)) else {
+            return Ok(());
+        };
+        let earlier = self.staging.with_directory(spare.directory.clone());
+        spare.consume(|| {
+            File::create(self.staging.file(REFRESHED))?;
+            fs::remove_dir(self.staging.files())?;
+            bramble_durable::rename(&earlier.files(), &self.staging.files())?;
+            if_exists(fs::rename(earlier.file(INDEX), self.staging.file(INDEX))).map(drop)
+        })
+    }
+
+    /// Frees space that the measurement has counted as available. Returns `false` if none is left.
+    fn free_spares(&self) -> io::Result<bool> {
+        let disk = fs::metadata(self.staging.file(""))?.dev();
+        let mut spares = self.spares();
+        spares.retain(|spare| spare.disk == disk);
+        if !spares.is_empty() {
+            return spares.iter().try_for_each(Spare::delete).map(|()| true);
+        }
+        if !self.staging.has(REFRESHED)? {
+            return Ok(false);
+        }
+        // Outdated files take space until the pass reaches their directory.
+        delete(&self.staging.files(), Reason::Scratch)?;
+        delete_file(&self.staging.file(REFRESHED), Reason::Scratch).map(|()| true)
+    }
+
+    /// The session of an index that waits for another update. It also ends with the mount, because
+    /// an unplugged disk can keep a write and lose its ctime.
+    fn lasting_session(&self, session: Option<&str>) -> Option<String> {
+        let found = statx(CWD, self.staging.target(), AtFlags::empty(), UNIQUE_MOUNT_ID).ok()?;
+        session.map(|session| format!("mount {} {session}", found.stx_mnt_id))
+    }
+
+    fn save_index(&self, session: &str, fingerprints: &[u64]) -> io::Result<()> {
+        let mut index = BufWriter::new(PendingFile::create(&self.staging.file(INDEX))?);
+        index.write_all(session.as_bytes())?;
+        fingerprints.iter().try_for_each(|entry| index.write_all(&entry.to_le_bytes()))?;
+        index.into_inner()?.commit()
     }
 
     /// Removes the index, because it would not describe the copy after an interrupted pass.
     fn take_index(&self, session: Option<&str>) -> io::Result<Vec<u64>> {
         let bytes = if_exists(fs::read(self.staging.file(INDEX)))?.unwrap_or_default();
         delete_file(&self.staging.file(INDEX), Reason::Scratch)?;
-        let entries = session.and_then(|session| bytes.strip_prefix(session.as_bytes()));
+        let lasting = self.lasting_session(session);
+        let mut sessions = [session, lasting.as_deref()].into_iter().flatten();
+        let entries = sessions.find_map(|session| bytes.strip_prefix(session.as_bytes()));
         let (entries, _) = entries.unwrap_or_default().as_chunks();
         Ok(entries.iter().copied().map(u64::from_le_bytes).collect())
     }

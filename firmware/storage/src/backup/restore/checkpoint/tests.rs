@@ -1,5 +1,6 @@
 mod copying;
 mod counting;
+mod refreshing;
 mod reverting;
 
 use std::{
