@@ -83,3 +83,29 @@ fn backups_survive_a_restore_of_their_disk_and_a_replacement_does_not_start_empt
     project.run("bramble stack restore home --overwrite");
     assert_eq!(project.run("bramble exec home_app cat /d/one"), "photo");
 }
+
+#[tier::core]
+fn a_filling_target_is_reported_while_backups_still_succeed() {
+    let project = Project::new(1);
+    project.run("mkfs.ext4 -q -m 0 spare 64m");
+    let (device, _open) = plug_in(&project, "spare");
+    project.run(&format!("bramble disk adopt spare board1 {device}"));
+    project.run(
+        "bramble service create --name app --stop-signal KILL --mount src=rows,dst=/rows \
+         -l bramble.backup=@yearly -l bramble.backup.to=board1/spare:kept busybox",
+    );
+    let on_disk =
+        |line: &str| project.run(&format!("docker run --rm -v /mnt/spare:/d busybox {line}"));
+    // This leaves 10 MiB, of which about 6 are the reserve.
+    let free: u64 = on_disk("df -Pk /d | awk 'END {print $4}'").parse().unwrap();
+    on_disk(&format!("dd if=/dev/zero of=/d/film bs=1048576 count={}", free / 1024 - 10));
+    project.run("bramble volume backup rows --now");
+    project.await_output("bramble problems", "Backup target spare:kept on board1 is filling up");
+
+    on_disk("rm /d/film");
+    project.lab.wait("the problem ends", || {
+        project.run("bramble volume backup rows --now");
+        let problems = project.lab.get(1, "/bramble/problems");
+        problems.is_some_and(|problems| !problems.to_string().contains("backup_target_filling"))
+    });
+}

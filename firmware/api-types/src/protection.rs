@@ -12,7 +12,7 @@ pub struct BackupSettings {
     pub schedule: Option<String>,
     /// Its time zone; by default the cluster's.
     pub time_zone: Option<String>,
-    /// The target; by default a volume on another node.
+    /// The target; by default a disk or volume on another node.
     pub target: Option<String>,
     /// How many backups to keep.
     pub keep: Option<u32>,

@@ -117,7 +117,7 @@ impl DiskSpec {
 
 impl Mount {
     /// The host path behind a bind mount, or behind a volume with bind options.
-    fn host_path(&self) -> Option<String> {
+    pub fn host_path(&self) -> Option<String> {
         let MountKind::Volume { options, .. } = &self.kind else { return self.bound_path() };
         let is_bind = options.get("o")?.split(',').any(|flag| matches!(flag, "bind" | "rbind"));
         options.get("device").filter(|_| is_bind).map(|device| normalize_path(device))

@@ -145,7 +145,9 @@ pub async fn remove(control: &Control, name: String) -> Result<(), ControlError>
         Some(BackupTarget::Volume { name: volume, .. }) => volume == name,
         None => false,
     };
-    if let Some(target) = bramble_planner::backup::targets(&state).into_iter().find(is_on_it) {
+    let mut targets = bramble_planner::backup::targets(&state);
+    targets.retain(|target| !bramble_planner::protection::targets::is_automatic(&state, target));
+    if let Some(target) = targets.into_iter().find(is_on_it) {
         return refuse(format!("receives scheduled backups: change the target {target} first"));
     }
     let nodes = of_responding_nodes(control).await.value;

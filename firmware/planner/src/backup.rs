@@ -9,6 +9,7 @@ pub mod rollbacks;
 mod rules;
 mod schedule;
 mod selection;
+pub mod space;
 
 pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
 pub use retention::{Listing, Shrinkage, StackRecord, next_sequence};

@@ -9,6 +9,7 @@
 //! - A service that is only starting, updating or moving has no problem.
 //! - Only [`Problem::detail`] can quote a container's output.
 
+mod filling;
 mod newer_data;
 mod node;
 mod remedy;

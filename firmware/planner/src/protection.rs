@@ -1,18 +1,17 @@
 //! Applies protection policies: which volumes to convert, which paths to import, and where backups go.
 
 pub mod plan;
+pub mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, Command, FILE_LABEL, Feature, Node, NodeState, PathImport, Protection,
-    ProtectionCommand, Service, Timestamp, Volume, path_volume_name,
+    ClusterState, Command, FILE_LABEL, Feature, PathImport, Protection, ProtectionCommand, Service,
+    Timestamp, Volume, path_volume_name,
 };
 
+use self::targets::Targets;
 use crate::{data::of_volume, draft::Draft, timing::REBUILD_AFTER};
-
-/// The volume that holds the backups on a chosen node.
-const TARGET_VOLUME: &str = "backups";
 
 /// Plans the next step of every policy.
 pub(crate) fn reconcile(state: &ClusterState, draft: &mut Draft<'_>) {
@@ -104,6 +103,7 @@ fn target_changes(
     draft: &mut Draft<'_>,
 ) -> Vec<ProtectionCommand> {
     let mut desired = BTreeMap::new();
+    let mut targets = Targets::of(state);
     for (application, volumes) in applications(state) {
         let needs_target = members(state, application).next().is_some_and(|service| {
             state.backup_policy(&service.spec).is_some_and(|policy| policy.target.is_none())
@@ -111,8 +111,7 @@ fn target_changes(
         });
         if needs_target {
             let is_lost = |down_since: Timestamp| draft.has_elapsed(down_since, REBUILD_AFTER);
-            let target =
-                choose_target(state, &volumes, protection.targets.get(application), is_lost);
+            let target = targets.assign(application, &volumes, is_lost);
             desired.extend(target.map(|target| (application, target)));
         }
     }
@@ -123,34 +122,4 @@ fn target_changes(
     let command =
         |name: &str| ProtectionCommand::SetTarget(name.to_owned(), desired.get(name).cloned());
     changed.into_iter().map(command).collect()
-}
-
-/// A target on another node than the volumes. It changes only for a node with fewer of them, or once
-/// its node has been down so long that it `is_lost`. The backups thus stay together across a restart.
-pub(crate) fn choose_target(
-    state: &ClusterState,
-    volumes: &[&Volume],
-    current: Option<&String>,
-    mut is_lost: impl FnMut(Timestamp) -> bool,
-) -> Option<String> {
-    let target = |node: &Node| format!("{}/{TARGET_VOLUME}:", node.description.hostname);
-    let primaries = |node: &Node| volumes.iter().filter(|volume| volume.node == node.id).count();
-    let nodes = || state.task_nodes().filter(|node| !node.has_left && node.has_disk());
-    let usable = nodes().filter(|node| node.status.state == NodeState::Ready && !node.is_full());
-    let best = usable.filter(|node| primaries(node) < volumes.len()).min_by_key(|node| {
-        let copies = volumes.iter().filter(|volume| volume.nodes().any(|holder| holder == node.id));
-        (primaries(node), copies.count(), &node.description.hostname)
-    });
-    let was_target = |name: &str| Some(&format!("{name}/{TARGET_VOLUME}:")) == current;
-    let renamed = || nodes().find(|node| node.former_names().any(was_target));
-    match (nodes().find(|node| Some(&target(node)) == current).or_else(renamed), best) {
-        (Some(kept), Some(best)) if primaries(best) < primaries(kept) => Some(target(best)),
-        (Some(kept), Some(best))
-            if kept.status.state == NodeState::Down && is_lost(kept.status.since) =>
-        {
-            Some(target(best))
-        }
-        (Some(kept), _) => Some(target(kept)),
-        (None, best) => best.map(|node| target(node)),
-    }
 }

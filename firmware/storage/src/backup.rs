@@ -15,6 +15,7 @@ mod dump;
 mod dump_contents;
 mod error;
 mod exposure;
+mod filling;
 mod group;
 mod holdings;
 mod keys;

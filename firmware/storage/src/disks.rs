@@ -6,6 +6,7 @@
 pub mod data;
 mod devices;
 mod mounts;
+pub mod space;
 mod watcher;
 
 use std::{

@@ -205,6 +205,8 @@ fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
 
 fn add_storage_labels(description: &mut NodeDescription, daemon: &Daemon) {
     description.engine_labels.insert(REPLICATION_LABEL.to_owned(), mirror::capability());
+    let space = disks::space::of_data_disk(&daemon.layout());
+    description.engine_labels.insert(disks::space::SPACE_LABEL.to_owned(), space.label());
     let mounted = disks::mounted_label(&daemon.layout());
     description.engine_labels.extend(mounted.map(|names| (DISKS_LABEL.to_owned(), names)));
     if daemon.layout().diskless_marker().exists() {

@@ -33,7 +33,7 @@ pub struct BackupOptions {
     /// Time zone of the schedule (default: the cluster's)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
-    /// Backup target, such as nas:home (default, or "": the volume `backups` on another node)
+    /// Backup target, such as nas:home (default, or "": a disk or volume of another node)
     #[arg(long, value_name = "TARGET")]
     to: Option<String>,
     /// Number of backups to keep (default: 7)

@@ -12,7 +12,7 @@ use bramble_config::Config;
 use bramble_containers::Volume;
 use bramble_engine::Container;
 use bramble_images::Credentials;
-use bramble_planner::problems::CONDITIONS_LABEL;
+use bramble_planner::{backup::space::SPACE_LABEL, problems::CONDITIONS_LABEL};
 
 use super::redactor::{Redactor, urls};
 
@@ -25,6 +25,7 @@ const PUBLIC_LABELS: &[&str] = &[
     CONDITIONS_LABEL,
     DISKS_LABEL,
     REPLICATION_LABEL,
+    SPACE_LABEL,
     "bramble.managed",
     MQTT_OVERRIDE_LABEL,
     PROBLEMS_LABEL,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind,
+    Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind, filling,
     remedy::quoted,
     topic::{Scope, Topic},
 };
@@ -69,6 +69,13 @@ pub enum About {
     },
     /// This entry in the trash has data from outside a container's mounts.
     TrashedLayer(String),
+    /// A backup target is running out of space.
+    FillingTarget {
+        /// The target, as its own node names it.
+        location: String,
+        /// Whether it is on a share, which several nodes may report.
+        is_share: bool,
+    },
 }
 
 /// When warnings began. A new leader continues those of the previous one from this.
@@ -159,6 +166,10 @@ impl Onsets {
 /// Warnings with the same key and text, as from every node of a cluster, are reported once.
 pub(super) fn findings(state: &ClusterState) -> Vec<Finding> {
     let (mut records, mut seen) = (Vec::from_iter(current(state)), BTreeSet::new());
+    records.retain(|(node, record)| match &record.about {
+        About::FillingTarget { location, .. } => filling::is_scheduled(state, node, location),
+        _ => true,
+    });
     records.sort_by_key(|(_, record)| record.since);
     records.retain(|(node, record)| seen.insert((record.key(node.id), record.text.clone())));
     let finding = |(node, record): (&Node, Record)| Finding {
@@ -226,6 +237,7 @@ impl Record {
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
             About::UnmountedData { service, .. } => ("unmounted_data", service),
+            About::FillingTarget { location, .. } => ("backup_target_filling", location),
             About::TrashedLayer(entry) => (TRASHED_DATA, entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
         }
@@ -234,9 +246,10 @@ impl Record {
     fn key(&self, node: NodeId) -> String {
         let (kind, name) = self.identity();
         let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
+        let is_share = matches!(self.about, About::FillingTarget { is_share: true, .. });
         match Topic::of(&self.source).scope {
-            Scope::Node(_) => format!("{kind}/{node}/{name}"),
-            Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
+            Scope::Node(_) if !is_share => format!("{kind}/{node}/{name}"),
+            Scope::Node(_) | Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
         }
     }
 
@@ -294,6 +307,9 @@ impl Record {
                 let title = format!("Service {name} keeps data outside its mounts");
                 return Problem { title, remedies: mount_remedies(state, name, paths), ..problem };
             }
+            (About::FillingTarget { is_share, .. }, _) => {
+                return filling::problem(new(Subject::cluster(state)), name, host, *is_share);
+            }
             (About::TrashedLayer(_), _) => {
                 let title = format!("Trash entry {name} has a container's data");
                 (new(Subject::node(node)), title, show("trash ls"))
@@ -303,11 +319,8 @@ impl Record {
             }
             (About::ExpiredCertificate(_), _) => {
                 let problem = Problem { severity: Severity::Critical, ..certificate };
-                (
-                    problem,
-                    format!("The certificate for {name} has expired"),
-                    show("ingress cert ls"),
-                )
+                let title = format!("The certificate for {name} has expired");
+                (problem, title, show("ingress cert ls"))
             }
         };
         Problem { title, remedies: vec![remedy], ..problem }

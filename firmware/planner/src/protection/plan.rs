@@ -8,7 +8,7 @@ use bramble_cluster::{
     managed_size,
 };
 
-use super::{applications, choose_target};
+use super::{applications, targets::Targets};
 use crate::{
     data::{self, DataMount},
     scheduler::filter::group_obstacle,
@@ -123,8 +123,8 @@ pub fn plan(
         let labels = match state.scheduled_member(service) {
             Some(member) => member.spec.labels.clone(),
             None => {
-                let kept = state.protection().and_then(|protection| protection.targets.get(stack));
-                plan.policy.backup.labels(choose_target(&state, &volumes, kept, |_| false).as_ref())
+                let chosen = Targets::of(&state).assign(stack, &volumes, |_| false);
+                plan.policy.backup.labels(chosen.as_ref())
             }
         };
         plan.backup =

@@ -12,6 +12,7 @@ mod replication;
 
 mod restore;
 mod shared_data;
+mod targets;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

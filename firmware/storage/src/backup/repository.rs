@@ -1,6 +1,7 @@
 //! A directory of backup files, which several nodes and volumes may share. All methods block.
 
 mod expiry;
+mod space;
 mod stacks;
 
 use std::{

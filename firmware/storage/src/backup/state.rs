@@ -5,6 +5,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
@@ -34,6 +35,7 @@ pub struct BackupState {
     saved: Mutex<Saved>,
     writing: Mutex<()>,
     statuses: Mutex<Vec<Status>>,
+    target_uses: Mutex<BTreeMap<String, TargetUse>>,
     pub(super) status_changed: Notify,
     /// Held while statuses are computed, so that older ones never overwrite newer ones.
     pub(super) reviewing: AsyncMutex<()>,
@@ -65,11 +67,30 @@ pub(super) struct Saved {
     pub(super) repositories: BTreeSet<String>,
     /// Identifies the repositories that are directories, disks or shares.
     pub(super) markers: BTreeMap<String, Markers>,
+    /// The repositories that are running out of space, and whether each is on a share.
+    pub(super) filling: BTreeMap<String, bool>,
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.
     pub(super) awaiting_dump: BTreeSet<String>,
     /// Whether the cluster encrypted its backups in the last map, or that record was lost.
     pub(super) needs_key: bool,
+}
+
+/// The last use and measurement of a target on this node.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct TargetUse {
+    pub(super) used_at: Instant,
+    pub(super) measured_at: Instant,
+    /// The bytes that backups could still take.
+    pub(super) spare: u64,
+    /// Whether it was being written to.
+    pub(super) is_active: bool,
+}
+
+impl TargetUse {
+    pub(super) fn now(spare: u64) -> Self {
+        Self { used_at: Instant::now(), measured_at: Instant::now(), spare, is_active: true }
+    }
 }
 
 impl BackupState {
@@ -90,6 +111,7 @@ impl BackupState {
             ),
             writing: Mutex::default(),
             statuses: Mutex::default(),
+            target_uses: Mutex::default(),
             status_changed: Notify::new(),
             reviewing: AsyncMutex::default(),
             running: Mutex::default(),
@@ -102,11 +124,24 @@ impl BackupState {
     }
 
     pub(super) fn conditions(&self) -> Vec<Warning> {
+        let filling = self.saved().filling.clone().into_iter().map(|(location, is_share)| {
+            let text = format!(
+                "backup target {location} has little space left; free space on it, or choose \
+                 another with --to (`bramble protection enable`, `bramble stack protect`) or the \
+                 label bramble.backup.to"
+            );
+            About::FillingTarget { location, is_share }.warning(text)
+        });
         let stacks = self.saved().stacks.clone().into_iter().filter_map(|(stack, history)| {
             let text = format!("stack {stack} is not backed up as a whole: {}", history.error?);
             Some(About::StackBackup(stack).warning(text))
         });
-        lock(&self.statuses).iter().filter_map(Status::warning).chain(stacks).collect()
+        lock(&self.statuses)
+            .iter()
+            .filter_map(Status::warning)
+            .chain(stacks)
+            .chain(filling)
+            .collect()
     }
 
     /// The failed and overdue backups, by volume name.
@@ -133,6 +168,10 @@ impl BackupState {
     pub(super) fn set_statuses(&self, statuses: Vec<Status>) {
         *lock(&self.statuses) = statuses;
         self.status_changed.notify_one();
+    }
+
+    pub(super) fn target_uses(&self) -> MutexGuard<'_, BTreeMap<String, TargetUse>> {
+        lock(&self.target_uses)
     }
 
     pub(super) fn saved(&self) -> MutexGuard<'_, Saved> {

@@ -66,11 +66,12 @@ impl Backups {
             Ok((is_recognized.map_err(failed)?, repository))
         })
         .await?;
-        match (is_recognized, is_marked) {
+        let repository = match (is_recognized, is_marked) {
             (false, _) => Err(self.unrecognized(&location)),
             (true, true) => Ok(repository),
             (true, false) => self.register(target, repository, Markers::new()).await,
-        }
+        }?;
+        self.note_use(target, repository).await
     }
 
     /// Remembers a repository, and adds a marker to `markers` unless it is a plain volume.
@@ -100,7 +101,7 @@ impl Backups {
         Ok(repository)
     }
 
-    async fn can_be_mounted(&self, target: &BackupTarget) -> bool {
+    pub(super) async fn can_be_mounted(&self, target: &BackupTarget) -> bool {
         match self.resolved(target).await {
             BackupTarget::Directory(_) => true,
             BackupTarget::Volume { name, .. } => !self.options(&name).await.is_empty(),

@@ -19,7 +19,7 @@ use bramble_node::{
     admin_password, authority, floating_ip, health, overlay_containers, time_zone, web_ports,
 };
 use bramble_peering::Protocol;
-use bramble_storage::disks::Reports;
+use bramble_storage::disks::{Reports, space::SPACE_LABEL};
 use bramble_threads::JoinSet;
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::sync::watch;
@@ -103,6 +103,7 @@ fn start_reporting_controllers(
     );
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
     let (backups, warn) = (backups::local(control), reporter("backups"));
+    tasks.spawn(backups.clone().watch_targets().map(Ok));
     let sweeper = backups.clone();
     let warn_of_trash = reporter("trash");
     tasks.spawn(async move {
@@ -154,6 +155,9 @@ pub(super) fn start_disks(
     control: &Control,
     tasks: &mut Tasks,
 ) {
+    let publisher = peering.clone();
+    let publish = move |space| publisher.set_label(SPACE_LABEL, Some(space));
+    tasks.spawn(control.disks.clone().publish_space(publish).map(Ok));
     let (peering, warnings, system) =
         (peering.clone(), warnings.clone(), Arc::clone(&control.system));
     let reports = Reports {
