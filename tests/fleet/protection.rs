@@ -79,6 +79,26 @@ fn a_policy_outlasts_edits_and_rollbacks_and_its_backup_restores_the_stack() {
     project.refused("bramble stack backup shop", "--to");
 }
 
+#[tier::core]
+fn a_policy_writes_repositories_only_to_its_target_and_until_it_opts_out() {
+    let project = Project::new(1);
+    project.write("compose.yml", &stack(&["rows"]).replace("board2", "board1"));
+    project.run("bramble stack deploy -c compose.yml shop");
+    let files = |target: &str| project.run(&format!("ls ../1/data/volumes/{target}/data"));
+    let terms = "bramble protection ls --format '{{.BackupFormat}} {{.Retention}}'";
+
+    project.run("bramble stack protect shop --no-replication --to board1/backups:");
+    assert_eq!(project.run(terms), "repository 24h,7d,4w,12m");
+    assert!(files("backups").contains(".restic"), "{}", files("backups"));
+    project.run("bramble stack backup shop --to board1/other:");
+    project.run("ls ../1/data/volumes/other/data/shop_rows-*.tar.zst");
+    assert!(!files("other").contains(".restic"), "{}", files("other"));
+
+    project.run("bramble stack protect shop --backup-format archive");
+    assert_eq!(project.run(terms), "archive 7");
+    project.run("ls ../1/data/volumes/backups/data/shop_rows-*.tar.zst");
+}
+
 #[tier::deep]
 fn one_setting_backs_up_present_and_later_applications() {
     let project = Project::new(2);

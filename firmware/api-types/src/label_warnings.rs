@@ -1,7 +1,7 @@
 //! Warnings for `bramble.*` labels that have no effect because of their spelling or position.
 
 use bramble_cluster::{
-    Labels, MountKind, ServiceSpec,
+    BackupFormat, Labels, MountKind, ServiceSpec,
     ingress::{PUBLIC_LABEL, ROUTE_LABEL, TLS_LABEL},
 };
 
@@ -73,7 +73,8 @@ const KEY_BYTES: usize = 64;
 
 /// The warnings for the labels of one object.
 pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
-    labels.keys().filter_map(|key| warning(key, target)).collect()
+    let invalid = BackupFormat::of(labels).err().map(|error| error.to_string());
+    labels.keys().filter_map(|key| warning(key, target)).chain(invalid).collect()
 }
 
 /// The warnings for the labels of a service, its container and its volumes.

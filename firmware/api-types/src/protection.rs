@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct BackupSettings {
-    /// The cron schedule; by default daily at 03:00.
+    /// The cron schedule, or by default `auto`: hourly where that is cheap, and otherwise at 03:00.
     pub schedule: Option<String>,
     /// Its time zone; by default the cluster's.
     pub time_zone: Option<String>,
@@ -16,6 +16,28 @@ pub struct BackupSettings {
     pub target: Option<String>,
     /// How many backups to keep.
     pub keep: Option<u32>,
+    /// In a request, whether to replace an earlier `keep` with the default tiers.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keep_tiered: bool,
+    /// In a request, `archive` or `repository`. Earlier clients reject it in a response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<String>,
+}
+
+/// The backups that are in effect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EffectiveBackups {
+    /// The cron schedule.
+    pub schedule: String,
+    /// Why that schedule applies.
+    pub reason: String,
+    /// Whether the cluster chooses the schedule.
+    pub is_automatic: bool,
+    /// `archive` or `repository`.
+    pub format: String,
+    /// A count, or tiers such as `24h,7d,4w,12m`.
+    pub retention: String,
 }
 
 /// The body of `POST /bramble/stacks/{name}/protection`. Omitted fields are unchanged.
@@ -48,6 +70,8 @@ pub struct ProtectionPlan {
     pub schedule: String,
     /// The backup target.
     pub target: String,
+    /// The details of those backups.
+    pub backups: Option<EffectiveBackups>,
     /// An estimate of the stack's one stop; 0 if it keeps running.
     pub downtime_seconds: u64,
     /// An estimate of the time until the second copies are complete.
@@ -82,6 +106,8 @@ pub struct PlannedData {
 pub struct ProtectionStatus {
     /// The backups of all applications, if they are enabled.
     pub default: Option<BackupSettings>,
+    /// Their effect, unless the target, pauses or labels of an application change it.
+    pub default_backups: Option<EffectiveBackups>,
     /// The applications that have data or a policy, by name.
     pub applications: Vec<ApplicationStatus>,
 }
@@ -111,6 +137,8 @@ pub struct ApplicationStatus {
     pub backup_time: Option<String>,
     /// Every mount of its services.
     pub mounts: Vec<MountStatus>,
+    /// Its scheduled backups; several if its volumes differ.
+    pub backups: BTreeSet<EffectiveBackups>,
 }
 
 /// One volume or bind mount of an [`ApplicationStatus`].

@@ -49,6 +49,9 @@ pub struct VolumeReport {
 pub struct BackupSchedule {
     /// A cron expression.
     pub when: String,
+    /// Why a policy has this schedule; absent for a schedule in labels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
     /// Its time zone, if a label sets one.
     pub time_zone: Option<String>,
     /// Where the backups go.

@@ -11,8 +11,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BACKUP_KEEP_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupRule, ClusterState, Labels, NodeId,
-    Rejection, Service, ServiceSpec, TIME_ZONE_LABEL, Volume,
+    BACKUP_FORMAT_LABEL, BACKUP_KEEP_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupRule,
+    ClusterState, Labels, NodeId, Rejection, Service, ServiceSpec, TIME_ZONE_LABEL, Volume,
 };
 
 /// The labels that make up a backup schedule.
@@ -47,6 +47,12 @@ pub struct BackupPolicy {
     pub target: Option<String>,
     /// How many backups to keep; `None` for the default.
     pub keep: Option<u32>,
+    /// The format; `None` for repositories, once all members support them.
+    pub format: Option<crate::BackupFormat>,
+    /// Whether hourly backups replace `schedule` where they are cheap.
+    pub is_automatic: bool,
+    /// Whether repositories have [`crate::Retention::TIERED`] in place of the default count.
+    pub is_tiered: bool,
 }
 
 /// The protection of one stack.
@@ -182,6 +188,9 @@ impl ClusterState {
                 policy.labels(self.protection().and_then(|it| it.targets.get(spec.application())))
             }
         };
+        if let Some(format) = added.get(BACKUP_FORMAT_LABEL) {
+            labels.to_mut().entry(BACKUP_FORMAT_LABEL.to_owned()).or_insert_with(|| format.clone());
+        }
         for (key, value) in added.into_iter().filter(|(key, _)| SCHEDULE_LABELS.contains(&&**key)) {
             labels.to_mut().insert(key, value);
         }

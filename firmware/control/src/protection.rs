@@ -1,6 +1,7 @@
 //! Sets the policies that replicate and back up applications. These operations run on the leader,
 //! which carries a policy out whether or not the client stays connected.
 
+mod settings;
 mod status;
 pub mod untracked;
 
@@ -8,8 +9,7 @@ use std::collections::BTreeSet;
 
 use bramble_api_types::protection::{BackupSettings, PlannedData, ProtectRequest, ProtectionPlan};
 use bramble_cluster::{
-    BackupPolicy, BackupTarget, ClusterState, Command, Feature, ProtectionCommand, StackPolicy,
-    VolumeCommand,
+    BackupTarget, ClusterState, Command, Feature, ProtectionCommand, StackPolicy, VolumeCommand,
 };
 use bramble_planner::{
     data::names::{Selection, select},
@@ -20,13 +20,13 @@ use bramble_planner::{
     volumes::plan_move,
 };
 
+use self::settings::{effective, merged};
 pub use self::status::status;
 use crate::{
     Control, ControlError,
     volume_survey::{Query, Survey},
 };
 
-const DEFAULT_SCHEDULE: &str = "0 3 * * *";
 /// For the estimates: an SD card copies onto itself at about half its sequential write speed.
 const COPY_BYTES_PER_SECOND: u64 = 8 << 20;
 /// The limit of a resync.
@@ -42,7 +42,7 @@ pub async fn set_default(
     let state = control.cluster.state();
     let current = state.protection().and_then(|protection| protection.default.as_ref());
     let settings = settings.map(|settings| checked_target(&state, settings)).transpose()?;
-    let policy = settings.map(|settings| merged(settings, current));
+    let policy = settings.map(|settings| merged(&state, settings, current)).transpose()?;
     submit(control, ProtectionCommand::SetDefault(policy)).await
 }
 
@@ -145,18 +145,6 @@ fn checked_target(
     Err(ControlError::BadRequest(format!("target node {name} not found; nothing was changed")))
 }
 
-/// An empty target returns to the automatic one.
-fn merged(new: BackupSettings, old: Option<&BackupPolicy>) -> BackupPolicy {
-    let schedule = new.schedule.or_else(|| Some(old?.schedule.clone()));
-    let old = old.cloned().unwrap_or_default();
-    BackupPolicy {
-        schedule: schedule.unwrap_or_else(|| DEFAULT_SCHEDULE.to_owned()),
-        time_zone: new.time_zone.or(old.time_zone),
-        target: new.target.or(old.target).filter(|target| !target.is_empty()),
-        keep: new.keep.or(old.keep),
-    }
-}
-
 fn policy(
     state: &ClusterState,
     stack: &str,
@@ -167,7 +155,7 @@ fn policy(
     let inherited = old.map(|old| &old.backup).or_else(|| protection?.default.as_ref());
     let mut policy = StackPolicy {
         replicates: request.replicate.or_else(|| Some(old?.replicates)).unwrap_or(true),
-        backup: merged(request.backup, inherited),
+        backup: merged(state, request.backup, inherited)?,
         ..old.cloned().unwrap_or_default()
     };
     let excluded = selected(state, stack, &request.exclude, true)?;
@@ -283,6 +271,7 @@ fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan 
         replication_unavailable: plan.unavailable.clone().unwrap_or_default(),
         schedule,
         target,
+        backups: effective(&plan.rule),
         downtime_seconds: copied.map_or(0, |bytes| RESTART_SECONDS + bytes / COPY_BYTES_PER_SECOND),
         sync_seconds: converted().map(|item| item.size / SYNC_BYTES_PER_SECOND).sum(),
         ties: plan.ties.clone(),

@@ -3,6 +3,8 @@
 mod capture;
 pub mod choice;
 pub mod offsite;
+pub mod pauses;
+pub mod policy;
 pub mod protection;
 mod retention;
 pub mod rollbacks;
@@ -17,7 +19,7 @@ pub use rules::{
     GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,
     service_rules, stack_keep, stack_targets, targets,
 };
-pub use schedule::{is_due, is_overdue, record_attempt};
+pub use schedule::{STARTING_KEY, awaits_start, is_due, is_overdue, record_attempt};
 pub use selection::{Candidate, Lineage, latest, latest_of};
 
 pub use crate::data::treatment::{Method, dumped_names, method};

@@ -82,7 +82,7 @@ pub(super) fn record() {
          bramble stack protect diary --yes --no-replication --exclude /scratch \
              --schedule '{SCHEDULE}' --to {TARGET} --keep {KEEP}
          bramble stack backups diary -q | head -1 > disk/backup-name
-         mkdir disk/stored; cp ../1/data/volumes/backups/data/* disk/stored
+         mkdir disk/stored; cp -r ../1/data/volumes/backups/data/* disk/stored
          bramble offsite enable {repository} --key-file disk/key --exclude /mnt/media"
     ));
     // Its container is removed in the background.
@@ -142,7 +142,7 @@ fn its_offsite_and_stack_backups_restore_in_a_new_cluster() {
 
     write(lab, &LATEST);
     project.run(
-        "set -e; docker volume create found; cp disk/stored/* ../1/data/volumes/found/data
+        "set -e; docker volume create found; cp -r disk/stored/* ../1/data/volumes/found/data
          bramble stack restore diary --overwrite --from board1/found: --backup $(cat disk/backup-name)",
     );
     assert_application(lab, external, &BACKUP);

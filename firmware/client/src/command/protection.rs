@@ -1,7 +1,9 @@
 //! `bramble protection`: what a loss would cost, and the backups of all applications.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
-use bramble_api_types::protection::{BackupSettings, ProtectionStatus};
+use bramble_api_types::protection::{BackupSettings, EffectiveBackups, ProtectionStatus};
 use clap::{Args, Subcommand};
 
 use super::output::{ListFormat, Table};
@@ -27,7 +29,8 @@ pub enum Protection {
 /// The settings of scheduled backups. An omitted one keeps its value.
 #[derive(Debug, Args)]
 pub struct BackupOptions {
-    /// Backup schedule in cron syntax (default: "0 3 * * *")
+    /// Backup schedule in cron syntax (default: "auto", which is hourly to a disk or share if pauses
+    /// are short, and otherwise "0 3 * * *")
     #[arg(long, value_name = "SCHEDULE")]
     schedule: Option<String>,
     /// Time zone of the schedule (default: the cluster's)
@@ -36,14 +39,21 @@ pub struct BackupOptions {
     /// Backup target, such as nas:home (default, or "": a disk or volume of another node)
     #[arg(long, value_name = "TARGET")]
     to: Option<String>,
-    /// Number of backups to keep (default: 7)
+    /// Number of backups to keep (default: as with --keep-tiered, or 7 archives)
     #[arg(long, value_name = "N")]
     keep: Option<u32>,
+    /// Keep 24 hourly, 7 daily, 4 weekly and 12 monthly backups instead of an earlier number
+    #[arg(long, conflicts_with = "keep")]
+    keep_tiered: bool,
+    /// Store only the changes in a repository, or a full archive each time (default: repository)
+    #[arg(long, value_name = "FORMAT", value_parser = ["repository", "archive"])]
+    backup_format: Option<String>,
 }
 
 impl From<BackupOptions> for BackupSettings {
-    fn from(BackupOptions { schedule, time_zone, to, keep }: BackupOptions) -> Self {
-        Self { schedule, time_zone, target: to, keep }
+    fn from(options: BackupOptions) -> Self {
+        let BackupOptions { schedule, time_zone, to, keep, keep_tiered, backup_format } = options;
+        Self { schedule, time_zone, target: to, keep, keep_tiered, format: backup_format }
     }
 }
 
@@ -55,7 +65,8 @@ impl Protection {
                 let body = crate::api::json_body(&BackupSettings::from(options))?;
                 client.send(hyper::Method::POST, ROUTE, &Query::new(), body).await?;
                 eprintln!(
-                    "enabled; the first backups start within a minute: see `bramble protection ls`"
+                    "enabled; backups of healthy applications start within a minute: see `bramble \
+                     protection ls`"
                 );
                 Ok(())
             }
@@ -78,11 +89,22 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ("STACK POLICY", "StackPolicy"),
         ("FAILS OVER", "FailsOver"),
         ("LOSS", "Loss"),
+        ("SCHEDULE", "Schedule"),
         ("DETAILS", "Message"),
     ]);
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
     for application in status(client).await?.applications {
+        let column = |text: fn(&EffectiveBackups) -> String| {
+            Vec::from_iter(BTreeSet::from_iter(application.backups.iter().map(text))).join("; ")
+        };
+        let schedule = column(|backups| match backups.is_automatic {
+            true => format!("{} ({})", backups.schedule, backups.reason),
+            false => backups.schedule.clone(),
+        });
         table.row([
+            ("Schedule", schedule),
+            ("BackupFormat", column(|backups| backups.format.clone())),
+            ("Retention", column(|backups| backups.retention.clone())),
             ("ID", application.name.clone()),
             ("Name", application.name),
             ("StackPolicy", yes_no(application.is_protected)),

@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bramble_api_types::{escape_component, stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
-    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, TaskId, VolumeId,
+    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, ProtectionCommand, TaskId,
+    VolumeId,
 };
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
@@ -61,6 +62,11 @@ impl ClusterAccess for Access {
         read_or_default(&self.0, &path, |state| service_rules(state, node))
             .await
             .map_err(unavailable)
+    }
+
+    async fn set_long_pauses(&self, volume: VolumeId, are_long: bool) -> Result<(), BackupError> {
+        let command = Command::Protection(ProtectionCommand::SetLongPauses(volume, are_long));
+        self.0.cluster.change(command).await.map(drop).map_err(unavailable)
     }
 
     async fn stop_task(&self, id: TaskId) -> Result<(), BackupError> {

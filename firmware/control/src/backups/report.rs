@@ -14,7 +14,7 @@ use bramble_cluster::{
 };
 use bramble_planner::backup::{
     Lineage, SERVICE_KEY, ServiceRules, choice::choose_file, effective_labels, latest_of,
-    service_rules,
+    policy::REASON_KEY, service_rules,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -116,6 +116,7 @@ fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {
     let is_inherited = !volume.labels.contains_key(BACKUP_LABEL);
     Some(BackupSchedule {
         when: labels.get(BACKUP_LABEL)?.clone(),
+        reason: labels.get(REASON_KEY).cloned(),
         time_zone: labels.get(TIME_ZONE_LABEL).cloned(),
         target: rule.target.to_string(),
         keep: rule.keep.count(),

@@ -1,14 +1,15 @@
 //! What the loss of a node would cost each application. Only copies that are in sync, and backups
 //! that a node lists now, count.
 
-use std::{collections::BTreeSet, sync::Arc};
-
-use bramble_api_types::protection::{
-    ApplicationStatus, BackupSettings, DataStatus, MountStatus, ProtectionStatus,
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
 };
+
+use bramble_api_types::protection::{ApplicationStatus, DataStatus, MountStatus, ProtectionStatus};
 use bramble_cluster::{
-    BackupPolicy, ClusterState, DesiredState, MountClass, NetworkMap, RestartCondition,
-    ServiceMode, StackPolicy, TaskState, Volume,
+    ClusterState, DesiredState, MountClass, NetworkMap, RestartCondition, ServiceMode, StackPolicy,
+    TaskState, Volume,
 };
 use bramble_planner::{
     backup::protection::Loss,
@@ -17,7 +18,7 @@ use bramble_planner::{
     protection::{applications, members},
 };
 
-use super::untracked;
+use super::{settings, untracked};
 use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
 
 /// The cost of a loss, from best to worst.
@@ -48,6 +49,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
     for name in protected.chain(untracked.keys()) {
         all.entry(name).or_default();
     }
+    let mut rules = BTreeMap::new();
     let applications = all.into_iter().map(|(name, volumes)| {
         let policy = protection.stacks.get(name);
         let mounts = data::of(&state, name);
@@ -83,6 +85,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
                 .or_else(|| untracked.get(name).map(|risk| &risk.text))
                 .cloned()
                 .unwrap_or_default(),
+            backups: settings::of_volumes(&state, &volumes, &mut rules),
             is_running: is_running(&state, name),
             volumes: volumes
                 .iter()
@@ -93,11 +96,12 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
         }
     });
     let applications = applications.collect();
-    let default =
-        protection.default.clone().map(|BackupPolicy { schedule, time_zone, target, keep }| {
-            BackupSettings { schedule: Some(schedule), time_zone, target, keep }
-        });
-    Ok(ProtectionStatus { default, applications })
+    let default = settings::of_default(&state);
+    Ok(ProtectionStatus {
+        default,
+        default_backups: settings::default_backups(&state),
+        applications,
+    })
 }
 
 fn cost_of(

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Activity, ActivityScope, BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL,
-    BACKUP_RESTORE_LABEL, ClusterState, NodeId, Service, Slot, Timestamp, Volume, VolumeId,
+    BACKUP_RESTORE_LABEL, ClusterState, NodeId, Service, Slot, TaskState, Timestamp, Volume,
+    VolumeId,
 };
 
 use super::offsite::current_volume;
@@ -75,6 +76,23 @@ impl Group<'_> {
         let volumes = self.volumes.iter().map(|volume| &volume.copy.labels);
         let mut labels = services.map(|service| &service.spec.labels).chain(volumes);
         labels.any(|labels| labels.get(BACKUP_COMMAND_LABEL).is_some_and(|text| !text.is_empty()))
+    }
+
+    /// Whether a service uses one of the volumes, or is in a stack that does.
+    pub(super) fn contains(&self, service: &Service) -> bool {
+        service.spec.stack().is_some_and(|stack| self.stacks.contains(stack))
+            || self.slots.iter().any(|(name, _)| *name == service.spec.name)
+    }
+
+    /// Whether a service should run, but has no task that is healthy or has completed.
+    pub(super) fn is_starting(&self, state: &ClusterState) -> bool {
+        state.services().values().any(|service| {
+            let mut states = state.tasks_of(service.id).map(|task| task.status.state);
+            self.contains(service)
+                && !service.spec.mode.is_job()
+                && state.replicas(service).desired > 0
+                && !states.any(|task| matches!(task, TaskState::Running | TaskState::Complete))
+        })
     }
 
     fn sort(&mut self) {

@@ -6,13 +6,16 @@ use std::{
 };
 
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
-    BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, CLUSTER_ZONE_KEY, ClusterState, Labels, NodeId,
-    Retention, Service, Slot, TIME_ZONE_LABEL,
+    BACKUP_COMMAND_LABEL, BACKUP_FORMAT_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL,
+    BACKUP_TARGET_LABEL, BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, CLUSTER_ZONE_KEY,
+    ClusterState, Feature, Labels, NodeId, Retention, Service, Slot, TIME_ZONE_LABEL,
 };
 
 use super::capture::{Group, groups, has_data, stack_group};
+use super::pauses::LONG_PAUSES_KEY;
+use super::policy::{AUTOMATIC_KEY, Policies, REASON_KEY, REPOSITORIES_KEY, permit_format_label};
 use super::rollbacks::{ROLLED_BACK_KEY, Rollbacks};
+use super::schedule::STARTING_KEY;
 use crate::data::{DataMount, of_slot, treatment::dumped_names};
 
 /// The entry of a rule that names the service it comes from. Dump commands run in that service.
@@ -40,6 +43,7 @@ pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
             rules.entry(volume.copy.name.clone()).or_default();
         }
     }
+    add_repository_entries(state, node, &mut rules);
     if rules.is_empty() {
         return rules;
     }
@@ -68,6 +72,9 @@ pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
         if group.is_locked(state) {
             add(&group, LOCKED_KEY, "true");
         }
+        if group.is_starting(state) {
+            add(&group, STARTING_KEY, "true");
+        }
         for stack in &group.stacks {
             let members = stack_group(state, stack);
             let mut schedules: Vec<_> = rules_of(state, &members, &mut inherited)
@@ -91,8 +98,19 @@ pub fn scheduled_stacks(rule: &Labels) -> impl Iterator<Item = &str> {
 /// The labels that apply to a volume. Its own override those of its service.
 pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Labels {
     let mut labels = rules.get(name).cloned().unwrap_or_default();
-    let reserved =
-        [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY, ROLLED_BACK_KEY, CLUSTER_ZONE_KEY];
+    let reserved = [
+        SERVICE_KEY,
+        GROUP_KEY,
+        LOCKED_KEY,
+        STACKS_KEY,
+        ROLLED_BACK_KEY,
+        CLUSTER_ZONE_KEY,
+        AUTOMATIC_KEY,
+        REASON_KEY,
+        REPOSITORIES_KEY,
+        LONG_PAUSES_KEY,
+        STARTING_KEY,
+    ];
     labels.extend(own.clone().into_iter().filter(|(key, _)| !reserved.contains(&key.as_str())));
     labels
 }
@@ -122,6 +140,25 @@ pub fn targets(state: &ClusterState) -> BTreeSet<String> {
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
+/// Lets format labels take effect, and adds what the cluster knows about each volume's pauses.
+fn add_repository_entries(state: &ClusterState, node: NodeId, rules: &mut ServiceRules) {
+    if !state.supports(Feature::Repositories) {
+        return;
+    }
+    rules.values_mut().for_each(|rule| permit_format_label(state, rule));
+    for copy in state.volumes().on_node(node).map(|volume| &volume.copy) {
+        if copy.labels.contains_key(BACKUP_FORMAT_LABEL) {
+            let rule = rules.entry(copy.name.clone()).or_default();
+            rule.insert(REPOSITORIES_KEY.to_owned(), true.to_string());
+        }
+        if state.protection().is_some_and(|protection| protection.long_pauses.contains(&copy.id))
+            && let Some(rule) = rules.get_mut(&copy.name)
+        {
+            rule.insert(LONG_PAUSES_KEY.to_owned(), true.to_string());
+        }
+    }
+}
+
 fn add_cluster_zone(state: &ClusterState, rule: &mut Labels) {
     let zones = state.settings().zone_history();
     if !zones.is_empty() {
@@ -149,6 +186,7 @@ fn rules_of(
 /// name. The dump labels come from the service whose dump stands for the volume.
 pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRules {
     let mut offers = BTreeMap::<String, BTreeMap<_, Labels>>::new();
+    let policies = Policies::of(state);
     for service in state.services().values() {
         let all = &*state.backup_labels(service);
         if !all.keys().any(|key| key.starts_with(BACKUP_LABEL)) {
@@ -167,6 +205,10 @@ pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRul
                     BACKUP_RESTORE_LABEL => !is_read_only,
                     key => key.starts_with(BACKUP_LABEL) || key == TIME_ZONE_LABEL,
                 });
+                let volume = state.volumes().local(&source.name, node);
+                if volume.is_none_or(|volume| !volume.copy.labels.contains_key(BACKUP_LABEL)) {
+                    policies.complete(service, &mut labels);
+                }
                 labels.insert(SERVICE_KEY.to_owned(), service.spec.name.clone());
                 let rank = (!all.contains_key(BACKUP_LABEL), is_read_only, &service.spec.name);
                 offers.entry(source.name).or_default().insert(rank, labels);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_cluster::{BackupHistory, BackupRule, Timestamp};
+use bramble_cluster::{BackupHistory, BackupRule, Labels, Timestamp};
 
 /// The delay after a first failure. It doubles, since every attempt may pause the application.
 const RETRY_MIN: Duration = Duration::from_secs(30);
@@ -11,6 +11,20 @@ pub(super) const RETRY_MAX: Duration = Duration::from_secs(3_600);
 pub(super) const GRACE: Duration = Duration::from_secs(3_600);
 /// A record further in the future was written under a wrong clock.
 pub(super) const CLOCK_TOLERANCE: Duration = Duration::from_secs(300);
+/// How long a first backup waits for a healthy start. It is shorter than [`GRACE`].
+const START_TIMEOUT: Duration = Duration::from_secs(1_800);
+
+/// The entry of a rule that is present while its application has yet to become healthy.
+pub const STARTING_KEY: &str = "starting";
+
+/// Whether a volume's first backup waits for its application. The wait ends, because an application
+/// that never becomes healthy may still have data.
+pub fn awaits_start(labels: &Labels, history: &BackupHistory, now: Timestamp) -> bool {
+    labels.contains_key(STARTING_KEY)
+        && history.attempted_at.is_none()
+        && now.since(history.scheduled_since) < START_TIMEOUT
+        && history.scheduled_since.since(now) <= CLOCK_TOLERANCE
+}
 
 /// Whether to start a backup. Any number of missed runs make one due. So does a new target, which
 /// shows at once whether it works.

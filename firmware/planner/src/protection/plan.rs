@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, Entry, MountClass, NodeId,
+    BACKUP_LABEL, BACKUP_TARGET_LABEL, ClusterState, Command, Entry, Labels, MountClass, NodeId,
     PathImport, ProtectionCommand, Role, Service, StackPolicy, Timestamp, Volume, is_within,
     managed_size,
 };
 
 use super::{applications, targets::Targets};
 use crate::{
+    backup::policy::{Policies, permit_format_label},
     data::{self, DataMount},
     scheduler::filter::group_obstacle,
     session_view::SessionView,
@@ -73,6 +74,8 @@ pub struct Plan {
     pub unavailable: Option<String>,
     /// The backup schedule and target that will apply.
     pub backup: Option<(String, String)>,
+    /// The complete rule of those backups.
+    pub rule: Labels,
     /// The obstacles that keep the stack from failing over.
     pub ties: Vec<String>,
     /// A node without space for the copies, and the bytes that it lacks.
@@ -120,15 +123,18 @@ pub fn plan(
     plan.items.sort_by(|one, other| one.name.cmp(&other.name));
     plan.choose_second(&state, stack, &volumes, facts);
     if let Some(service) = state.services_of(stack).next() {
-        let labels = match state.scheduled_member(service) {
+        let mut labels = match state.scheduled_member(service) {
             Some(member) => member.spec.labels.clone(),
             None => {
                 let chosen = Targets::of(&state).assign(stack, &volumes, |_| false);
                 plan.policy.backup.labels(chosen.as_ref())
             }
         };
+        Policies::of(&state).complete(service, &mut labels);
+        permit_format_label(&state, &mut labels);
         plan.backup =
             labels.get(BACKUP_LABEL).cloned().zip(labels.get(BACKUP_TARGET_LABEL).cloned());
+        plan.rule = labels;
     }
     Ok(plan)
 }

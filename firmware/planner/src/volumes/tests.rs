@@ -8,6 +8,7 @@ mod initial_node;
 mod inputs;
 mod model;
 mod offsite;
+mod policy;
 mod replication;
 
 mod restore;

@@ -58,6 +58,8 @@ pub trait ClusterAccess: Send + Sync + 'static {
     ) -> Result<StoredBackup>;
     /// Calls [`Arrival::record`] on a backup's coordinator.
     async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool>;
+    /// Records whether a volume's backups pause its application too long to run every hour.
+    async fn set_long_pauses(&self, volume: VolumeId, are_long: bool) -> Result<()>;
     /// Has the leader back up a stack. Returns `false` if the stack is busy.
     async fn back_up_stack(&self, stack: &str, target: &BackupTarget) -> Result<bool>;
 }

@@ -1,5 +1,6 @@
 //! The loop that starts due backups and reports on them.
 
+mod policy;
 mod worker;
 
 use std::{
@@ -11,7 +12,7 @@ use std::{
 use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupRule};
 use bramble_containers::{BackupRecord, now};
 use bramble_planner::{
-    backup::{LOCKED_KEY, is_overdue, record_attempt},
+    backup::{LOCKED_KEY, STARTING_KEY, is_overdue, policy::REASON_KEY, record_attempt},
     problems::Warning,
 };
 use tokio::{task::JoinHandle, time::sleep};
@@ -100,7 +101,14 @@ impl Backups {
                     }
                     let is_overdue = is_overdue(&rule, &history, now());
                     let risk = self.risk(&source).await;
-                    statuses.push(Status { volume: name.clone(), history, is_overdue, risk });
+                    let schedule = describe_schedule(&source);
+                    statuses.push(Status {
+                        schedule,
+                        volume: name.clone(),
+                        history,
+                        is_overdue,
+                        risk,
+                    });
                 }
                 Err(error) => statuses.push(Status::blocked(name, error.to_string())),
             }
@@ -168,6 +176,7 @@ impl Backups {
         let outcome = stored.map(|stored| (rule.target.join(&stored.name), stored.bytes));
         if let Ok((file, bytes)) = &outcome {
             tracing::info!(volume = source.name, file, bytes, "backup finished");
+            self.record_start(source).await;
             if let Err(error) = self.set_awaiting_dump(&source.name, false).await {
                 tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");
             }
@@ -185,6 +194,23 @@ impl Backups {
         self.review().await;
     }
 
+    /// Notes whether another backup must follow the application's first healthy start.
+    async fn record_start(&self, source: &Source) {
+        let series = source.series.to_string();
+        let update = self.state.update(|saved| {
+            if !source.labels.contains_key(STARTING_KEY) {
+                saved.premature.remove(&series);
+            } else if saved
+                .history
+                .get(&series)
+                .is_none_or(|history| history.succeeded_at.is_none())
+            {
+                saved.premature.insert(series.clone());
+            }
+        });
+        update.await;
+    }
+
     async fn update_history(
         &self,
         source: &Source,
@@ -194,6 +220,14 @@ impl Backups {
         let key = source.series.to_string();
         self.state.update(|saved| change(saved.history.entry(key).or_insert(new))).await;
         self.state.history(source.series).unwrap_or_default()
+    }
+}
+
+fn describe_schedule(source: &Source) -> String {
+    let when = source.labels.get(BACKUP_LABEL).map_or("", String::as_str);
+    match source.labels.get(REASON_KEY) {
+        Some(reason) => format!("`{when}`, because {reason}"),
+        None => format!("`{when}`"),
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
 use bramble_planner::{
-    backup::ServiceRules,
+    backup::{ServiceRules, pauses::Pauses},
     problems::{About, Warning},
 };
 use serde::{Deserialize, Serialize};
@@ -72,6 +72,10 @@ pub(super) struct Saved {
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.
     pub(super) awaiting_dump: BTreeSet<String>,
+    /// The recent pauses of the volumes with an automatic schedule, by series.
+    pub(super) pauses: BTreeMap<String, Pauses>,
+    /// The series whose backups were all made before their application was healthy.
+    pub(super) premature: BTreeSet<String>,
     /// Whether the cluster encrypted its backups in the last map, or that record was lost.
     pub(super) needs_key: bool,
 }

@@ -8,6 +8,8 @@ pub(super) struct Status {
     pub(super) volume: String,
     pub(super) history: BackupHistory,
     pub(super) is_overdue: bool,
+    /// The schedule in effect, with its reason.
+    pub(super) schedule: String,
     /// Why its backups would be lost together with it.
     pub(super) risk: Option<String>,
 }
@@ -36,7 +38,11 @@ impl Status {
         match &self.history.error {
             Some(error) => Some(format!("volume {name} is not backed up: {error}")),
             None => self.is_overdue.then(|| {
-                format!("the backup of volume {name} is overdue: check that its target responds")
+                format!(
+                    "the backup of volume {name} is overdue: check that its target responds (its \
+                     schedule is {})",
+                    self.schedule
+                )
             }),
         }
     }

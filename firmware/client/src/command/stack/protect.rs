@@ -258,6 +258,10 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
     if !plan.target.is_empty() {
         writeln!(text, "Backups:  `{}` to {}", plan.schedule, plan.target)?;
     }
+    if let Some(backups) = &plan.backups {
+        writeln!(text, "Why:      {}", backups.reason)?;
+        writeln!(text, "Keeps:    {}, in {} format", backups.retention, backups.format)?;
+    }
     if !plan.replication_unavailable.is_empty() {
         writeln!(
             text,

@@ -59,6 +59,10 @@ impl ClusterAccess for IdleCluster {
         Ok(())
     }
 
+    async fn set_long_pauses(&self, _: VolumeId, _: bool) -> Result<(), BackupError> {
+        Err(unexpected())
+    }
+
     async fn stop_task(&self, _: TaskId) -> Result<(), BackupError> {
         Err(unexpected())
     }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{BackupHistory, BackupRule, BackupTarget, RESTORED_FROM_LABEL};
 use bramble_containers::now;
 use bramble_planner::backup::{
-    GROUP_KEY, LOCKED_KEY, is_due, record_attempt, rollbacks::needs_backup, scheduled_stacks,
+    GROUP_KEY, LOCKED_KEY, STARTING_KEY, awaits_start, is_due, record_attempt,
+    rollbacks::needs_backup, scheduled_stacks,
 };
 
 use crate::backup::{context::Backups, source::Source};
@@ -100,6 +101,7 @@ impl Backups {
             found.extend(self.scheduled(name).await.ok().flatten());
         }
         found.retain(|(source, _)| !source.labels.contains_key(LOCKED_KEY));
+        found.retain(|(source, _)| !self.is_awaiting_start(source));
         found
     }
 
@@ -118,7 +120,22 @@ impl Backups {
 
     fn is_volume_due(&self, source: &Source, rule: &BackupRule) -> bool {
         let history = self.history_of(source);
-        is_due(rule, &history, now()) || needs_backup(&source.labels, &history, now())
+        is_due(rule, &history, now())
+            || self.has_become_healthy(source)
+            || needs_backup(&source.labels, &history, now())
+    }
+
+    fn is_awaiting_start(&self, source: &Source) -> bool {
+        let new = BackupHistory { scheduled_since: now(), ..BackupHistory::default() };
+        awaits_start(&source.labels, &self.state.history(source.series).unwrap_or(new), now())
+    }
+
+    /// Whether all backups precede the first healthy start. A failed one keeps its own retry times.
+    fn has_become_healthy(&self, source: &Source) -> bool {
+        let is_premature = self.state.saved().premature.contains(&source.series.to_string());
+        is_premature
+            && !source.labels.contains_key(STARTING_KEY)
+            && self.history_of(source).failures == 0
     }
 
     fn history_of(&self, source: &Source) -> BackupHistory {
@@ -132,6 +149,7 @@ impl Backups {
         });
         let history = self.history_of(source);
         (history.attempted_at.is_none() && !is_restored_bind)
+            || self.has_become_healthy(source)
             || needs_backup(&source.labels, &history, now())
     }
 
