@@ -262,6 +262,29 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
 }
 
 #[tier::core]
+fn an_emptied_volume_is_a_problem_and_expires_nothing_until_it_is_accepted() {
+    let lab = with_busybox(1);
+    let options = format!("{SCHEDULE} --mount=src=db,dst=/db --label=bramble.backup.keep=1");
+    create_service(&lab, "app", &options, &[]);
+    let stored = || lab.bramble(&["volume", "backups", "--quiet"]);
+    let problems = || lab.get(1, "/bramble/problems").unwrap_or_default().to_string();
+    shell(&lab, 1, "app", "head -c 400000 /dev/urandom > /db/photo");
+    volume(&lab, "backup db --now");
+    shell(&lab, 1, "app", "rm /db/photo");
+    volume(&lab, "backup db --now");
+    volume(&lab, "backup db --now");
+    let held = stored();
+    assert!(held.lines().count() >= 3, "{held}");
+    lab.wait("a problem names the backup to restore", || {
+        held.lines().any(|file| problems().contains(&format!("restore db --backup {file}")))
+    });
+
+    volume(&lab, "backup db --now --accept-shrink");
+    assert_eq!(stored().lines().count(), 1);
+    lab.wait("the problem ends", || !problems().contains("backup_shrank"));
+}
+
+#[tier::core]
 fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
     let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("create a directory"));
     let photos = disk.path().join("photos").display().to_string();

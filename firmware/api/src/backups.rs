@@ -65,7 +65,11 @@ pub(crate) fn routes() -> Routes {
 async fn back_up_now(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
+    parameters: Parameters,
 ) -> Result<Json<FinishedBackup>, ApiError> {
+    if parameters.flag("accept-shrink") {
+        backups::local(&control).accept_shrinkage(&name).await?;
+    }
     Ok(Json(backups::back_up_now(&control, name).await?))
 }
 

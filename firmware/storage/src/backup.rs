@@ -28,6 +28,7 @@ mod repository;
 mod restore;
 mod scheduler;
 mod shell;
+mod shrinkage;
 mod source;
 mod spool;
 mod stack_files;
@@ -40,7 +41,7 @@ mod trash;
 mod turns;
 
 pub use barrier::{Arrival, Barrier, Participant};
-pub use bramble_planner::backup::{ServiceRules, service_rules, targets};
+pub use bramble_planner::backup::{ServiceRules, Shrinkage, service_rules, targets};
 pub use capture::Capture;
 pub use context::{Backups, ClusterAccess, LocalTask};
 pub use error::BackupError;

@@ -17,7 +17,7 @@ use bramble_control::{
         self, BARRIER_ROUTE, location,
         stack::{
             self, Inventories,
-            jobs::{Capture, Encrypt, Finish, Prepare},
+            jobs::{Capture, CheckShrinkage, Encrypt, Finish, Prepare},
         },
     },
     peer::NodeRequest,
@@ -46,6 +46,7 @@ pub(super) fn add_routes(routes: Routes) -> Routes {
         .change(Capture::ROUTE, post(run_job::<Capture>))
         .change(Encrypt::ROUTE, post(run_job::<Encrypt>))
         .change(Finish::ROUTE, post(run_job::<Finish>))
+        .change(CheckShrinkage::ROUTE, post(run_job::<CheckShrinkage>))
         .change(BARRIER_ROUTE, post(arrive))
 }
 

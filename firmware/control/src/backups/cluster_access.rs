@@ -9,16 +9,20 @@ use bramble_cluster::{
     VolumeId,
 };
 use bramble_storage::backup::{
-    Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
+    Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, Shrinkage, SpoolReader,
     StoredBackup, service_rules,
 };
 use hyper::{Request, StatusCode};
 
-use super::{BARRIER_ROUTE, read_or_default, stack, stored::file_path};
+use super::{
+    BARRIER_ROUTE, read_or_default,
+    stack::{self, jobs::CheckShrinkage},
+    stored::file_path,
+};
 use crate::{
     Control, ControlError, leader,
     membership::MembershipState,
-    peer::{self, Call},
+    peer::{self, Call, NodeRequest},
     transfers::streamed,
     volumes::catalog::fetch_obstacle,
 };
@@ -95,6 +99,18 @@ impl ClusterAccess for Access {
         let FinishedBackup { file, bytes } = peer::json(response).await.map_err(unavailable)?;
         let name = BackupName::parse(&file).ok_or_else(|| unavailable("invalid response"))?;
         Ok(StoredBackup { name, bytes })
+    }
+
+    async fn check_shrinkage(
+        &self,
+        node: NodeId,
+        target: &BackupTarget,
+        series: VolumeId,
+        accepts: bool,
+    ) -> Result<Option<Shrinkage>, BackupError> {
+        let job =
+            CheckShrinkage { target: target.to_string(), series: series.to_string(), accepts };
+        job.run_on(&self.0, node).await.map_err(unavailable)
     }
 
     async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool, BackupError> {

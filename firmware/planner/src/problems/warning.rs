@@ -69,6 +69,8 @@ pub enum About {
     },
     /// This entry in the trash has data from outside a container's mounts.
     TrashedLayer(String),
+    /// A volume's backups have shrunk sharply.
+    ShrunkBackup(String),
     /// A backup target is running out of space.
     FillingTarget {
         /// The target, as its own node names it.
@@ -234,6 +236,7 @@ impl Record {
             About::Volume(name) => ("volumes", name),
             About::Backup(name) => ("backup_failed", name),
             About::Unprotected(name) => ("backup_unprotected", name),
+            About::ShrunkBackup(name) => ("backup_shrank", name),
             About::StackBackup(name) => ("stack_backup_failed", name),
             About::StackUpdate(name) => ("stack_updates", name),
             About::UnmountedData { service, .. } => ("unmounted_data", service),
@@ -292,6 +295,9 @@ impl Record {
             }
             (About::Unprotected(_), _) => {
                 (volume, format!("The backups of {name} are not safe"), show("protection"))
+            }
+            (About::ShrunkBackup(_), _) => {
+                (volume, format!("Volume {name} has shrunk sharply"), show("volume backups"))
             }
             (About::StackBackup(_), _) => {
                 let remedy = Remedy::new(Action::Inspect, name);

@@ -5,7 +5,7 @@ use std::{fmt, path::PathBuf, sync::Arc};
 use async_trait::async_trait;
 use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId, VolumeId};
 use bramble_engine::Engine;
-use bramble_planner::backup::ServiceRules;
+use bramble_planner::backup::{ServiceRules, Shrinkage};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{
@@ -56,6 +56,14 @@ pub trait ClusterAccess: Send + Sync + 'static {
         deposit: Deposit,
         data: SpoolReader,
     ) -> Result<StoredBackup>;
+    /// Calls [`Backups::check_shrinkage`] on any node.
+    async fn check_shrinkage(
+        &self,
+        node: NodeId,
+        target: &BackupTarget,
+        series: VolumeId,
+        accepts: bool,
+    ) -> Result<Option<Shrinkage>>;
     /// Calls [`Arrival::record`] on a backup's coordinator.
     async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool>;
     /// Records whether a volume's backups pause its application too long to run every hour.

@@ -176,6 +176,7 @@ impl Backups {
         let outcome = stored.map(|stored| (rule.target.join(&stored.name), stored.bytes));
         if let Ok((file, bytes)) = &outcome {
             tracing::info!(volume = source.name, file, bytes, "backup finished");
+            self.review_shrinkage(source, &rule.target).await;
             self.record_start(source).await;
             if let Err(error) = self.set_awaiting_dump(&source.name, false).await {
                 tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");

@@ -72,6 +72,8 @@ pub(super) struct Saved {
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.
     pub(super) awaiting_dump: BTreeSet<String>,
+    /// The volumes whose backups have shrunk sharply, by name.
+    pub(super) shrunk: BTreeMap<String, Shrinkage>,
     /// The recent pauses of the volumes with an automatic schedule, by series.
     pub(super) pauses: BTreeMap<String, Pauses>,
     /// The series whose backups were all made before their application was healthy.
@@ -128,6 +130,7 @@ impl BackupState {
     }
 
     pub(super) fn conditions(&self) -> Vec<Warning> {
+        let shrunk = self.shrinkage_warnings();
         let filling = self.saved().filling.clone().into_iter().map(|(location, is_share)| {
             let text = format!(
                 "backup target {location} has little space left; free space on it, or choose \
@@ -144,8 +147,19 @@ impl BackupState {
             .iter()
             .filter_map(Status::warning)
             .chain(stacks)
+            .chain(shrunk)
             .chain(filling)
             .collect()
+    }
+
+    /// Leaves out the volumes that this node no longer backs up.
+    fn shrinkage_warnings(&self) -> Vec<Warning> {
+        let shrunk = self.saved().shrunk.clone();
+        let warning = |status: &Status| {
+            let text = shrunk.get(&status.volume)?.describe(&status.volume);
+            Some(About::ShrunkBackup(status.volume.clone()).warning(text))
+        };
+        lock(&self.statuses).iter().filter_map(warning).collect()
     }
 
     /// The failed and overdue backups, by volume name.

@@ -32,6 +32,9 @@ pub struct Backup {
     /// Run the scheduled backup now, to the target in the label bramble.backup.to
     #[arg(long, conflicts_with_all = ["to", "files"])]
     now: bool,
+    /// Accept that the volume's backups have shrunk sharply, so that older ones expire again
+    #[arg(long, requires = "now", conflicts_with_all = ["to", "files"])]
+    accept_shrink: bool,
     #[command(flatten)]
     on: OnNode,
 }
@@ -42,8 +45,9 @@ impl Backup {
         let volume_ref = VolumeRef::find(client, &self.volume, self.on.node.as_deref()).await?;
         let VolumeRef { volume, hostname, .. } = &volume_ref;
         if self.now {
+            let query = volume_ref.query().with_flag("accept-shrink", self.accept_shrink);
             let FinishedBackup { file, bytes } =
-                client.post(&volume_ref.path("/backups"), &volume_ref.query(), &()).await?;
+                client.post(&volume_ref.path("/backups"), &query, &()).await?;
             eprintln!(
                 "backed up volume {volume} on {hostname} to {file} ({})",
                 decimal_size(bytes)

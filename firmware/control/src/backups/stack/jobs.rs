@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use bramble_cluster::{BackupTarget, NodeId, Retention};
-use bramble_storage::backup::{Inventory, Participant, StackFile, StoredVolume};
+use bramble_cluster::{BackupTarget, NodeId, Retention, VolumeId};
+use bramble_storage::backup::{Inventory, Participant, Shrinkage, StackFile, StoredVolume};
 use hyper::{Request, StatusCode};
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +45,26 @@ pub struct Finish {
 pub struct Encrypt {
     pub(super) target: String,
     pub(super) manifests: Vec<String>,
+}
+
+/// Reports whether a series of backups has shrunk sharply, or accepts that it has.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CheckShrinkage {
+    pub(in crate::backups) target: String,
+    pub(in crate::backups) series: String,
+    pub(in crate::backups) accepts: bool,
+}
+
+impl NodeRequest for CheckShrinkage {
+    const ROUTE: &'static str = "/bramble/backups/shrinkage";
+    type Output = Option<Shrinkage>;
+
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        let target = location(&self.target)?;
+        let series =
+            self.series.parse::<VolumeId>().map_err(|error| ControlError::invalid(&error))?;
+        Ok(local(control).check_shrinkage(&target, series, self.accepts).await?)
+    }
 }
 
 impl NodeRequest for Prepare {

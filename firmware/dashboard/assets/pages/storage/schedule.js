@@ -159,7 +159,7 @@ function ScheduleForm({ volume, storage, owner, onClose }) {
         hint="A share's volume such as nas:home, or a directory such as /mnt/backups. Use another disk than the data's."
         value=${labels[TARGET]} onChange=${set(TARGET)} />
       <div class="column">
-        <${TextField} label="Backups to keep" type="number" min="1" max="1000" required hint="Older ones are deleted."
+        <${TextField} label="Backups to keep" required hint="A number, or tiers such as 24h,7d,4w,12m. Others are deleted."
           value=${labels[KEEP]} onInput=${set(KEEP)} />
         <${TextField} label="Time zone" placeholder=${clusterZone()} value=${labels[ZONE]} onInput=${set(ZONE)} />
       </div>`}

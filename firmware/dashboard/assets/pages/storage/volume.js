@@ -79,7 +79,7 @@ export function VolumePage({ volume, controls }) {
         <${Facts} items=${[
           ['Runs', rule ? describeSchedule(rule.When, rule.TimeZone) : 'Not scheduled'],
           rule && ['Location', rule.Target],
-          rule && ['Keeps', count(rule.Keep, volume.IsDumped ? 'dump' : 'backup')],
+          rule && ['Keeps', rule.Tiers ?? count(rule.Keep, volume.IsDumped ? 'dump' : 'backup')],
           ['Last backup', html`<${BackupAge} volume=${volume} />`],
         ]} />
       <//>

@@ -19,7 +19,8 @@ use super::OpenVolume;
 use crate::{
     backup::{
         Arrival, BackupError, BackupState, Backups, ClusterAccess, Deposit, LocalTask,
-        ServiceRules, SpoolReader, StoredBackup, kills::kill_at_every_step, source::Source,
+        ServiceRules, Shrinkage, SpoolReader, StoredBackup, kills::kill_at_every_step,
+        source::Source,
     },
     files::{Condition, VolumeFiles, VolumePath},
     trash::Trash,
@@ -73,6 +74,16 @@ impl ClusterAccess for IdleCluster {
         _: Deposit,
         _: SpoolReader,
     ) -> Result<StoredBackup, BackupError> {
+        Err(unexpected())
+    }
+
+    async fn check_shrinkage(
+        &self,
+        _: NodeId,
+        _: &BackupTarget,
+        _: VolumeId,
+        _: bool,
+    ) -> Result<Option<Shrinkage>, BackupError> {
         Err(unexpected())
     }
 
