@@ -256,9 +256,11 @@ impl Record {
         }
     }
 
-    fn problem(&self, state: &ClusterState, node: &Node) -> Problem {
-        let (topic, host) = (Topic::of(&self.source), &node.description.hostname);
-        let new = |subject| Problem {
+    /// The part of its problem that does not depend on the condition.
+    fn untitled(&self, node: &Node, subject: Subject) -> Problem {
+        let topic = Topic::of(&self.source);
+        let host = &node.description.hostname;
+        Problem {
             key: self.key(node.id),
             severity: topic.severity,
             cause: format!("Node {host} reports{}.", cause_suffix(self.text.trim_end_matches('.'))),
@@ -267,7 +269,12 @@ impl Record {
                 Scope::Cluster { .. } => Reporter::Leader,
             },
             ..Problem::new(self.identity().0, subject, self.since)
-        };
+        }
+    }
+
+    fn problem(&self, state: &ClusterState, node: &Node) -> Problem {
+        let (topic, host) = (Topic::of(&self.source), &node.description.hostname);
+        let new = |subject| self.untitled(node, subject);
         let (name, named) = (self.identity().1, |kind| Subject::named(kind, self.identity().1));
         let volume = state.volumes().local(name, node.id);
         let volume = new(volume.map_or_else(|| named(SubjectKind::Volume), Subject::volume));

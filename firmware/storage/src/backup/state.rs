@@ -10,7 +10,7 @@ use std::{
 
 use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
 use bramble_planner::{
-    backup::{ServiceRules, pauses::Pauses},
+    backup::{ServiceRules, Shrinkage, pauses::Pauses},
     problems::{About, Warning},
 };
 use serde::{Deserialize, Serialize};
