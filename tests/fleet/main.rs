@@ -39,6 +39,7 @@ mod dockerd;
 mod downloads;
 mod drill;
 mod effective_spec;
+mod encrypted_backups;
 mod failover;
 mod fidelity;
 mod footprint;

@@ -110,6 +110,36 @@ pub struct ProtectionStatus {
     pub default_backups: Option<EffectiveBackups>,
     /// The applications that have data or a policy, by name.
     pub applications: Vec<ApplicationStatus>,
+    /// The encryption of new backups.
+    pub encryption: EncryptionStatus,
+}
+
+/// Whether new backups are encrypted.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EncryptionStatus {
+    /// Whether repositories, stack manifests and images are encrypted with a recovery key.
+    pub is_enabled: bool,
+    /// If so, the applications and volumes whose schedules write archives, which are not encrypted.
+    pub unencrypted: BTreeSet<String>,
+}
+
+/// The body of `POST /bramble/protection/encryption` and `POST /bramble/protection/keys`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct KeyRequest {
+    /// A text with the recovery key.
+    pub recovery_key: bramble_cluster::BackupKey,
+}
+
+/// The response to a [`KeyRequest`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct KeyChange {
+    /// The resulting encryption.
+    pub encryption: EncryptionStatus,
+    /// A message for each node that has not confirmed the change.
+    pub warnings: Vec<String>,
 }
 
 /// A stack, or a service outside any stack.

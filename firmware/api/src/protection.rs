@@ -9,12 +9,12 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::protection::{
-    BackupSettings, ProtectRequest, ProtectionPlan, ProtectionStatus,
+    BackupSettings, KeyChange, KeyRequest, ProtectRequest, ProtectionPlan, ProtectionStatus,
 };
 use bramble_control::{
     Control,
     protection::{
-        self,
+        self, encryption,
         untracked::{self, Freshness},
     },
 };
@@ -30,6 +30,8 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/bramble/protection", get(status))
         .change("/bramble/protection", post(enable_backups).delete(disable_backups))
+        .change("/bramble/protection/encryption", post(encrypt).delete(end_encryption))
+        .change("/bramble/protection/keys", post(unlock))
         .read("/bramble/stacks/{name}/protection-plan", post(protect::<true>))
         .change("/bramble/stacks/{name}/protection", post(protect::<false>).delete(unprotect))
         .change("/bramble/stacks/{name}/failover", post(test_failover))
@@ -61,6 +63,25 @@ async fn enable_backups(
 async fn disable_backups(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
     protection::set_default(&control, None).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn encrypt(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<KeyRequest>,
+) -> Result<Json<KeyChange>, ApiError> {
+    Ok(Json(encryption::encrypt(&control, Some(request)).await?))
+}
+
+async fn end_encryption(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    encryption::encrypt(&control, None).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn unlock(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<KeyRequest>,
+) -> Result<Json<KeyChange>, ApiError> {
+    Ok(Json(encryption::unlock(&control, request).await?))
 }
 
 async fn protect<const IS_DRY_RUN: bool>(

@@ -1,6 +1,7 @@
 //! Sets the policies that replicate and back up applications. These operations run on the leader,
 //! which carries a policy out whether or not the client stays connected.
 
+pub mod encryption;
 mod settings;
 mod status;
 pub mod untracked;

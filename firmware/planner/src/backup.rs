@@ -2,6 +2,7 @@
 
 mod capture;
 pub mod choice;
+pub mod encryption;
 pub mod offsite;
 pub mod pauses;
 pub mod policy;

@@ -21,6 +21,7 @@ use bramble_control::{
         },
     },
     peer::NodeRequest,
+    protection::encryption::ConfirmKeys,
     transfers::{reader, streamed},
 };
 use bramble_storage::backup::{Arrival, StackFile};
@@ -47,6 +48,7 @@ pub(super) fn add_routes(routes: Routes) -> Routes {
         .change(Encrypt::ROUTE, post(run_job::<Encrypt>))
         .change(Finish::ROUTE, post(run_job::<Finish>))
         .change(CheckShrinkage::ROUTE, post(run_job::<CheckShrinkage>))
+        .change(ConfirmKeys::ROUTE, post(run_job::<ConfirmKeys>))
         .change(BARRIER_ROUTE, post(arrive))
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+mod encryption;
+
 use anyhow::Result;
 use bramble_api_types::protection::{BackupSettings, EffectiveBackups, ProtectionStatus};
 use clap::{Args, Subcommand};
@@ -24,6 +26,10 @@ pub enum Protection {
     Enable(BackupOptions),
     /// End those backups; protected stacks, labels and existing backups are not affected
     Disable,
+    /// Encrypt new volume and stack backups with the recovery key, except archives
+    Encrypt(encryption::Encrypt),
+    /// Add a recovery key for reading the backups of another cluster
+    Unlock(encryption::Unlock),
 }
 
 /// The settings of scheduled backups. An omitted one keeps its value.
@@ -70,6 +76,8 @@ impl Protection {
                 );
                 Ok(())
             }
+            Self::Encrypt(command) => command.run(client).await,
+            Self::Unlock(command) => command.run(client).await,
             Self::Disable => {
                 client.delete(ROUTE, &Query::new()).await?;
                 eprintln!("disabled; the existing backups were kept");
@@ -93,7 +101,8 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
         ("DETAILS", "Message"),
     ]);
     let yes_no = |value: bool| if value { "yes" } else { "no" }.to_owned();
-    for application in status(client).await?.applications {
+    let status = status(client).await?;
+    for application in status.applications {
         let column = |text: fn(&EffectiveBackups) -> String| {
             Vec::from_iter(BTreeSet::from_iter(application.backups.iter().map(text))).join("; ")
         };
@@ -114,5 +123,9 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
             ("Obstacle", application.obstacle),
         ]);
     }
-    table.print(format)
+    table.print(format)?;
+    if format.format.is_none() && !format.quiet {
+        encryption::report(&status.encryption);
+    }
+    Ok(())
 }

@@ -15,7 +15,8 @@ import { isCurrent, nodes, now, problems, service, services, tasks } from './liv
  * @typedef {{Name: string, Node: string, State: string, Reason: string}} DataStatus
  * @typedef {{Name: string, IsProtected: boolean, Loss: string, Message: string, FailsOver: boolean, Obstacle: string,
  *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string}} ApplicationStatus
- * @typedef {{Default: ?BackupSettings, Applications: ApplicationStatus[]}} Protection
+ * @typedef {{IsEnabled: boolean, Unencrypted: string[]}} Encryption
+ * @typedef {{Default: ?BackupSettings, Applications: ApplicationStatus[], Encryption?: Encryption}} Protection
  * @typedef {Status & {kind: string, text: string}} Loss `kind` is the API's `Loss`, `checking` or `unknown`.
  */
 

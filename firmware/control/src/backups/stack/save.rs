@@ -11,7 +11,9 @@ use bramble_api_types::{
     stack_backup::{StackBackup, StackBackupEvent, StackImage, StackManifest, StackVolume},
 };
 use bramble_cluster::{BACKUP_TARGET_LABEL, BackupName, BackupTarget, ClusterState, NodeId};
-use bramble_planner::backup::{Group, stack_group, stack_keep, stack_targets};
+use bramble_planner::backup::{
+    Group, encryption::archived_volumes, stack_group, stack_keep, stack_targets,
+};
 use bramble_storage::backup::{MANIFEST_BYTES, StackFile, StoredVolume};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -157,6 +159,7 @@ impl Draft<'_> {
         let backup = self.publish(&manifest).await?;
         if self.state.backup_keys().current.is_some() {
             self.encrypt_earlier_manifests(&views).await;
+            self.warn_of_archives();
         }
         self.finish().await;
         Ok(backup)
@@ -221,6 +224,17 @@ impl Draft<'_> {
             Ok(StackVolume { id, name, labels, is_file, hostname, file, bytes })
         });
         volumes.collect()
+    }
+
+    fn warn_of_archives(&self) {
+        let names = archived_volumes(self.state, &self.group).join(", ");
+        if !names.is_empty() {
+            let remedy = "set the label bramble.backup.format=repository";
+            report(
+                self.events,
+                format!("warning: saved {names} in unencrypted archives: {remedy}"),
+            );
+        }
     }
 
     /// The stack's earlier manifests hold the same secrets. After a failure, its next backup retries.

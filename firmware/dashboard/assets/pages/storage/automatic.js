@@ -11,7 +11,7 @@ import { nodeOptions } from './model.js';
 import { DAILY, describeSchedule, ScheduleField } from './schedule.js';
 import { TargetField } from './target.js';
 
-/** @import {BackupSettings} from '../../lib/protection.js' */
+/** @import {BackupSettings, Encryption} from '../../lib/protection.js' */
 /** @import {View} from '../../lib/types.js' */
 
 const DEFAULT_KEEP = 7;
@@ -61,6 +61,15 @@ const turnOff = () => confirm({
   run: () => del('/bramble/protection').then(reloadProtection),
 });
 
+/** @type {(props: {status?: Encryption}) => View} */
+function EncryptionNote({ status }) {
+  if (!status?.IsEnabled) {
+    return html`<p>New backups are not encrypted. To change that, run <code>bramble protection encrypt</code>.</p>`;
+  }
+  const names = status.Unencrypted.join(', ');
+  return html`<p>New backups are encrypted with the recovery key${names && `, except the archives of ${names}`}.</p>`;
+}
+
 /** @type {() => View} */
 export function AutomaticBackups() {
   const resource = useProtection();
@@ -81,6 +90,6 @@ export function AutomaticBackups() {
       </div>` : html`
       <p>One setting backs up every application, including those that you add later.</p>
       <${Button} changes icon="calendar-clock" onClick=${() => setOpen(true)}>Back up all applications<//>`}
-    <//><//>
+    <//>${resource.data && html`<${EncryptionNote} status=${resource.data.Encryption} />`}<//>
     ${isOpen && html`<${AutomaticDialog} settings=${settings ?? null} onClose=${() => setOpen(false)} />`}`;
 }

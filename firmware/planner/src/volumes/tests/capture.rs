@@ -8,7 +8,8 @@ use bramble_cluster::{
 use super::{Site, on, with};
 use crate::{
     backup::{
-        Group, Method, method, offsite::contents, scheduled_stacks, service_rules, stack_group,
+        Group, Method, encryption::archived_applications, method, offsite::contents,
+        scheduled_stacks, service_rules, stack_group,
     },
     world::id,
 };
@@ -86,4 +87,16 @@ fn a_group_is_a_stack_on_all_nodes_and_the_services_that_share_its_volumes() {
 
     site.deploy(service("unscheduled", 3, &["cache"], &[SHOP]));
     assert_eq!(scheduled_stacks(&service_rules(&site.world.state, id(1))["rows"]).count(), 0);
+}
+
+#[test]
+fn an_application_is_named_while_any_of_its_schedules_writes_archives() {
+    let repository: Pairs<'_> = &[(bramble_cluster::BACKUP_FORMAT_LABEL, "repository")];
+    let site = site([
+        service("db", 1, &["rows"], &[SHOP, DAILY]),
+        service("app", 2, &["photos"], &[SHOP, DAILY, repository]),
+        service("wiki", 2, &["pages"], &[DAILY, repository]),
+        service("unscheduled", 2, &["other"], &[]),
+    ]);
+    assert_eq!(Vec::from_iter(archived_applications(&site.world.state)), ["shop"]);
 }
