@@ -48,6 +48,7 @@ impl Backups {
         participant: Participant,
     ) -> Result<BTreeMap<String, StoredVolume>> {
         let sources = self.sources(volumes).await?;
+        Self::check_formats(&sources)?;
         let stored = self.back_up_group(sources.clone(), target, Some(participant)).await?;
         let describe = move |source: Source| {
             let StoredBackup { name, bytes } = &stored[&source.id];

@@ -26,15 +26,20 @@ use super::{
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval while a first backup waits for its application.
+const START_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Backups {
     /// Runs scheduled backups forever, and passes the current health warnings to `report`.
     pub async fn run(self, report: impl Fn(Vec<Warning>) + Send + Sync) -> Infallible {
         let schedule = async {
             let mut workers = BTreeMap::new();
+            let mut interval = CHECK_INTERVAL;
             loop {
-                sleep(CHECK_INTERVAL).await;
+                sleep(interval).await;
                 self.start_due(&mut workers).await;
+                interval =
+                    if self.has_waiting_volume().await { START_INTERVAL } else { CHECK_INTERVAL };
             }
         };
         let reporting = async {

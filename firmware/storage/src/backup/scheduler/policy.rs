@@ -9,7 +9,11 @@ use bramble_planner::backup::{
 };
 use tokio::time::timeout;
 
-use crate::backup::{context::Backups, source::Source};
+use crate::backup::{
+    context::Backups,
+    error::{BackupError, Result},
+    source::Source,
+};
 
 /// Keeps a missing leader from delaying a backup. The next backup repeats the report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,6 +26,14 @@ impl Backups {
         target: &BackupTarget,
     ) -> BackupFormat {
         format_for(&source.labels, target)
+    }
+
+    /// Fails if a format label is invalid, which no schedule may have reported.
+    pub(in crate::backup) fn check_formats(sources: &[Source]) -> Result<()> {
+        sources.iter().try_for_each(|source| match BackupFormat::of(&source.labels) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(BackupError::Invalid(format!("volume {}: {error}", source.name))),
+        })
     }
 
     /// Records how long a backup to a repository paused the users of `sources`. Only a changed

@@ -47,6 +47,20 @@ impl Backups {
             || scheduled_stacks(&source.labels).any(|stack| self.is_stack_due(stack, rule))
     }
 
+    /// Whether the first backup of some volume waits for its application to become healthy.
+    pub(super) async fn has_waiting_volume(&self) -> bool {
+        let mut rules = self.state.saved().rules.clone();
+        rules.retain(|_, labels| labels.contains_key(STARTING_KEY));
+        for name in rules.keys() {
+            if let Ok(Some((source, _))) = self.scheduled(name).await
+                && self.is_awaiting_start(&source)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Returns `false` if a stack is busy, usually with the backup that another node requested.
     async fn back_up_stacks(&self, names: &[String]) -> bool {
         let mut stacks = BTreeSet::new();
