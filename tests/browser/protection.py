@@ -90,6 +90,8 @@ def protect(ui: Dashboard) -> None:
     ui.dialog.get_by_label("album_thumbnails").select_option("cache")
     expect(ui.dialog).to_contain_text("starts empty on another node")
     expect(plan).to_contain_text("Every day at 03:00 (UTC), to board2/backups:")
+    expect(plan).to_contain_text("The target may be an SD card")
+    expect(plan).to_contain_text("24 hourly, 7 daily, 4 weekly, 12 monthly")
     ui.check("protection-plan")
     ui.confirm("Protect")
     shows(ui, "album is backed up")

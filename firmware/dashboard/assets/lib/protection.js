@@ -12,11 +12,12 @@ import { isCurrent, nodes, now, problems, service, services, tasks } from './liv
 /** @import {Service, Status} from './types.js' */
 /**
  * @typedef {{Schedule: string, TimeZone: ?string, Target: ?string, Keep: ?number}} BackupSettings
+ * @typedef {{Schedule: string, Reason: string, IsAutomatic: boolean, Format: string, Retention: string}} Backups
  * @typedef {{Name: string, Node: string, State: string, Reason: string}} DataStatus
  * @typedef {{Name: string, IsProtected: boolean, Loss: string, Message: string, FailsOver: boolean, Obstacle: string,
- *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string}} ApplicationStatus
+ *   IsRunning: boolean, Volumes: DataStatus[], BackupTime?: string, Backups?: Backups[]}} ApplicationStatus
  * @typedef {{IsEnabled: boolean, Unencrypted: string[]}} Encryption
- * @typedef {{Default: ?BackupSettings, Applications: ApplicationStatus[], Encryption?: Encryption}} Protection
+ * @typedef {{Default: ?BackupSettings, DefaultBackups?: ?Backups, Applications: ApplicationStatus[], Encryption?: Encryption}} Protection
  * @typedef {Status & {kind: string, text: string}} Loss `kind` is the API's `Loss`, `checking` or `unknown`.
  */
 

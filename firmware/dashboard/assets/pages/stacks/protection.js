@@ -4,6 +4,7 @@ import { errorText } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { isInProgress, lossOf, protectionOf, useProtection } from '../../lib/protection.js';
 import { Badge, Button, Card, confirm, Facts, html, Notice, Progress, useState } from '../../ui.js';
+import { scheduleLabel } from '../storage/schedule.js';
 import { ProtectDialog } from './protection/dialog.js';
 import { runOf, setRun, testFailover, unprotect } from './protection/runs.js';
 
@@ -66,12 +67,14 @@ function RunNotice({ name }) {
 
 /** @type {(props: {application: ApplicationStatus, isCurrent: boolean}) => View} */
 function Details({ application, isCurrent }) {
-  const { IsProtected, FailsOver, Obstacle, Volumes } = application;
+  const { IsProtected, FailsOver, Obstacle, Volumes, Backups = [] } = application;
+  const schedules = new Set(Backups.map(({ Schedule, Reason }) => `${scheduleLabel(Schedule)}, because ${Reason}`));
   const failover = FailsOver ? 'Yes, with its data' : `No. ${errorText(Obstacle)}`;
   const data = Volumes.map(({ Name, Node, State, Reason }) =>
     html`<p>${Name} on ${Node}: ${STATES[State] ?? State}${Reason && ` (${Reason})`}</p>`);
   return html`<${Facts} items=${[
     ['Policy', IsProtected ? 'This stack has its own' : 'None of its own'],
+    schedules.size > 0 && ['Backed up', [...schedules].join('; ')],
     Volumes.length > 0 && ['Fails over', isCurrent ? failover : 'Checking…'],
     Volumes.length > 0 && ['Data', data],
   ]} />`;

@@ -1,14 +1,14 @@
 // The cluster-wide setting that backs up every application.
 
 import { del, post } from '../../lib/api.js';
-import { reloadProtection, useProtection } from '../../lib/protection.js';
+import { protection, reloadProtection, useProtection } from '../../lib/protection.js';
 import { clusterZone, initialZone } from '../../lib/live.js';
 import {
   Badge, Button, Card, confirm, Facts, FormDialog, html, Notice, Resource, TextField, toast, useState,
 } from '../../ui.js';
 import { useFields } from '../settings/editing.js';
 import { nodeOptions } from './model.js';
-import { DAILY, describeSchedule, ScheduleField } from './schedule.js';
+import { AUTOMATIC, describeRetention, describeSchedule, PolicyScheduleField } from './schedule.js';
 import { TargetField } from './target.js';
 
 /** @import {BackupSettings, Encryption} from '../../lib/protection.js' */
@@ -26,16 +26,24 @@ const NoTarget = () => html`<${Notice} tone="warning" title="No other node can h
 
 /** @type {(props: {settings: ?BackupSettings, onClose: () => void}) => View} */
 export function AutomaticDialog({ settings, onClose }) {
-  const [schedule, setSchedule] = useState(settings?.Schedule ?? DAILY);
+  const backups = protection().data?.DefaultBackups;
+  const stored = !settings || backups?.IsAutomatic ? AUTOMATIC : settings.Schedule;
+  const [schedule, setSchedule] = useState(stored);
   const [target, setTarget] = useState(settings?.Target ?? '');
+  const isTiered = !settings || backups?.Retention.includes(',');
+  const keep = String(settings?.Keep ?? (isTiered ? '' : DEFAULT_KEEP));
   const [values, bind] = useFields({
-    keep: String(settings?.Keep ?? DEFAULT_KEEP),
+    keep,
     zone: settings ? (settings.TimeZone ?? '') : initialZone(),
   });
   /** @type {() => Promise<void>} */
   const save = async () => {
-    const body = { Schedule: schedule.trim(), TimeZone: values.zone.trim(), Target: target.trim() };
-    await post('/bramble/protection', { ...body, Keep: Number(values.keep) });
+    await post('/bramble/protection', {
+      Schedule: schedule === stored ? null : schedule.trim(),
+      TimeZone: values.zone.trim(),
+      Target: target.trim(),
+      ...(values.keep !== keep && (values.keep ? { Keep: Number(values.keep) } : { KeepTiered: true })),
+    });
     await reloadProtection();
     toast('Scheduled the backups of all applications');
   };
@@ -43,13 +51,13 @@ export function AutomaticDialog({ settings, onClose }) {
   return html`<${FormDialog} title="Back up all applications" submit=${settings ? 'Save' : 'Turn on'}
     disabled=${lacksTarget(target)} onSubmit=${save} onClose=${onClose}>
     <p>This covers every application without a schedule of its own, including those that you add later.</p>
-    <${ScheduleField} value=${schedule} onChange=${setSchedule} />
+    <${PolicyScheduleField} value=${schedule} onChange=${setSchedule} />
     <${TextField} label="Time zone" placeholder=${clusterZone()} ...${bind('zone')} />
     <${TargetField} value=${target} onChange=${setTarget} />
     ${lacksTarget(target) && html`<${NoTarget} />`}
     ${node && html`<${Notice} tone="warning">Applications on ${node} would lose their backups with their data.<//>`}
-    <${TextField} label="Backups to keep" type="number" min="1" max="1000" required hint="Older ones are deleted."
-      ...${bind('keep')} />
+    <${TextField} label="Backups to keep" type="number" min="1" max="1000" ...${bind('keep')}
+      hint="Older ones are deleted. Leave it empty for 24 hourly, 7 daily, 4 weekly and 12 monthly backups." />
   <//>`;
 }
 
@@ -75,13 +83,15 @@ export function AutomaticBackups() {
   const resource = useProtection();
   const [isOpen, setOpen] = useState(false);
   const settings = resource.data?.Default;
+  const backups = resource.data?.DefaultBackups;
   const badge = resource.data && html`<${Badge} tone="neutral" label=${settings ? 'On' : 'Off'} />`;
   return html`
     <${Card} title="Automatic backups" actions=${badge}><${Resource} of=${resource}>${() => settings ? html`
       <${Facts} items=${[
         ['Runs', describeSchedule(settings.Schedule, settings.TimeZone)],
+        backups?.IsAutomatic && ['Why', `Automatic: ${backups.Reason}. Each stack shows its own schedule.`],
         ['Stored on', settings.Target ?? 'Another node, chosen automatically'],
-        ['Keeps', `The last ${settings.Keep ?? DEFAULT_KEEP}`],
+        ['Keeps', describeRetention(backups?.Retention ?? String(settings.Keep ?? DEFAULT_KEEP))],
       ]} />
       ${lacksTarget(settings.Target) && html`<${NoTarget} />`}
       <div class="row">

@@ -23,6 +23,7 @@ import { nodeOptions } from './model.js';
 
 const [WHEN, TARGET, KEEP, ZONE] = ['bramble.backup', 'bramble.backup.to', 'bramble.backup.keep', 'bramble.time-zone'];
 export const DAILY = '0 3 * * *';
+export const AUTOMATIC = 'auto';
 const CRON_HINT = 'Minute, hour, day, month and weekday.';
 const PRESETS = [
   { value: '@hourly', label: 'Every hour' },
@@ -35,6 +36,13 @@ export const scheduleLabel = (when) => PRESETS.find(({ value }) => value === whe
 
 /** @type {(when: string, zone: ?string) => string} */
 export const describeSchedule = (when, zone) => `${scheduleLabel(when)} (${zone || clusterZone()})`;
+
+/** @type {Record<string, string>} */
+const TIERS = { h: ' hourly', d: ' daily', w: ' weekly', m: ' monthly', ',': ', ' };
+
+/** @type {(retention: string) => string} */
+export const describeRetention = (retention) =>
+  `The last ${retention.replace(/[hdwm,]/g, (tier) => TIERS[tier])}`;
 
 /** @type {(name: string, signal?: AbortSignal) => Promise<Owner>} */
 async function loadOwner(name, signal) {
@@ -120,6 +128,10 @@ export function PresetField({ label, otherLabel, hint, options, value, onChange 
 /** @type {(props: {value: string, onChange: (when: string) => void}) => View} */
 export const ScheduleField = (props) =>
   html`<${PresetField} label="When" otherLabel="Cron expression" hint=${CRON_HINT} options=${PRESETS} ...${props} />`;
+
+/** @type {(props: {value: string, onChange: (when: string) => void}) => View} */
+export const PolicyScheduleField = (props) => html`<${ScheduleField} ...${props}
+  options=${[{ value: AUTOMATIC, label: 'Automatic: hourly or nightly' }, ...PRESETS]} />`;
 
 /** @type {(volume: import('./model.js').Volume) => {value: string, label: string}[]} */
 const targetOptions = (volume) =>

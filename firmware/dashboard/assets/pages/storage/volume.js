@@ -78,6 +78,7 @@ export function VolumePage({ volume, controls }) {
       <${Card} title="Backup schedule" actions=${html`<${ActionButton} action=${schedule} small />`}>
         <${Facts} items=${[
           ['Runs', rule ? describeSchedule(rule.When, rule.TimeZone) : 'Not scheduled'],
+          rule?.Reason && ['Why', sentence(rule.Reason)],
           rule && ['Location', rule.Target],
           rule && ['Keeps', rule.Tiers ?? count(rule.Keep, volume.IsDumped ? 'dump' : 'backup')],
           ['Last backup', html`<${BackupAge} volume=${volume} />`],

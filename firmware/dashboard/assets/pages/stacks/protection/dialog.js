@@ -8,7 +8,9 @@ import { protection, protectionOf } from '../../../lib/protection.js';
 import {
   Checkbox, ErrorState, Facts, FormDialog, html, Loading, Notice, SelectField, useRef, useResource, useState,
 } from '../../../ui.js';
-import { describeSchedule, ScheduleField, scheduleLabel } from '../../storage/schedule.js';
+import {
+  AUTOMATIC, describeRetention, describeSchedule, PolicyScheduleField, scheduleLabel,
+} from '../../storage/schedule.js';
 import { TargetField } from '../../storage/target.js';
 import { protect } from './runs.js';
 
@@ -16,7 +18,8 @@ import { protect } from './runs.js';
 /**
  * @typedef {{Name: string, Node: string, Action: string, Bytes: number, Size: number, IsPartial: boolean}} PlannedData
  * @typedef {{Items: PlannedData[], SecondNode: string, ReplicationUnavailable: string, Schedule: string,
- *   Target: string, DowntimeSeconds: number, SyncSeconds: number, Ties: string[], Refusal: string}} Plan
+ *   Target: string, DowntimeSeconds: number, SyncSeconds: number, Ties: string[], Refusal: string,
+ *   Backups?: ?import('../../../lib/protection.js').Backups}} Plan
  * @typedef {{mounts: Map<string, string>, replicate: ?boolean, schedule: ?string, target: ?string}} Choices
  *   What is null or absent stays as it was.
  */
@@ -98,6 +101,8 @@ function Effects({ plan, zone }) {
       space > 0 && ['In sync after', `${capitalize(estimate)} ${duration(1000 * SyncSeconds)}`],
       ['Downtime', DowntimeSeconds > 0 ? `One stop of ${estimate} ${duration(1000 * DowntimeSeconds)}` : 'None'],
       ['Backups', Target ? `${when}, to ${Target}` : 'None'],
+      plan.Backups && ['Why', capitalize(plan.Backups.Reason)],
+      plan.Backups && ['Keeps', describeRetention(plan.Backups.Retention)],
     ]} />
     ${movesPaths && html`<${Notice} title="Directories move into volumes">
       The originals stay on their node, but are no longer used. Changing them has no effect.
@@ -161,8 +166,9 @@ export function ProtectDialog({ name, onClose }) {
           onChange=${(replicate) => choose({ replicate })} />`}
         ${labels ? html`<p class="muted">Its own labels set the backup schedule and target.</p>` : html`
           <${TargetField} value=${choices.target} inherited=${unchanged} onChange=${(target) => choose({ target })} />
-          ${(shown.Schedule || choices.schedule !== null) && html`<${ScheduleField}
-            value=${choices.schedule ?? shown.Schedule} onChange=${(schedule) => choose({ schedule })} />`}`}
+          ${(shown.Schedule || choices.schedule !== null) && html`<${PolicyScheduleField}
+            value=${choices.schedule ?? (shown.Backups?.IsAutomatic ? AUTOMATIC : shown.Schedule)}
+            onChange=${(schedule) => choose({ schedule })} />`}`}
       </section>`}
       <section class="column" aria-label="Plan" aria-live="polite">
         ${error && html`<${ErrorState} title="Planning failed" error=${error} onRetry=${reload} />`}
