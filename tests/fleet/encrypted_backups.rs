@@ -72,10 +72,13 @@ secrets: {token: {file: token}}
         assert_eq!(project.run("docker service ls -q"), "");
 
         project.run("bramble protection unlock --key-file disk/key");
-        project.run(&restore_volume);
-        assert_eq!(project.run("bramble volume files cat shop_data:row"), "canary.row");
-        project.run("docker run --rm -v shop_data:/data busybox rm /data/row");
-        project.run(&format!("{restore} --overwrite"));
+        let file = project.run(&format!("bramble volume backups -q --from {disk}/fresh"));
+        project.run(&format!("bramble volume restore copy --backup {file} --from {disk}/fresh"));
+        assert_eq!(
+            project.run("docker run --rm -v copy:/data busybox cat /data/row"),
+            "canary.row"
+        );
+        project.run(&restore);
         let read = "echo $PASSWORD $(cat /data/row /site/index /run/secrets/token)";
         let restored = project.run(&format!("bramble exec shop_app sh -c '{read}'"));
         assert_eq!(restored, "canary.variable canary.row canary.page canary.secret");

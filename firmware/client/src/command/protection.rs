@@ -1,8 +1,8 @@
 //! `bramble protection`: what a loss would cost, and the backups of all applications.
 
-use std::collections::BTreeSet;
-
 mod encryption;
+
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use bramble_api_types::protection::{BackupSettings, EffectiveBackups, ProtectionStatus};

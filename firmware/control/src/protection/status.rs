@@ -18,7 +18,7 @@ use bramble_planner::{
     protection::{applications, members},
 };
 
-use super::{settings, untracked};
+use super::{encryption, settings, untracked};
 use crate::{Control, ControlError, backups::protection::Protection, rehearsal, volumes::listing};
 
 /// The cost of a loss, from best to worst.
@@ -100,6 +100,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
     Ok(ProtectionStatus {
         default,
         default_backups: settings::default_backups(&state),
+        encryption: encryption::status(&state),
         applications,
     })
 }

@@ -227,7 +227,7 @@ impl Draft<'_> {
     }
 
     fn warn_of_archives(&self) {
-        let names = archived_volumes(self.state, &self.group).join(", ");
+        let names = archived_volumes(self.state, &self.group, self.target).join(", ");
         if !names.is_empty() {
             let remedy = "set the label bramble.backup.format=repository";
             report(
