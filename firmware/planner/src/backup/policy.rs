@@ -134,7 +134,7 @@ fn requests_archives(state: &ClusterState, volume: &Volume) -> bool {
 }
 
 /// An unknown medium counts as a card, which hourly backups would wear out.
-fn is_disk_or_share(state: &ClusterState, target: &BackupTarget) -> bool {
+pub(crate) fn is_disk_or_share(state: &ClusterState, target: &BackupTarget) -> bool {
     match target {
         BackupTarget::Directory(path) => state.disk_at(path).is_some(),
         BackupTarget::Volume { node, name, .. } => {

@@ -1,7 +1,7 @@
 //! Chooses the backup targets of applications whose policy names none.
 //!
 //! A change of target costs a full backup, so free space and new disks affect only new choices.
-//! Backups include secrets, so they never go to a share or into a directory that a service mounts.
+//! Backups include secrets, so neither a share nor a directory that a service mounts is chosen.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,10 @@ use bramble_cluster::{
     Timestamp, Volume, is_within,
 };
 
-use crate::backup::space::{FreeSpace, is_similar};
+use crate::backup::{
+    policy::is_disk_or_share,
+    space::{FreeSpace, is_similar},
+};
 
 /// The volume that holds the backups on a chosen node.
 const TARGET_VOLUME: &str = "backups";
@@ -32,6 +35,7 @@ struct Candidate<'a> {
     node: &'a Node,
     /// The name of an adopted disk; `None` for the node's own.
     disk: Option<&'a str>,
+    is_card: bool,
     free_gib: Option<u64>,
     /// Whether it may get more applications.
     is_usable: bool,
@@ -103,11 +107,11 @@ impl<'a> Targets<'a> {
         let eligible = self.candidates.iter().enumerate().filter(|(_, candidate)| {
             candidate.is_usable && candidate.primaries(volumes) < volumes.len()
         });
-        let cards = eligible.clone().filter(|(_, candidate)| candidate.disk.is_none());
+        let cards = eligible.clone().filter(|(_, candidate)| candidate.is_card);
         let largest_card = cards.filter_map(|(_, card)| card.free_gib).max().unwrap_or(0);
         let rank = |candidate: &Candidate<'_>| {
             let is_below = |limit: u64| candidate.free_gib.is_some_and(|free| free < limit);
-            let is_preferred = candidate.disk.is_some() && !is_below(largest_card / DISK_ADVANTAGE);
+            let is_preferred = !candidate.is_card && !is_below(largest_card / DISK_ADVANTAGE);
             let node = candidate.node.id;
             let copies = volumes.iter().filter(|volume| volume.nodes().any(|other| other == node));
             (candidate.primaries(volumes), is_below(SCARCE_GIB), !is_preferred, copies.count())
@@ -136,7 +140,16 @@ fn candidates_on<'a>(state: &'a ClusterState, node: &'a Node) -> Vec<Candidate<'
     let space = FreeSpace::of(node);
     let is_usable = node.status.state == NodeState::Ready && !node.is_full();
     let outage = (node.status.state == NodeState::Down).then_some(node.status.since);
-    let mut all = vec![Candidate { node, disk: None, free_gib: space.data, is_usable, outage }];
+    let mut own =
+        Candidate { node, disk: None, is_card: true, free_gib: space.data, is_usable, outage };
+    // The owner may have created the volume on a disk or share, which the node does not measure.
+    if state.volumes().local(TARGET_VOLUME, node.id).is_some()
+        && is_disk_or_share(state, &own.target())
+    {
+        own.is_card = false;
+        own.free_gib = None;
+    }
+    let mut all = vec![own];
     for (name, disk) in state.disks() {
         // NTFS is never written, and FAT cannot hold a file of 4 GiB.
         let is_fit = !disk.is_read_only && !matches!(disk.file_system.as_str(), "ntfs" | "vfat");
@@ -151,6 +164,7 @@ fn candidates_on<'a>(state: &'a ClusterState, node: &'a Node) -> Vec<Candidate<'
         all.push(Candidate {
             node,
             disk: Some(name.as_str()),
+            is_card: false,
             free_gib: space.disks.get(name).copied(),
             is_usable: is_usable && is_mounted && !is_hidden && !is_exposed(state, disk),
             outage: outage.or_else(|| is_missing.then_some(node.updated_at)),
