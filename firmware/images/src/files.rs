@@ -3,6 +3,7 @@
 //! The kernel resolves every path beneath the container's root, so no symbolic link or concurrent
 //! rename can escape it. The container's mounts are included.
 
+mod entries;
 mod incremental;
 mod members;
 mod pack;
@@ -22,6 +23,7 @@ use rustix::{
 };
 
 pub use self::{
+    entries::{EntryWriter, FileTime, VolumeEntry},
     incremental::TrackedFiles,
     members::{Member, Selection},
     summary::TreeSummary,
@@ -44,6 +46,8 @@ pub struct Files {
     is_incremental: bool,
     /// Whether archives leave out the checkpoints of updates.
     hides_checkpoints: bool,
+    /// Whether walks visit the entries of a directory in the order of their names.
+    is_sorted: bool,
     /// The names in an archive of the directories whose contents it leaves out.
     emptied: Vec<Vec<u8>>,
 }
@@ -121,6 +125,7 @@ impl Files {
             is_volume: false,
             is_incremental: false,
             hides_checkpoints: false,
+            is_sorted: false,
             emptied: Vec::new(),
         }
     }

@@ -105,7 +105,8 @@ pub use draft::{Change, ConfigJson, Draft, NewLayer};
 pub use exchange::{PeerSource, ServeError};
 pub use fetch::FetchError;
 pub use files::{
-    FileInfo, Files, FilesError, Member, Selection, TrackedFiles, TreeSummary, UnpackOptions,
+    EntryWriter, FileInfo, FileTime, Files, FilesError, Member, Selection, TrackedFiles,
+    TreeSummary, UnpackOptions, VolumeEntry,
 };
 pub use import::LoadError;
 pub use index::{IndexError, StoredImage};

@@ -18,7 +18,7 @@ use super::{
     walk::{Level, Visit, walk},
 };
 use crate::{
-    attributes,
+    attributes::{self, Attribute},
     tar_stream::LISTED_DIRECTORY,
     tar_writer::{TarWriter, header},
     unpack::readable,
@@ -140,12 +140,7 @@ impl<'a, W: Write> Packer<'a, W> {
         };
         let mut found = found.map_err(|error| failed(&readable(name), error))?;
         found.iter_mut().for_each(|(name, _)| *name = attributes::escape(name));
-        let bytes: usize = found.iter().map(|(name, value)| name.len() + value.len()).sum();
-        let limit = self.files.limits.extras_bytes / 2;
-        if bytes as u64 > limit {
-            let reason = format!("has more than {limit} bytes of extended attributes");
-            return Err(FilesError::Entry { path: readable(name), reason });
-        }
+        check_size(&found, self.files, name)?;
         let time = is_volume.then(|| modified(stat));
         self.archive.extensions(&found, time).map_err(FilesError::Write)
     }
@@ -163,8 +158,26 @@ impl<'a, W: Write> Packer<'a, W> {
     }
 }
 
+/// Refuses attributes that could not be unpacked again.
+pub(super) fn check_size(
+    found: &[Attribute],
+    files: &Files,
+    name: &[u8],
+) -> Result<(), FilesError> {
+    let bytes: usize = found.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let limit = files.limits.extras_bytes / 2;
+    if bytes as u64 > limit {
+        let reason = format!("has more than {limit} bytes of extended attributes");
+        return Err(FilesError::Entry { path: readable(name), reason });
+    }
+    Ok(())
+}
+
 /// Opens an entry, unless it has vanished or changed its type.
-fn open(visit: &Visit<'_>, flags: OFlags) -> Result<Option<(OwnedFd, Stat)>, FilesError> {
+pub(super) fn open(
+    visit: &Visit<'_>,
+    flags: OFlags,
+) -> Result<Option<(OwnedFd, Stat)>, FilesError> {
     let flags = flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let file = match openat(visit.parent, visit.file_name, flags, Mode::empty()) {
         Err(Errno::NOENT | Errno::LOOP | Errno::NXIO) => return Ok(None),

@@ -6,7 +6,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{AtFlags, Dir, FileType, Stat, fstatfs, statat},
+    fs::{AtFlags, Dir, DirEntry, FileType, Stat, fstatfs, statat},
     io::Errno,
 };
 
@@ -34,6 +34,8 @@ pub(super) struct Level {
     pub(super) name_bytes: usize,
     /// Whether the archive has its entry.
     pub(super) is_written: Cell<bool>,
+    /// In a sorted walk, the entries that are still to come, in reverse order.
+    pending: Option<Vec<DirEntry>>,
 }
 
 /// One entry of the tree.
@@ -62,7 +64,9 @@ pub(super) fn walk(
     let (mut levels, mut name) = (Vec::from_iter(root.enter(limits, visitor)?), name.clone());
     while let Some(level) = levels.last_mut() {
         name.truncate(level.name_bytes);
-        let Some(entry) = level.entries.read() else {
+        let entry =
+            if files.is_sorted { level.next_by_name().transpose() } else { level.entries.read() };
+        let Some(entry) = entry else {
             levels.pop();
             continue;
         };
@@ -99,6 +103,17 @@ pub(super) fn walk(
 }
 
 impl Level {
+    fn next_by_name(&mut self) -> Result<Option<DirEntry>, Errno> {
+        if self.pending.is_none() {
+            let mut all = self.entries.by_ref().collect::<Result<Vec<_>, _>>()?;
+            all.sort_unstable_by(|one, other| other.file_name().cmp(one.file_name()));
+            // A directory that is being changed can list a name twice.
+            all.dedup_by(|one, other| one.file_name() == other.file_name());
+            self.pending = Some(all);
+        }
+        Ok(self.pending.as_mut().and_then(Vec::pop))
+    }
+
     fn stores_files(&self) -> bool {
         let found = self.entries.fd().and_then(fstatfs);
         found.is_ok_and(|found| {
@@ -137,7 +152,8 @@ impl Visit<'_> {
             result => result.map_err(|errno| self.failed(errno))?,
         };
         let (stat, name_bytes) = (*self.stat, self.name.len());
-        let level = Level { entries, stat, name_bytes, is_written: Cell::new(false) };
+        let level =
+            Level { entries, stat, name_bytes, is_written: Cell::new(false), pending: None };
         visitor(&Visit { directory: Some(&level), ..self })?;
         Ok(Some(level))
     }
