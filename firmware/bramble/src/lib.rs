@@ -53,6 +53,7 @@ pub fn run_internal_role() -> Option<ExitCode> {
     }
     match arguments.next()?.to_str()? {
         "oci" => Some(bramble_containers::oci::main(arguments)),
+        bramble_snapshots::ROLE => Some(bramble_snapshots::main()),
         appliance::DAEMON => Some(exit_code(appliance::daemon().run())),
         _ => None,
     }

@@ -1,0 +1,184 @@
+//! Reads a snapshot as the archive or the dump that a backup without a repository would have stored.
+//!
+//! rustic_core's restore is not used: it panics on write errors, only warns about metadata, and
+//! fills holes.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read, Write},
+    path::Path,
+    slice,
+};
+
+use bramble_images::{Compression, Compressor, EntryWriter};
+use bytes::{Buf, Bytes};
+use rustic_core::{
+    DataId, FileType, Id, TreeId,
+    repofile::{BlobType, Node, Tree},
+};
+
+use crate::{
+    cipher::damaged,
+    jobs::Export,
+    keys::Keys,
+    nodes::{entry_of, shown},
+    packs::{Blob, BlobKey, Pack},
+    protocol::{Call, Purpose},
+    repository::{Chunks, Indexed, Repository},
+    store::Store,
+};
+
+/// The blobs of a repository.
+pub(crate) struct Blobs {
+    repository: Repository,
+    index: Indexed,
+    /// What the headers of the packs say. They are read if the index is damaged or outdated.
+    headers: BTreeMap<BlobKey, Vec<Location>>,
+}
+
+struct Location {
+    pack: Id,
+    blob: Blob,
+}
+
+/// The content of a file.
+struct Content<'a> {
+    blobs: &'a mut Blobs,
+    path: &'a Path,
+    pending: slice::Iter<'a, DataId>,
+    /// A hole repeats one blob.
+    last_id: Option<DataId>,
+    last: Bytes,
+    unread: Bytes,
+    missing_bytes: u64,
+}
+
+/// Writes a backup, compressed with zstd.
+pub(crate) fn export(
+    store: Store,
+    keys: &Keys,
+    job: &Export,
+    output: impl Write,
+) -> io::Result<()> {
+    let mut blobs = Blobs::open(store, keys)?;
+    let top = blobs.top(&job.record.snapshot)?;
+    let name = top.name();
+    let path = if top.is_dir() { Path::new(".") } else { Path::new(&name) };
+    let mut output = Compressor::new(output, Compression::Zstd);
+    if job.record.is_dump {
+        io::copy(&mut blobs.content(&top, path), &mut output)?;
+    } else {
+        let mut archive = EntryWriter::new(&mut output);
+        blobs.append(&top, path, &mut archive)?;
+        archive.finish()?;
+    }
+    output.finish().map(drop)
+}
+
+impl Blobs {
+    pub(crate) fn open(store: Store, keys: &Keys) -> io::Result<Self> {
+        // A disk that is full or read-only can still be restored from.
+        store.readable(store.call(Call::Lock(Purpose::Restore)))?;
+        let repository = Repository::open(store, keys)?;
+        Ok(Self {
+            index: repository.index(Chunks::default())?,
+            repository,
+            headers: BTreeMap::new(),
+        })
+    }
+
+    /// The one top-level node of a snapshot.
+    pub(crate) fn top(&mut self, snapshot: &str) -> io::Result<Node> {
+        let root = Path::new(".");
+        let snapshot = self.repository.store.readable(self.repository.snapshot(snapshot))?;
+        self.nodes(snapshot.ok_or_else(|| lost(root))?.tree, root)?.pop().ok_or_else(damaged)
+    }
+
+    pub(crate) fn nodes(&mut self, tree: TreeId, path: &Path) -> io::Result<Vec<Node>> {
+        Ok(serde_json::from_slice::<Tree>(&self.read(BlobType::Tree, &tree, path)?)?.nodes)
+    }
+
+    fn append(
+        &mut self,
+        node: &Node,
+        path: &Path,
+        archive: &mut EntryWriter<impl Write>,
+    ) -> io::Result<()> {
+        archive.append(&entry_of(node, path), self.content(node, path))?;
+        let Some(tree) = node.subtree else { return Ok(()) };
+        for child in self.nodes(tree, path)? {
+            self.append(&child, &path.join(child.name()), archive)?;
+        }
+        Ok(())
+    }
+
+    fn content<'a>(&'a mut self, node: &'a Node, path: &'a Path) -> Content<'a> {
+        Content {
+            blobs: self,
+            path,
+            pending: node.content.as_deref().unwrap_or_default().iter(),
+            last_id: None,
+            last: Bytes::new(),
+            unread: Bytes::new(),
+            missing_bytes: node.meta.size,
+        }
+    }
+
+    fn read(&mut self, kind: BlobType, id: &Id, path: &Path) -> io::Result<Bytes> {
+        if let Ok(bytes) = self.index.cat_blob(kind, &id.to_hex()) {
+            return Ok(bytes);
+        }
+        let key = BlobKey::new(kind, id);
+        if let Some(bytes) = self.read_by_header(key)? {
+            return Ok(bytes);
+        }
+        self.read_headers()?;
+        self.read_by_header(key)?.ok_or_else(|| lost(path))
+    }
+
+    fn read_by_header(&self, key: BlobKey) -> io::Result<Option<Bytes>> {
+        for location in self.headers.get(&key).into_iter().flatten() {
+            if let Some(encrypted) = location.blob.read(&self.repository, &location.pack)? {
+                return Ok(location.blob.plain(&self.repository, &encrypted).map(Bytes::from));
+            }
+        }
+        Ok(None)
+    }
+
+    fn read_headers(&mut self) -> io::Result<()> {
+        let store = &self.repository.store;
+        self.headers.clear();
+        for (id, bytes) in store.list(FileType::Pack)? {
+            let pack = store.readable(Pack::read(&self.repository, id, bytes))?;
+            for blob in pack.into_iter().flat_map(|pack| pack.blobs) {
+                let locations =
+                    self.headers.entry(blob.key()).or_insert_with(|| Vec::with_capacity(1));
+                locations.push(Location { pack: id, blob });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Read for Content<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.unread.is_empty() {
+            let Some(id) = self.pending.next() else {
+                return if self.missing_bytes == 0 { Ok(0) } else { Err(lost(self.path)) };
+            };
+            if self.last_id != Some(*id) {
+                self.last = self.blobs.read(BlobType::Data, id, self.path)?;
+                self.last_id = Some(*id);
+            }
+            crate::progress::advance();
+            self.unread = self.last.clone();
+            self.missing_bytes = self.missing_bytes.saturating_sub(self.last.len() as u64);
+        }
+        (&mut self.unread).reader().read(buffer)
+    }
+}
+
+fn lost(path: &Path) -> io::Error {
+    let below = Path::new(crate::nodes::ROOT).join(path.strip_prefix(".").unwrap_or(path));
+    io::Error::other(format!("{} is damaged in this backup", shown(&below)))
+}
