@@ -4,6 +4,7 @@
 
 mod offsite;
 mod protection;
+mod repositories;
 mod stack;
 
 use std::{collections::BTreeSet, str::FromStr, sync::Arc, time::Duration};
@@ -54,6 +55,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/backups/files/{file}", get(download).put(receive))
         .and_on(Target::Local)
         .read("/bramble/backups/files", get(list))
+        .change(backups::CONNECTION_ROUTE, post(repositories::connect))
         .change("/bramble/backups/check", post(check_rule))
         .read("/bramble/storage", get(storage))
         .read(report::LOCAL_ROUTE, get(local_storage))

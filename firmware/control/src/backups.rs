@@ -17,7 +17,7 @@ use bramble_cluster::{BackupName, BackupTarget, ClusterState};
 use bramble_storage::backup::{self, Backups, ServiceRules};
 use serde::de::DeserializeOwned;
 
-pub use self::coordinator::BARRIER_ROUTE;
+pub use self::{cluster_access::CONNECTION_ROUTE, coordinator::BARRIER_ROUTE};
 use crate::{Control, ControlError, lookup, volumes::catalog::read_from_leader};
 
 /// This node's backup operations and scheduler.

@@ -125,15 +125,19 @@ pub async fn send(
     node: NodeId,
     request: Request<Body>,
 ) -> Result<Response<Incoming>, ControlError> {
-    let down = async {
-        loop {
-            tokio::time::sleep(LIVENESS_INTERVAL).await;
-            if !control.node.network_map().nodes.get(&node).is_some_and(|node| node.is_ready) {
-                return;
-            }
+    try_send(control, node, request, gone(control, node))
+        .await
+        .map_err(|_| unavailable(control, node))
+}
+
+/// Completes once a node is no longer ready.
+pub(crate) async fn gone(control: &Control, node: NodeId) {
+    loop {
+        tokio::time::sleep(LIVENESS_INTERVAL).await;
+        if !control.node.network_map().nodes.get(&node).is_some_and(|node| node.is_ready) {
+            return;
         }
-    };
-    try_send(control, node, request, down).await.map_err(|_| unavailable(control, node))
+    }
 }
 
 fn witness(name: &str) -> ControlError {

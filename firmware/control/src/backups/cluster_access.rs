@@ -8,11 +8,14 @@ use bramble_cluster::{
     BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, ProtectionCommand, TaskId,
     VolumeId,
 };
+use bramble_http::Body;
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, Shrinkage, SpoolReader,
     StoredBackup, service_rules,
 };
-use hyper::{Request, StatusCode};
+use hyper::{Request, StatusCode, header};
+use hyper_util::rt::TokioIo;
+use tokio::{io::copy_bidirectional_with_sizes, net::UnixStream};
 
 use super::{
     BARRIER_ROUTE, read_or_default,
@@ -29,6 +32,9 @@ use crate::{
 
 /// How often a node that waits for a stack backup checks that the leader is the same.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
+const RELAY_BYTES: usize = 64 << 10;
+/// The route that connects a backup process to a target on another node.
+pub const CONNECTION_ROUTE: &str = "/bramble/backups/connections";
 
 pub(super) struct Access(pub(super) Arc<Control>);
 
@@ -111,6 +117,33 @@ impl ClusterAccess for Access {
         let job =
             CheckShrinkage { target: target.to_string(), series: series.to_string(), accepts };
         job.run_on(&self.0, node).await.map_err(unavailable)
+    }
+
+    async fn connect_target(
+        &self,
+        node: NodeId,
+        target: &BackupTarget,
+        mut engine: UnixStream,
+    ) -> Result<(), BackupError> {
+        let location = escape_component(&target.to_string());
+        let request = Request::post(format!("{CONNECTION_ROUTE}?location={location}"));
+        let request =
+            request.header(header::UPGRADE, "tcp").body(Body::default()).map_err(unavailable)?;
+        let response = peer::send(&self.0, node, request).await.map_err(unavailable)?;
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            peer::check(response).await.map_err(unavailable)?;
+            return Err(unavailable("invalid response"));
+        }
+        let mut remote = TokioIo::new(hyper::upgrade::on(response).await.map_err(unavailable)?);
+        let control = Arc::clone(&self.0);
+        bramble_threads::spawn(async move {
+            // The engine reports the end of the connection.
+            tokio::select! {
+                _ = copy_bidirectional_with_sizes(&mut engine, &mut remote, RELAY_BYTES, RELAY_BYTES) => {}
+                () = peer::gone(&control, node) => {}
+            }
+        });
+        Ok(())
     }
 
     async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool, BackupError> {

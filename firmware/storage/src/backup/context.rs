@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId, VolumeId};
 use bramble_engine::Engine;
 use bramble_planner::backup::{ServiceRules, Shrinkage};
-use tokio::sync::{Semaphore, oneshot};
+use tokio::{
+    net::UnixStream,
+    sync::{Semaphore, oneshot},
+};
 
 use super::{
     barrier::Arrival,
@@ -64,6 +67,13 @@ pub trait ClusterAccess: Send + Sync + 'static {
         series: VolumeId,
         accepts: bool,
     ) -> Result<Option<Shrinkage>>;
+    /// Joins a socket to the result of [`Backups::serve_target`] on another node.
+    async fn connect_target(
+        &self,
+        node: NodeId,
+        target: &BackupTarget,
+        engine: UnixStream,
+    ) -> Result<()>;
     /// Calls [`Arrival::record`] on a backup's coordinator.
     async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool>;
     /// Records whether a volume's backups pause its application too long to run every hour.

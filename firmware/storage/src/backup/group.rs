@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bramble_cluster::{
-    BACKUP_EXCLUDE_LABEL, BACKUP_TARGET_LABEL, BackupKind, BackupName, BackupRule, BackupTarget,
-    Retention, VolumeId,
+    BACKUP_EXCLUDE_LABEL, BACKUP_TARGET_LABEL, BackupFormat, BackupKind, BackupName, BackupRule,
+    BackupTarget, Retention, Timestamp, VolumeId,
 };
 use bramble_containers::now;
 use bramble_images::Compression;
@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use super::{
-    barrier::Participant,
+    barrier::{LAST_STEP, Participant},
     capture::archive,
     context::{Backups, on_thread},
     dump::DUMP_TIMEOUT,
     error::{BackupError, Result, cannot},
-    moment::{DISK_TIMEOUT, Moment, PlannedDump},
+    incremental::Precopy,
+    moment::{DISK_TIMEOUT, Locks, Moment, PlannedDump},
     repository::{Deposit, StoredBackup},
     source::Source,
     spool::SpoolReader,
@@ -37,6 +38,14 @@ pub struct StoredVolume {
     pub bytes: u64,
     /// Whether it is a bind mount of a single file.
     pub is_file: bool,
+}
+
+/// The result of a pause.
+struct Captured {
+    /// The dumps and archives.
+    stored: BTreeMap<VolumeId, StoredBackup>,
+    at: Timestamp,
+    pause: Duration,
 }
 
 impl Backups {
@@ -73,26 +82,7 @@ impl Backups {
         for dump in &moment.extra_dumps {
             extras.insert(dump.source.id, self.store_extra_dump(&moment, dump, target).await);
         }
-        let dumps = moment.dumps.iter().map(|dump| (&dump.source, BackupKind::Dump));
-        let files = moment.files.iter().map(|source| (source, BackupKind::Files));
-        let deposits: Vec<_> = dumps
-            .chain(files)
-            .map(|(source, kind)| (source.id, deposit(&moment, source, kind, target)))
-            .collect();
-        let (output, mut streams) = mpsc::channel(deposits.len().max(1));
-        let reading = async {
-            self.read_group(&moment, &output).await?;
-            locks.retain(|(kind, _)| *kind == Activity::Store);
-            Ok::<_, BackupError>(())
-        };
-        let storing = async {
-            let mut stored = BTreeMap::new();
-            for (volume, deposit) in deposits {
-                stored.insert(volume, self.store_next(deposit, &mut streams).await?);
-            }
-            Ok(stored)
-        };
-        let ((), stored) = tokio::try_join!(reading, storing)?;
+        let stored = Box::pin(self.store_moment(&moment, target, &mut locks)).await?;
         for source in &sources {
             if let Some(rule) = rule_for(source, target) {
                 self.record(source, &rule, Ok(&stored[&source.id])).await;
@@ -118,16 +108,94 @@ impl Backups {
         self.prepare(target).await.map(drop)
     }
 
-    /// Sends the dumps and then the files to `output`. Each is staged if the target is slow.
-    async fn read_group(&self, moment: &Moment, output: &mpsc::Sender<SpoolReader>) -> Result<()> {
+    async fn store_moment(
+        &self,
+        moment: &Moment,
+        target: &BackupTarget,
+        locks: &mut Locks,
+    ) -> Result<BTreeMap<VolumeId, StoredBackup>> {
+        let participant = moment.participant.as_ref();
+        let mut incremental = moment.files.clone();
+        incremental.retain(|source| self.format_for(source, target) == BackupFormat::Repository);
+        let mut precopy = self.precopy(&incremental, target).await?;
+        let is_unchanged = moment.dumps.is_empty()
+            && incremental.len() == moment.files.len()
+            && precopy.as_ref().is_some_and(|precopy| precopy.is_unchanged);
+        let captured = if self.are_all_unchanged(participant, is_unchanged).await? {
+            self.reach(participant, LAST_STEP).await?;
+            Captured { stored: BTreeMap::new(), at: now(), pause: Duration::ZERO }
+        } else {
+            if let Some(precopy) = &precopy {
+                precopy.prepare().await?;
+            }
+            self.reach_pause(participant).await?;
+            let captured = self.capture(moment, target, precopy.as_ref(), locks).await?;
+            precopy.iter_mut().for_each(Precopy::release_volumes);
+            captured
+        };
+        let mut stored = captured.stored;
+        let Some(precopy) = precopy else { return Ok(stored) };
+        for source in &incremental {
+            let deposit = deposit(moment, source, BackupKind::Files, target, captured.at);
+            stored.insert(source.id, precopy.publish(source.id, &deposit).await?);
+        }
+        drop(precopy);
+        self.record_pause(&incremental, captured.pause).await;
+        Ok(stored)
+    }
+
+    /// Pauses the application, stores its dumps and archives, and seals the volumes of `precopy`.
+    async fn capture(
+        &self,
+        moment: &Moment,
+        target: &BackupTarget,
+        precopy: Option<&Precopy>,
+        locks: &mut Locks,
+    ) -> Result<Captured> {
+        let at = now();
+        let dumps = moment.dumps.iter().map(|dump| (&dump.source, BackupKind::Dump));
+        let archived =
+            moment.files.iter().filter(|source| precopy.is_none_or(|copy| !copy.covers(source.id)));
+        let streamed =
+            Vec::from_iter(dumps.chain(archived.map(|source| (source, BackupKind::Files))));
+        let (output, mut streams) = mpsc::channel(streamed.len().max(1));
+        let reading = async {
+            let pause = self.read_group(moment, precopy, &output).await?;
+            locks.retain(|(kind, _)| *kind == Activity::Store);
+            Ok::<_, BackupError>(pause)
+        };
+        let storing = async {
+            let mut stored = BTreeMap::new();
+            for (source, kind) in streamed {
+                let deposit = deposit(moment, source, kind, target, at);
+                stored.insert(source.id, self.store_next(source, deposit, &mut streams).await?);
+            }
+            Ok(stored)
+        };
+        let (pause, stored) = tokio::try_join!(reading, storing)?;
+        Ok(Captured { stored, at, pause })
+    }
+
+    /// Sends the dumps and then the archives to `output`. Each is staged if the target is slow.
+    /// Returns how long the application was paused.
+    async fn read_group(
+        &self,
+        moment: &Moment,
+        precopy: Option<&Precopy>,
+        output: &mpsc::Sender<SpoolReader>,
+    ) -> Result<Duration> {
         let paused = self.pause(moment, MAX_PAUSE, Compression::Zstd, output).await?;
-        for path in paused.paths.clone() {
+        for (source, path) in moment.files.iter().zip(paused.paths.clone()) {
+            if let Some(precopy) = precopy.filter(|precopy| precopy.covers(source.id)) {
+                precopy.seal(source, path).await?;
+                continue;
+            }
             let (data, producer) =
                 self.produce(Compression::Zstd, move |output| archive(&path, output))?;
             output.send(data).await.map_err(cannot("store the archive"))?;
             producer.finished(Some(DISK_TIMEOUT)).await?;
         }
-        Ok(())
+        Ok(paused.since.map(|since| since.elapsed()).unwrap_or_default())
     }
 
     async fn store_extra_dump(
@@ -137,21 +205,29 @@ impl Backups {
         target: &BackupTarget,
     ) -> Result<()> {
         let (output, mut streams) = mpsc::channel(1);
-        let deposit = deposit(moment, &dump.source, BackupKind::Dump, target);
+        let deposit = deposit(moment, &dump.source, BackupKind::Dump, target, now());
         // Only the archive applies retention, so dumps never displace the last archive.
-        let storing = self.store_next(Deposit { keep: Retention::ALL, ..deposit }, &mut streams);
+        let storing = self.store_next(
+            &dump.source,
+            Deposit { keep: Retention::ALL, ..deposit },
+            &mut streams,
+        );
         let dumping = self.stream_dump(dump, DUMP_TIMEOUT, Compression::Zstd, &output);
         tokio::try_join!(dumping, storing).map(drop)
     }
 
     async fn store_next(
         &self,
+        source: &Source,
         deposit: Deposit,
         streams: &mut mpsc::Receiver<SpoolReader>,
     ) -> Result<StoredBackup> {
         let data = streams.recv().await.expect("the caller holds the sender");
         let failure = data.failure();
+        let is_incremental = deposit.name.kind == BackupKind::Dump
+            && self.format_for(source, &deposit.target) == BackupFormat::Repository;
         let stored = match self.remote_node(&deposit.target)? {
+            _ if is_incremental => self.store_dump(deposit, data).await,
             Some(node) => self.cluster.store(node, deposit, data).await,
             None => target::write(self.prepare(&deposit.target).await?, deposit, data).await,
         };
@@ -163,9 +239,15 @@ fn rule_for(source: &Source, target: &BackupTarget) -> Option<BackupRule> {
     BackupRule::of(&source.labels).ok()?.filter(|rule| rule.target == *target)
 }
 
-fn deposit(moment: &Moment, source: &Source, kind: BackupKind, target: &BackupTarget) -> Deposit {
+fn deposit(
+    moment: &Moment,
+    source: &Source,
+    kind: BackupKind,
+    target: &BackupTarget,
+    taken_at: Timestamp,
+) -> Deposit {
     let stem = BackupName::stem_of(&source.name);
-    let name = BackupName { stem, taken_at: now(), volume: Some(source.series), sequence: 0, kind };
+    let name = BackupName { stem, taken_at, volume: Some(source.series), sequence: 0, kind };
     let files = 1 + moment.extra_dumps.iter().filter(|dump| dump.source.id == source.id).count();
     let keep = rule_for(source, target).map_or(Retention::ALL, |rule| rule.keep.for_files(files));
     Deposit { target: target.clone(), name, keep }

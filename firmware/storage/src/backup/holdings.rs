@@ -6,6 +6,7 @@
 use std::{
     collections::VecDeque,
     fs, io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -13,7 +14,10 @@ use bramble_cluster::{BackupName, BackupTarget};
 use bramble_containers::Volume;
 use bramble_durable::if_exists;
 
-use super::{repository::StackFile, state::BackupState};
+use super::{
+    repository::{RepositoryName, StackFile},
+    state::BackupState,
+};
 
 /// Begins the name of the file that identifies a target's disk.
 pub(super) const MARKER_PREFIX: &str = ".bramble-target-";
@@ -56,10 +60,10 @@ fn contains_backup(mut pending: VecDeque<PathBuf>, mut limit: usize) -> io::Resu
         for entry in if_exists(fs::read_dir(directory))?.into_iter().flatten().take(limit) {
             let entry = entry?;
             limit -= 1;
-            if entry.file_type()?.is_dir() {
-                pending.push_back(entry.path());
-            } else if entry.file_name().to_str().is_some_and(is_backup) {
+            if entry.file_name().to_str().is_some_and(is_backup) {
                 return Ok(true);
+            } else if entry.file_type()?.is_dir() {
+                pending.push_back(entry.path());
             }
         }
     }
@@ -84,6 +88,15 @@ pub(super) fn carry_over(old: &Path, new: &Path, directory: &Path) -> io::Result
     for entry in fs::read_dir(&from)? {
         let name = entry?.file_name();
         if is_repository_file(&name.to_string_lossy()) {
+            // The restored files can include an older state of the same repository.
+            if let Some(older) =
+                if_exists(to.join(&name).symlink_metadata())?.filter(fs::Metadata::is_dir)
+            {
+                fs::rename(
+                    to.join(&name),
+                    to.join(format!("{}.restored-{}", name.display(), older.ino())),
+                )?;
+            }
             fs::rename(from.join(&name), to.join(&name))?;
         }
     }
@@ -95,9 +108,12 @@ pub(super) fn is_repository_file(file: &str) -> bool {
     is_backup(file) || StackFile::parse(file).is_some() || file.starts_with(MARKER_PREFIX)
 }
 
-/// A volume's backup or a stack's manifest, also while it is being written as `.NAME~RANDOM`.
+/// A volume's archive or repository, or a stack's manifest, also while it is being written as
+/// `.NAME~RANDOM`.
 fn is_backup(file: &str) -> bool {
     let unfinished = file.strip_prefix('.').and_then(|rest| rest.split_once('~'));
     let name = unfinished.map_or(file, |(name, _)| name);
-    BackupName::parse(name).is_some() || (name.ends_with(".stack.json") && name.contains("Z-"))
+    BackupName::parse(name).is_some()
+        || RepositoryName::parse(name).is_some()
+        || (name.ends_with(".stack.json") && name.contains("Z-"))
 }

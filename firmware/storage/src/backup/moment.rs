@@ -3,7 +3,11 @@
 //! All nodes pause the users of their files, then the dumps run, and only then may a node read its
 //! files and resume. No file changes while a dump runs, so rows and files agree.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::{ContainerId, VolumeId};
 use bramble_containers::LockedVolume;
@@ -39,7 +43,7 @@ pub(super) struct Moment {
     pub(super) dumps: Vec<PlannedDump>,
     /// Dumps without a restore command. Their volumes are among the files.
     pub(super) extra_dumps: Vec<PlannedDump>,
-    participant: Option<Participant>,
+    pub(super) participant: Option<Participant>,
 }
 
 pub(super) struct PlannedDump {
@@ -55,6 +59,8 @@ pub(super) struct Paused {
     pub(super) paths: Vec<PathBuf>,
     /// By path, because two volumes may name one directory, which can be held only once.
     holds: BTreeMap<PathBuf, LockedVolume>,
+    /// When the first container was paused.
+    pub(super) since: Option<Instant>,
 }
 
 /// The locks that a backup has taken.
@@ -155,6 +161,7 @@ impl Backups {
         let is_alone = nodes == 1 && moment.files.is_empty();
         let silence = if is_alone { DUMP_TIMEOUT } else { PAUSED_DUMP_TIMEOUT };
         let databases: Vec<_> = moment.dumps.iter().map(|dump| dump.container).collect();
+        paused.since = Some(Instant::now());
         let steps = async {
             paused.pause_except(&databases).await?;
             self.reach(participant, nodes + 3).await?;
@@ -219,7 +226,7 @@ impl Paused {
     }
 }
 
-async fn responsive<T>(source: &Source, access: impl Future<Output = T>) -> Result<T> {
+pub(super) async fn responsive<T>(source: &Source, access: impl Future<Output = T>) -> Result<T> {
     timeout(DISK_TIMEOUT, access).await.map_err(|_| {
         BackupError::Unavailable(format!("the disk of volume {} does not respond", source.name))
     })

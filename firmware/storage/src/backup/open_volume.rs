@@ -215,7 +215,7 @@ impl OpenVolume {
     }
 
     /// A check that fails once the volume starts to leave this node, which open files would delay.
-    fn stays(&self) -> impl Fn() -> io::Result<()> {
+    pub(super) fn stays(&self) -> impl Fn() -> io::Result<()> {
         let cluster = &self.backups.cluster;
         let obstacle =
             || copy_obstacle(cluster.map().volumes.get(&self.source.id)?, cluster.node());

@@ -1,6 +1,7 @@
 //! A directory of backup files, which several nodes and volumes may share. All methods block.
 
 mod expiry;
+mod snapshots;
 mod space;
 mod stacks;
 
@@ -22,6 +23,7 @@ use rustix::{
     io::Errno,
 };
 
+pub(super) use self::snapshots::RepositoryName;
 pub use self::stacks::{Inventory, MANIFEST_BYTES, StackFile};
 use super::spool::copy_within_reserve;
 use crate::deletion::{Reason, delete_file};
@@ -76,7 +78,7 @@ impl Repository {
         Ok(stored.collect())
     }
 
-    /// The size of each file that belongs to a backup.
+    /// The size of each snapshot, and of each file that belongs to a backup.
     fn sizes(&self) -> io::Result<BTreeMap<String, u64>> {
         let mut sizes = BTreeMap::new();
         for entry in fs::read_dir(self.path(""))? {
@@ -91,6 +93,7 @@ impl Repository {
                 _ => {}
             }
         }
+        sizes.extend(self.snapshots()?.into_iter().map(|(name, found)| (name, found.record.bytes)));
         Ok(sizes)
     }
 

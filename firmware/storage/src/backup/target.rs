@@ -10,11 +10,13 @@ use std::{
 
 use bramble_cluster::{BackupName, BackupTarget, Labels, NodeId};
 use bramble_containers::{DiskPath, Layout};
+use bramble_snapshots::Export;
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
 use super::{
     context::{Backups, on_thread},
+    engines::failure,
     error::{BackupError, Result, cannot},
     repository::{Deposit, Repository, StoredBackup},
 };
@@ -67,7 +69,18 @@ impl Backups {
         target: &BackupTarget,
         name: BackupName,
     ) -> Result<Box<dyn Read + Send>> {
-        self.open_named(target, name.to_string()).await
+        let repository = self.repository(target, false).await?;
+        let action = format!("read {name}");
+        let file = name.to_string();
+        let find = move || Ok((repository.snapshot(&file), repository));
+        let (snapshot, repository) = on_thread(find).await?;
+        let Some(snapshot) = snapshot.map_err(cannot(&action))? else {
+            return self.open_named(target, name.to_string()).await;
+        };
+        let job = Export { repository: snapshot.repository.directory(), record: snapshot.record };
+        let engine = self.local_engine(repository).await?;
+        let export = move || engine.export(job).map_err(|error| failure(&action, &error));
+        Ok(Box::new(on_thread(export).await?))
     }
 
     pub(super) async fn open_named(

@@ -87,6 +87,15 @@ impl ClusterAccess for IdleCluster {
         Err(unexpected())
     }
 
+    async fn connect_target(
+        &self,
+        _: NodeId,
+        _: &BackupTarget,
+        _: tokio::net::UnixStream,
+    ) -> Result<()> {
+        unreachable!()
+    }
+
     async fn arrive(&self, _: NodeId, _: Arrival) -> Result<bool, BackupError> {
         Err(unexpected())
     }
