@@ -21,7 +21,8 @@ const LINE_BYTES: usize = 4 << 20;
 /// Back up a stack.
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// Stack name. Its containers are paused while their files are read
+    /// Stack name. Its containers are paused while files are read; for an incremental backup, only
+    /// the files that change during it
     stack: String,
     /// Backup target, such as pi-2/backups: (default: the stack's label bramble.backup.to)
     #[arg(long, value_name = "TARGET")]

@@ -20,7 +20,8 @@ use crate::{
 /// Back up a volume.
 #[derive(Debug, Args)]
 pub struct Backup {
-    /// Volume name or ID. Its containers are paused while its files are read
+    /// Volume name or ID. Its containers are paused while files are read; for an incremental
+    /// backup, only the files that change during it
     volume: String,
     /// Output file, compressed if it ends in .gz or .zst, or `-` for standard output (default:
     /// VOLUME.tar.gz, or VOLUME.dump.gz for a dump)

@@ -61,7 +61,8 @@ function BackUpDialog({ name, reload, onClose }) {
   };
   return html`<${FormDialog} title="Back up ${name}" submit="Back up" disabled=${!target.trim()} onSubmit=${backUp}
     onClose=${onClose}>
-    <p>This saves its data, files and secrets, without encryption. Its containers pause while the data is read.</p>
+    <p>This saves its data, files and secrets, by default without encryption. Its containers pause while the data is
+      read or, for an incremental backup, only the files that change meanwhile.</p>
     <${Resource} of=${targets}>${(options) => html`<${PresetField} label="Store on" otherLabel="Location"
       hint=${LOCATION_HINT} options=${options} value=${target} onChange=${setChosen} />`}<//>
     ${progress && html`<${Progress} label=${progress} />`}
