@@ -11,7 +11,7 @@ const COMPOSE: &str = "services:
 ";
 
 /// A partitionable loop device, which is detached when its last user closes it.
-fn plug_in(project: &Project, image: &str) -> (String, File) {
+pub(crate) fn plug_in(project: &Project, image: &str) -> (String, File) {
     let path = project.run(&format!("losetup --find --show --partscan {image}"));
     let open = File::open(&path).unwrap();
     project.run(&format!("losetup --detach {path}"));

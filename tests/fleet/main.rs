@@ -82,6 +82,7 @@ mod registries;
 mod registry;
 mod releases;
 mod replicated_volumes;
+mod repositories;
 mod restores;
 mod rollout;
 mod sdks;
