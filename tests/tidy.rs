@@ -16,6 +16,7 @@ use std::{
 const CONFINED: &[(&str, &[&str], &str)] = &[
     ("openraft::", &["firmware/manager/src/consensus"], "the rest speaks of commands and outcomes"),
     ("libcontainer::", &["firmware/containers/src"], "only its helper process may call it"),
+    ("rustic_core::", &["firmware/snapshots"], "it can panic, and cannot be cancelled"),
     ("nlink::", &["firmware/network"], "the netlink crate must be replaceable"),
     (
         "mdns_sd::",
