@@ -117,13 +117,16 @@ impl Backups {
         let participant = moment.participant.as_ref();
         let mut incremental = moment.files.clone();
         incremental.retain(|source| self.format_for(source, target) == BackupFormat::Repository);
+        // Unchanged volumes are known to be so only until the first of them is listed.
+        let started_at = now();
         let mut precopy = self.precopy(&incremental, target).await?;
         let is_unchanged = moment.dumps.is_empty()
             && incremental.len() == moment.files.len()
             && precopy.as_ref().is_some_and(|precopy| precopy.is_unchanged);
         let captured = if self.are_all_unchanged(participant, is_unchanged).await? {
             self.reach(participant, LAST_STEP).await?;
-            Captured { stored: BTreeMap::new(), at: now(), pause: Duration::ZERO }
+            locks.retain(|(kind, _)| *kind == Activity::Store);
+            Captured { stored: BTreeMap::new(), at: started_at, pause: Duration::ZERO }
         } else {
             if let Some(precopy) = &precopy {
                 precopy.prepare().await?;
