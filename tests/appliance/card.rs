@@ -149,12 +149,26 @@ impl Card {
         });
     }
 
-    /// Changes the data partition's file system.
-    fn change_data(&self, change: impl FnOnce(&Path)) {
+    /// Copies a directory of the data partition into the new directory `parent`.
+    pub fn extract_directory(&self, path: &str, parent: &Path) {
+        let data = self.replayed_data();
+        fs::create_dir(parent).expect("create the directory");
+        run("debugfs", &["-R", &format!("rdump {path} {}", parent.display()), text(&data)]);
+        fs::remove_file(data).expect("remove the file");
+    }
+
+    /// Extracts the data partition and replays the copy's journal.
+    fn replayed_data(&self) -> PathBuf {
         let data = self.extract_data();
-        // Replay the journal first, or a later replay would undo the change.
         let replayed = try_run("e2fsck", &["-p", text(&data)]);
         assert!(replayed.status.code().is_some_and(|code| code <= 1), "{}", all_output(&replayed));
+        data
+    }
+
+    /// Changes the data partition's file system.
+    fn change_data(&self, change: impl FnOnce(&Path)) {
+        // Replay the journal first, or a later replay would undo the change.
+        let data = self.replayed_data();
         change(&data);
         let seek = format!("seek={}", self.extent(DATA).start / MIB);
         self.dd(&data, &self.path, &[&seek, "conv=notrunc"]);

@@ -9,6 +9,7 @@
 //!
 //! Guest clocks run at the host's rate.
 
+mod backup_cuts;
 mod boot_settings;
 mod busybox;
 mod card;
@@ -24,6 +25,7 @@ mod first_use;
 mod home;
 mod image_cuts;
 mod inspect;
+mod library;
 mod nas;
 mod rng;
 

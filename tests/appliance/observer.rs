@@ -288,6 +288,19 @@ impl Observer {
         wait_every(interval, description, WAIT_TIMEOUT, || self.diagnostics(), condition)
     }
 
+    /// The files of one of its own volumes.
+    pub fn volume_directory(&self, volume: &str) -> PathBuf {
+        self.directory.join("data/volumes").join(volume).join("data")
+    }
+
+    /// How much it has sent and received on the segment.
+    pub fn transferred_bytes(&self) -> u64 {
+        let links = run("ip", &["-n", &self.namespace, "-json", "-stats", "link", "show", "eth0"]);
+        let links: Value = serde_json::from_str(&links).expect("ip prints JSON");
+        let bytes = |direction: &str| links[0]["stats64"][direction]["bytes"].as_u64();
+        bytes("rx").expect("a counter") + bytes("tx").expect("a counter")
+    }
+
     /// Its log and cluster view, for failure messages.
     pub fn diagnostics(&self) -> String {
         let log = fs::read_to_string(self.directory.join("log")).unwrap_or_default();

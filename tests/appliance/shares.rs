@@ -2,10 +2,13 @@
 
 use std::{fs, path::Path};
 
+use serde_json::Value;
+
 use crate::{
     busybox,
+    library::{self, Library},
     machine::{BOOT, Machine},
-    nas::{NAME, Nas, PASSWORD, USER},
+    nas::{ADDRESS, NAME, Nas, PASSWORD, USER},
     observer::Observer,
     one_board::BOOTSTRAPPING,
     segment::Segment,
@@ -76,6 +79,36 @@ fn services_store_their_data_and_backups_on_a_nas() {
         let backup = backup.to_str().expect("a path").to_owned();
         let file = crate::command::run("tar", &["--zstd", "-xOf", &backup, "./file"]);
         assert_eq!(file, "mine\n", "{backup}");
+    }
+}
+
+#[tier::deep]
+fn repositories_on_a_nas_are_expired_verified_and_restored() {
+    let segment = Segment::new();
+    let nas = Nas::new(&segment);
+    let mut board = Machine::parallel(&segment, 1);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
+    let observer = Observer::join(&segment, 1);
+    let node = observer.machine_at(&board.address()).hostname;
+
+    let nfs = format!("--opt=o=addr={ADDRESS} --opt=device=:/share");
+    let smb = format!("--opt=o=username={USER},password={PASSWORD} --opt=device=//{ADDRESS}/share");
+    for (kind, options) in [("cifs", smb), ("nfs", nfs)] {
+        let create = format!("create {kind} --node {node} --opt=type={kind} {options}");
+        library::volume(&observer, &Vec::from_iter(create.split(' ')));
+        let photos = Library::create(&segment, &observer, &node, &format!("{kind}:{kind}"), 2);
+        let target = nas.share().join(kind);
+        let repository = photos.repository(&target);
+        let count = |name: &str| fs::read_dir(repository.join(name)).expect("a directory").count();
+        observer.wait("the expired snapshot is deleted", || count("snapshots") == 2);
+
+        library::volume(&observer, &["verify-backups", photos.name()]);
+        let health = read(&repository.join("bramble/health.json"));
+        let health: Value = serde_json::from_str(&health).expect("the outcome is recorded");
+        assert!(health["fully_verified_at"].is_u64(), "{kind}: {health}");
+        assert!(health["damaged_at"].is_null(), "{kind}: {health}");
+        photos.check(&target);
+        observer.wait("all locks are released", || count("bramble/locks") == 0);
     }
 }
 
