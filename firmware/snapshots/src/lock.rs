@@ -7,6 +7,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read},
+    path::Path,
     time::SystemTime,
 };
 
@@ -58,8 +59,7 @@ impl Lock {
                 return Err(busy("a backup, restore or verification is using the repository"));
             }
             if is_writer || age >= TIMEOUT {
-                // The first attempt fails if the holder starts another file at the same moment.
-                if_exists(fs::remove_dir_all(&path).or_else(|_| fs::remove_dir_all(&path)))?;
+                revoke(&path)?;
             }
         }
         Ok(())
@@ -114,6 +114,20 @@ impl Drop for Lock {
         // The next writer removes what remains.
         let _ = fs::remove_dir_all(self.locks.entry(&self.name));
     }
+}
+
+/// Deletes the lock of another holder.
+fn revoke(lock: &Path) -> io::Result<()> {
+    // The first attempt fails if the holder starts another file at the same moment.
+    let removed = if_exists(fs::remove_dir_all(lock).or_else(|_| fs::remove_dir_all(lock)));
+    removed.map(drop).map_err(|error| match error.kind() {
+        // NFS and SMB keep a deleted file in its directory until it is closed. The holder is not
+        // fenced while that directory exists.
+        io::ErrorKind::DirectoryNotEmpty | io::ErrorKind::ResourceBusy => {
+            busy("an earlier backup still has a file open in the repository: try again later")
+        }
+        _ => error,
+    })
 }
 
 fn parent_of(path: &str) -> &str {
