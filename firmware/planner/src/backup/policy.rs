@@ -116,7 +116,9 @@ fn apply(state: &ClusterState, policy: &BackupPolicy, volumes: &[&Volume], label
     if writes_repositories {
         labels.insert(REPOSITORIES_KEY.to_owned(), true.to_string());
     }
-    if is_incremental && policy.is_tiered {
+    // The archives of another volume must not cost this one its history.
+    let format = BackupFormat::of(labels).ok().flatten().or(policy.format);
+    if is_supported && policy.is_tiered && format != Some(BackupFormat::Archive) {
         labels.entry(BACKUP_KEEP_LABEL.to_owned()).or_insert_with(|| Retention::TIERED.to_string());
     }
 }

@@ -17,6 +17,9 @@ use self::tiers::{Entry, select};
 
 /// How many backups [`Listing::thinned`] gives up at a time.
 const THINNING_STEP: usize = 3;
+/// How many stack backups with both archives and snapshots tiers keep. More would multiply the full
+/// copies of a volume that has the default count.
+const MIXED_BACKUPS: usize = 7;
 
 /// The contents of a directory, as retention sees them.
 #[derive(Debug, Clone, Default)]
@@ -186,11 +189,31 @@ impl Listing {
                 series.entry(volume).or_default().push(entry.clone());
             }
         }
-        let kept = BTreeSet::from_iter(series.values().flat_map(|entries| select(entries, keep)));
+        let kept = BTreeSet::from_iter(
+            series.values().flat_map(|entries| self.select_records(entries, keep)),
+        );
         let outsized = series.keys().flatten().flat_map(|volume| self.outsized(*volume));
         let held = BTreeSet::from_iter(outsized.map(|name| name.to_string()));
         own.retain(|record| !kept.contains(&record.manifest) && record.files.is_disjoint(&held));
         own
+    }
+
+    /// The manifests to keep of one series of stack backups.
+    fn select_records(&self, newest_first: &[Entry], keep: Retention) -> BTreeSet<String> {
+        let mut kept = select(newest_first, keep);
+        let Retention::Tiered(tiers) = keep else { return kept };
+        for entry in newest_first.iter().skip(tiers.last.max(MIXED_BACKUPS)) {
+            let record = self.records.iter().find(|record| record.manifest == entry.file);
+            if entry.is_snapshot && record.is_some_and(|record| self.has_archive(record)) {
+                kept.remove(&entry.file);
+            }
+        }
+        kept
+    }
+
+    fn has_archive(&self, record: &StackRecord) -> bool {
+        let mut others = record.files.difference(&self.snapshots);
+        others.any(|file| self.sizes.contains_key(file) && volume_of(file).is_some())
     }
 
     /// The files of all other stack backups.

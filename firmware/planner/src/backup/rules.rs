@@ -206,6 +206,9 @@ pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRul
                     key => key.starts_with(BACKUP_LABEL) || key == TIME_ZONE_LABEL,
                 });
                 let volume = state.volumes().local(&source.name, node);
+                let format = volume.and_then(|volume| volume.copy.labels.get(BACKUP_FORMAT_LABEL));
+                labels
+                    .extend(format.map(|format| (BACKUP_FORMAT_LABEL.to_owned(), format.clone())));
                 if volume.is_none_or(|volume| !volume.copy.labels.contains_key(BACKUP_LABEL)) {
                     policies.complete(service, &mut labels);
                 }

@@ -47,6 +47,10 @@ impl Target {
     /// Backs up volumes 1 and 2. The clock of the second is ten minutes ahead.
     fn back_up_stack(&mut self, seconds: u64, bytes: u64) {
         let files = [self.back_up(1, seconds, bytes), self.back_up(2, seconds + 600, LARGE)].into();
+        self.add_manifest(files);
+    }
+
+    fn add_manifest(&mut self, files: BTreeSet<String>) {
         let sequence = self.sequences(1)[0];
         let manifest = format!("m{sequence}");
         self.listing.records.push(StackRecord {
@@ -200,4 +204,39 @@ fn small_losses_compression_and_slow_declines_are_not_reported() {
         target.back_up(1, 0, LARGE * tenths / 10);
         assert_eq!(target.listing.shrinkage(id(1)), None);
     }
+}
+
+#[test]
+fn a_fallback_to_archives_expires_neither_snapshots_nor_their_manifests() {
+    let mut target = Target::new(Retention::TIERED);
+    for month in 0..10 {
+        target.back_up_stack(month * 31 * DAY, LARGE);
+    }
+    target.keep = Retention::Last(7);
+    target.writes_snapshots = false;
+    for day in 300..310 {
+        target.back_up_stack(day * DAY, LARGE);
+    }
+    let expected = Vec::from_iter((1..=10_u64).chain(14..=20).rev());
+    assert_eq!(target.sequences(1), expected);
+    assert_eq!(target.listing.records.len(), expected.len());
+}
+
+#[test]
+fn the_tiers_of_one_volume_do_not_multiply_the_archives_of_another() {
+    let mut target = Target::new(Retention::TIERED);
+    for day in 0..15 {
+        target.keep = Retention::Last(7);
+        target.writes_snapshots = day < 3;
+        let first = target.back_up(1, day * DAY, LARGE);
+        target.keep = Retention::TIERED;
+        target.writes_snapshots = true;
+        let second = target.back_up(2, day * DAY, LARGE);
+        target.keep = Retention::TIERED.union(Retention::Last(7));
+        target.add_manifest([first, second].into());
+    }
+    target.delete(target.listing.expired(id(1), Retention::Last(7)));
+    assert_eq!(target.sequences(1), [15, 14, 13, 12, 11, 10, 9, 3, 2, 1]);
+    assert_eq!(target.sequences(2).len(), 15);
+    assert_eq!(target.listing.records.len(), 10);
 }

@@ -25,7 +25,7 @@ pub(super) struct Entry {
 pub(super) fn select(newest_first: &[Entry], keep: Retention) -> BTreeSet<String> {
     let all = Vec::from_iter(newest_first);
     let tiers = match keep {
-        Retention::Last(count) => return files(all.into_iter().take(count.max(1))),
+        Retention::Last(count) => return by_count(newest_first, count),
         Retention::Tiered(tiers) => tiers,
     };
     let mut kept = BTreeSet::new();
@@ -50,6 +50,14 @@ pub(super) fn select(newest_first: &[Entry], keep: Retention) -> BTreeSet<String
     }
     kept.extend(files(all.into_iter().take(tiers.last.max(1))));
     kept
+}
+
+/// Archives never displace snapshots: a policy that falls back to archives also falls back to a
+/// count, which would otherwise delete all that its tiers have kept.
+fn by_count(newest_first: &[Entry], count: usize) -> BTreeSet<String> {
+    let writes_archives = newest_first.first().is_some_and(|newest| !newest.is_snapshot);
+    let spared = newest_first.iter().filter(|entry| writes_archives && entry.is_snapshot);
+    files(newest_first.iter().take(count.max(1)).chain(spared))
 }
 
 fn in_tiers(newest_first: &[&Entry], tiers: Tiers) -> BTreeSet<String> {

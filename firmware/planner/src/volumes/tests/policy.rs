@@ -79,7 +79,7 @@ fn labels_override_a_policy_and_alone_decide_for_other_targets() {
     assert_eq!(terms(&site, "rows"), "@weekly 7 archive");
     let site = shop(new_policy(), &[(BACKUP_FORMAT_LABEL, "archive")]);
     assert_eq!(terms(&site, "rows"), NIGHTLY_ARCHIVES);
-    assert_eq!(terms(&site, "photos"), "0 3 * * * 7 repository");
+    assert_eq!(terms(&site, "photos"), NIGHTLY_TIERS);
 
     let mut site = shop(new_policy(), &[(BACKUP_FORMAT_LABEL, "repository")]);
     let other = BackupTarget::parse("/other").unwrap();
