@@ -42,6 +42,9 @@ pub(super) fn merged(
     if let Some(schedule) = new.schedule {
         policy.is_automatic = schedule == AUTOMATIC;
         policy.schedule = if policy.is_automatic { NIGHTLY.to_owned() } else { schedule };
+    } else if new.keep.is_some() {
+        // In earlier releases, a count alone means that many nights.
+        policy.is_automatic = false;
     }
     if new.keep_tiered || new.keep.is_some() {
         policy.is_tiered = new.keep_tiered;
@@ -99,6 +102,19 @@ pub(super) fn effective(labels: &Labels) -> Option<EffectiveBackups> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_count_without_a_schedule_stays_nightly() {
+        let state = ClusterState::default();
+        let automatic = merged(&state, BackupSettings::default(), None).unwrap();
+        let count = || BackupSettings { keep: Some(7), ..BackupSettings::default() };
+        for old in [None, Some(&automatic)] {
+            let policy = merged(&state, count(), old).unwrap();
+            assert!(!policy.is_automatic && policy.schedule == NIGHTLY, "{policy:?}");
+        }
+        let explicit = BackupSettings { schedule: Some(AUTOMATIC.to_owned()), ..count() };
+        assert!(merged(&state, explicit, None).unwrap().is_automatic);
+    }
 
     #[test]
     fn only_new_policies_and_explicit_requests_get_the_new_defaults() {
