@@ -139,13 +139,13 @@ async fn local_storage(State(control): State<Arc<Control>>) -> Json<LocalReport>
     Json(report::local(&control).await)
 }
 
-/// `GET /bramble/backups?of=NODE`
+/// `GET /bramble/backups?of=NODE[&labelled=VOLUME,...]`
 async fn rules(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ServiceRules>, ApiError> {
     let node = parameters.text("of");
-    Ok(Json(backups::rules(&control.cluster.state(), node)?))
+    Ok(Json(backups::rules(&control.cluster.state(), node, parameters.text("labelled"))?))
 }
 
 async fn targets(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{BackupName, BackupTarget, ClusterState};
+use bramble_planner::backup::permit_formats;
 use bramble_storage::backup::{self, Backups, ServiceRules};
 use serde::de::DeserializeOwned;
 
@@ -40,9 +41,15 @@ pub async fn back_up_now(
     Ok(FinishedBackup { file, bytes })
 }
 
-/// The backup rules that services set for a node's volumes.
-pub fn rules(state: &ClusterState, node: &str) -> Result<ServiceRules, ControlError> {
-    Ok(backup::service_rules(state, lookup::node(state, node)?.id))
+/// The backup rules that services set for a node's volumes. `labelled` names those that have a
+/// format label.
+pub fn rules(
+    state: &ClusterState,
+    node: &str,
+    labelled: &str,
+) -> Result<ServiceRules, ControlError> {
+    let rules = backup::service_rules(state, lookup::node(state, node)?.id);
+    Ok(permit_formats(state, labelled, rules))
 }
 
 /// Parses the file name of a backup.

@@ -17,8 +17,8 @@ pub mod space;
 pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
 pub use retention::{Listing, Shrinkage, StackRecord, next_sequence};
 pub use rules::{
-    GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,
-    service_rules, stack_keep, stack_targets, targets,
+    GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, permit_formats,
+    scheduled_stacks, service_rules, stack_keep, stack_targets, targets,
 };
 pub use schedule::{STARTING_KEY, awaits_start, is_due, is_overdue, record_attempt};
 pub use selection::{Candidate, Lineage, latest, latest_of};

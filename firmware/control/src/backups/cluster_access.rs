@@ -5,10 +5,11 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bramble_api_types::{escape_component, stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
-    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, ProtectionCommand, TaskId,
-    VolumeId,
+    BACKUP_FORMAT_LABEL, BackupName, BackupTarget, ClusterState, Command, DesiredState, NetworkMap,
+    NodeId, ProtectionCommand, TaskId, VolumeId,
 };
 use bramble_http::Body;
+use bramble_planner::backup::permit_formats;
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, Shrinkage, SpoolReader,
     StoredBackup, service_rules,
@@ -68,10 +69,18 @@ impl ClusterAccess for Access {
 
     async fn rules(&self) -> Result<ServiceRules, BackupError> {
         let node = self.0.cluster.node;
-        let path = format!("/bramble/backups?of={node}");
-        read_or_default(&self.0, &path, |state| service_rules(state, node))
-            .await
-            .map_err(unavailable)
+        let mut volumes = self.0.engine.volumes().list().await;
+        volumes.retain(|volume| volume.labels.contains_key(BACKUP_FORMAT_LABEL));
+        let labelled = Vec::from_iter(volumes.into_iter().map(|volume| volume.name)).join(",");
+        if self.is_standalone() {
+            return Ok(permit_formats(&ClusterState::default(), &labelled, ServiceRules::new()));
+        }
+        let path = format!("/bramble/backups?of={node}&labelled={}", escape_component(&labelled));
+        read_or_default(&self.0, &path, |state| {
+            permit_formats(state, &labelled, service_rules(state, node))
+        })
+        .await
+        .map_err(unavailable)
     }
 
     async fn set_long_pauses(&self, volume: VolumeId, are_long: bool) -> Result<(), BackupError> {

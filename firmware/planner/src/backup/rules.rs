@@ -90,6 +90,18 @@ pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
     rules
 }
 
+/// Lets the format labels of a node's volumes take effect, even if the cluster does not track them.
+/// `names` is separated by commas.
+pub fn permit_formats(state: &ClusterState, names: &str, mut rules: ServiceRules) -> ServiceRules {
+    if !names.is_empty() && state.supports(Feature::Repositories) {
+        for name in names.split(',') {
+            let rule = rules.entry(name.to_owned()).or_default();
+            rule.insert(REPOSITORIES_KEY.to_owned(), true.to_string());
+        }
+    }
+    rules
+}
+
 /// The stacks of a volume in which all volumes have one schedule and target.
 pub fn scheduled_stacks(rule: &Labels) -> impl Iterator<Item = &str> {
     rule.get(STACKS_KEY).map_or("", String::as_str).split_terminator(',')

@@ -2,14 +2,14 @@
 
 use bramble_cluster::{
     BACKUP_FORMAT_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupFormat, BackupHistory,
-    BackupPolicy, BackupRule, BackupTarget, Command, Labels, ProtectionCommand, STACK_LABEL,
-    ServiceSpec, Timestamp,
+    BackupPolicy, BackupRule, BackupTarget, ClusterState, Command, Labels, ProtectionCommand,
+    STACK_LABEL, ServiceSpec, Timestamp,
 };
 
 use super::{Site, on, with};
 use crate::{
     backup::{
-        awaits_start, effective_labels,
+        ServiceRules, awaits_start, effective_labels, permit_formats,
         policy::{NIGHTLY, format_for},
         scheduled_stacks, service_rules,
     },
@@ -123,4 +123,18 @@ fn the_first_backup_waits_for_the_whole_stack_but_not_for_ever() {
     let stopped = site.world.create(member("mail", 3, &[]));
     site.world.scale(stopped, 0);
     assert!(!waits(&site, 0));
+}
+
+#[test]
+fn the_label_of_an_untracked_volume_applies_unless_a_member_is_older() {
+    let own = Labels::from([(BACKUP_FORMAT_LABEL.to_owned(), "repository".to_owned())]);
+    let format = |state: &ClusterState| {
+        let rules = permit_formats(state, "other,new", ServiceRules::new());
+        format_for(&effective_labels(&rules, "new", &own), &BackupTarget::parse("/safe").unwrap())
+    };
+    assert_eq!(format(&ClusterState::default()), BackupFormat::Repository);
+    let mut site = Site::new();
+    assert_eq!(format(&site.world.state), BackupFormat::Repository);
+    site.world.apply(vec![Command::AdmitNode(Box::new(admission(4)))]);
+    assert_eq!(format(&site.world.state), BackupFormat::Archive);
 }
