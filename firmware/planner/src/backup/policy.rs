@@ -6,6 +6,7 @@
 use bramble_cluster::{
     BACKUP_FORMAT_LABEL, BACKUP_KEEP_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupFormat,
     BackupPolicy, BackupTarget, ClusterState, Feature, Labels, Retention, Service, Volume,
+    VolumeState, is_within,
 };
 
 use super::capture::{Group, groups, has_data};
@@ -138,7 +139,7 @@ fn requests_archives(state: &ClusterState, volume: &Volume) -> bool {
 /// An unknown medium counts as a card, which hourly backups would wear out.
 pub(crate) fn is_disk_or_share(state: &ClusterState, target: &BackupTarget) -> bool {
     match target {
-        BackupTarget::Directory(path) => state.disk_at(path).is_some(),
+        BackupTarget::Directory(path) => state.disk_at(path).is_some() || is_on_share(state, path),
         BackupTarget::Volume { node, name, .. } => {
             let is_holder = |holder: &bramble_cluster::Node| {
                 node.as_ref()
@@ -151,8 +152,20 @@ pub(crate) fn is_disk_or_share(state: &ClusterState, target: &BackupTarget) -> b
             // A volume hides a disk of the same name.
             match volumes.is_empty() {
                 true => state.disks().contains_key(name),
-                false => volumes.iter().all(|volume| volume.copy.is_mount),
+                false => volumes.iter().all(|volume| has_mount_options(volume)),
             }
         }
     }
+}
+
+fn has_mount_options(volume: &Volume) -> bool {
+    volume.copy.is_mount
+        || matches!(&volume.state, VolumeState::New { options } if options.contains_key("device"))
+}
+
+/// Nodes report the medium of a directory only if a service mounts it, or a directory above it.
+fn is_on_share(state: &ClusterState, path: &str) -> bool {
+    let copies = state.volumes().all().values().map(|volume| &volume.copy);
+    let binds = Vec::from_iter(copies.filter(|copy| copy.is_path() && is_within(path, &copy.name)));
+    !binds.is_empty() && binds.iter().all(|copy| copy.is_shared)
 }

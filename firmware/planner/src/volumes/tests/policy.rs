@@ -138,3 +138,15 @@ fn the_label_of_an_untracked_volume_applies_unless_a_member_is_older() {
     site.world.apply(vec![Command::AdmitNode(Box::new(admission(4)))]);
     assert_eq!(format(&site.world.state), BackupFormat::Archive);
 }
+
+#[test]
+fn a_directory_is_hourly_once_a_node_reports_it_as_a_share() {
+    for (is_shared, expected) in [(true, HOURLY_TIERS), (false, NIGHTLY_TIERS)] {
+        let target = Some("/mnt/nas/backups".to_owned());
+        let mut site = shop(BackupPolicy { target, ..new_policy() }, &[]);
+        assert_eq!(terms(&site, "rows"), NIGHTLY_TIERS);
+        site.put(1, "/mnt/nas").is_shared = is_shared;
+        site.deploy(on(1, with("player", 1, &["/mnt/nas"])));
+        assert_eq!(terms(&site, "rows"), expected);
+    }
+}
