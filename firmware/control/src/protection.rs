@@ -72,9 +72,15 @@ pub async fn protect(
                 described.refusal
             )));
         }
-        let Plan { policy, inputs, .. } = plan;
-        submit(control, ProtectionCommand::Protect { stack, policy: Box::new(policy), inputs })
-            .await?;
+        let Plan { policy, inputs, default_target, .. } = plan;
+        let target =
+            default_target.map(|target| ProtectionCommand::SetTarget(stack.clone(), Some(target)));
+        let protect = ProtectionCommand::Protect { stack, policy: Box::new(policy), inputs };
+        let mut commands = vec![Command::Protection(protect)];
+        commands.extend(target.map(Command::Protection));
+        for outcome in (control.cluster.propose)(commands).await? {
+            outcome?;
+        }
     }
     Ok(described)
 }

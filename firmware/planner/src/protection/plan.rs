@@ -74,6 +74,9 @@ pub struct Plan {
     pub unavailable: Option<String>,
     /// The backup schedule and target that will apply.
     pub backup: Option<(String, String)>,
+    /// The target that was chosen for the stack. It must be stored with the policy, because the
+    /// leader would choose without the sizes.
+    pub default_target: Option<String>,
     /// The complete rule of those backups.
     pub rule: Labels,
     /// The obstacles that keep the stack from failing over.
@@ -126,7 +129,10 @@ pub fn plan(
         let mut labels = match state.scheduled_member(service) {
             Some(member) => member.spec.labels.clone(),
             None => {
-                let chosen = Targets::of(&state).assign(stack, &volumes, |_| false);
+                let mut targets = Targets::of(&state).with_space_for(plan.saved_bytes());
+                let chosen = targets.assign(stack, &volumes, |_| false);
+                plan.default_target =
+                    chosen.clone().filter(|_| plan.policy.backup.target.is_none());
                 plan.policy.backup.labels(chosen.as_ref())
             }
         };
@@ -140,6 +146,14 @@ pub fn plan(
 }
 
 impl Plan {
+    fn saved_bytes(&self) -> u64 {
+        let saved = self
+            .items
+            .iter()
+            .filter(|item| item.action != Action::Exclude && !self.inputs.contains_key(&item.name));
+        saved.map(|item| item.bytes).sum()
+    }
+
     fn add_volumes(&mut self, state: &ClusterState, volumes: &[&Volume], facts: &Facts) {
         for volume in volumes {
             let (mut name, node) = (volume.copy.name.clone(), volume.node);

@@ -29,6 +29,8 @@ pub(super) struct Targets<'a> {
     candidates: Vec<Candidate<'a>>,
     /// An index into `candidates`, by application.
     assigned: BTreeMap<&'a str, usize>,
+    /// The size of the application to assign; 0 if it is unknown.
+    needed_gib: u64,
 }
 
 struct Candidate<'a> {
@@ -63,7 +65,12 @@ impl<'a> Targets<'a> {
             Some((application.as_str(), position(&candidates, target)?))
         });
         let assigned = assigned.collect();
-        Self { candidates, assigned }
+        Self { candidates, assigned, needed_gib: 0 }
+    }
+
+    /// Prefers the targets with space for this much data, or else the one that lacks the least.
+    pub(super) fn with_space_for(self, bytes: u64) -> Self {
+        Self { needed_gib: bytes >> 30, ..self }
     }
 
     /// A target on another node than the volumes. It changes only for a node with fewer of them, or
@@ -114,7 +121,14 @@ impl<'a> Targets<'a> {
             let is_preferred = !candidate.is_card && !is_below(largest_card / DISK_ADVANTAGE);
             let node = candidate.node.id;
             let copies = volumes.iter().filter(|volume| volume.nodes().any(|other| other == node));
-            (candidate.primaries(volumes), is_below(SCARCE_GIB), !is_preferred, copies.count())
+            let lacking = candidate.free_gib.map_or(0, |free| self.needed_gib.saturating_sub(free));
+            (
+                candidate.primaries(volumes),
+                lacking,
+                is_below(SCARCE_GIB),
+                !is_preferred,
+                copies.count(),
+            )
         };
         let first = eligible.clone().map(|(_, candidate)| rank(candidate)).min();
         let finalists = eligible.filter(|(_, candidate)| Some(rank(candidate)) == first);

@@ -1,7 +1,8 @@
 //! The default backup targets, and the problem of one that fills up.
 
 use bramble_cluster::{
-    BackupPolicy, Command, DISKS_LABEL, DiskCommand, DiskSpec, ProtectionCommand,
+    BackupPolicy, Command, DISKS_LABEL, DiskCommand, DiskSpec, ProtectionCommand, STACK_LABEL,
+    StackPolicy,
 };
 use proptest::{
     option,
@@ -13,7 +14,10 @@ use super::{Site, on, with};
 use crate::{
     backup::space::{FreeSpace, SPACE_LABEL},
     problems::{self, About, CONDITIONS_LABEL, Onsets},
-    protection::targets::is_automatic,
+    protection::{
+        plan::{Facts, plan},
+        targets::is_automatic,
+    },
     timing::REBUILD_AFTER,
     world::id,
 };
@@ -106,6 +110,26 @@ fn a_share_and_a_read_only_small_or_exposed_disk_are_not_chosen() {
             site.world.create(with("player", 1, &["/mnt/usb:ro"]));
         }
         assert_eq!(enable(&mut site, None)[0], SECOND, "{flaw}");
+    }
+}
+
+#[test]
+fn a_disk_that_is_too_small_for_a_stack_is_not_preferred() {
+    let mut site = Site::new();
+    let mut spec = on(1, with("db", 1, &["rows"]));
+    spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
+    site.deploy(spec);
+    mount(&mut site, 3, usb(3));
+    set_free(&mut site, 2, Some(100));
+    let disks = [("usb".to_owned(), 30)].into();
+    publish(&mut site, 3, SPACE_LABEL, FreeSpace { data: Some(10), disks }.label());
+    for (gib, expected) in [(20_u64, DISK), (50, SECOND), (500, SECOND)] {
+        let sizes = [((id(1), "rows".to_owned()), gib << 30)].into();
+        let facts = Facts { sizes, ..Facts::default() };
+        let backup = BackupPolicy { schedule: "@daily".to_owned(), ..BackupPolicy::default() };
+        let policy = StackPolicy { backup, ..StackPolicy::default() };
+        let planned = plan(&site.world.state, "shop", policy, &facts).unwrap();
+        assert_eq!(planned.default_target.as_deref(), Some(expected), "{gib} GiB");
     }
 }
 
