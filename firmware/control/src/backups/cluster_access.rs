@@ -1,6 +1,6 @@
 //! The requests that backups make to the leader and to other nodes.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bramble_api_types::{escape_component, stack_backup::StackBackupEvent, volume::FinishedBackup};
@@ -9,7 +9,7 @@ use bramble_cluster::{
     NodeId, ProtectionCommand, TaskId, VolumeId,
 };
 use bramble_http::Body;
-use bramble_planner::backup::permit_formats;
+use bramble_planner::backup::{permit_formats, targets};
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, Shrinkage, SpoolReader,
     StoredBackup, service_rules,
@@ -81,6 +81,10 @@ impl ClusterAccess for Access {
         })
         .await
         .map_err(unavailable)
+    }
+
+    async fn targets(&self) -> Option<BTreeSet<String>> {
+        read_or_default(&self.0, "/bramble/backups/targets", targets).await.ok()
     }
 
     async fn set_long_pauses(&self, volume: VolumeId, are_long: bool) -> Result<(), BackupError> {

@@ -1,8 +1,11 @@
 //! The free space that nodes publish, and when a backup target counts as filling.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
-use bramble_cluster::Node;
+use bramble_cluster::{BackupTarget, Node};
 use serde::{Deserialize, Serialize};
 
 /// The engine label with a node's [`FreeSpace`] as JSON.
@@ -94,6 +97,16 @@ impl TargetWatch {
             _ => None,
         }
     }
+}
+
+/// Whether one of `targets` is this location of a node.
+pub fn names_location(
+    targets: &BTreeSet<String>,
+    location: &str,
+    is_on_node: impl Fn(&BackupTarget) -> bool,
+) -> bool {
+    let mut parsed = targets.iter().filter_map(|target| BackupTarget::parse(target));
+    parsed.any(|target| is_on_node(&target) && target.on_node(None).to_string() == location)
 }
 
 /// Whether two amounts in GiB are equal within the precision of [`FreeSpace`].

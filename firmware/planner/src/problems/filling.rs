@@ -3,15 +3,13 @@
 use bramble_cluster::{BackupTarget, ClusterState, Node};
 
 use super::{Problem, Remedy};
-use crate::backup::targets;
+use crate::backup::{space::names_location, targets};
 
-/// Whether a schedule still uses a location of this node. The node itself cannot tell.
+/// Whether a schedule still uses a location of this node. The node notices a change later.
 pub(super) fn is_scheduled(state: &ClusterState, node: &Node, location: &str) -> bool {
-    let mut all = targets(state).into_iter().filter_map(|target| BackupTarget::parse(&target));
-    all.any(|target| {
-        let is_elsewhere = matches!(&target, BackupTarget::Volume { node: Some(name), .. }
-            if !node.has_name(name) && node.id.to_string() != *name);
-        !is_elsewhere && target.on_node(None).to_string() == location
+    names_location(&targets(state), location, |target| {
+        !matches!(target, BackupTarget::Volume { node: Some(name), .. }
+            if !node.has_name(name) && node.id.to_string() != *name)
     })
 }
 

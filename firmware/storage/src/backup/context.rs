@@ -1,6 +1,6 @@
 //! The shared context of backup operations.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{collections::BTreeSet, fmt, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId, VolumeId};
@@ -48,6 +48,10 @@ pub trait ClusterAccess: Send + Sync + 'static {
     fn tasks(&self) -> Vec<LocalTask>;
     /// Fetches the rules for this node's volumes from the leader.
     async fn rules(&self) -> Result<ServiceRules>;
+    /// The targets that the cluster's services and volumes name; `None` if they are unknown.
+    async fn targets(&self) -> Option<BTreeSet<String>> {
+        None
+    }
     /// Fails if a change to the files of this node's volume could be lost.
     async fn check_writable(&self, id: VolumeId, name: &str) -> Result<()>;
     /// Shuts down a task, which its service then replaces.

@@ -9,8 +9,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{BackupTarget, Medium};
-use bramble_planner::backup::space::{TargetSpace, TargetWatch, UNUSED_AFTER};
+use bramble_cluster::{BACKUP_TARGET_LABEL, BackupTarget, Medium};
+use bramble_planner::backup::space::{TargetSpace, TargetWatch, UNUSED_AFTER, names_location};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::{
@@ -64,12 +64,14 @@ impl Backups {
 
     async fn recheck_space(self, target: BackupTarget, last: TargetUse) {
         let location = target.to_string();
-        if last.used_at.elapsed() >= UNUSED_AFTER {
+        let is_filling = self.state.saved().filling.contains_key(&location);
+        if last.used_at.elapsed() >= UNUSED_AFTER
+            || (is_filling && self.is_abandoned(&location).await)
+        {
             self.state.target_uses().remove(&location);
             return self.end_filling(&location).await;
         }
         let may_sleep = self.can_be_mounted(&target).await;
-        let is_filling = self.state.saved().filling.contains_key(&location);
         let interval = TargetWatch { is_active: last.is_active, is_filling, may_sleep }.interval();
         if interval.is_none_or(|interval| last.measured_at.elapsed() < interval) {
             return;
@@ -88,6 +90,15 @@ impl Backups {
             Err(BackupError::NotFound(_)) if !may_sleep => self.end_filling(&location).await,
             Err(error) => tracing::debug!(%error, location, "failed to measure a backup target"),
         }
+    }
+
+    /// Whether no schedule names a location of this node. Without a leader, one may.
+    async fn is_abandoned(&self, location: &str) -> bool {
+        let Some(mut targets) = self.cluster.targets().await else { return false };
+        for volume in self.engine.volumes().list().await {
+            targets.extend(volume.labels.get(BACKUP_TARGET_LABEL).cloned());
+        }
+        !names_location(&targets, location, |target| self.remote_node(target) == Ok(None))
     }
 
     async fn measure_target(&self, target: &BackupTarget) -> Result<TargetSpace> {
