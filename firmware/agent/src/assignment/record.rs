@@ -1,7 +1,9 @@
 //! Assignment state that survives a daemon restart: small files in the run directory (tmpfs).
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
@@ -103,6 +105,26 @@ impl Record {
         let fail = |source| SaveError { path: path.to_owned(), source };
         let bytes = format::encode(&Stored { cluster: self.cluster, value });
         let new = path.with_extension("new");
-        fs::write(&new, bytes).and_then(|()| fs::rename(&new, path)).map_err(fail)
+        // The map holds the keys of encrypted backups.
+        let file =
+            fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new);
+        let written = file.and_then(|mut file| file.write_all(&bytes));
+        written.and_then(|()| fs::rename(&new, path)).map_err(fail)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+
+    #[test]
+    fn only_its_owner_can_read_the_saved_map() {
+        let directory = tempfile::tempdir().unwrap();
+        let record = Record::new(directory.path(), ClusterId::from_random(1));
+        record.save_map(&NetworkMap::default()).unwrap();
+        assert_eq!(record.map(), Some(NetworkMap::default()));
+        assert_eq!(fs::metadata(&record.map).unwrap().mode() & 0o777, 0o600);
     }
 }
