@@ -57,7 +57,7 @@ export function AutomaticDialog({ settings, onClose }) {
     ${lacksTarget(target) && html`<${NoTarget} />`}
     ${node && html`<${Notice} tone="warning">Applications on ${node} would lose their backups with their data.<//>`}
     <${TextField} label="Backups to keep" type="number" min="1" max="1000" ...${bind('keep')}
-      hint="Older ones are deleted. Leave it empty for 24 hourly, 7 daily, 4 weekly and 12 monthly backups." />
+      hint="A number makes an automatic schedule nightly. Empty keeps 24 hourly, 7 daily, 4 weekly and 12 monthly." />
   <//>`;
 }
 
