@@ -1,14 +1,21 @@
 //! The disaster drill of `docs/disaster-recovery.md`: PostgreSQL and MariaDB with connected
 //! applications lose all their nodes, and every row and file returns.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use bramble_cluster::BackupFormat;
 
 use crate::{
     images,
     offsite::site::{REPOSITORY, Site},
+    target_directory::{TargetDirectory, verify_and_prune},
 };
 
 const PHOTOS: usize = 100;
+const KEEP: usize = 2;
 
 const COMPOSE: &str = r#"
 services:
@@ -81,6 +88,79 @@ fn a_cluster_backup_and_volume_backups_return_every_row_and_file() {
         run(&new, &format!("bramble volume restore {volume} {file}"));
     }
     assert_recovered(&new, &expected);
+}
+
+#[tier::deep]
+fn pruned_repositories_return_every_row_and_file() {
+    let disk = tempfile::tempdir().unwrap();
+    let (old, mut expected) = filled_cluster(disk.path());
+    let target = TargetDirectory::on(&old.project.lab, 1);
+    run(&old, "bramble protection encrypt --key-file disk/key");
+    let policy = format!("--schedule @yearly --keep {KEEP} --to board1/backups:");
+    for stack in expected.keys() {
+        run(&old, &format!("bramble stack protect {stack} --yes --no-replication {policy}"));
+    }
+    add_photos_and_back_up(&old, &mut expected);
+    let early = stored_backups(&old);
+    let packs = BTreeSet::from_iter(early.iter().flat_map(|file| target.packs(file)));
+    for _ in 0..KEEP {
+        replace_leader(&old);
+        add_photos_and_back_up(&old, &mut expected);
+    }
+    for stack in expected.keys() {
+        verify_and_prune(&old.project, &format!("{stack}.uploads"));
+        verify_and_prune(&old.project, &format!("{stack}_data"));
+    }
+    let kept = stored_backups(&old);
+    assert!(kept.is_disjoint(&early), "some of {early:?} have not expired: {kept:?}");
+    assert!(kept.len() >= 2 * KEEP * expected.len(), "too many have expired: {kept:?}");
+    assert!(packs.iter().any(|pack| !pack.exists()), "none of {packs:?} was pruned");
+    for file in &kept {
+        target.assert_format(file, BackupFormat::Repository);
+    }
+    old.project.lab.kill(1);
+    run(&old, &format!("cp -a {} disk/stored", target.path.display()));
+    drop(old);
+
+    let new = Site::new(3, disk.path());
+    run(&new, "docker volume create found && cp -a disk/stored/* ../1/data/volumes/found/data");
+    run(&new, "bramble protection unlock --key-file disk/key");
+    for stack in expected.keys() {
+        run(&new, &format!("bramble stack restore {stack} --from board1/found:"));
+    }
+    assert_recovered(&new, &expected);
+}
+
+fn add_photos_and_back_up(site: &Site, expected: &mut Listings) {
+    for (stack, listing) in expected {
+        assert_eq!(list(site, stack), *listing, "{stack}");
+        let count = listing.len();
+        run(site, &format!("bramble exec {stack}_app app add extra-{count}"));
+        *listing = list(site, stack);
+        assert_eq!(listing.len(), count + 2, "{stack}");
+        run(site, &format!("bramble stack backup {stack}"));
+    }
+}
+
+/// Cuts the leader's power until another node leads.
+fn replace_leader(site: &Site) {
+    let lab = &site.project.lab;
+    let lost = lab.leader(1).expect("a leader");
+    lab.kill(lost);
+    lab.wait("another node leads", || lab.leader(lost % 3 + 1).is_some_and(|new| new != lost));
+    lab.start(lost);
+    lab.wait_until_ready();
+    lab.wait("every node responds", || {
+        let list = lab.get(1, "/bramble/backups/files").unwrap_or_default();
+        list["Warnings"].as_array().is_some_and(Vec::is_empty)
+    });
+}
+
+/// The names of all volume backups.
+fn stored_backups(site: &Site) -> BTreeSet<String> {
+    let list = site.project.lab.get(1, "/bramble/backups/files").unwrap();
+    let files = list["Backups"].as_array().unwrap().iter();
+    files.map(|file| file["File"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Runs each database twice: with dump labels, and without them for a backup of its files.

@@ -13,6 +13,7 @@ mod actions;
 mod catalog;
 mod checks;
 mod client;
+mod expiry;
 mod ledger;
 mod mailbox;
 mod model;
@@ -25,7 +26,7 @@ use bramble_tests::figures;
 
 use self::{
     actions::ACTIONS,
-    stack::Layout,
+    stack::{Layout, Storage},
     world::{FAULTS, World},
 };
 
@@ -40,16 +41,17 @@ fn edits_never_run_two_servers() {
 #[tier::core]
 fn prunes_keep_backups_and_the_data_of_a_rollback() {
     play(
-        "deploy update bad-update backup-volumes remove-database prune rollback remove-stack prune \
-         restore-database restore-uploads deploy refusals",
+        "repositories deploy update bad-update backup-volumes remove-database prune rollback \
+         remove-stack prune restore-database restore-uploads deploy refusals",
     );
 }
 
 #[tier::core]
 fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
     play(
-        "dumps shared deploy backup-volumes restore-uploads restore-database backup-stack edit \
-         restore-stack+kill-client stop restore-latest start restore-copy undo delete-photo",
+        "dumps shared repositories deploy backup-volumes restore-uploads restore-database \
+         backup-stack edit restore-stack+kill-client stop restore-latest start restore-copy undo \
+         delete-photo",
     );
 }
 
@@ -78,6 +80,9 @@ fn play(sequence: &str) {
     let mut words = sequence.split_whitespace().peekable();
     let has_dumps = words.next_if_eq(&"dumps").is_some();
     let is_shared = words.next_if_eq(&"shared").is_some();
+    let mut choices = Storage::ALL.into_iter();
+    let storage = choices.find(|storage| words.next_if_eq(&storage.word()).is_some());
+    let storage = storage.unwrap_or(Storage::Archives);
     let steps = Vec::from_iter(words.map(|word| {
         let (name, fault) = word.split_once('+').unwrap_or((word, ""));
         let action = ACTIONS.iter().find(|action| action.name == name);
@@ -87,7 +92,7 @@ fn play(sequence: &str) {
         (action, found)
     }));
     let seed = figures::length("BRAMBLE_LIFECYCLE_SEED", 0);
-    let mut world = World::new(seed, Layout { has_dumps, is_shared });
+    let mut world = World::new(seed, Layout { has_dumps, is_shared, storage });
     for (action, fault) in steps {
         assert!(world.step(action, fault), "`{}` does not apply at this point", action.name);
     }

@@ -103,6 +103,7 @@ mod status;
 mod store_survey;
 mod stored_stacks;
 mod swarm_keys;
+mod target_directory;
 mod telemetry;
 mod tools;
 mod transcripts;

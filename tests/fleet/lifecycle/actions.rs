@@ -5,9 +5,11 @@ mod deployments;
 mod losses;
 mod maintenance;
 mod neighbours;
+mod rotation;
 mod undo;
 mod writers;
 
+use self::rotation::Focus;
 use super::{
     model::{DATABASE, UPLOADS},
     stack::TARGET,
@@ -55,6 +57,8 @@ pub(super) const ACTIONS: &[Action] = &[
     interruptible("backup-volumes", 3, backups::back_up_volumes),
     interruptible("download", 2, backups::download),
     interruptible("backup-stack", 4, backups::back_up_stack),
+    interruptible("expire-backups", 2, |world| rotation::rotate(world, Focus::Expiry)),
+    interruptible("prune-backups", 2, |world| rotation::rotate(world, Focus::Pruning)),
     plain("protect", 2, backups::protect),
     interruptible("backup-offsite", 2, backups::back_up_offsite),
     interruptible("restore-database", 1, |world| backups::restore_newest(world, DATABASE)),

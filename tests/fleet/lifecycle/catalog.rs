@@ -6,9 +6,10 @@ use jiff::Timestamp;
 
 use super::{
     model::{BOTH, Volume},
-    stack::{Stack, VOLUMES},
+    stack::{Stack, Storage, TARGET, VOLUMES},
     world::{World, text},
 };
+use crate::target_directory::TargetDirectory;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -31,6 +32,8 @@ pub(super) struct Backup {
     pub(super) stack: Stack,
     /// Whether it has the data of a version that was rolled back.
     pub(super) is_rolled_back: bool,
+    /// Whether the schedule could expire it before a restore has read it.
+    pub(super) is_expiring: bool,
 }
 
 impl Backup {
@@ -57,17 +60,15 @@ impl World {
             steps,
             stack: self.stack,
             is_rolled_back: false,
+            is_expiring: false,
         });
     }
 
-    /// Checks that no stored backup has disappeared, and records those that the schedule took.
+    /// Records the stored backups that the schedule took. Checks that all have the expected format,
+    /// and that only retention has removed any.
     pub(super) fn review_stored_backups(&mut self) {
         let list = self.get("/bramble/backups/files");
         let files = list["Backups"].as_array().unwrap();
-        for backup in self.backups.iter().filter(|backup| backup.kind == Kind::Stored) {
-            let is_listed = files.iter().any(|file| file["File"] == backup.name);
-            assert!(is_listed, "the backup {} is gone: {list}", backup.name);
-        }
         for file in files {
             let name = text(&file["File"]);
             let volume = BOTH.into_iter().find(|&volume| name.starts_with(VOLUMES[volume]));
@@ -83,7 +84,17 @@ impl World {
                 steps: first..=self.step_number(),
                 stack: self.stack,
                 is_rolled_back: false,
+                is_expiring: false,
             });
+        }
+        if self.layout.storage == Storage::Expiring {
+            self.review_expiry(files);
+        }
+        let target = TargetDirectory::on(self.lab(), TARGET);
+        for backup in self.backups.iter().filter(|backup| backup.kind == Kind::Stored) {
+            let is_listed = files.iter().any(|file| file["File"] == backup.name);
+            assert!(is_listed, "the backup {} is gone: {list}", backup.name);
+            target.assert_format(&backup.name, self.layout.storage.format());
         }
         for file in files {
             let mut backups = self.backups.iter_mut();
@@ -100,7 +111,8 @@ impl World {
     }
 
     pub(super) fn any_backup(&mut self, filter: impl Fn(&Backup) -> bool) -> Option<Backup> {
-        let matching = Vec::from_iter(self.backups.iter().filter(|backup| filter(backup)));
+        let lasting = self.backups.iter().filter(|backup| !backup.is_expiring);
+        let matching = Vec::from_iter(lasting.filter(|backup| filter(backup)));
         (!matching.is_empty()).then(|| self.random.pick(&matching).clone())
     }
 }

@@ -11,7 +11,7 @@ use bramble_tests::figures;
 use super::{
     actions::ACTIONS,
     play,
-    stack::Layout,
+    stack::{Layout, Storage},
     world::{FAULTS, World},
 };
 
@@ -29,6 +29,15 @@ fn an_interrupted_undo_returns_everything_or_keeps_its_entry() {
 #[tier::deep]
 fn installations_and_removed_images_lose_nothing() {
     play("deploy install rmi update rollback-with-data+kill-node prune destroy-node install");
+}
+
+#[tier::deep]
+fn pruned_repositories_restore_after_the_leader_is_lost() {
+    play(
+        "expiring deploy move-off-target expire-backups+kill-leader restore-stack \
+         prune-backups+kill-leader restore-stack+kill-leader restore-any backup-stack \
+         destroy-database-node",
+    );
 }
 
 /// Explores fresh seeds, unless the options of `tests/run lifecycle` give a sequence or seeds.
@@ -61,7 +70,9 @@ fn sequences() {
 
 fn explore(seed: u64, steps: usize) {
     let mut random = bramble_simulation::Random::new(seed);
-    let mut world = World::new(seed, Layout { has_dumps: seed & 1 != 0, is_shared: seed & 2 != 0 });
+    let storage = Storage::ALL[usize::try_from(seed % 3).unwrap()];
+    let layout = Layout { has_dumps: seed & 1 != 0, is_shared: seed & 2 != 0, storage };
+    let mut world = World::new(seed, layout);
     let weighted = ACTIONS.iter().flat_map(|action| std::iter::repeat_n(action, action.weight));
     let weighted = Vec::from_iter(weighted);
     let mut done = 0;

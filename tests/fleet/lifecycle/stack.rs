@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bramble_cluster::BackupFormat;
 use serde_json::{Value, json};
 
 use super::mailbox;
@@ -10,6 +11,8 @@ use super::mailbox;
 pub(super) const VOLUMES: [&str; 2] = ["shop.pgdata", "shop_uploads"];
 /// The node that stores the backups.
 pub(super) const TARGET: u8 = 1;
+/// How many backups [`Storage::Expiring`] keeps.
+pub(super) const KEEP: usize = 4;
 
 pub(super) const DATABASE_MOUNT: &str = "/var/lib/postgresql/data";
 
@@ -32,6 +35,16 @@ pub(super) struct Layout {
     pub(super) has_dumps: bool,
     /// The database also mounts the uploads, read-only.
     pub(super) is_shared: bool,
+    pub(super) storage: Storage,
+}
+
+/// How the target stores backups.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Storage {
+    Archives,
+    Repositories,
+    /// In repositories, with a retention that a sequence exceeds.
+    Expiring,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +64,36 @@ pub(super) enum Stack {
     Removed,
     Stopped(Revision),
     Running(Revision),
+}
+
+impl Storage {
+    pub(super) const ALL: [Self; 3] = [Self::Archives, Self::Repositories, Self::Expiring];
+
+    /// Its name in a sequence.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Self::Archives => "archives",
+            Self::Repositories => "repositories",
+            Self::Expiring => "expiring",
+        }
+    }
+
+    pub(super) fn format(self) -> BackupFormat {
+        if self == Self::Archives { BackupFormat::Archive } else { BackupFormat::Repository }
+    }
+
+    fn labels(self) -> Value {
+        let keep = if self == Self::Expiring { KEEP } else { 1_000 };
+        let mut labels = json!({
+            "bramble.backup": "@yearly",
+            "bramble.backup.to": format!("board{TARGET}/backups:"),
+            "bramble.backup.keep": keep.to_string(),
+        });
+        if self != Self::Archives {
+            labels["bramble.backup.format"] = json!("repository");
+        }
+        labels
+    }
 }
 
 impl Stack {
@@ -95,18 +138,18 @@ impl Revision {
 
     /// The Compose file. JSON is valid YAML.
     pub(super) fn compose(self, layout: Layout) -> Value {
-        let mut services = json!({ "app": self.service("app", &["uploads:/uploads"]) });
+        let mut services = json!({ "app": self.service(layout, "app", &["uploads:/uploads"]) });
         services["app"]["environment"]["PGHOST"] = json!(self.database);
         services["app"]["ports"] = json!(["8080:8000"]);
         if self.has_worker {
-            services["worker"] = self.worker();
+            services["worker"] = self.worker(layout);
         }
         if self.has_database {
             let data = format!("./pgdata:{DATABASE_MOUNT}");
             let mut mounts = vec![data.as_str()];
             mounts.extend(layout.is_shared.then_some("uploads:/import:ro"));
             let database = &mut services[self.database];
-            *database = self.service("postgres", &mounts);
+            *database = self.service(layout, "postgres", &mounts);
             database["deploy"]["update_config"]["order"] = json!("start-first");
             if self.stops_slowly {
                 let script = "trap 'sleep 1.5; kill -INT $$!; wait' INT; /entrypoint & wait";
@@ -121,14 +164,14 @@ impl Revision {
         json!({ "services": services, "volumes": { "uploads": {} } })
     }
 
-    pub(super) fn worker(self) -> Value {
-        let mut worker = self.service("app", &["uploads:/uploads"]);
+    pub(super) fn worker(self, layout: Layout) -> Value {
+        let mut worker = self.service(layout, "app", &["uploads:/uploads"]);
         worker["command"] = json!(["app", "work"]);
         worker["environment"]["MAILBOX"] = json!(mailbox::ADDRESS);
         worker
     }
 
-    fn service(self, image: &str, mounts: &[&str]) -> Value {
+    fn service(self, layout: Layout, image: &str, mounts: &[&str]) -> Value {
         json!({
             "image": image,
             "environment": { "EDITION": self.edition.to_string() },
@@ -137,11 +180,7 @@ impl Revision {
             "stop_grace_period": "2s",
             "deploy": {
                 "update_config": { "monitor": "100ms" },
-                "labels": {
-                    "bramble.backup": "@yearly",
-                    "bramble.backup.to": format!("board{TARGET}/backups:"),
-                    "bramble.backup.keep": "1000",
-                },
+                "labels": layout.storage.labels(),
             },
         })
     }

@@ -116,7 +116,11 @@ impl World {
         let site = Site::new(3, disk.path());
         // Unused images and restic's usual key derivation would be most of an off-site backup's cost.
         site.project.run(&format!("docker rmi busybox base && tar -C disk -xf '{REPOSITORY}'"));
-        let options = [layout.has_dumps.then_some("dumps"), layout.is_shared.then_some("shared")];
+        let options = [
+            layout.has_dumps.then_some("dumps"),
+            layout.is_shared.then_some("shared"),
+            Some(layout.storage.word()),
+        ];
         Self {
             client: Arc::new(Client::new(&site.computer.network)),
             mailbox: Mailbox::start(&site.computer.network),

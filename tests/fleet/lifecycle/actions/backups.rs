@@ -160,7 +160,7 @@ pub(super) fn latest_steps(world: &World, id: &str) -> Option<RangeInclusive<usi
     Some(first..=own.map(|backup| *backup.steps.end()).max()?)
 }
 
-fn record_printed(world: &mut World, kind: Kind) {
+pub(super) fn record_printed(world: &mut World, kind: Kind) {
     let output = world.printed("stdout");
     world.record_backup(kind, output.lines().last().expect("the backup's name"), &BOTH);
 }

@@ -103,7 +103,9 @@ pub(super) fn refusals(world: &mut World) -> Option<Effect> {
         let id = text(&target.expect("the target is listed")["ID"]);
         world.refuse(&format!("bramble volume rm {id}"), "--delete-backups");
     }
-    if let Some(backup) = world.newest_backup(|backup| backup.kind == Kind::Stack) {
+    if let Some(backup) =
+        world.newest_backup(|backup| backup.kind == Kind::Stack && !backup.is_expiring)
+    {
         world
             .refuse(&format!("bramble stack restore shop --backup {}", backup.name), "--overwrite");
     }

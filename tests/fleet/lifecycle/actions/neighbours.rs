@@ -24,7 +24,7 @@ x-casaos: {main: app, version: "1.0"}
 /// Deploys the gallery, and backs it up.
 pub(super) fn share(world: &mut World, is_writer: bool) -> Option<Effect> {
     world.stack.serving().filter(|_| world.gallery.is_none())?;
-    let mut service = Revision::FIRST.worker();
+    let mut service = Revision::FIRST.worker(world.layout);
     if !is_writer {
         service["command"] = json!(["sleep", "1d"]);
         service["volumes"] = json!(["uploads:/uploads:ro"]);
