@@ -40,6 +40,10 @@ upgrade_tests() {
         echo "this release makes no checkpoints, so their test is left out"
         tests="($tests) & not test(a_checkpoint_of_the_previous_release)"
     fi
+    if [[ "$("$BRAMBLE_FORMAT_2_BINARY" stack protect --help 2>&1)" != *--no-replication* ]]; then
+        echo "this release has no backup policies, so their test is left out"
+        tests="($tests) & not test(mixed::backups::)"
+    fi
     SUITE_TESTS="$tests" run_tests --test-threads 1
 }
 

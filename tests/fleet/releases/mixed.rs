@@ -1,5 +1,7 @@
 //! Nodes of the previous release and of this build in one cluster, with stateful services.
 
+mod backups;
+
 use std::{collections::BTreeMap, fs};
 
 use super::{
