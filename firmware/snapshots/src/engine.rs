@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     frames,
-    jobs::{Check, Destination, Event, Export, Job, Report, STREAM_BYTES},
+    jobs::{Check, Destination, Event, Export, Job, Part, Report, STREAM_BYTES},
     keys::Keys,
     records::Record,
     worker::ROLE,
@@ -101,7 +101,12 @@ impl Engine {
 
     /// Opens a backup as an archive or a dump, compressed with zstd.
     pub fn export(self, job: Export) -> io::Result<Output> {
-        frames::send(&self.socket, &Job::Export(job)).map_err(explain)?;
+        self.export_part(job, Part::default())
+    }
+
+    /// [`Self::export`] for a part of an archive. No other file's content is read.
+    pub fn export_part(self, job: Export, part: Part) -> io::Result<Output> {
+        frames::send(&self.socket, &Job::Export { job, part }).map_err(explain)?;
         let mut output = Output { engine: self, frame: Cursor::default(), has_ended: false };
         output.fill().map(|()| output)
     }
@@ -113,13 +118,18 @@ impl Engine {
 
     /// Ends the engine, and fails the job that another thread is waiting for. Does not block.
     pub fn cancel(&self) {
+        self.cancel_and_release(());
+    }
+
+    /// Like [`Self::cancel`]. It drops `mounts` once the process has closed its files.
+    pub fn cancel_and_release(&self, mounts: impl Send + 'static) {
         let _ = self.socket.shutdown(Shutdown::Both);
         if let Some(mut process) =
             self.process.lock().unwrap_or_else(PoisonError::into_inner).take()
         {
             let _ = process.kill();
             // A process that waits for a hung disk does not end at once.
-            let _ = std::thread::Builder::new().spawn(move || process.wait());
+            let _ = std::thread::Builder::new().spawn(move || process.wait().map(|_| drop(mounts)));
         }
     }
 

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// An engine for async callers. Dropping it ends the process, and with that its current job.
-pub(super) struct RunningEngine(Arc<Engine>);
+pub(super) struct RunningEngine(pub(super) Arc<Engine>);
 
 impl Backups {
     /// Opens a target of this node for the engine of another node.

@@ -9,7 +9,7 @@ use bramble_cluster::{
 use bramble_containers::now;
 use bramble_images::Compression;
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 
 use super::{
     barrier::{LAST_STEP, Participant},
@@ -26,7 +26,7 @@ use super::{
     target,
 };
 
-/// How long paused containers wait for dumps.
+/// How long paused containers wait for dumps, and for the last changes of a volume.
 const MAX_PAUSE: Duration = Duration::from_secs(1_800);
 
 /// A volume's part of a stack backup.
@@ -45,7 +45,7 @@ struct Captured {
     /// The dumps and archives.
     stored: BTreeMap<VolumeId, StoredBackup>,
     at: Timestamp,
-    pause: Duration,
+    pause: Option<Duration>,
 }
 
 impl Backups {
@@ -126,7 +126,7 @@ impl Backups {
         let captured = if self.are_all_unchanged(participant, is_unchanged).await? {
             self.reach(participant, LAST_STEP).await?;
             locks.retain(|(kind, _)| *kind == Activity::Store);
-            Captured { stored: BTreeMap::new(), at: started_at, pause: Duration::ZERO }
+            Captured { stored: BTreeMap::new(), at: started_at, pause: None }
         } else {
             if let Some(precopy) = &precopy {
                 precopy.prepare().await?;
@@ -137,13 +137,16 @@ impl Backups {
             captured
         };
         let mut stored = captured.stored;
-        let Some(precopy) = precopy else { return Ok(stored) };
+        let Some(mut precopy) = precopy else { return Ok(stored) };
         for source in &incremental {
             let deposit = deposit(moment, source, BackupKind::Files, target, captured.at);
             stored.insert(source.id, precopy.publish(source.id, &deposit).await?);
         }
+        precopy.release_volumes();
         drop(precopy);
-        self.record_pause(&incremental, captured.pause).await;
+        if let Some(pause) = captured.pause {
+            self.record_pause(&incremental, pause).await;
+        }
         Ok(stored)
     }
 
@@ -176,7 +179,7 @@ impl Backups {
             Ok(stored)
         };
         let (pause, stored) = tokio::try_join!(reading, storing)?;
-        Ok(Captured { stored, at, pause })
+        Ok(Captured { stored, at, pause: Some(pause) })
     }
 
     /// Sends the dumps and then the archives to `output`. Each is staged if the target is slow.
@@ -190,7 +193,11 @@ impl Backups {
         let paused = self.pause(moment, MAX_PAUSE, Compression::Zstd, output).await?;
         for (source, path) in moment.files.iter().zip(paused.paths.clone()) {
             if let Some(precopy) = precopy.filter(|precopy| precopy.covers(source.id)) {
-                precopy.seal(source, path).await?;
+                let sealed = timeout(MAX_PAUSE, precopy.seal(source, path)).await;
+                sealed.map_err(cannot(format!(
+                    "copy the last changes of {} in time",
+                    source.name
+                )))??;
                 continue;
             }
             let (data, producer) =

@@ -27,7 +27,6 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The volumes of a group that have been copied while they were in use.
 pub(super) struct Precopy {
-    /// Declared first, because it has the volumes open.
     engine: RunningEngine,
     /// Mounted until their contents are fixed.
     open: Vec<OpenVolume>,
@@ -110,7 +109,7 @@ impl Precopy {
         self.engine.run(self.action(source), move |engine| engine.seal(&repository, &path)).await
     }
 
-    /// Lets the volumes be unmounted, once all are sealed.
+    /// Lets the volumes be unmounted, once all are sealed or published.
     pub(super) fn release_volumes(&mut self) {
         self.open.clear();
     }
@@ -145,6 +144,12 @@ impl Precopy {
 
     fn action(&self, source: &Source) -> String {
         format!("back up {} to {}", source.name, self.target)
+    }
+}
+
+impl Drop for Precopy {
+    fn drop(&mut self) {
+        self.engine.0.cancel_and_release(std::mem::take(&mut self.open));
     }
 }
 

@@ -160,7 +160,11 @@ impl Backups {
         self.reach(participant, nodes + 2).await?;
         let is_alone = nodes == 1 && moment.files.is_empty();
         let silence = if is_alone { DUMP_TIMEOUT } else { PAUSED_DUMP_TIMEOUT };
-        let databases: Vec<_> = moment.dumps.iter().map(|dump| dump.container).collect();
+        let mut databases = Vec::new();
+        for dump in &moment.dumps {
+            // The database may have restarted while the files were copied.
+            databases.push(self.container(&dump.source).await.unwrap_or(dump.container));
+        }
         paused.since = Some(Instant::now());
         let steps = async {
             paused.pause_except(&databases).await?;
