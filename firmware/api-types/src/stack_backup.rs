@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::Labels;
 use serde::{Deserialize, Serialize};
 
-use crate::stack::StackSpec;
+use crate::{stack::StackSpec, volume::SnapshotStatus};
 
 /// Changes when an older release would restore a stack backup incorrectly. Format 2 is taken: it is
 /// an encrypted manifest of this format.
@@ -97,6 +97,8 @@ pub struct StackBackup {
     pub hostname: String,
     /// For each volume file and image file, the ID of a node that has it in `location`.
     pub holders: BTreeMap<String, String>,
+    /// The volume backups that are in repositories, by file name.
+    pub snapshots: BTreeMap<String, SnapshotStatus>,
 }
 
 /// The response of `GET /bramble/stack-backups`.
@@ -121,6 +123,13 @@ pub enum StackBackupEvent {
     Postponed {},
     /// The backup is complete.
     Done(Box<StackBackup>),
+}
+
+impl StackBackup {
+    /// Whether it is known that one of its volumes cannot be restored completely.
+    pub fn is_damaged(&self) -> bool {
+        self.snapshots.values().any(|snapshot| snapshot.is_damaged)
+    }
 }
 
 impl StackContents {

@@ -68,6 +68,9 @@ pub struct SurvivingBackup {
     pub location: String,
     /// When the volume's data was read.
     pub created_at: String,
+    /// Present if it is in a repository on a backup target.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Box<SnapshotStatus>>,
 }
 
 impl SurvivingBackup {
@@ -197,6 +200,33 @@ pub struct BackupFile {
     pub is_rolled_back: bool,
     /// Whether its volume was removed or replaced.
     pub is_orphaned: bool,
+    /// Present if it is in a repository. Its size is then that of its files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<SnapshotStatus>,
+}
+
+impl BackupFile {
+    /// Whether it is known that it cannot be restored completely.
+    pub fn is_damaged(&self) -> bool {
+        self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_damaged)
+    }
+}
+
+/// A backup in a repository.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SnapshotStatus {
+    /// The repository's directory in the backup's location.
+    pub repository: String,
+    /// restic's ID for the snapshot.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// When the repository was last verified, unless that was before this backup.
+    pub verified_at: Option<String>,
+    /// When the repository was last verified.
+    pub repository_verified_at: Option<String>,
+    /// Whether some of its files cannot be restored.
+    pub is_damaged: bool,
 }
 
 /// A backup that has just been stored.
@@ -207,6 +237,9 @@ pub struct FinishedBackup {
     pub file: String,
     /// Its size.
     pub bytes: u64,
+    /// Whether it is in a repository, so that no such file exists and only changes were written.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_snapshot: bool,
 }
 
 /// A volume as `docker volume inspect` shows it.

@@ -26,7 +26,7 @@ use bramble_cluster::{BackupRule, Labels, ParseIdError, operation::RestoreSource
 use bramble_control::{
     Control, ControlError,
     backups::{
-        self, file_name, location,
+        self, file_name, framing, location,
         report::{self, LocalReport},
         restore::{self, Restore},
         stored,
@@ -34,7 +34,7 @@ use bramble_control::{
     operations,
     transfers::{reader, reader_with_timeout, streamed},
 };
-use bramble_storage::backup::{Deposit, ServiceRules, StoredBackup};
+use bramble_storage::backup::{Deposit, Part, ServiceRules, StoredBackup};
 
 use crate::{
     body::JsonBody,
@@ -174,16 +174,24 @@ fn wanted_targets(parameters: &Parameters) -> Result<BTreeSet<String>, ControlEr
         .map_err(|error| ControlError::BadRequest(format!("invalid targets: {error}")))
 }
 
-/// `GET /bramble/backups/files/{file}?location=`
+/// `GET /bramble/backups/files/{file}?location=`. Another node adds `part`, and gets frames.
 async fn download(
     State(control): State<Arc<Control>>,
     Path(file): Path<String>,
     parameters: Parameters,
-) -> Result<Body, ApiError> {
+) -> Result<Response, ApiError> {
     let target = location(required(&parameters, "location")?)?;
-    Ok(Body::from_stream(streamed(
-        backups::local(&control).open(&target, file_name(&file)?).await?,
-    )))
+    let part = parameters.get("part").map(serde_json::from_str::<Part>).transpose();
+    let part = part.map_err(|error| ControlError::BadRequest(format!("invalid part: {error}")))?;
+    let is_framed = part.is_some();
+    let name = file_name(&file)?;
+    let chunks =
+        streamed(backups::local(&control).open(&target, name, part.unwrap_or_default()).await?);
+    if is_framed {
+        let body = Body::from_stream(framing::encode(chunks));
+        return Ok(([(framing::HEADER, "1")], body).into_response());
+    }
+    Ok(Body::from_stream(chunks).into_response())
 }
 
 /// `PUT /bramble/backups/files/{file}?location=&keep=`: a backup from another node.
@@ -195,7 +203,11 @@ async fn receive(
 ) -> Result<Json<FinishedBackup>, ApiError> {
     let stored =
         store(&control, required(&parameters, "location")?, &file, &parameters, body).await?;
-    Ok(Json(FinishedBackup { file: stored.name.to_string(), bytes: stored.bytes }))
+    Ok(Json(FinishedBackup {
+        file: stored.name.to_string(),
+        bytes: stored.bytes,
+        is_snapshot: false,
+    }))
 }
 
 /// `PUT /bramble/volumes/{name}/backups`: a backup from a node of the previous release.

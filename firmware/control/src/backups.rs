@@ -3,6 +3,7 @@
 mod cluster_access;
 mod coordinator;
 pub mod files;
+pub mod framing;
 pub mod offsite;
 pub mod protection;
 pub mod report;
@@ -37,8 +38,7 @@ pub async fn back_up_now(
 ) -> Result<FinishedBackup, ControlError> {
     let backups = local(control);
     let backup = bramble_threads::spawn(async move { backups.back_up_now(&name).await });
-    let (file, bytes) = backup.await.map_err(|error| ControlError::internal(&error))??;
-    Ok(FinishedBackup { file, bytes })
+    Ok(backup.await.map_err(|error| ControlError::internal(&error))??)
 }
 
 /// The backup rules that services set for a node's volumes. `labelled` names those that have a

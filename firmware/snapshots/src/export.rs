@@ -19,7 +19,7 @@ use rustic_core::{
 
 use crate::{
     cipher::damaged,
-    jobs::Export,
+    jobs::{Export, Part},
     keys::Keys,
     nodes::{entry_of, shown},
     packs::{Blob, BlobKey, Pack},
@@ -58,6 +58,7 @@ pub(crate) fn export(
     store: Store,
     keys: &Keys,
     job: &Export,
+    part: &Part,
     output: impl Write,
 ) -> io::Result<()> {
     let mut blobs = Blobs::open(store, keys)?;
@@ -69,7 +70,7 @@ pub(crate) fn export(
         io::copy(&mut blobs.content(&top, path), &mut output)?;
     } else {
         let mut archive = EntryWriter::new(&mut output);
-        blobs.append(&top, path, &mut archive)?;
+        blobs.append(&top, path, part, &mut archive)?;
         archive.finish()?;
     }
     output.finish().map(drop)
@@ -102,12 +103,23 @@ impl Blobs {
         &mut self,
         node: &Node,
         path: &Path,
+        part: &Part,
         archive: &mut EntryWriter<impl Write>,
     ) -> io::Result<()> {
-        archive.append(&entry_of(node, path), self.content(node, path))?;
-        let Some(tree) = node.subtree else { return Ok(()) };
+        let wanted = Path::new(&part.path);
+        let is_copied = !part.is_listing && relative(path).starts_with(wanted);
+        if is_copied {
+            archive.append(&entry_of(node, path), self.content(node, path))?;
+        } else {
+            archive.append_for_listing(entry_of(node, path))?;
+        }
+        let is_entered = is_copied || wanted.starts_with(relative(path));
+        let Some(tree) = node.subtree.filter(|_| is_entered) else { return Ok(()) };
         for child in self.nodes(tree, path)? {
-            self.append(&child, &path.join(child.name()), archive)?;
+            let below = path.join(child.name());
+            if relative(&below).starts_with(wanted) || wanted.starts_with(relative(&below)) {
+                self.append(&child, &below, part, archive)?;
+            }
         }
         Ok(())
     }
@@ -178,7 +190,11 @@ impl Read for Content<'_> {
     }
 }
 
+fn relative(path: &Path) -> &Path {
+    path.strip_prefix(".").unwrap_or(path)
+}
+
 fn lost(path: &Path) -> io::Error {
-    let below = Path::new(crate::nodes::ROOT).join(path.strip_prefix(".").unwrap_or(path));
+    let below = Path::new(crate::nodes::ROOT).join(relative(path));
     io::Error::other(format!("{} is damaged in this backup", shown(&below)))
 }

@@ -32,6 +32,16 @@ pub struct Export {
     pub record: Record,
 }
 
+/// What a reader needs of a backup of files; by default, everything. The entries that lead to it are
+/// included as for a listing.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Part {
+    /// A relative path; empty for the volume's root.
+    pub path: OsString,
+    /// Whether only it and its direct entries are needed, without their contents.
+    pub is_listing: bool,
+}
+
 /// A request to verify a repository. The index and all trees are always checked.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Check {
@@ -86,7 +96,10 @@ pub(crate) enum Job {
     Publish(Destination),
     /// Followed by frames of data, of which the last is empty.
     Dump(Destination),
-    Export(Export),
+    Export {
+        job: Export,
+        part: Part,
+    },
     Check(Check),
 }
 

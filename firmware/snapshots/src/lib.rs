@@ -36,7 +36,7 @@ mod upkeep;
 mod worker;
 
 pub use engine::{Engine, Output};
-pub use jobs::{Check, Destination, Export, Reading, Report};
+pub use jobs::{Check, Destination, Export, Part, Reading, Report};
 pub use keys::Keys;
 pub use records::{Catalog, Health, Record, SUFFIX};
 pub use server::{Host, serve};

@@ -100,7 +100,7 @@ fn repeat<T: Send + Sync + 'static>(
 impl Worker {
     /// Runs a job at a low priority, unless an application may be waiting for it.
     fn run_gently(&mut self, job: Job) -> io::Result<Vec<u8>> {
-        if matches!(job, Job::Seal { .. } | Job::Dump(_) | Job::Export(_)) {
+        if matches!(job, Job::Seal { .. } | Job::Dump(_) | Job::Export { .. }) {
             return self.run(job);
         }
         thread::scope(|scope| {
@@ -149,9 +149,9 @@ impl Worker {
                 let content = Box::new(zstd::Decoder::new(input)?);
                 return encode(&save_dump(store, &self.keys, &destination, content)?);
             }
-            Job::Export(job) => {
+            Job::Export { job, part } => {
                 let output = BufWriter::with_capacity(STREAM_BYTES, &*self.events);
-                export(self.target.store(&job.repository), &self.keys, &job, output)?;
+                export(self.target.store(&job.repository), &self.keys, &job, &part, output)?;
             }
             Job::Check(job) => {
                 return encode(&check(self.target.store(&job.repository), &self.keys, &job)?);

@@ -44,6 +44,7 @@ mod turns;
 
 pub use barrier::{Arrival, Barrier, Participant};
 pub use bramble_planner::backup::{ServiceRules, Shrinkage, service_rules, targets};
+pub use bramble_snapshots::Part;
 pub use capture::Capture;
 pub use context::{Backups, ClusterAccess, LocalTask};
 pub use error::BackupError;
@@ -51,7 +52,9 @@ pub use exposure::SourceFacts;
 pub use group::StoredVolume;
 pub use holdings::Search;
 pub use open_volume::OpenVolume;
-pub use repository::{Deposit, Inventory, MANIFEST_BYTES, StackFile, StoredBackup};
+pub use repository::{
+    Deposit, DescribedBackups, Inventory, MANIFEST_BYTES, StackFile, StoredBackup,
+};
 pub use restore::{
     Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, RestoredVolume, StagedVolume,
 };

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bramble_api_types::volume::SnapshotStatus;
 use jiff::Timestamp;
 
 /// Formats a duration as Docker does: `3 minutes`.
@@ -38,6 +39,18 @@ pub(super) fn ago(instant: &str, now: Timestamp) -> String {
     let Ok(then) = instant.parse::<Timestamp>() else { return String::new() };
     let elapsed = Duration::try_from(now.duration_since(then)).unwrap_or_default();
     format!("{} ago", duration(elapsed).to_lowercase())
+}
+
+/// The state of a backup with these snapshots; empty without any, because archives are not verified.
+pub(super) fn verification(snapshots: &[&SnapshotStatus]) -> String {
+    if snapshots.iter().any(|snapshot| snapshot.is_damaged) {
+        return "damaged".to_owned();
+    }
+    match snapshots.iter().map(|snapshot| snapshot.verified_at.as_deref()).min() {
+        Some(Some(time)) => format!("verified {}", ago(time, Timestamp::now())),
+        Some(None) => "not verified yet".to_owned(),
+        None => String::new(),
+    }
 }
 
 /// `12.3MB`: powers of 1000 and three digits, as Docker shows images.

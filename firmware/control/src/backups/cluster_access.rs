@@ -115,7 +115,7 @@ impl ClusterAccess for Access {
                 "the node of {target} runs an older release: update it"
             )));
         }
-        let FinishedBackup { file, bytes } = peer::json(response).await.map_err(unavailable)?;
+        let FinishedBackup { file, bytes, .. } = peer::json(response).await.map_err(unavailable)?;
         let name = BackupName::parse(&file).ok_or_else(|| unavailable("invalid response"))?;
         Ok(StoredBackup { name, bytes })
     }

@@ -149,10 +149,12 @@ fn open_stored(
     location(&directory)?;
     let holder = peer::find_node(control, holder)?;
     let (control, runtime) = (Arc::clone(control), Handle::current());
-    Ok(SavedFiles::Archive(Box::new(move || {
-        let opened = runtime.block_on(stored::open(&control, &file, &directory, holder));
+    Ok(SavedFiles::Archive(Box::new(move |part| {
+        let opened = runtime.block_on(stored::open_part(&control, &file, &directory, holder, part));
         opened.map_err(|error| match error.status() {
             StatusCode::NOT_FOUND => BackupError::NotFound(error.to_string()).into(),
+            StatusCode::CONFLICT => BackupError::Conflict(error.to_string()).into(),
+            StatusCode::INTERNAL_SERVER_ERROR => BackupError::Failed(error.to_string()).into(),
             _ => BackupError::Unavailable(error.to_string()).into(),
         })
     })))

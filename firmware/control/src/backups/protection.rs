@@ -107,6 +107,7 @@ pub fn coverage(state: &ClusterState) -> Coverage {
                 name: offsite.report.history.file.clone(),
                 location: offsite.settings.repository.public_address(),
                 created_at: rfc3339(read_at),
+                snapshot: None,
             };
             coverage.offsite.insert(id.to_string(), backup);
         }
@@ -164,6 +165,11 @@ impl Protection {
             if self.newest_file(volume, loss, true).is_some() {
                 return Some(format!("it has only dumps, and no {BACKUP_RESTORE_LABEL} for them"));
             }
+            if self.has_damaged(volume) {
+                return Some(
+                    "a backup is damaged, and no intact one is on another disk".to_owned(),
+                );
+            }
             let was_saved = volume.backup.as_ref().is_some_and(|last| !last.made_at.is_empty())
                 || self.newest_file(volume, no_loss, true).is_some();
             was_saved.then(|| match volume.node.parse::<NodeId>() {
@@ -173,6 +179,11 @@ impl Protection {
                 _ => "no backup on another disk is reachable".to_owned(),
             })
         });
+    }
+
+    /// Whether a backup of a volume is damaged. Such a backup does not count.
+    pub(crate) fn has_damaged(&self, volume: &ListedVolume) -> bool {
+        self.stored.backups.iter().any(|file| file.volume_id == volume.id && file.is_damaged())
     }
 
     /// Whether a node answered the survey.
@@ -194,6 +205,7 @@ impl Protection {
                 name: file.file.clone(),
                 location: BackupTarget::parse(&file.location)?.on_node(node).to_string(),
                 created_at: file.created_at.clone(),
+                snapshot: file.snapshot.clone().map(Box::new),
             })
         });
         let both = self.coverage.offsite.get(&volume.id).cloned().into_iter().chain(file);
@@ -218,6 +230,7 @@ impl Protection {
         });
         let (files, candidates): (Vec<_>, Vec<_>) = spared
             .into_iter()
+            .filter(|file| !file.is_damaged())
             .filter_map(|file| Some((file, candidate(file)?)))
             .filter(|(_, found)| accepts_dump || found.name.kind == BackupKind::Files)
             .unzip();
@@ -247,5 +260,7 @@ pub(crate) fn candidate(file: &BackupFile) -> Option<Candidate> {
         bytes: file.bytes,
         is_rolled_back: file.is_rolled_back,
         is_orphaned: file.is_orphaned,
+        is_snapshot: file.snapshot.is_some(),
+        is_damaged: file.is_damaged(),
     })
 }

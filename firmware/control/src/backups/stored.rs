@@ -13,11 +13,11 @@ use bramble_api_types::{
     volume::{BackupFile, BackupList},
 };
 use bramble_cluster::{BackupName, BackupTarget, NodeId};
-use bramble_storage::backup::{StoredBackup, series_of, targets};
+use bramble_storage::backup::{Part, StoredBackup, series_of, targets};
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
-use super::{local, location, read_or_default};
+use super::{framing, local, location, read_or_default};
 use crate::{
     Control, ControlError,
     peer::{self, Call, others},
@@ -128,12 +128,27 @@ pub(crate) async fn open(
     location: &str,
     holder: NodeId,
 ) -> Result<Box<dyn Read + Send>, ControlError> {
+    open_part(control, file, location, holder, Part::default()).await
+}
+
+/// [`open`] for a reader that needs only a part. It may get more.
+pub(crate) async fn open_part(
+    control: &Arc<Control>,
+    file: &str,
+    location: &str,
+    holder: NodeId,
+    part: Part,
+) -> Result<Box<dyn Read + Send>, ControlError> {
     let backup = super::file_name(file)?;
     if holder == control.cluster.node {
-        return Ok(local(control).open(&super::location(location)?, backup).await?);
+        return Ok(local(control).open(&super::location(location)?, backup, part).await?);
     }
-    let response = peer::open(control, holder, &Call::get(file_path(&backup, location))).await?;
-    Ok(Box::new(reader(peer::check(response).await?)))
+    let part = escape_component(&serde_json::json!(part).to_string());
+    let call = Call::get(format!("{}&part={part}", file_path(&backup, location)));
+    let response = peer::open(control, holder, &call).await?;
+    let is_framed = response.headers().contains_key(framing::HEADER);
+    let body = reader(peer::check(response).await?);
+    if is_framed { Ok(Box::new(framing::Decoder::new(body))) } else { Ok(Box::new(body)) }
 }
 
 pub(super) fn file_path(name: &BackupName, location: &str) -> String {
@@ -154,6 +169,13 @@ pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) ->
     for (location, listed) in local(control).list(&parse_all(requested)).await {
         let Some(target) = BackupTarget::parse(&location) else { continue };
         let medium = local(control).target_medium(&target).await;
+        let mut listed = match listed {
+            Ok(listed) => listed,
+            Err(error) => {
+                list.warnings.push(format!("{hostname}: {error}"));
+                continue;
+            }
+        };
         let describe = |StoredBackup { name, bytes }| BackupFile {
             file: name.to_string(),
             volume_id: name.volume.map(owner).unwrap_or_default(),
@@ -163,16 +185,14 @@ pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) ->
             node: control.cluster.node.to_string(),
             hostname: hostname.clone(),
             medium: medium.clone(),
+            snapshot: listed.snapshots.remove(&name.to_string()),
             is_rolled_back: false,
             is_orphaned: name.volume.is_some_and(|series| {
                 let volume = owners.get(&series).and_then(|id| map.volumes.get(id));
                 volume.is_none_or(|volume| volume.is_superseded)
             }),
         };
-        match listed {
-            Ok(stored) => list.backups.extend(stored.into_iter().map(describe)),
-            Err(error) => list.warnings.push(format!("{hostname}: {error}")),
-        }
+        list.backups.extend(listed.backups.into_iter().map(describe));
     }
     list
 }

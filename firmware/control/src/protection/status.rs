@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use bramble_api_types::protection::{ApplicationStatus, DataStatus, MountStatus, ProtectionStatus};
+use bramble_api_types::{
+    protection::{ApplicationStatus, DataStatus, MountStatus, ProtectionStatus},
+    volume::SnapshotStatus,
+};
 use bramble_cluster::{
     ClusterState, DesiredState, MountClass, NetworkMap, RestartCondition, ServiceMode, StackPolicy,
     TaskState, Volume,
@@ -124,18 +127,31 @@ fn cost_of(
         .nodes
         .iter()
         .any(|(id, node)| node.is_ready && *id != volume.node && !backups.has_answer_from(*id));
-    match backups.surviving(&listing::recorded(map, volume), Loss::Nodes(&lost)) {
+    let listed = listing::recorded(map, volume);
+    let damage =
+        if backups.has_damaged(&listed) { "; its damaged backups do not count" } else { "" };
+    match backups.surviving(&listed, Loss::Nodes(&lost)) {
         Some(found) => (
             Cost::SinceBackup(std::cmp::Reverse(found.created_at.clone())),
             format!(
-                "{loses} the changes to {name} since {:.19}Z, when {} was saved in {}",
-                found.created_at, found.name, found.location
+                "{loses} the changes to {name} since {:.19}Z, when {} was saved in {}{}{damage}",
+                found.created_at,
+                found.name,
+                found.location,
+                found.snapshot.as_deref().map(snapshot_remark).unwrap_or_default()
             ),
         ),
         None if is_incomplete => {
             (Cost::Unknown, format!("a node that may have a backup of {name} did not respond"))
         }
-        None => (Cost::Everything, format!("{loses} all of {name}")),
+        None => (Cost::Everything, format!("{loses} all of {name}{damage}")),
+    }
+}
+
+fn snapshot_remark(snapshot: &SnapshotStatus) -> String {
+    match &snapshot.repository_verified_at {
+        Some(time) => format!(" (in a repository that was last verified at {time:.19}Z)"),
+        None => " (in a repository that has not been verified yet)".to_owned(),
     }
 }
 

@@ -129,7 +129,8 @@ pub(super) async fn restorable(
     let rollbacks = Rollbacks::of(state);
     let mut found = BTreeMap::new();
     for name in created {
-        let files = list.backups.iter().filter_map(|backup| BackupName::parse(&backup.file));
+        let intact = list.backups.iter().filter(|backup| !backup.is_damaged());
+        let files = intact.filter_map(|backup| BackupName::parse(&backup.file));
         let usable = files.filter(|file| file.is_named(&name) && !rollbacks.rejects_file(file));
         let newest = usable.max_by_key(|file| (file.taken_at, file.sequence));
         found.extend(newest.map(|file| (name, file)));

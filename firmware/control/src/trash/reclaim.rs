@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,7 +12,10 @@ use std::{
 use bramble_api_types::volume::BackupFile;
 use bramble_cluster::{BackupName, NodeId};
 use bramble_planner::trash::may_hold;
-use bramble_storage::trash::{Place, Record};
+use bramble_storage::{
+    backup::Part,
+    trash::{Place, Record},
+};
 use futures_util::FutureExt;
 
 use super::{
@@ -119,9 +123,14 @@ async fn find_holder(
     record: &Record,
     files: &[BackupFile],
 ) -> Option<String> {
+    // The journals of a database are beside it.
+    let directory =
+        record.path.as_deref().and_then(|path| Path::new(path.trim_start_matches('/')).parent());
+    let part = Part { path: directory.map(Into::into).unwrap_or_default(), is_listing: false };
     for file in candidates(record, files) {
         let node: NodeId = file.node.parse().ok()?;
-        let Ok(backup) = stored::open(control, &file.file, &file.location, node).await else {
+        let opening = stored::open_part(control, &file.file, &file.location, node, part.clone());
+        let Ok(backup) = opening.await else {
             continue;
         };
         match local(control).require_backed_up(&record.key, backup).await {
@@ -134,7 +143,7 @@ async fn find_holder(
 
 /// The newest of `files`, which are sorted oldest first, that may hold an item.
 fn candidates<'a>(record: &Record, files: &'a [BackupFile]) -> Vec<&'a BackupFile> {
-    let suitable = files.iter().rev().filter(|file| {
+    let suitable = files.iter().rev().filter(|file| !file.is_damaged()).filter(|file| {
         BackupName::parse(&file.file)
             .is_some_and(|name| may_hold(&name, &record.volume, record.created_at))
     });

@@ -21,6 +21,9 @@ use super::{
 };
 use crate::{attributes, tar_writer::TarWriter, unpack::readable};
 
+/// Holds the size of a file whose content is left out. Linux has no attributes in this namespace.
+pub(super) const SIZE_ATTRIBUTE: &[u8] = b"bramble.size";
+
 /// A time of a file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileTime {
@@ -174,6 +177,13 @@ impl<W: Write> EntryWriter<W> {
             }
             _ => self.archive.entry(&mut header, &entry.name, &entry.target),
         }
+    }
+
+    /// Writes only what a listing shows of an entry. A file is empty, but has a listed size.
+    pub fn append_for_listing(&mut self, entry: VolumeEntry) -> io::Result<()> {
+        let size = entry.size.to_string().into_bytes();
+        let attributes = BTreeMap::from([(SIZE_ATTRIBUTE.to_vec(), size)]);
+        self.append(&VolumeEntry { size: 0, links: 1, attributes, ..entry }, io::empty())
     }
 
     /// Ends the archive.

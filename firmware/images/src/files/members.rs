@@ -11,7 +11,7 @@ use std::{
 use rustix::fs::FileType;
 use tar::{EntryType, Header};
 
-use super::FilesError;
+use super::{FilesError, entries::SIZE_ATTRIBUTE};
 use crate::{
     Limits, TarError, decompressed,
     tar_stream::{Entry, EntryKind, TarReader},
@@ -71,6 +71,13 @@ impl Member {
     /// The size of the member's data; 0 for a hard link.
     pub const fn size(&self) -> u64 {
         self.entry.size
+    }
+
+    /// [`Self::size`], or the size of the data that was left out for a listing.
+    pub fn listed_size(&self) -> u64 {
+        let noted = self.entry.attributes.iter().find(|(name, _)| name == SIZE_ATTRIBUTE);
+        let noted = noted.and_then(|(_, size)| str::from_utf8(size).ok()?.parse().ok());
+        noted.unwrap_or(self.entry.size)
     }
 
     /// The member's UID, GID and permission bits.

@@ -141,10 +141,10 @@ pub fn choose_file(
                 && file.name.volume != own.name.volume
                 && file.name.taken_at <= own.name.taken_at
         });
-        let is_smaller = predecessor.is_some_and(|earlier| own.bytes < earlier.bytes);
+        let has_less = predecessor.is_some_and(|earlier| may_have_less(own, earlier));
         let origin = if *lineage != Lineage::default() {
             Origin::Inherited
-        } else if is_smaller && is_first(stored, own) {
+        } else if has_less && is_first(stored, own) {
             Origin::Unknown
         } else {
             Origin::Filled
@@ -156,7 +156,26 @@ pub fn choose_file(
         return Ok(None);
     }
     let Choice { warnings, .. } = choose(&history)?;
+    if let Some(own) = own.filter(|own| own.is_damaged) {
+        let intact = stored.iter().rfind(|file| {
+            file.name.volume == own.name.volume && !file.is_damaged && !file.is_rolled_back
+        });
+        let intact = intact.map(|file| file.name.to_string());
+        return Err(damage_refusal(&own.name.to_string(), intact.as_deref()));
+    }
     Ok(latest.map(|index| Choice { index, warnings }))
+}
+
+/// Why a damaged backup is not the default. Nor is an `intact` older one, which lacks later changes.
+pub fn damage_refusal(damaged: &str, intact: Option<&str>) -> String {
+    let advice = match intact {
+        Some(intact) => format!("restore the newest intact one with --backup {intact}"),
+        None => "no intact one was found".to_owned(),
+    };
+    format!(
+        "backup {damaged} is damaged, so only single files can be restored from it: {advice}; \
+         nothing was changed"
+    )
 }
 
 /// A warning if the shared volume `name` has a newer backup than `used`, which a stack restores.
@@ -172,6 +191,7 @@ pub fn newer_shared_backup(
         series.contains(&file.name.volume)
             && file.name.is_named(name)
             && !file.is_rolled_back
+            && !file.is_damaged
             && file.name.taken_at > used.taken_at
     });
     let file = &newer.max_by_key(|file| file.name.taken_at)?.name;
@@ -187,6 +207,17 @@ fn replacement<'a>(old: &Member, newer: &'a Contents) -> Option<&'a Member> {
     let is_replaced =
         namesakes.clone().all(|new| new.id != old.id && new.origin != Origin::Inherited);
     namesakes.next().filter(|_| is_replaced)
+}
+
+/// Whether their sizes leave open that a backup has less data than an earlier one.
+const fn may_have_less(own: &Candidate, earlier: &Candidate) -> bool {
+    match (own.is_snapshot, earlier.is_snapshot) {
+        (false, false) => own.bytes < earlier.bytes,
+        // Empty files and the rows in a preallocated database add nothing to a snapshot's size.
+        (true, true) => own.bytes <= earlier.bytes,
+        // An archive is compressed and has headers, so the sizes cannot be compared.
+        _ => true,
+    }
 }
 
 /// Whether a file is from its volume's first backup, which may have stored a dump before it.

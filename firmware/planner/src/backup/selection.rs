@@ -20,6 +20,10 @@ pub struct Candidate {
     pub is_rolled_back: bool,
     /// Whether its volume was removed or replaced.
     pub is_orphaned: bool,
+    /// Whether it is in a repository, so that its size is that of its files without compression.
+    pub is_snapshot: bool,
+    /// Whether some of its files cannot be restored.
+    pub is_damaged: bool,
 }
 
 /// Where a restored volume's data came from: backup file names and volume ids, most recent first.

@@ -55,6 +55,8 @@ fn candidates(names: &[BackupName]) -> Vec<Candidate> {
             bytes: 1,
             is_rolled_back: false,
             is_orphaned: false,
+            is_snapshot: false,
+            is_damaged: false,
         })
         .collect()
 }

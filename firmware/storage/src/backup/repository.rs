@@ -1,5 +1,6 @@
 //! A directory of backup files, which several nodes and volumes may share. All methods block.
 
+mod descriptions;
 mod expiry;
 mod snapshots;
 mod space;
@@ -24,7 +25,10 @@ use rustix::{
 };
 
 pub(super) use self::snapshots::RepositoryName;
-pub use self::stacks::{Inventory, MANIFEST_BYTES, StackFile};
+pub use self::{
+    descriptions::DescribedBackups,
+    stacks::{Inventory, MANIFEST_BYTES, StackFile},
+};
 use super::spool::copy_within_reserve;
 use crate::deletion::{Reason, delete_file};
 

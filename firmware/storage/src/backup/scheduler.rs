@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupRule};
+use bramble_api_types::volume::FinishedBackup;
+use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupFormat, BackupHistory, BackupRule};
 use bramble_containers::{BackupRecord, now};
 use bramble_planner::{
     backup::{LOCKED_KEY, STARTING_KEY, is_overdue, policy::REASON_KEY, record_attempt},
@@ -74,7 +75,7 @@ impl Backups {
 
     /// Backs up a volume to its target now, and returns where the file is and its size. The caller
     /// must not cancel this, or the outcome is not recorded.
-    pub async fn back_up_now(&self, name: &str) -> Result<(String, u64)> {
+    pub async fn back_up_now(&self, name: &str) -> Result<FinishedBackup> {
         let source = self.unlocked_source(name).await?;
         let rule = rule_of(&source)?.ok_or_else(|| {
             BackupError::Conflict(format!(
@@ -82,7 +83,9 @@ impl Backups {
                  {BACKUP_TARGET_LABEL} on its service, or download a backup with --to FILE"
             ))
         })?;
-        self.attempt(&source, &rule).await
+        let is_snapshot = self.format_for(&source, &rule.target) == BackupFormat::Repository;
+        let (file, bytes) = self.attempt(&source, &rule).await?;
+        Ok(FinishedBackup { file, bytes, is_snapshot })
     }
 
     /// Updates the status of all volumes, and returns the names of those that are due, by target.

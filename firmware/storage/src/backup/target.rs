@@ -10,7 +10,7 @@ use std::{
 
 use bramble_cluster::{BackupName, BackupTarget, Labels, NodeId};
 use bramble_containers::{DiskPath, Layout};
-use bramble_snapshots::Export;
+use bramble_snapshots::{Export, Part};
 use futures_util::{StreamExt, stream};
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ use super::{
     context::{Backups, on_thread},
     engines::failure,
     error::{BackupError, Result, cannot},
-    repository::{Deposit, Repository, StoredBackup},
+    repository::{Deposit, DescribedBackups, Repository, StoredBackup},
 };
 
 /// Long enough for a disk to spin up.
@@ -41,8 +41,8 @@ impl Backups {
     pub async fn list(
         &self,
         targets: &[BackupTarget],
-    ) -> BTreeMap<String, Result<Vec<StoredBackup>>> {
-        self.list_with(targets, Repository::list).await
+    ) -> BTreeMap<String, Result<DescribedBackups>> {
+        self.list_with(targets, Repository::describe).await
     }
 
     pub(super) async fn list_with<T: Send + 'static>(
@@ -63,11 +63,13 @@ impl Backups {
         all
     }
 
-    /// Opens a backup that is stored on this node. Reads block.
+    /// Opens a backup that is stored on this node: an archive as a whole, or `part` of a snapshot.
+    /// Reads block.
     pub async fn open(
         &self,
         target: &BackupTarget,
         name: BackupName,
+        part: Part,
     ) -> Result<Box<dyn Read + Send>> {
         let repository = self.repository(target, false).await?;
         let action = format!("read {name}");
@@ -79,7 +81,8 @@ impl Backups {
         };
         let job = Export { repository: snapshot.repository.directory(), record: snapshot.record };
         let engine = self.local_engine(repository).await?;
-        let export = move || engine.export(job).map_err(|error| failure(&action, &error));
+        let export =
+            move || engine.export_part(job, part).map_err(|error| failure(&action, &error));
         Ok(Box::new(on_thread(export).await?))
     }
 

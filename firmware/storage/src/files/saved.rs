@@ -11,6 +11,7 @@ use std::{
 
 use bramble_api_types::files::{FileEntry, FilePage, PageRequest};
 use bramble_images::{Files, Member, Selection, UnpackOptions};
+use bramble_snapshots::Part;
 use rustix::fs::FileType;
 
 pub use self::offsite::OffsiteFiles;
@@ -26,12 +27,13 @@ use crate::{backup::OpenVolume, tree::path_of};
 
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
-type Opener = dyn Fn() -> Result<Box<dyn Read + Send>> + Send;
+type Opener = dyn Fn(Part) -> Result<Box<dyn Read + Send>> + Send;
 type Writer = dyn FnOnce(&mut dyn Write) -> Result<()> + Send;
 
 /// The backup of one volume.
 pub enum SavedFiles {
-    /// A function that opens an archive. An archive has no index, so each operation reads all of it.
+    /// A function that opens an archive with at least the given part. A snapshot yields only that
+    /// part, but a stored archive has no index, so each operation reads all of it.
     Archive(Box<Opener>),
     /// A volume in an off-site backup.
     Offsite(Box<OffsiteFiles>),
@@ -61,7 +63,7 @@ impl SavedFiles {
             }
         };
         let (mut pager, mut own) = (Pager::new(request), path.is_root().then(FileEntry::default));
-        Member::scan(open()?, |member, _| {
+        Member::scan(open(listing(path))?, |member, _| {
             offer(&member, path, &mut own, &mut pager);
             Ok(())
         })?;
@@ -76,16 +78,17 @@ impl SavedFiles {
             Self::Archive(open) => open,
             Self::Offsite(files) => return files.download(path),
         };
-        let selection = Selection::find(open()?, &path.0)?
+        let part = contents(path);
+        let selection = Selection::find(open(part.clone())?, &path.0)?
             .ok_or_else(|| explain(&open, path, FileError::Missing))?;
         let name = path.name().to_owned();
         match selection.kind() {
             FileType::RegularFile => {
-                Ok(Download::new(None, move |output| Ok(selection.copy(open()?, output)?)))
+                Ok(Download::new(None, move |output| Ok(selection.copy(open(part)?, output)?)))
             }
-            FileType::Directory => {
-                Ok(Download::new(None, move |output| Ok(selection.pack(open()?, &name, output)?)))
-            }
+            FileType::Directory => Ok(Download::new(None, move |output| {
+                Ok(selection.pack(open(part)?, &name, output)?)
+            })),
             _ => Err(explain(&open, path, NOT_A_FILE)),
         }
     }
@@ -99,9 +102,9 @@ impl SavedFiles {
     ) -> Result<Vec<String>> {
         let (archive, mut warnings) = match self {
             Self::Archive(open) => {
-                let selection = Selection::find(open()?, &path.0)?
+                let selection = Selection::find(open(contents(path))?, &path.0)?
                     .ok_or_else(|| explain(open, path, FileError::Missing))?;
-                let archive = open()?;
+                let archive = open(contents(path))?;
                 (
                     Download::new(None, move |output| {
                         Ok(selection.pack(archive, ITEM.as_ref(), output)?)
@@ -181,9 +184,17 @@ impl fmt::Debug for Download {
     }
 }
 
+fn listing(path: &VolumePath) -> Part {
+    Part { is_listing: true, ..contents(path) }
+}
+
+fn contents(path: &VolumePath) -> Part {
+    Part { path: path.0.clone().into(), is_listing: false }
+}
+
 /// Replaces the error for a path of an archive, if a symbolic link on that path caused it.
 fn explain(open: &Opener, path: &VolumePath, error: FileError) -> FileError {
-    let Ok(archive) = open() else { return error };
+    let Ok(archive) = open(listing(path)) else { return error };
     let mut found = None;
     let scanned = Member::scan(archive, |member, _| {
         if member.kind() == FileType::Symlink && path.0.starts_with(&member.path) {
@@ -213,7 +224,7 @@ fn offer(
     let describe = || FileEntry {
         name: text_of(name),
         kind: kind_of(member.kind()),
-        size: member.size(),
+        size: member.listed_size(),
         mode,
         uid,
         gid,

@@ -11,7 +11,7 @@ use hyper::Method;
 use crate::{
     api::{Client, Query, json_body, lines::Lines},
     command::{
-        human::{ago, decimal_size},
+        human::{ago, decimal_size, verification},
         output::{ListFormat, Table, print, warn},
     },
 };
@@ -60,8 +60,12 @@ impl Backup {
                 StackBackupEvent::Error(cause) => bail!("failed to back up stack {stack}: {cause}"),
                 StackBackupEvent::Postponed {} => bail!("stack {stack} is busy: try again later"),
                 StackBackupEvent::Done(backup) => {
+                    let remark = match backup.snapshots.is_empty() {
+                        true => "",
+                        false => " of data; repositories store only what changed",
+                    };
                     eprintln!(
-                        "backed up stack {stack} to {} ({})",
+                        "backed up stack {stack} to {} ({}{remark})",
                         location(&backup),
                         size(&backup)
                     );
@@ -87,9 +91,19 @@ impl Backups {
             ("VOLUMES", "Volumes"),
             ("SIZE", "Size"),
             ("LOCATION", "Location"),
+            ("FORMAT", "Format"),
+            ("STATUS", "Status"),
         ]);
         for backup in &list.backups {
             let contents = &backup.contents;
+            let snapshots = Vec::from_iter(backup.snapshots.values());
+            let format = match snapshots.len() {
+                0 => "archive",
+                count if count < contents.volumes.len() => "mixed",
+                _ => "repository",
+            };
+            let references =
+                snapshots.iter().map(|found| format!("{}:{}", found.repository, found.id));
             table.row([
                 ("ID", contents.name.clone()),
                 ("Name", contents.name.clone()),
@@ -103,6 +117,9 @@ impl Backups {
                 ("Volumes", contents.volumes.len().to_string()),
                 ("Size", size(backup)),
                 ("Location", location(backup)),
+                ("Format", format.to_owned()),
+                ("Status", verification(&snapshots)),
+                ("Snapshots", Vec::from_iter(references).join(",")),
             ]);
         }
         table.print(&self.format)

@@ -47,12 +47,9 @@ impl Backup {
         let VolumeRef { volume, hostname, .. } = &volume_ref;
         if self.now {
             let query = volume_ref.query().with_flag("accept-shrink", self.accept_shrink);
-            let FinishedBackup { file, bytes } =
+            let finished: FinishedBackup =
                 client.post(&volume_ref.path("/backups"), &query, &()).await?;
-            eprintln!(
-                "backed up volume {volume} on {hostname} to {file} ({})",
-                decimal_size(bytes)
-            );
+            eprintln!("backed up volume {volume} on {hostname} to {}", destination(&finished));
             return Ok(());
         }
         let compression = self.to.as_deref().map_or("gzip", compression);
@@ -81,6 +78,15 @@ impl Backup {
         }
         Ok(())
     }
+}
+
+fn destination(FinishedBackup { file, bytes, is_snapshot }: &FinishedBackup) -> String {
+    let size = decimal_size(*bytes);
+    if !is_snapshot {
+        return format!("{file} ({size})");
+    }
+    let (target, name) = file.split_at(file.rfind(['/', ':']).map_or(0, |index| index + 1));
+    format!("its repository in {target} as {name} ({size} of data; only what changed was stored)")
 }
 
 /// The compression that a file name implies.

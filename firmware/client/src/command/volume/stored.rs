@@ -12,7 +12,7 @@ use super::lookup::is_id;
 use crate::{
     api::{Client, Query},
     command::{
-        human::{ago, decimal_size, short_id},
+        human::{ago, decimal_size, short_id, verification},
         output::{ListFormat, Table, warn},
     },
 };
@@ -38,7 +38,7 @@ pub(super) struct Stored {
     is_incomplete: bool,
 }
 
-/// The newest backup may be empty or was rolled back, so the administrator must name one.
+/// The newest backup may be empty, is damaged or was rolled back, so the administrator must name one.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct ChoiceRequired(String);
@@ -51,6 +51,8 @@ impl Backups {
             ("CREATED", "CreatedSince"),
             ("SIZE", "Size"),
             ("LOCATION", "Location"),
+            ("FORMAT", "Format"),
+            ("STATUS", "Status"),
         ]);
         let stored = Stored::fetch(client, self.from.as_deref()).await?;
         let files = match &self.volume {
@@ -62,6 +64,8 @@ impl Backups {
         };
         for file in files.into_iter().rev() {
             let id = if self.format.no_trunc { &file.volume_id } else { short_id(&file.volume_id) };
+            let format = if file.snapshot.is_some() { "repository" } else { "archive" };
+            let snapshot = file.snapshot.clone().unwrap_or_default();
             table.row([
                 ("ID", file.file.clone()),
                 ("File", file.file.clone()),
@@ -70,6 +74,11 @@ impl Backups {
                 ("CreatedSince", ago(&file.created_at, jiff::Timestamp::now())),
                 ("Size", decimal_size(file.bytes)),
                 ("Location", location(file)),
+                ("Format", format.to_owned()),
+                ("Status", verification(file.snapshot.as_ref().as_slice())),
+                ("Repository", snapshot.repository),
+                ("SnapshotID", snapshot.id),
+                ("VerifiedAt", snapshot.verified_at.unwrap_or_default()),
             ]);
         }
         table.print(&self.format)
@@ -94,6 +103,8 @@ impl Stored {
                     bytes: file.bytes,
                     is_rolled_back: file.is_rolled_back,
                     is_orphaned: file.is_orphaned,
+                    is_snapshot: file.snapshot.is_some(),
+                    is_damaged: file.is_damaged(),
                 },
                 file,
             ))

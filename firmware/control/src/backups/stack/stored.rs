@@ -9,6 +9,7 @@ use std::{
 use bramble_api_types::{
     escape_component,
     stack_backup::{StackBackup, StackBackupList, StackContents, StackImage, StackManifest},
+    volume::SnapshotStatus,
 };
 use bramble_cluster::{BackupTarget, Digest, NodeId};
 use bramble_recovery::ReadError;
@@ -179,6 +180,7 @@ pub(super) fn assemble(
                 location: location.to_owned(),
                 node: node.to_string(),
                 hostname: hostname(control, node),
+                snapshots: snapshots(&holders, views),
                 holders,
             }),
             Err(reason) => {
@@ -213,6 +215,17 @@ fn holders(
         Ok((file.clone(), node.to_string()))
     });
     holders.collect()
+}
+
+fn snapshots(
+    holders: &BTreeMap<String, String>,
+    views: &Views,
+) -> BTreeMap<String, SnapshotStatus> {
+    let found = holders.iter().filter_map(|(file, holder)| {
+        let view = views.get(&holder.parse::<NodeId>().ok()?)?;
+        Some((file.clone(), view.snapshots.get(file)?.clone()))
+    });
+    found.collect()
 }
 
 async fn open(

@@ -12,7 +12,7 @@ use bramble_cluster::{
     NodeState, OffsiteRepository,
 };
 use bramble_planner::backup::{
-    choice::{Contents, Member, Origin, choose},
+    choice::{Contents, Member, Origin, choose, damage_refusal},
     rollbacks::Rollbacks,
 };
 use tokio::io::AsyncRead;
@@ -104,6 +104,13 @@ async fn open_stored(
         // Only the manifest has the labels that tell a restored volume from one that started empty.
         history[index] = volumes_in(&state, &contents);
         warnings.extend(choose(&history).map_err(ControlError::Conflict)?.warnings);
+        if backup.is_damaged() {
+            let mut all = list.backups.iter().zip(&history);
+            let intact =
+                all.find(|(listed, found)| !listed.is_damaged() && !found.is_rolled_back());
+            let intact = intact.map(|(_, found)| found.backup.as_str());
+            return Err(ControlError::Conflict(damage_refusal(&contents.name, intact)));
+        }
         // A backup that cannot be read may be newer than this one.
         warnings.extend(list.warnings);
     }

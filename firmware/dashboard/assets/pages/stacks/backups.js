@@ -12,6 +12,7 @@ import {
 import { backupLocation, isDumpBackup, nodeOptions } from '../storage/model.js';
 import { runStreamed } from '../storage/progress.js';
 import { PresetField } from '../storage/schedule.js';
+import { backupState } from '../storage/verification.js';
 import { volumesOf } from './actions.js';
 import { operationStarted } from './operations.js';
 import { isReplaced, SharedData } from './shared-data.js';
@@ -19,7 +20,8 @@ import { isReplaced, SharedData } from './shared-data.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {{Name: string, Stack: string, CreatedAt: string, Revision: ?number, Location: string, Hostname: string,
- *   Volumes: {Name: string, File: string, Bytes: number}[]}} StackBackup
+ *   Volumes: {Name: string, File: string, Bytes: number}[],
+ *   Snapshots?: Record<string, import('../storage/model.js').Snapshot>}} StackBackup
  * @typedef {{value: string, label: string}} Option
  */
 
@@ -153,6 +155,7 @@ function BackupTable({ backups, showsStack, onRestore }) {
     { title: 'Volumes', wide: true, cell: (backup) => backup.Volumes.length },
     { title: 'Location', cell: backupLocation },
     { title: 'Size', align: 'end', cell: ({ Volumes }) => bytes(Volumes.reduce((sum, { Bytes }) => sum + Bytes, 0)) },
+    { title: 'Status', cell: ({ Snapshots }) => backupState(Object.values(Snapshots ?? {})) },
     { title: 'Actions', actions: true, cell: restore },
   ];
   const empty = html`<${Empty} icon="archive" title="No stack backups found">

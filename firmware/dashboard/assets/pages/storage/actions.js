@@ -42,7 +42,8 @@ export function useControls(storage, reload) {
 export async function backUp({ Name, NodeID }) {
   toast(`Backing up ${Name}`, 'busy');
   const backup = await post(url`/bramble/volumes/${Name}/backups`, undefined, { query: { node: NodeID } });
-  toast(`Backed up ${Name} (${bytes(backup.Bytes)})`);
+  const remark = backup.IsSnapshot ? ' of data; only what changed was stored' : '';
+  toast(`Backed up ${Name} (${bytes(backup.Bytes)}${remark})`);
 }
 
 /** @type {(volume: Volume) => Promise<unknown>} */

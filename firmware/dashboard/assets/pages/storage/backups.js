@@ -7,6 +7,7 @@ import { linkTo, sourceOf } from '../files/place.js';
 import { volumeActions } from './actions.js';
 import { backupKey, backupLocation, isDumpBackup } from './model.js';
 import { RestoreCopyDialog, RestoreDialog } from './restore.js';
+import { backupState } from './verification.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -55,6 +56,7 @@ export function BackupTable({ backups, volume, controls }) {
     { title: 'Age', wide: true, cell: (backup) => html`<${Ago} time=${backup.CreatedAt} />` },
     { title: 'Location', cell: backupLocation },
     { title: 'Size', align: 'end', cell: (backup) => bytes(backup.Bytes) },
+    { title: 'Status', cell: ({ Snapshot }) => backupState(Snapshot ? [Snapshot] : []) },
     { title: 'Actions', actions: true, cell: menu },
   ];
   const empty = html`<${Empty} icon="archive" title="No backups found">Scheduled backups appear here.<//>`;

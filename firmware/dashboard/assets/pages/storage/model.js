@@ -7,7 +7,8 @@ import { useEffect, useRef, useResource } from '../../ui.js';
 /**
  * @typedef {{tone: import('../../lib/types.js').Tone, label: string}} Status
  * @typedef {{File: string, VolumeID: string, CreatedAt: string, Bytes: number, Location: string, NodeID: string,
- *   Hostname: string}} Backup
+ *   Hostname: string, Snapshot?: Snapshot}} Backup
+ * @typedef {{VerifiedAt: ?string, IsDamaged: boolean}} Snapshot
  * @typedef {{NodeID: string, Hostname: string, IsPrimary: boolean, IsInSync: boolean, IsReachable: boolean,
  *   Error: string}} Copy
  * @typedef {{State: string, Message: string, Size: number, RequestedSize: number, SyncPercent?: number,

@@ -103,7 +103,8 @@ function BackupField({ volume, backups, source, onChange }) {
   const isForeign = chosen && chosen.File !== volume.LatestBackup?.File && chosen.VolumeID !== volume.ID;
   const options = backups.map((backup) => ({
     value: backupKey(backup),
-    label: `${dateTime(backup.CreatedAt)} · ${bytes(backup.Bytes)} · ${backupLocation(backup)}`,
+    label: `${dateTime(backup.CreatedAt)} · ${bytes(backup.Bytes)} · ${backupLocation(backup)}`
+      + (backup.Snapshot?.IsDamaged ? ' · damaged' : ''),
   }));
   return html`<${ChoiceNotices} volume=${volume} />
   <${SelectField} label="Backup" value=${chosen ? backupKey(chosen) : ''}

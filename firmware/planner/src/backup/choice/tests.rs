@@ -24,7 +24,15 @@ fn file(volume: u128, sequence: u64, seconds: u64, bytes: u64) -> Candidate {
         kind: BackupKind::Files,
     };
     let is_orphaned = volume != CURRENT;
-    Candidate { name, location: String::new(), bytes, is_rolled_back: false, is_orphaned }
+    Candidate {
+        name,
+        location: String::new(),
+        bytes,
+        is_rolled_back: false,
+        is_orphaned,
+        is_snapshot: false,
+        is_damaged: false,
+    }
 }
 
 fn default_of(stored: &[Candidate], labels: &Labels) -> Result<Choice, String> {
@@ -142,4 +150,31 @@ fn a_rollback_makes_one_backup_due() {
         needs_backup(&rule, &history, at(now))
     };
     assert_eq!([is_due(15, 19), is_due(15, 21), is_due(21, 22)], [false, true, false]);
+}
+
+#[test]
+fn only_a_larger_snapshot_than_the_earlier_snapshot_shows_that_a_volume_was_filled() {
+    let snapshot = |found: Candidate| Candidate { is_snapshot: true, ..found };
+    let old = |bytes: u64| file(1, 5, 1, bytes);
+    let new = |bytes: u64| file(CURRENT, 1, 2, bytes);
+    for stored in [
+        [old(9_000), snapshot(new(40_000))],
+        [snapshot(old(5)), new(147)],
+        [snapshot(old(0)), snapshot(new(0))],
+    ] {
+        assert!(default_of(&stored, &Labels::new()).unwrap_err().contains("may be empty"));
+    }
+    let filled = [snapshot(old(5)), snapshot(new(6))];
+    assert_eq!(default_of(&filled, &Labels::new()).unwrap().index, 1);
+}
+
+#[test]
+fn neither_a_damaged_backup_nor_an_older_one_is_the_default() {
+    let mut stored = [1, 2, 3].map(|number| file(CURRENT, number, number, 100));
+    stored[1].is_damaged = true;
+    let labels = Labels::new();
+    assert_eq!(default_of(&stored, &labels), Ok(Choice { index: 2, warnings: Vec::new() }));
+    let refusal = default_of(&stored[..2], &labels).unwrap_err();
+    assert!(refusal.contains(&format!("--backup {}", stored[0].name)), "{refusal}");
+    assert!(default_of(&stored[1..2], &labels).unwrap_err().contains("no intact one"));
 }

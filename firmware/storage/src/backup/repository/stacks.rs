@@ -8,6 +8,7 @@ use std::{
     os::unix::fs::OpenOptionsExt,
 };
 
+use bramble_api_types::volume::SnapshotStatus;
 use bramble_cluster::{BackupName, Digest};
 use bramble_planner::backup::StackRecord;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -35,6 +36,9 @@ pub struct Inventory<T> {
     pub files: BTreeMap<String, u64>,
     /// The manifests by file name; `None` for one that is damaged.
     pub manifests: BTreeMap<String, Option<T>>,
+    /// The snapshots among `files`.
+    #[serde(default)]
+    pub snapshots: BTreeMap<String, SnapshotStatus>,
 }
 
 /// The part of a manifest that retention reads. Every format must keep these keys.
@@ -104,7 +108,7 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Inventory { files, manifests })
+        Ok(Inventory { files, manifests, snapshots: self.snapshot_statuses()? })
     }
 
     /// Replaces a manifest atomically with another form of it.
