@@ -198,3 +198,6 @@ fn lost(path: &Path) -> io::Error {
     let below = Path::new(crate::nodes::ROOT).join(relative(path));
     io::Error::other(format!("{} is damaged in this backup", shown(&below)))
 }
+
+#[cfg(test)]
+mod tests;
