@@ -308,6 +308,7 @@ impl Writer {
 
     /// Whether the stored index has everything that a tree needs. Records the damage if not.
     fn confirm(&mut self, tree: TreeId) -> io::Result<bool> {
+        let mut copied = BTreeSet::new();
         loop {
             let index = self.index()?;
             if self.confirmed.visit(&self.repository, &index, tree, Path::new(""))? {
@@ -317,7 +318,8 @@ impl Writer {
             drop(index);
             self.index = None;
             let found = std::mem::take(&mut self.confirmed);
-            if found.twins.is_empty() || !found.suspect.is_empty() {
+            let has_lost_copy = found.twins.keys().any(|id| !copied.insert(*id));
+            if found.twins.is_empty() || has_lost_copy || !found.suspect.is_empty() {
                 self.health.assess(&self.repository, &found.suspect)?;
                 return self.health.save(&self.repository).map(|()| false);
             }
@@ -348,11 +350,14 @@ impl Writer {
         destination: &Destination,
     ) -> io::Result<Record> {
         self.index = None;
-        let repository = &self.repository;
         if self.health.needs_repair {
-            self.health.assess(repository, &BTreeSet::new())?;
+            self.health.assess(&self.repository, &BTreeSet::new())?;
+            // That drops the packs that it cannot read, and does not know that this tree needs them.
+            self.confirmed = Survey::default();
+            self.require_complete(tree)?;
             self.health.needs_repair = false;
         }
+        let repository = &self.repository;
         self.health.save(repository)?;
         let time = Timestamp::from_millisecond(destination.taken_at_millis.cast_signed());
         let mut snapshot = SnapshotFile {

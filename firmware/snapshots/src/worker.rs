@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     io::{self, BufWriter, Cursor, Read, Write},
+    net::Shutdown,
     os::{fd::AsFd, unix::net::UnixStream},
     process::ExitCode,
     sync::{Arc, Mutex, PoisonError},
@@ -73,6 +74,10 @@ pub(crate) fn work(daemon: UnixStream, target: UnixStream) -> io::Result<()> {
     while let Ok(job) = frames::receive(&worker.jobs) {
         let result = worker.run_gently(job).map_err(Failure::from);
         let has_failed = result.is_err();
+        if has_failed {
+            // A daemon that is sending a dump reads no events until its write fails.
+            let _ = worker.jobs.shutdown(Shutdown::Read);
+        }
         worker.events.send(&Event::Done(result))?;
         if has_failed {
             break;
