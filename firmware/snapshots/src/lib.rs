@@ -32,6 +32,8 @@ mod saving;
 mod server;
 mod store;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 mod worker;
 
