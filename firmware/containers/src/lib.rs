@@ -45,6 +45,7 @@
 //! - Paths inside an image or a container are only ever resolved with `RESOLVE_IN_ROOT`.
 //! - A new supervisor cleans up after a killed one before it serves requests.
 
+mod background_use;
 #[expect(clippy::disallowed_methods, reason = "it deletes runtime files, not data")]
 mod bundle;
 mod cgroups;
@@ -84,6 +85,7 @@ mod volume_probe;
 mod volume_store;
 mod volumes;
 
+pub use background_use::BackgroundUse;
 pub use bundle::CreateError;
 pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
 pub use client::port_probe::tcp_listeners;

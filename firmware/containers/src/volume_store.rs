@@ -12,7 +12,7 @@ use bramble_cluster::{ContainerId, Labels, Timestamp};
 use bramble_threads::blocking;
 
 use crate::{
-    Bind, Layout, OptionError, VolumeError, bundle,
+    Bind, Layout, OptionError, VolumeError, background_use, bundle,
     runtime_spec::RuntimeSpec,
     volumes::{
         self, ANONYMOUS_LABEL, BackupRecord, NewVolume, VolumeIdentity, VolumeMetadata,
@@ -248,6 +248,7 @@ impl VolumeStore {
     /// # Errors
     /// If it is in use, or on an I/O error.
     pub async fn remove(&self, name: &str) -> Result<bool, VolumeError> {
+        let _evicted = background_use::evict(&self.layout, name).await;
         let name = name.to_owned();
         self.run(move |layout| match volumes::is_valid_name(&name) {
             true => volumes::remove(&layout, &name),

@@ -24,6 +24,7 @@ use tokio::{
 use super::{CallError, Shared, Supervisor, mounted::Mounted};
 use crate::{
     Layout, Owner, VolumeError,
+    background_use::{BackgroundUse, evict},
     cgroups::Hierarchies,
     in_root,
     mount_table::MountTable,
@@ -238,8 +239,19 @@ impl Supervisor {
         .await
     }
 
+    /// Permits background work in a volume, unless it is locked or being removed.
+    pub fn use_in_background(&self, name: &str) -> Option<BackgroundUse> {
+        let permit = BackgroundUse::begin(self.layout(), name)?;
+        let is_locked = self.shared.volume_locks.names.borrow().held.contains(name);
+        (!is_locked).then_some(permit)
+    }
+
     pub(super) async fn lock_volume(&self, name: &str) -> Result<(), HoldError> {
-        let acquired = timeout(TIMEOUT, self.shared.volume_locks.take(name)).await;
+        let take = async {
+            let _evicted = evict(self.layout(), name).await;
+            self.shared.volume_locks.take(name).await;
+        };
+        let acquired = timeout(TIMEOUT, take).await;
         acquired.map_err(|_| HoldError::Busy { name: name.to_owned() })
     }
 
