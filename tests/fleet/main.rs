@@ -9,6 +9,7 @@ mod api_socket;
 mod app_store;
 mod applications;
 mod attachable;
+mod backup_upkeep;
 mod backups;
 mod bad_input;
 mod build;

@@ -229,6 +229,24 @@ pub struct SnapshotStatus {
     pub is_damaged: bool,
 }
 
+/// The result of reading back a volume's repository.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VerifiedBackups {
+    /// The number of backups in it; 0 if the volume has only archives in that location.
+    pub backups: usize,
+    /// How much was read.
+    pub read_bytes: u64,
+    /// How much pruning has freed.
+    pub freed_bytes: u64,
+    /// The backups that cannot be restored completely.
+    pub damaged_backups: Vec<String>,
+    /// The first hundred files that are damaged in one of them.
+    pub damaged_files: Vec<String>,
+    /// How many there are in all.
+    pub damaged_file_count: usize,
+}
+
 /// A backup that has just been stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

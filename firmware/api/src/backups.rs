@@ -52,6 +52,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/volumes/{name}/restore", post(restore))
         .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))
         .read("/bramble/backups/local", get(list_local))
+        .change("/bramble/backups/verify", post(repositories::verify))
         .change("/bramble/backups/files/{file}", get(download).put(receive))
         .and_on(Target::Local)
         .read("/bramble/backups/files", get(list))

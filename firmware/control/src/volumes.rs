@@ -244,6 +244,7 @@ async fn delete(control: &Control, name: &str) -> Result<bool, VolumeError> {
         catalog::forget(control, &record).await;
     }
     if existed {
+        control.backups.end_upkeep(name).await;
         emit(control, "destroy", name);
     }
     Ok(existed)

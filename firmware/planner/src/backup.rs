@@ -13,6 +13,7 @@ mod rules;
 mod schedule;
 mod selection;
 pub mod space;
+pub mod upkeep;
 
 pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
 pub use retention::{Listing, Shrinkage, StackRecord, next_sequence};

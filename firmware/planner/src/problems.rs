@@ -13,6 +13,7 @@ mod filling;
 mod newer_data;
 mod node;
 mod remedy;
+mod repository;
 mod service;
 mod subject;
 mod target;
@@ -30,6 +31,7 @@ use bramble_cluster::{ClusterState, NodeId, NodeState, TaskId, Timestamp};
 
 pub use self::{
     remedy::{Action, Remedy},
+    repository::RepositoryFault,
     service::{failed_update_task, is_failover},
     subject::{Subject, SubjectKind},
     warning::{About, CONDITIONS_LABEL, Onsets, Warning},

@@ -77,6 +77,9 @@ pub struct Report {
     pub read_bytes: u64,
     /// How much pruning has freed.
     pub freed_bytes: u64,
+    /// How much more it would free if only the newest three backups of each kind stayed. Only a
+    /// check that prunes and reads nothing back measures this.
+    pub history_bytes: u64,
 }
 
 /// The methods of [`crate::Engine`] describe these. The keys precede the first job.

@@ -22,6 +22,7 @@ mod jobs;
 mod keys;
 mod listing;
 mod lock;
+mod marks;
 mod nodes;
 mod packs;
 mod progress;

@@ -41,6 +41,7 @@ mod target_identity;
 mod temporary;
 mod trash;
 mod turns;
+mod upkeep;
 
 pub use barrier::{Arrival, Barrier, Participant};
 pub use bramble_planner::backup::{ServiceRules, Shrinkage, service_rules, targets};

@@ -1,14 +1,16 @@
-//! The connection through which another node writes to the repositories in a target of this one.
+//! The repositories in a target of this node: connections from other nodes, and verification.
 
 use std::sync::Arc;
 
 use axum::{
+    Json,
     extract::{Request, State},
     response::Response,
 };
+use bramble_api_types::volume::VerifiedBackups;
 use bramble_control::{
     Control,
-    backups::{local, location},
+    backups::{file_name, local, location},
 };
 
 use crate::{
@@ -16,6 +18,16 @@ use crate::{
     hijack::{OutputFormat, hijack, join},
     parameters::Parameters,
 };
+
+/// `POST /bramble/backups/verify?location=&backup=`
+pub(super) async fn verify(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<VerifiedBackups>, ApiError> {
+    let target = location(parameters.text("location"))?;
+    let backup = file_name(parameters.text("backup"))?;
+    Ok(Json(Box::pin(local(&control).verify_repository(&target, &backup)).await?))
+}
 
 /// `POST /bramble/backups/connections?location=`
 pub(super) async fn connect(

@@ -11,6 +11,7 @@ mod replicate;
 mod restore;
 mod stored;
 mod subject;
+mod verify_backups;
 
 use anyhow::{Context, Result, anyhow, bail};
 use bramble_api_types::{
@@ -120,6 +121,8 @@ pub enum Volume {
     },
     /// List stored backups
     Backups(stored::Backups),
+    /// Read back and prune a volume's backups; exit with status 1 on damage
+    VerifyBackups(verify_backups::VerifyBackups),
     /// Restore a volume from a stored backup or a local file
     Restore(restore::Restore),
     /// List, edit, rename, delete and restore the files in a volume
@@ -197,6 +200,7 @@ impl Volume {
             Self::Backup(backup) => backup.run(client).await,
             Self::AcceptTarget { target, node } => accept(client, &target, node.as_deref()).await,
             Self::Backups(backups) => backups.run(client).await,
+            Self::VerifyBackups(verify) => verify.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
             Self::Clone(clone) => clone.run(client).await,
             Self::Files(files) => files.run(client).await,

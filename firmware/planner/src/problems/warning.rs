@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::{
     Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind, filling,
     remedy::quoted,
+    repository::RepositoryFault,
     topic::{Scope, Topic},
 };
 use crate::{
@@ -75,6 +76,15 @@ pub enum About {
     FillingTarget {
         /// The target, as its own node names it.
         location: String,
+        /// Whether it is on a share, which several nodes may report.
+        is_share: bool,
+    },
+    /// The upkeep of a repository has found a fault.
+    Repository {
+        /// The name of its volume.
+        volume: String,
+        /// The fault.
+        fault: RepositoryFault,
         /// Whether it is on a share, which several nodes may report.
         is_share: bool,
     },
@@ -241,6 +251,7 @@ impl Record {
             About::StackUpdate(name) => ("stack_updates", name),
             About::UnmountedData { service, .. } => ("unmounted_data", service),
             About::FillingTarget { location, .. } => ("backup_target_filling", location),
+            About::Repository { volume, fault, .. } => (fault.kind(), volume),
             About::TrashedLayer(entry) => (TRASHED_DATA, entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
         }
@@ -249,7 +260,10 @@ impl Record {
     fn key(&self, node: NodeId) -> String {
         let (kind, name) = self.identity();
         let name = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
-        let is_share = matches!(self.about, About::FillingTarget { is_share: true, .. });
+        let is_share = matches!(
+            self.about,
+            About::FillingTarget { is_share: true, .. } | About::Repository { is_share: true, .. }
+        );
         match Topic::of(&self.source).scope {
             Scope::Node(_) if !is_share => format!("{kind}/{node}/{name}"),
             Scope::Node(_) | Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
@@ -323,6 +337,7 @@ impl Record {
             (About::FillingTarget { is_share, .. }, _) => {
                 return filling::problem(new(Subject::cluster(state)), name, host, *is_share);
             }
+            (About::Repository { fault, .. }, _) => return fault.problem(volume, name),
             (About::TrashedLayer(_), _) => {
                 let title = format!("Trash entry {name} has a container's data");
                 (new(Subject::node(node)), title, show("trash ls"))

@@ -40,7 +40,9 @@ impl Backups {
     }
 
     async fn serve_for_writing(&self, target: &BackupTarget) -> Result<UnixStream> {
-        serve(self.prepare(target).await?)
+        let repository = self.prepare(target).await?;
+        self.enroll_target(target).await;
+        serve(repository)
     }
 }
 

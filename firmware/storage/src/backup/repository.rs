@@ -7,6 +7,7 @@ mod space;
 mod stacks;
 
 use std::{
+    any::Any,
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Read},
@@ -61,6 +62,7 @@ pub(super) struct Repository {
     /// Declared first, because it must be closed before the volume is unmounted.
     directory: OwnedFd,
     _volume: Option<TemporaryMount>,
+    guards: Vec<Box<dyn Any + Send + Sync>>,
 }
 
 /// A stored backup, open for reading. It keeps its volume mounted.
@@ -72,7 +74,13 @@ pub(super) struct OpenBackup {
 
 impl Repository {
     pub(super) const fn new(directory: OwnedFd, volume: Option<TemporaryMount>) -> Self {
-        Self { directory, _volume: volume }
+        Self { directory, _volume: volume, guards: Vec::new() }
+    }
+
+    /// Keeps a value until the directory is closed and its volume released.
+    pub(super) fn holding(mut self, guard: impl Any + Send + Sync) -> Self {
+        self.guards.push(Box::new(guard));
+        self
     }
 
     pub(super) fn list(&self) -> io::Result<Vec<StoredBackup>> {

@@ -10,8 +10,8 @@ use std::{
 
 use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
 use bramble_planner::{
-    backup::{ServiceRules, Shrinkage, pauses::Pauses},
-    problems::{About, Warning},
+    backup::{ServiceRules, Shrinkage, pauses::Pauses, upkeep::TargetUpkeep},
+    problems::{About, RepositoryFault, Warning},
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
@@ -36,6 +36,8 @@ pub struct BackupState {
     writing: Mutex<()>,
     statuses: Mutex<Vec<Status>>,
     target_uses: Mutex<BTreeMap<String, TargetUse>>,
+    /// When the upkeep of each target is due.
+    visits: Mutex<BTreeMap<String, Instant>>,
     pub(super) status_changed: Notify,
     /// Held while statuses are computed, so that older ones never overwrite newer ones.
     pub(super) reviewing: AsyncMutex<()>,
@@ -80,6 +82,8 @@ pub(super) struct Saved {
     pub(super) premature: BTreeSet<String>,
     /// Whether the cluster encrypted its backups in the last map, or that record was lost.
     pub(super) needs_key: bool,
+    /// The targets with restic repositories that this node verifies and prunes.
+    pub(super) upkeep: BTreeMap<String, TargetUpkeep>,
 }
 
 /// The last use and measurement of a target on this node.
@@ -118,6 +122,7 @@ impl BackupState {
             writing: Mutex::default(),
             statuses: Mutex::default(),
             target_uses: Mutex::default(),
+            visits: Mutex::default(),
             status_changed: Notify::new(),
             reviewing: AsyncMutex::default(),
             running: Mutex::default(),
@@ -131,6 +136,7 @@ impl BackupState {
 
     pub(super) fn conditions(&self) -> Vec<Warning> {
         let shrunk = self.shrinkage_warnings();
+        let faults = self.repository_warnings();
         let filling = self.saved().filling.clone().into_iter().map(|(location, is_share)| {
             let text = format!(
                 "backup target {location} has little space left; free space on it, or choose \
@@ -148,8 +154,23 @@ impl BackupState {
             .filter_map(Status::warning)
             .chain(stacks)
             .chain(shrunk)
+            .chain(faults)
             .chain(filling)
             .collect()
+    }
+
+    fn repository_warnings(&self) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for (location, upkeep) in &self.saved().upkeep {
+            for findings in upkeep.findings.values() {
+                warnings.extend(RepositoryFault::ALL.into_iter().filter_map(|fault| {
+                    let volume = findings.volume.clone();
+                    let about = About::Repository { volume, fault, is_share: upkeep.is_share };
+                    Some(about.warning(fault.describe(findings, location)?))
+                }));
+            }
+        }
+        warnings
     }
 
     /// Leaves out the volumes that this node no longer backs up.
@@ -190,6 +211,10 @@ impl BackupState {
 
     pub(super) fn target_uses(&self) -> MutexGuard<'_, BTreeMap<String, TargetUse>> {
         lock(&self.target_uses)
+    }
+
+    pub(super) fn visits(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        lock(&self.visits)
     }
 
     pub(super) fn saved(&self) -> MutexGuard<'_, Saved> {

@@ -71,7 +71,7 @@ impl Backups {
             (true, true) => Ok(repository),
             (true, false) => self.register(target, repository, Markers::new()).await,
         }?;
-        self.note_use(target, repository).await
+        self.note_use(target, self.visit_after(target, repository)).await
     }
 
     /// Remembers a repository, and adds a marker to `markers` unless it is a plain volume.

@@ -104,6 +104,7 @@ fn start_reporting_controllers(
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
     let (backups, warn) = (backups::local(control), reporter("backups"));
     tasks.spawn(backups.clone().watch_targets().map(Ok));
+    tasks.spawn(backups.clone().maintain_repositories().map(Ok));
     let sweeper = backups.clone();
     let warn_of_trash = reporter("trash");
     tasks.spawn(async move {

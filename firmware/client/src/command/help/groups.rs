@@ -40,7 +40,7 @@ const STACK: &[Group] = &[
 
 const VOLUME: &[Group] = &[
     ("Everyday commands", &["ls", "files", "cp", "inspect", "create", "rm"]),
-    ("Backups", &["backup", "backups", "restore", "accept-target"]),
+    ("Backups", &["backup", "backups", "restore", "verify-backups", "accept-target"]),
     ("Migration and recovery", &["move", "clone", "use", "dismiss", "discard"]),
     ("Replication", &["replicate", "verify", "repair", "promote"]),
 ];

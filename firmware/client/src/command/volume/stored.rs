@@ -180,7 +180,7 @@ impl Stored {
     }
 }
 
-fn location(file: &BackupFile) -> String {
+pub(super) fn location(file: &BackupFile) -> String {
     match BackupTarget::parse(&file.location) {
         Some(BackupTarget::Volume { .. }) => format!("{}/{}", file.hostname, file.location),
         _ => format!("{} on {}", file.location, file.hostname),

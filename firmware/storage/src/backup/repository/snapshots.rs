@@ -9,7 +9,7 @@ use std::{
     os::unix::net::UnixStream,
 };
 
-use bramble_cluster::{BackupKind, BackupName, Timestamp, VolumeId};
+use bramble_cluster::{BackupKind, BackupName, Retention, Timestamp, VolumeId};
 use bramble_durable::if_exists;
 use bramble_planner::backup::next_sequence;
 use bramble_snapshots::{Catalog, Host, Record, SUFFIX};
@@ -127,7 +127,10 @@ impl Host for Repository {
     }
 
     fn expire(&self, repository: &str, retention: &str) -> io::Result<()> {
-        let keep = retention.parse().map_err(|_| io::Error::other("invalid retention"))?;
+        let keep: Retention =
+            retention.parse().map_err(|_| io::Error::other("invalid retention"))?;
+        let is_tiered = matches!(keep, Retention::Tiered(_));
+        Catalog::open(&self.path(""), repository)?.set_tiered(is_tiered)?;
         self.expire_volume(series_of(repository)?, keep)
     }
 }

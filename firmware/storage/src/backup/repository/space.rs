@@ -3,12 +3,25 @@
 use std::{fs, io};
 
 use bramble_cluster::BackupName;
-use bramble_planner::backup::space::{TargetSpace, UNUSED_AFTER};
+use bramble_planner::backup::{
+    space::{TargetSpace, UNUSED_AFTER},
+    upkeep::Room,
+};
 
 use super::Repository;
-use crate::free_space::spare_bytes;
+use crate::free_space::{reserve, spare_bytes};
 
 impl Repository {
+    /// A file system that reports no size is never short of space.
+    pub(in crate::backup) fn room(&self) -> io::Result<Room> {
+        let disk = rustix::fs::fstatvfs(&self.directory)?;
+        Ok(Room {
+            used: disk.f_blocks.saturating_sub(disk.f_bfree).saturating_mul(disk.f_frsize),
+            free: disk.f_bavail.saturating_mul(disk.f_frsize),
+            reserve: reserve(&disk),
+        })
+    }
+
     pub(in crate::backup) fn target_space(&self) -> io::Result<TargetSpace> {
         let disk = rustix::fs::fstatvfs(&self.directory)?;
         if disk.f_blocks == 0 {
