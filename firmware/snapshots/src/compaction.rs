@@ -83,6 +83,7 @@ pub(crate) fn prune(
     let small = store.list(FileType::Pack)?.into_values().filter(|bytes| *bytes < SMALL_PACK_BYTES);
     let merges_packs = small.count() > SMALL_FILES_MAX;
     let files = store.list(FileType::Index)?;
+    let repeated = repeated_blobs(repository, files.keys())?;
     let mut writer = PackWriter::new(repository);
     let mut obsolete = Vec::new();
     let mut seen = BTreeSet::new();
@@ -94,9 +95,18 @@ pub(crate) fn prune(
             if !seen.insert(pack.id) {
                 return Err(io::Error::other("the index has changed while it was pruned"));
             }
-            let used = Vec::from_iter(
-                pack.blobs.iter().copied().filter(|blob| needed.remove(&blob.key())),
-            );
+            let mut used = Vec::new();
+            for blob in &pack.blobs {
+                let key = blob.key();
+                if !needed.contains(&key) {
+                    continue;
+                }
+                used.push(*blob);
+                // Further copies are dropped only for one that is known to be intact.
+                if !repeated.contains(&key) || blob.read(repository, &pack.id)?.is_some() {
+                    needed.remove(&key);
+                }
+            }
             let is_wasteful = total(&used) * 100 < total(&pack.blobs) * USED_PERCENT_MIN
                 || (merges_packs && pack.bytes() < SMALL_PACK_BYTES);
             let mut is_replaced = is_wasteful && total(&used) <= budget;
@@ -117,6 +127,35 @@ pub(crate) fn prune(
     writer.finish()?;
     obsolete.into_iter().try_for_each(|id| store.remove(FileType::Index, id))?;
     dropped.iter().try_for_each(|id| store.remove(FileType::Pack, id))
+}
+
+/// The blobs that are stored more than once.
+fn repeated_blobs<'a>(
+    repository: &Repository,
+    index_files: impl Iterator<Item = &'a Id>,
+) -> io::Result<BTreeSet<BlobKey>> {
+    let mut keys = Vec::new();
+    for id in index_files {
+        let index: Index = repository.read(FileType::Index, id)?;
+        keys.extend(index.packs.iter().flat_map(|pack| &pack.blobs).map(Blob::key));
+    }
+    keys.sort_unstable();
+    Ok(keys.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect())
+}
+
+/// How much repeated pruning would free if only these blobs were `needed`.
+pub(crate) fn reclaimable(repository: &Repository, needed: &BTreeSet<BlobKey>) -> io::Result<u64> {
+    let mut bytes = 0;
+    for id in repository.store.list(FileType::Index)?.keys() {
+        for mut pack in repository.read::<Index>(FileType::Index, id)?.packs {
+            let stored = total(&pack.blobs);
+            pack.blobs.retain(|blob| needed.contains(&blob.key()));
+            if total(&pack.blobs) * 100 < stored * USED_PERCENT_MIN {
+                bytes += stored - total(&pack.blobs);
+            }
+        }
+    }
+    Ok(bytes)
 }
 
 fn total(blobs: &[Blob]) -> u64 {

@@ -37,6 +37,7 @@ pub(crate) struct KeyFiles {
     opened: Vec<OpenedFile>,
     damaged: Vec<Id>,
     is_locked: bool,
+    blocks_change: bool,
 }
 
 struct OpenedFile {
@@ -61,6 +62,10 @@ impl KeyFiles {
                 Err(error) => failure = Some(error),
             }
         }
+        // A file that could not be read may have the password that is about to be withdrawn.
+        let current = keys.current.as_deref().unwrap_or_default();
+        found.blocks_change =
+            failure.is_some() && found.opened.iter().any(|file| file.password != current);
         failure.filter(|_| found.master.is_none()).map_or(Ok(found), Err)
     }
 
@@ -103,6 +108,11 @@ impl KeyFiles {
 
     /// Leaves intact files for only one password. `None` keeps the passwords as they are.
     pub(crate) fn renew(&self, store: &Store, password: Option<&str>) -> io::Result<()> {
+        if self.blocks_change && password.is_some() {
+            return Err(io::Error::other(
+                "cannot change the key, because a key file is unreadable: check the disk",
+            ));
+        }
         let existing = self.opened.iter().map(|file| file.password.as_str()).max();
         let chosen = password.or(existing).unwrap_or_default();
         let present = self.opened.iter().filter(|file| file.password == chosen).count();

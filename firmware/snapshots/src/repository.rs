@@ -1,6 +1,6 @@
 //! A repository whose key is known.
 
-use std::{io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use rustic_core::{
     Credentials, FileType, Id, IndexedFullStatus, OpenStatus, RepositoryBackends,
@@ -104,6 +104,13 @@ impl Repository {
 
     pub(crate) fn snapshot(&self, id: &str) -> io::Result<SnapshotFile> {
         self.read(FileType::Snapshot, &id.parse().map_err(|_| damaged())?)
+    }
+
+    /// The size of each pack and index file.
+    pub(crate) fn files(&self) -> io::Result<BTreeMap<Id, u64>> {
+        let mut files = self.store.list(FileType::Pack)?;
+        files.append(&mut self.store.list(FileType::Index)?);
+        Ok(files)
     }
 
     /// The listed backups, oldest first.

@@ -6,14 +6,14 @@
 //!    without reading the volume.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read},
     path::Path,
     sync::Arc,
 };
 
 use rustic_core::{
-    TreeId,
+    Id, TreeId,
     jiff::{Timestamp, tz::TimeZone},
     repofile::{BlobType, Metadata, Node, NodeType, SnapshotFile},
 };
@@ -52,6 +52,8 @@ struct Notes {
 struct Writer {
     repository: Repository,
     health: Health,
+    /// The packs and index files that it had when it was locked.
+    files: BTreeMap<Id, u64>,
     /// The trees that are known to be complete.
     confirmed: Survey,
     notes: Notes,
@@ -257,6 +259,7 @@ impl Writer {
         let repository = Repository::lock(store, keys, Purpose::Backup)?;
         let health = Health::load(&repository)?;
         Ok(Self {
+            files: repository.files()?,
             repository,
             health,
             confirmed: Survey::default(),
@@ -267,7 +270,7 @@ impl Writer {
 
     /// Finds lost files, and takes over the packs of an interrupted backup.
     fn assess_if_needed(&mut self) -> io::Result<Survey> {
-        if self.health.count_files(&self.repository)? || self.health.needs_repair {
+        if self.health.count_files(&self.files)? || self.health.needs_repair {
             return self.health.assess(&self.repository, &BTreeSet::new());
         }
         Ok(Survey::default())
@@ -350,15 +353,19 @@ impl Writer {
         destination: &Destination,
     ) -> io::Result<Record> {
         self.index = None;
-        if self.health.needs_repair {
+        let mut files = self.repository.files()?;
+        let has_lost_file = self.files.iter().any(|(id, bytes)| files.get(id) != Some(bytes));
+        if self.health.needs_repair || has_lost_file {
             self.health.assess(&self.repository, &BTreeSet::new())?;
             // That drops the packs that it cannot read, and does not know that this tree needs them.
             self.confirmed = Survey::default();
             self.require_complete(tree)?;
             self.health.needs_repair = false;
+            files = self.repository.files()?;
         }
         let repository = &self.repository;
-        self.health.save(repository)?;
+        self.health.count_files(&files)?;
+        self.health.write(repository)?;
         let time = Timestamp::from_millisecond(destination.taken_at_millis.cast_signed());
         let mut snapshot = SnapshotFile {
             time: time.map_err(io::Error::other)?.to_zoned(TimeZone::UTC),

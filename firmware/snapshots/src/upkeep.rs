@@ -1,7 +1,7 @@
 //! Verifies and prunes a repository, and keeps the record of its health.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     path::Path,
     time::{SystemTime, UNIX_EPOCH},
@@ -11,7 +11,7 @@ use rustic_core::{FileType, Id, repofile::BlobType};
 
 use crate::{
     cipher::hash,
-    compaction::{prune, reconcile},
+    compaction::{prune, reclaimable, reconcile},
     frames::encode,
     jobs::{Check, Reading, Report},
     keys::Keys,
@@ -31,6 +31,8 @@ const SLICE_BYTES_MIN: u64 = 256 << 20;
 /// unreadable for this long.
 const GRACE_SECONDS: u64 = 14 * 24 * 3_600;
 const NAMED_FILES: usize = 100;
+/// The newest backups of each kind, which a target keeps even when it is short of space.
+const KEPT_BACKUPS: usize = 3;
 
 pub(crate) fn check(store: Store, keys: &Keys, job: &Check) -> io::Result<Report> {
     // Reading can take hours, and needs no lock.
@@ -50,17 +52,42 @@ pub(crate) fn check(store: Store, keys: &Keys, job: &Check) -> io::Result<Report
     let bytes_before = health.stored_bytes;
     let is_recent =
         health.damaged_at.is_some_and(|time| now() < time.saturating_add(GRACE_SECONDS));
+    let mut history_bytes = 0;
     if let Some(budget) = job.prune_budget.filter(|_| !(survey.is_partial && is_recent)) {
         prune(&repository, survey.needed, budget)?;
         health.save(&repository)?;
+        if job.reading == Reading::Nothing && health.damaged.is_empty() {
+            history_bytes = measure_history(&repository)?;
+        }
     }
     Ok(Report {
         damaged_files: survey.damaged.iter().take(NAMED_FILES).map(|path| shown(path)).collect(),
         damaged_file_count: survey.damaged.len(),
         read_bytes: slice.bytes,
         freed_bytes: bytes_before.saturating_sub(health.stored_bytes),
+        history_bytes,
         health,
     })
+}
+
+fn measure_history(repository: &Repository) -> io::Result<u64> {
+    let records = repository.records()?;
+    if records.len() <= KEPT_BACKUPS {
+        return Ok(0);
+    }
+    let index = repository.index(Chunks::default())?;
+    let mut kept = Survey::default();
+    for is_dump in [false, true] {
+        let newest = records.iter().rev().filter(|record| record.is_dump == is_dump);
+        for record in newest.take(KEPT_BACKUPS) {
+            // Retention takes no lock, so the snapshot may be gone.
+            let snapshot = repository.store.readable(repository.snapshot(&record.snapshot))?;
+            let Some(snapshot) = snapshot else { return Ok(0) };
+            kept.visit(repository, &index, snapshot.tree, Path::new(""))?;
+        }
+    }
+    drop(index);
+    reclaimable(repository, &kept.needed)
 }
 
 #[derive(Default)]
@@ -105,16 +132,19 @@ impl Health {
     }
 
     /// Notes which files the repository has, and returns whether they differ from the noted ones.
-    pub(crate) fn count_files(&mut self, repository: &Repository) -> io::Result<bool> {
-        let mut files = repository.store.list(FileType::Pack)?;
-        files.append(&mut repository.store.list(FileType::Index)?);
+    pub(crate) fn count_files(&mut self, files: &BTreeMap<Id, u64>) -> io::Result<bool> {
         self.stored_bytes = files.values().sum();
-        let digest = hash(&encode(&files)?).to_hex().to_string();
+        let digest = hash(&encode(files)?).to_hex().to_string();
         Ok(std::mem::replace(&mut self.files, digest) != self.files)
     }
 
     pub(crate) fn save(&mut self, repository: &Repository) -> io::Result<()> {
-        self.count_files(repository)?;
+        self.count_files(&repository.files()?)?;
+        self.write(repository)
+    }
+
+    /// Like [`Self::save`], for a caller that has just counted the files.
+    pub(crate) fn write(&self, repository: &Repository) -> io::Result<()> {
         if *self == Self::load(repository)? {
             return Ok(());
         }
