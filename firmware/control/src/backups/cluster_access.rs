@@ -144,7 +144,7 @@ impl ClusterAccess for Access {
             request.header(header::UPGRADE, "tcp").body(Body::default()).map_err(unavailable)?;
         let response = peer::send(&self.0, node, request).await.map_err(unavailable)?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            peer::check(response).await.map_err(unavailable)?;
+            peer::success(response).await.map_err(unavailable)?;
             return Err(unavailable("invalid response"));
         }
         let mut remote = TokioIo::new(hyper::upgrade::on(response).await.map_err(unavailable)?);

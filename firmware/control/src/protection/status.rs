@@ -34,6 +34,17 @@ enum Cost {
     Everything,
 }
 
+impl Cost {
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Nothing => "nothing",
+            Self::SinceBackup(_) => "since_backup",
+            Self::Unknown => "unknown",
+            Self::Everything => "everything",
+        }
+    }
+}
+
 /// Describes all applications that have data or a policy. Runs on the leader.
 pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlError> {
     let paths = untracked::paths(&control.cluster.state());
@@ -75,13 +86,7 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
                 Cost::SinceBackup(time) => Some(format!("{:.19}Z", time.0)),
                 _ => None,
             },
-            loss: match cost {
-                Cost::Nothing => "nothing",
-                Cost::SinceBackup(_) => "since_backup",
-                Cost::Unknown => "unknown",
-                Cost::Everything => "everything",
-            }
-            .to_owned(),
+            loss: cost.name().to_owned(),
             message,
             obstacle: obstacle
                 .map(|verdict| &verdict.reason)
