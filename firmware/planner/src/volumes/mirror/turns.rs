@@ -13,7 +13,7 @@ use super::{Device, Link, Step};
 const START_LIMIT: Duration = Duration::from_secs(20);
 /// How long a turn lasts if those that wait for it are stopped or have lost their redundancy.
 const URGENT_LIMIT: Duration = Duration::from_secs(300);
-/// Other turns also last as long as it takes to read the volume at this rate.
+/// Other turns and running conversions also last as long as reading the volume at this rate takes.
 const SLOWEST_BYTES_PER_SECOND: u64 = 1 << 20;
 /// How long work waits for other volumes to be mounted.
 const OUTAGE_LIMIT: Duration = Duration::from_secs(60);
@@ -91,7 +91,9 @@ impl Demand {
             _ => None,
         };
         if let Some(demand) = running.and_then(of_step) {
-            return Some(demand);
+            // A conversion that waits for a retry has only the short limit.
+            let extension = if demand.work == Work::Conversion { reading } else { Duration::ZERO };
+            return Some(Self { limit: demand.limit + extension, ..demand });
         }
         if let Some(demand) = next.and_then(of_step) {
             let is_near_outage = volumes

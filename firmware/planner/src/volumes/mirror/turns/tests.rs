@@ -109,3 +109,20 @@ fn a_verification_waits_a_while_for_a_failover_to_one_of_its_nodes() {
         assert!(node.may(1, &Step::Verify));
     }
 }
+
+#[test]
+fn a_running_conversion_keeps_its_turn_in_proportion_to_its_size() {
+    for has_failed in [false, true] {
+        let mut node = Node::default();
+        let running = Demand::of(&volume(1), None, Some(&Step::Import), None, node.others.iter());
+        assert!(node.turns.admit(VolumeId::from_random(1), running, node.now));
+        node.now += URGENT_LIMIT;
+        assert!(!node.may(2, &Step::Import));
+        if has_failed {
+            assert!(node.may(1, &Step::Import));
+        } else {
+            node.now += Duration::from_secs(100);
+        }
+        assert!(node.may(2, &Step::Import));
+    }
+}
