@@ -8,7 +8,7 @@ use anyhow::Result;
 use bramble_api_types::protection::{BackupSettings, EffectiveBackups, ProtectionStatus};
 use clap::{Args, Subcommand};
 
-use super::output::{ListFormat, Table};
+use super::output::{ListFormat, Table, warn};
 use crate::api::{Client, Query};
 
 const ROUTE: &str = "/bramble/protection";
@@ -68,12 +68,16 @@ impl Protection {
         match self {
             Self::Ls { format } => list(client, &format).await,
             Self::Enable(options) => {
+                let is_automatic = options.schedule.as_deref() == Some("auto");
                 let body = crate::api::json_body(&BackupSettings::from(options))?;
                 client.send(hyper::Method::POST, ROUTE, &Query::new(), body).await?;
                 eprintln!(
                     "enabled; backups of healthy applications start within a minute: see `bramble \
                      protection ls`"
                 );
+                if is_automatic && let Ok(status) = status(client).await {
+                    warn(status.default_backups.as_ref().and_then(count_warning).as_slice());
+                }
                 Ok(())
             }
             Self::Encrypt(command) => command.run(client).await,
@@ -89,6 +93,14 @@ impl Protection {
 
 pub(super) async fn status(client: &Client) -> Result<ProtectionStatus> {
     client.get(ROUTE, &Query::new()).await
+}
+
+/// A warning if a plain count applies to a schedule that is, or may become, hourly.
+pub(super) fn count_warning(backups: &EffectiveBackups) -> Option<String> {
+    let count: usize = backups.retention.parse().ok()?;
+    (backups.is_automatic && backups.format == "repository").then(|| {
+        format!("with hourly backups, a count of {count} covers only {count} h: use --keep-tiered")
+    })
 }
 
 async fn list(client: &Client, format: &ListFormat) -> Result<()> {

@@ -41,6 +41,8 @@ pub(super) fn merged(
     });
     if let Some(schedule) = new.schedule {
         policy.is_automatic = schedule == AUTOMATIC;
+        // The default count would cover only hours.
+        policy.is_tiered |= policy.is_automatic && policy.keep.is_none();
         policy.schedule = if policy.is_automatic { NIGHTLY.to_owned() } else { schedule };
     } else if new.keep.is_some() {
         // In earlier releases, a count alone means that many nights.
@@ -132,5 +134,20 @@ mod tests {
         let schedule = Some(AUTOMATIC.to_owned());
         let reset = BackupSettings { schedule, keep_tiered: true, ..BackupSettings::default() };
         assert_eq!(merged(&state, reset, Some(&fixed)).unwrap(), new);
+    }
+
+    #[test]
+    fn an_automatic_schedule_brings_tiers_unless_a_count_is_stored() {
+        for keep in [None, Some(7)] {
+            let old =
+                BackupPolicy { schedule: NIGHTLY.to_owned(), keep, ..BackupPolicy::default() };
+            let new = BackupSettings {
+                schedule: Some(AUTOMATIC.to_owned()),
+                ..BackupSettings::default()
+            };
+            let policy = merged(&ClusterState::default(), new, Some(&old)).unwrap();
+            assert_eq!(policy.is_tiered, keep.is_none());
+            assert_eq!(policy.keep, keep);
+        }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
         human::{binary_size, short_duration},
         output::print,
         prompt::is_confirmed,
-        protection::{BackupOptions, status},
+        protection::{BackupOptions, count_warning, status},
     },
 };
 
@@ -261,6 +261,9 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
     if let Some(backups) = &plan.backups {
         writeln!(text, "Why:      {}", backups.reason)?;
         writeln!(text, "Keeps:    {}, in {} format", backups.retention, backups.format)?;
+        if let Some(warning) = count_warning(backups) {
+            writeln!(text, "Warning:  {warning}")?;
+        }
     }
     if !plan.replication_unavailable.is_empty() {
         writeln!(
@@ -278,7 +281,7 @@ fn render(plan: &ProtectionPlan) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_types::protection::PlannedData;
+    use bramble_api_types::protection::{EffectiveBackups, PlannedData};
 
     use super::*;
 
@@ -293,5 +296,21 @@ mod tests {
                 assert_eq!(text.contains(phrase), is_partial, "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_count_with_an_automatic_schedule_causes_a_warning() {
+        let warns = |is_automatic: bool, retention: &str| {
+            let backups = Some(EffectiveBackups {
+                is_automatic,
+                format: "repository".to_owned(),
+                retention: retention.to_owned(),
+                ..EffectiveBackups::default()
+            });
+            let plan = ProtectionPlan { backups, ..ProtectionPlan::default() };
+            render(&plan).unwrap().contains("--keep-tiered")
+        };
+        assert!(warns(true, "7"));
+        assert!(!warns(false, "7") && !warns(true, "24h,7d"));
     }
 }
