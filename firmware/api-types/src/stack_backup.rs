@@ -109,6 +109,9 @@ pub struct StackBackupList {
     pub backups: Vec<StackBackup>,
     /// The incomplete backups, and the locations that could not be read.
     pub warnings: Vec<String>,
+    /// The creation time of each backup that is left out because of an unreadable repository, by name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unreadable: BTreeMap<String, String>,
 }
 
 /// One line of the response of `POST /bramble/stacks/{name}/backups`. All events but `Progress` are

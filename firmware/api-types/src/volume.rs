@@ -172,6 +172,22 @@ pub struct BackupList {
     pub backups: Vec<BackupFile>,
     /// The nodes and locations that could not be searched.
     pub warnings: Vec<String>,
+    /// The repositories whose backups are missing from the list. Each also has a warning.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreadable: Vec<UnreadableRepository>,
+}
+
+/// A volume's repository that a node cannot list.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UnreadableRepository {
+    /// The volume's ID.
+    #[serde(rename = "VolumeID")]
+    pub volume_id: String,
+    /// The target on that node.
+    pub location: String,
+    /// The node's ID.
+    pub node: String,
 }
 
 /// A stored backup.

@@ -4,6 +4,7 @@ mod capture;
 pub mod choice;
 pub mod encryption;
 pub mod offsite;
+mod order;
 pub mod pauses;
 pub mod policy;
 pub mod protection;
@@ -16,7 +17,8 @@ pub mod space;
 pub mod upkeep;
 
 pub use capture::{Group, groups, is_readable, label_warnings, redirects_errors, stack_group};
-pub use retention::{Listing, Shrinkage, StackRecord, next_sequence};
+pub use order::{next_sequence, snapshot_sequence_min};
+pub use retention::{Listing, Shrinkage, StackRecord};
 pub use rules::{
     GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, permit_formats,
     scheduled_stacks, service_rules, stack_keep, stack_targets, targets,

@@ -1,6 +1,6 @@
 //! The messages between a daemon and its engine. Both run the same binary.
 
-use std::ffi::OsString;
+use std::{collections::BTreeSet, ffi::OsString};
 
 use serde::{Deserialize, Serialize};
 
@@ -51,6 +51,8 @@ pub struct Check {
     pub reading: Reading,
     /// If set, what no backup needs is deleted, and up to this many bytes are copied to do so.
     pub prune_budget: Option<u64>,
+    /// The IDs of the snapshots that [`Report::history_bytes`] measures.
+    pub expendable: BTreeSet<String>,
 }
 
 /// The packs that a verification reads.
@@ -77,8 +79,7 @@ pub struct Report {
     pub read_bytes: u64,
     /// How much pruning has freed.
     pub freed_bytes: u64,
-    /// How much more it would free if only the newest three backups of each kind stayed. Only a
-    /// check that prunes and reads nothing back measures this.
+    /// How much more it would free without [`Check::expendable`]; zero if anything is damaged.
     pub history_bytes: u64,
 }
 

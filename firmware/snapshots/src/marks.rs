@@ -1,8 +1,8 @@
-//! Empty files in a repository, through which the nodes that serve it coordinate its upkeep.
+//! Small files in a repository, through which the nodes that serve it coordinate its upkeep.
 
 use std::{
     fs::{self, File},
-    io,
+    io::{self, Read},
     time::Duration,
 };
 
@@ -13,28 +13,34 @@ use crate::records::Catalog;
 
 const DIRECTORY: &str = "bramble";
 const TIERED: &str = "tiered";
+const TIERED_BYTES: u64 = 32;
 const CLAIM: &str = "verifying";
 /// After this long, a claim counts as abandoned.
 const CLAIM_DURATION: Duration = Duration::from_secs(2 * 3_600);
 
 impl Catalog {
-    /// Whether the last backup's retention had tiers.
-    pub fn is_tiered(&self) -> io::Result<bool> {
-        Ok(self.age(TIERED)?.is_some())
+    /// How many of the newest backups thinning spares; `None` unless the volume's last backup was a
+    /// snapshot whose retention had tiers.
+    pub fn thinning_floor(&self) -> io::Result<Option<usize>> {
+        let mut bytes = Vec::new();
+        if let Some(file) = if_exists(self.0.file(format!("{DIRECTORY}/{TIERED}"), OFlags::RDONLY))?
+        {
+            file.take(TIERED_BYTES).read_to_end(&mut bytes)?;
+        }
+        Ok(String::from_utf8_lossy(&bytes).parse().ok())
     }
 
-    /// Records the kind of retention. Writes nothing if it is unchanged.
-    pub fn set_tiered(&self, is_tiered: bool) -> io::Result<()> {
-        if self.is_tiered()? == is_tiered {
+    /// Records the [floor](Self::thinning_floor). Writes nothing if it is unchanged.
+    pub fn set_thinning_floor(&self, floor: Option<usize>) -> io::Result<()> {
+        if self.thinning_floor()? == floor {
             return Ok(());
         }
         let directory = self.0.create(DIRECTORY)?;
-        if is_tiered {
-            File::create_new(directory.entry(TIERED))?;
-        } else {
-            fs::remove_file(directory.entry(TIERED))?;
+        let path = directory.entry(TIERED);
+        match floor {
+            Some(count) => bramble_durable::write(&path, count.to_string().as_bytes()),
+            None => bramble_durable::remove_file(&path),
         }
-        directory.sync()
     }
 
     /// The time since a lock was last taken or released.

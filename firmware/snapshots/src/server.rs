@@ -27,8 +27,8 @@ const LAYOUT: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 pub trait Host {
     /// Whether backups may add to the disk of a file.
     fn has_space(&self, disk: &File) -> bool;
-    /// The sequence number for the next backup in a repository.
-    fn next_sequence(&self, repository: &str) -> io::Result<u64>;
+    /// The sequence number for the next backup in a repository, which has this Unix time.
+    fn next_sequence(&self, repository: &str, taken_at: u64) -> io::Result<u64>;
     /// Applies a retention rule after a backup.
     fn expire(&self, repository: &str, retention: &str) -> io::Result<()>;
 }
@@ -102,7 +102,7 @@ impl Session<'_> {
             Call::Remove(path) => self.writer(repository)?.remove(&path)?,
             Call::Records => return encode(&Catalog(self.target.child(repository)?).records()?),
             Call::Publish { mut record, retention } => {
-                record.sequence = self.host.next_sequence(repository)?;
+                record.sequence = self.host.next_sequence(repository, record.taken_at)?;
                 self.publish(repository, &record, data)?;
                 self.host.expire(repository, &retention)?;
                 return encode(&record);

@@ -31,8 +31,6 @@ const SLICE_BYTES_MIN: u64 = 256 << 20;
 /// unreadable for this long.
 const GRACE_SECONDS: u64 = 14 * 24 * 3_600;
 const NAMED_FILES: usize = 100;
-/// The newest backups of each kind, which a target keeps even when it is short of space.
-const KEPT_BACKUPS: usize = 3;
 
 pub(crate) fn check(store: Store, keys: &Keys, job: &Check) -> io::Result<Report> {
     // Reading can take hours, and needs no lock.
@@ -56,8 +54,8 @@ pub(crate) fn check(store: Store, keys: &Keys, job: &Check) -> io::Result<Report
     if let Some(budget) = job.prune_budget.filter(|_| !(survey.is_partial && is_recent)) {
         prune(&repository, survey.needed, budget)?;
         health.save(&repository)?;
-        if job.reading == Reading::Nothing && health.damaged.is_empty() {
-            history_bytes = measure_history(&repository)?;
+        if !job.expendable.is_empty() && health.damaged.is_empty() {
+            history_bytes = measure_history(&repository, &job.expendable)?;
         }
     }
     Ok(Report {
@@ -70,21 +68,17 @@ pub(crate) fn check(store: Store, keys: &Keys, job: &Check) -> io::Result<Report
     })
 }
 
-fn measure_history(repository: &Repository) -> io::Result<u64> {
-    let records = repository.records()?;
-    if records.len() <= KEPT_BACKUPS {
-        return Ok(0);
-    }
+/// All other snapshots stay, including those that the owner has added with restic.
+fn measure_history(repository: &Repository, expendable: &BTreeSet<String>) -> io::Result<u64> {
+    let stored = repository.store.list(FileType::Snapshot)?;
+    let snapshots = BTreeSet::from_iter(stored.keys().map(|id| id.to_hex().to_string()));
     let index = repository.index(Chunks::default())?;
     let mut kept = Survey::default();
-    for is_dump in [false, true] {
-        let newest = records.iter().rev().filter(|record| record.is_dump == is_dump);
-        for record in newest.take(KEPT_BACKUPS) {
-            // Retention takes no lock, so the snapshot may be gone.
-            let snapshot = repository.store.readable(repository.snapshot(&record.snapshot))?;
-            let Some(snapshot) = snapshot else { return Ok(0) };
-            kept.visit(repository, &index, snapshot.tree, Path::new(""))?;
-        }
+    for id in snapshots.difference(expendable) {
+        // Retention takes no lock, so the snapshot may be gone.
+        let snapshot = repository.store.readable(repository.snapshot(id))?;
+        let Some(snapshot) = snapshot else { return Ok(0) };
+        kept.visit(repository, &index, snapshot.tree, Path::new(""))?;
     }
     drop(index);
     reclaimable(repository, &kept.needed)

@@ -11,10 +11,14 @@ use bramble_api_types::{
 };
 use bramble_cluster::{
     BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupRule, BackupTarget, Labels, NodeId, TIME_ZONE_LABEL,
+    VolumeId,
 };
 use bramble_planner::backup::{
-    Lineage, SERVICE_KEY, ServiceRules, choice::choose_file, effective_labels, latest_of,
-    policy::REASON_KEY, service_rules,
+    Lineage, SERVICE_KEY, ServiceRules,
+    choice::{choose_file, require_readable},
+    effective_labels, latest_of,
+    policy::REASON_KEY,
+    service_rules,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -59,7 +63,7 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
     );
     let mut listed = listed.value;
     listed.iter_mut().for_each(|volume| protection.assess(volume));
-    let BackupList { mut backups, mut warnings } = match only {
+    let BackupList { mut backups, mut warnings, unreadable } = match only {
         Some(only) => list_backups(control, Some(only)).await,
         None => stored::distinct(protection.stored),
     };
@@ -78,6 +82,8 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
     });
     backups.retain(|file| candidate(file).is_some());
     let candidates: Vec<_> = backups.iter().filter_map(candidate).collect();
+    let unreadable: Vec<VolumeId> =
+        unreadable.iter().filter_map(|repository| repository.volume_id.parse().ok()).collect();
     let no_rules = ServiceRules::new();
     let describe = |volume: &ListedVolume| {
         let (name, node) = (&volume.name, nodes.get(&volume.node));
@@ -86,7 +92,9 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
         let is_own = |index: usize| backups[index].volume_id == volume.id;
         let lineage = Lineage::of(&volume.labels);
         let latest = latest_of(&candidates, volume.id.parse().ok(), &lineage, &is_own);
-        let choice = choose_file(&candidates, name, latest, &lineage);
+        let found = latest.and_then(|index| backups[index].volume_id.parse().ok());
+        let choice = require_readable(&unreadable, volume.id.parse().ok(), found, &lineage)
+            .and_then(|()| choose_file(&candidates, name, latest, &lineage));
         let named = backups.iter().zip(&candidates).filter(|(_, it)| it.name.is_named(name));
         let size = volume.size.or_else(|| node?.bind_sizes.get(name).copied());
         VolumeReport {

@@ -10,7 +10,7 @@ use std::{
 use bramble_api_types::{
     escape_component,
     json::rfc3339,
-    volume::{BackupFile, BackupList},
+    volume::{BackupFile, BackupList, UnreadableRepository},
 };
 use bramble_cluster::{BackupName, BackupTarget, NodeId};
 use bramble_storage::backup::{Part, StoredBackup, series_of, targets};
@@ -63,14 +63,17 @@ pub(crate) async fn search(
         if let Ok(list) = answer.result {
             all.backups.extend(list.backups);
             all.warnings.extend(list.warnings);
+            all.unreadable.extend(list.unreadable);
         } else if expected.contains(&answer.node) {
             all.warnings.push(format!("node {} did not list its backups", answer.hostname));
         }
     }
     if let Some(only) = only {
-        all.backups.retain(|file| {
-            file.node.parse().is_ok_and(|node| is_at(control, node, &file.location, &only))
-        });
+        let is_requested = |node: &str, location: &str| {
+            node.parse().is_ok_and(|node| is_at(control, node, location, &only))
+        };
+        all.backups.retain(|file| is_requested(&file.node, &file.location));
+        all.unreadable.retain(|repository| is_requested(&repository.node, &repository.location));
     }
     all
 }
@@ -176,6 +179,14 @@ pub async fn list_local(control: &Arc<Control>, requested: &BTreeSet<String>) ->
                 continue;
             }
         };
+        for (series, error) in &listed.unreadable {
+            list.warnings.push(format!("{hostname}: in {location}, {error}"));
+            list.unreadable.push(UnreadableRepository {
+                volume_id: owner(*series),
+                location: location.clone(),
+                node: control.cluster.node.to_string(),
+            });
+        }
         let describe = |StoredBackup { name, bytes }| BackupFile {
             file: name.to_string(),
             volume_id: name.volume.map(owner).unwrap_or_default(),

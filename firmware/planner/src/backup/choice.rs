@@ -10,6 +10,10 @@ use super::{
     selection::{Candidate, Lineage},
 };
 
+/// Why there is no default backup while a repository cannot be listed.
+pub const UNREADABLE_REFUSAL: &str = "the newest backup may be in a repository that cannot be read: \
+    check its disk and permissions, or name another backup with --backup; nothing was changed";
+
 /// One backup of a volume, a stack or a cluster.
 #[derive(Debug, Clone)]
 pub struct Contents {
@@ -164,6 +168,19 @@ pub fn choose_file(
         return Err(damage_refusal(&own.name.to_string(), intact.as_deref()));
     }
     Ok(latest.map(|index| Choice { index, warnings }))
+}
+
+/// Checks that no `unreadable` repository may hide the default backup of `volume`. `found` is the
+/// volume of the latest backup that is listed.
+pub fn require_readable(
+    unreadable: &[VolumeId],
+    volume: Option<VolumeId>,
+    found: Option<VolumeId>,
+    lineage: &Lineage,
+) -> Result<(), String> {
+    let may_hide =
+        |id: &VolumeId| Some(*id) == volume || (found != volume && lineage.mentions(*id));
+    if unreadable.iter().any(may_hide) { Err(UNREADABLE_REFUSAL.to_owned()) } else { Ok(()) }
 }
 
 /// Why a damaged backup is not the default. Nor is an `intact` older one, which lacks later changes.

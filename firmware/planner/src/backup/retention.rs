@@ -1,4 +1,4 @@
-//! Numbering and retention within one directory.
+//! Retention within one directory.
 
 mod shrinkage;
 #[cfg(test)]
@@ -8,15 +8,21 @@ mod tiers;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
 
-use bramble_cluster::{BackupKind, BackupName, Retention, Tiers, Timestamp, VolumeId};
+use bramble_cluster::{BackupKind, BackupName, Retention, Timestamp, VolumeId};
 
 pub use self::shrinkage::Shrinkage;
 use self::tiers::{Entry, select};
+use super::order::newest_first;
 
 /// How many backups [`Listing::thinned`] gives up at a time.
 const THINNING_STEP: usize = 3;
+/// For each of these, thinning spares the newest backup that is so much older than the newest of all.
+/// The rewrite that has filled a target may be what the administrator needs to undo.
+const SPARED_AGES: [Duration; 2] =
+    [Duration::from_secs(24 * 3_600), Duration::from_secs(7 * 24 * 3_600)];
 /// How many stack backups with both archives and snapshots tiers keep. More would multiply the full
 /// copies of a volume that has the default count.
 const MIXED_BACKUPS: usize = 7;
@@ -32,6 +38,8 @@ pub struct Listing {
     pub records: Vec<StackRecord>,
     /// The large backups whose smaller successors the administrator has accepted.
     pub accepted: Vec<BackupName>,
+    /// The volumes whose snapshots could not be listed. Nothing that depends on those expires.
+    pub unreadable: BTreeSet<VolumeId>,
 }
 
 /// A stack backup, as retention sees it.
@@ -45,12 +53,6 @@ pub struct StackRecord {
     pub sequence: u64,
     /// The volume files and images that it needs.
     pub files: BTreeSet<String>,
-}
-
-/// The sequence number for a volume's next backup.
-pub fn next_sequence(stored: &[BackupName], volume: VolumeId) -> u64 {
-    let own = stored.iter().filter(|name| name.volume == Some(volume));
-    own.map(|name| name.sequence).max().unwrap_or(0).saturating_add(1)
 }
 
 impl StackRecord {
@@ -92,22 +94,10 @@ impl Listing {
 
     /// The files to delete when the target is short of space, manifests first: a volume's oldest few
     /// backups, which share the least data with the others, and the stack backups that need them.
-    pub fn thinned(&self, volume: VolumeId) -> Vec<String> {
-        let last = Tiers::LAST_MIN;
-        let floor = Retention::Last(last);
-        let stacks = BTreeSet::from_iter(self.records.iter().map(|record| record.stack.as_str()));
-        let mut records =
-            Vec::from_iter(stacks.into_iter().flat_map(|stack| self.surplus_records(stack, floor)));
-        let needed = self.needed_without(&records);
-        let history = self.history(volume);
-        let mut chosen = self.surplus(volume, floor);
-        for kind in [BackupKind::Files, BackupKind::Dump] {
-            let newest = history.iter().filter(|name| name.kind == kind).take(last);
-            let newest = Vec::from_iter(newest.map(ToString::to_string));
-            chosen.retain(|file| !newest.contains(file) && !needed.contains(file));
-        }
-        chosen.reverse();
+    pub fn thinned(&self, volume: VolumeId, last: usize) -> Vec<String> {
+        let mut chosen = self.expendable(volume, last);
         chosen.truncate(THINNING_STEP);
+        let mut records = self.expendable_records(last);
         records.retain(|record| chosen.iter().any(|file| record.files.contains(file)));
         let mut files = self.released(&records);
         // The stack's other volumes may have a plain count, which thinning must not reduce.
@@ -116,14 +106,41 @@ impl Listing {
         files
     }
 
+    /// All backups of a volume that repeated thinning deletes, oldest first. The `last` newest of each
+    /// kind stay.
+    pub fn expendable(&self, volume: VolumeId, last: usize) -> Vec<String> {
+        let entries = self.entries(volume);
+        let Some(newest) = entries.first() else { return Vec::new() };
+        let mut spared = self.needed_without(&self.expendable_records(last));
+        for is_dump in [false, true] {
+            let own = || entries.iter().filter(move |entry| entry.is_dump == is_dump);
+            spared.extend(own().take(last).map(|entry| &entry.file));
+            for age in SPARED_AGES {
+                let older = own().find(|entry| entry.taken_at + age <= newest.taken_at);
+                spared.extend(older.map(|entry| &entry.file));
+            }
+        }
+        let mut files = self.surplus(volume, Retention::Last(last));
+        files.retain(|file| !spared.contains(file));
+        files.reverse();
+        files
+    }
+
+    fn expendable_records(&self, last: usize) -> Vec<&StackRecord> {
+        let stacks = BTreeSet::from_iter(self.records.iter().map(|record| record.stack.as_str()));
+        stacks
+            .into_iter()
+            .flat_map(|stack| self.surplus_records(stack, Retention::Last(last)))
+            .collect()
+    }
+
     /// A volume's backups, newest first.
     fn history(&self, volume: VolumeId) -> Vec<BackupName> {
         let id = volume.to_string();
         let files = self.sizes.keys().filter(|file| file.contains(&id));
         let mut own = Vec::from_iter(files.filter_map(|file| BackupName::parse(file)));
         own.retain(|name| name.volume == Some(volume));
-        own.sort_by_key(|name| Reverse((name.sequence, name.taken_at)));
-        own
+        newest_first(own, |name| self.snapshots.contains(&name.to_string()))
     }
 
     /// A stack's backups, newest first.
@@ -138,13 +155,17 @@ impl Listing {
         self.stack_history(stack).first().map(|record| record.volumes()).unwrap_or_default()
     }
 
-    /// Whether a volume, or another one of its stack, has shrunk sharply.
+    /// Whether a volume, or another one of its stack, may have shrunk sharply.
     fn is_suspended(&self, volume: VolumeId) -> bool {
         let stacks = BTreeSet::from_iter(self.records.iter().map(|record| record.stack.as_str()));
         let groups = stacks.into_iter().map(|stack| self.members(stack));
         let mut related =
             groups.filter(|members| members.contains(&volume)).flatten().chain([volume]);
-        related.any(|member| self.shrinkage(member).is_some())
+        related.any(|member| self.may_have_shrunk(member))
+    }
+
+    fn may_have_shrunk(&self, volume: VolumeId) -> bool {
+        self.unreadable.contains(&volume) || self.shrinkage(volume).is_some()
     }
 
     /// The backups that a volume does not need for itself, newest first.
@@ -152,7 +173,15 @@ impl Listing {
         if self.is_suspended(volume) {
             return Vec::new();
         }
-        let entries = Vec::from_iter(self.history(volume).into_iter().map(|name| {
+        let entries = self.entries(volume);
+        let mut kept = select(&entries, keep);
+        kept.extend(self.outsized(volume).iter().map(ToString::to_string));
+        entries.into_iter().map(|entry| entry.file).filter(|file| !kept.contains(file)).collect()
+    }
+
+    /// [`Self::history`], with the times of the stack backups.
+    fn entries(&self, volume: VolumeId) -> Vec<Entry> {
+        Vec::from_iter(self.history(volume).into_iter().map(|name| {
             let file = name.to_string();
             let record = self.records.iter().find(|record| record.files.contains(&file));
             Entry {
@@ -161,10 +190,7 @@ impl Listing {
                 is_snapshot: self.snapshots.contains(&file),
                 file,
             }
-        }));
-        let mut kept = select(&entries, keep);
-        kept.extend(self.outsized(volume).iter().map(ToString::to_string));
-        entries.into_iter().map(|entry| entry.file).filter(|file| !kept.contains(file)).collect()
+        }))
     }
 
     /// The backups that a stack does not need, newest first.
@@ -173,7 +199,7 @@ impl Listing {
     /// again on empty volumes therefore never displaces the backups of its lost data. A backup with
     /// an outsized file stays whole.
     fn surplus_records(&self, stack: &str, keep: Retention) -> Vec<&StackRecord> {
-        if self.members(stack).into_iter().any(|volume| self.shrinkage(volume).is_some()) {
+        if self.members(stack).into_iter().any(|volume| self.may_have_shrunk(volume)) {
             return Vec::new();
         }
         let mut own = self.stack_history(stack);
@@ -195,6 +221,7 @@ impl Listing {
         let outsized = series.keys().flatten().flat_map(|volume| self.outsized(*volume));
         let held = BTreeSet::from_iter(outsized.map(|name| name.to_string()));
         own.retain(|record| !kept.contains(&record.manifest) && record.files.is_disjoint(&held));
+        own.retain(|record| record.volumes().is_disjoint(&self.unreadable));
         own
     }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{BackupName, Labels, RESTORED_FROM_LABEL, VolumeId};
 
+use super::order::newest_first;
+
 /// How many origins a restored volume remembers.
 const ORIGINS_MAX: usize = 8;
 
@@ -56,6 +58,11 @@ impl Lineage {
         BackupName::parse(self.0.first()?)
     }
 
+    /// Whether an origin is `volume` or one of its backups.
+    pub(super) fn mentions(&self, volume: VolumeId) -> bool {
+        self.0.iter().any(|origin| origin.contains(&volume.to_string()))
+    }
+
     /// Whether the volume was restored in place of `volume`.
     pub fn includes(&self, volume: VolumeId) -> bool {
         self.0.contains(&volume.to_string())
@@ -87,13 +94,19 @@ pub fn latest_of(
 }
 
 fn newest(stored: &[Candidate], volume: VolumeId) -> Option<usize> {
-    let mut by_location = BTreeMap::new();
+    let mut by_location = BTreeMap::<&str, Vec<usize>>::new();
     for (index, Candidate { name, location, is_rolled_back, .. }) in stored.iter().enumerate() {
         if name.volume == Some(volume) && !is_rolled_back {
-            let rank = (name.sequence, name.taken_at, index);
-            let best = by_location.entry(location).or_insert(rank);
-            *best = rank.max(*best);
+            by_location.entry(location.as_str()).or_default().push(index);
         }
     }
-    by_location.into_values().max_by_key(|(_, taken_at, _)| *taken_at).map(|(.., index)| index)
+    let newest = by_location.into_values().filter_map(|indexes| {
+        let find =
+            |name: &BackupName| indexes.iter().copied().rfind(|index| stored[*index].name == *name);
+        let names = Vec::from_iter(indexes.iter().map(|index| stored[*index].name.clone()));
+        let ordered =
+            newest_first(names, |name| find(name).is_some_and(|index| stored[index].is_snapshot));
+        find(ordered.first()?)
+    });
+    newest.max_by_key(|index| stored[*index].name.taken_at)
 }

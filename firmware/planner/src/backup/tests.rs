@@ -198,3 +198,27 @@ fn stack_retention_keeps_shared_files_and_the_backups_of_lost_volumes() {
     directory.sizes.insert(file(2, 1).to_string(), 9_000);
     assert_eq!(directory.expired_of_stack("shop", Retention::Last(1)), ["m3"]);
 }
+
+#[test]
+fn archives_that_were_numbered_without_the_snapshots_rank_by_their_time() {
+    let volume = VolumeId::from_random(1);
+    let at = |seconds: u64| Timestamp::from_millis(seconds * 1_000);
+    let mut names = vec![name(1, 40, at(10)), name(1, 1, at(20)), name(1, 2, at(30))];
+    let latest_in = |names: &[BackupName]| {
+        let mut stored = candidates(names);
+        stored.iter_mut().for_each(|file| file.is_snapshot = file.name.sequence >= 40);
+        latest(&stored, volume, &Lineage::default())
+    };
+    assert_eq!(latest_in(&names), Some(2));
+    // The second case is a clock that went back.
+    for now in [at(40), at(5)] {
+        names.truncate(3);
+        let sequence = snapshot_sequence_min(&names[1..], volume, now).max(41);
+        assert_eq!(sequence == 41, now == at(40));
+        names.push(name(1, sequence, now));
+        assert_eq!(latest_in(&names), Some(3));
+        let snapshots = [names[0].to_string(), names[3].to_string()].into();
+        let directory = Listing { snapshots, ..listing(&names) };
+        assert_eq!(directory.expired(volume, Retention::Last(3)), [names[0].to_string()]);
+    }
+}

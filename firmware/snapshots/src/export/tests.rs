@@ -19,7 +19,7 @@ impl Host for Unlimited {
         true
     }
 
-    fn next_sequence(&self, _: &str) -> io::Result<u64> {
+    fn next_sequence(&self, _: &str, _: u64) -> io::Result<u64> {
         Ok(1)
     }
 

@@ -1,6 +1,7 @@
 //! A volume, a target, and a model of what each backup must hold.
 
 use std::{
+    collections::BTreeSet,
     env, fs,
     io::{self, Read},
     os::unix::{fs::MetadataExt, net::UnixStream},
@@ -163,8 +164,12 @@ impl Fixture {
 
     /// Verifies and prunes the repository.
     pub(super) fn try_check(&self, rule: Rule<'_>, reading: Reading) -> io::Result<Report> {
-        let job =
-            Check { repository: REPOSITORY.to_owned(), reading, prune_budget: Some(u64::MAX) };
+        let job = Check {
+            repository: REPOSITORY.to_owned(),
+            reading,
+            prune_budget: Some(u64::MAX),
+            expendable: BTreeSet::new(),
+        };
         self.run(rule, |engine| engine.check(job))
     }
 

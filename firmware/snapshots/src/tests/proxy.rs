@@ -39,7 +39,7 @@ impl Host for Target<'_> {
         true
     }
 
-    fn next_sequence(&self, repository: &str) -> io::Result<u64> {
+    fn next_sequence(&self, repository: &str, _taken_at: u64) -> io::Result<u64> {
         let records = Catalog::open(self.0, repository)?.records()?;
         Ok(records.last().map_or(1, |record| record.sequence + 1))
     }

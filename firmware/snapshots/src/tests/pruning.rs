@@ -10,6 +10,7 @@ use super::{
     trees::{EMPTY_TREE, Random, noise},
 };
 use crate::{
+    jobs::{Check, Reading},
     protocol::Purpose,
     records::Record,
     repository::{Chunks, Repository},
@@ -75,6 +76,26 @@ fn only_the_prune_of_rustic_core_refuses_a_repository_that_lacks_a_blob() {
     assert!(fixture.check().freed_bytes > 25_000);
     let error = prune_with_rustic(&fixture).unwrap_err();
     assert!(error.to_string().contains("is missing in index files"), "{error}");
+}
+
+#[test]
+fn the_history_is_what_only_the_expendable_snapshots_need() {
+    let fixture = Fixture::new();
+    let records = [1, 1, 2, 3, 4, 5].map(|seed| {
+        fixture.write("photo", noise(seed, 30_000));
+        fixture.back_up()
+    });
+    let expendable = &records[1..3];
+    let job = Check {
+        repository: REPOSITORY.to_owned(),
+        reading: Reading::Nothing,
+        prune_budget: Some(u64::MAX),
+        expendable: expendable.iter().map(|record| record.snapshot.clone()).collect(),
+    };
+    let measured = fixture.run(&mut undisturbed, |engine| engine.check(job)).unwrap().history_bytes;
+    assert!((25_000..40_000).contains(&measured), "{measured}");
+    expendable.iter().for_each(|record| fixture.forget(record));
+    assert!(fixture.check().freed_bytes > 25_000);
 }
 
 /// Few names and contents, so that both return after they were deleted.

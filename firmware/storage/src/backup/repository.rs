@@ -26,6 +26,7 @@ use rustix::{
 };
 
 pub(super) use self::snapshots::RepositoryName;
+use self::snapshots::Scan;
 pub use self::{
     descriptions::DescribedBackups,
     stacks::{Inventory, MANIFEST_BYTES, StackFile},
@@ -84,14 +85,18 @@ impl Repository {
     }
 
     pub(super) fn list(&self) -> io::Result<Vec<StoredBackup>> {
-        let stored = self.sizes()?.into_iter().filter_map(|(file, bytes)| {
+        self.list_with(&self.scan()?)
+    }
+
+    fn list_with(&self, scan: &Scan) -> io::Result<Vec<StoredBackup>> {
+        let stored = self.sizes(scan)?.into_iter().filter_map(|(file, bytes)| {
             Some(StoredBackup { name: BackupName::parse(&file)?, bytes })
         });
         Ok(stored.collect())
     }
 
-    /// The size of each snapshot, and of each file that belongs to a backup.
-    fn sizes(&self) -> io::Result<BTreeMap<String, u64>> {
+    /// The size of each snapshot in `scan`, and of each file that belongs to a backup.
+    fn sizes(&self, scan: &Scan) -> io::Result<BTreeMap<String, u64>> {
         let mut sizes = BTreeMap::new();
         for entry in fs::read_dir(self.path(""))? {
             let entry = entry?;
@@ -105,7 +110,7 @@ impl Repository {
                 _ => {}
             }
         }
-        sizes.extend(self.snapshots()?.into_iter().map(|(name, found)| (name, found.record.bytes)));
+        sizes.extend(scan.sizes());
         Ok(sizes)
     }
 
@@ -163,7 +168,8 @@ impl Repository {
 
     fn publish(&self, temporary: &Path, mut name: BackupName) -> io::Result<BackupName> {
         if let Some(volume) = name.volume {
-            name.sequence = next_sequence(&self.names()?, volume);
+            name.sequence = next_sequence(&self.names(&self.scan_series(volume)?)?, volume);
+            self.end_thinning(volume)?;
         }
         while !rename_unless_taken(temporary, &self.path(&name.to_string()))? {
             // Nodes of the previous release give the copies of a volume the same file name.
@@ -196,8 +202,8 @@ impl Repository {
         }
     }
 
-    fn names(&self) -> io::Result<Vec<BackupName>> {
-        Ok(self.list()?.into_iter().map(|stored| stored.name).collect())
+    fn names(&self, scan: &Scan) -> io::Result<Vec<BackupName>> {
+        Ok(self.list_with(scan)?.into_iter().map(|stored| stored.name).collect())
     }
 
     /// Goes through the descriptor, so that no symbolic link in a volume can redirect it.

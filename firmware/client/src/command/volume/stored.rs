@@ -4,8 +4,12 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::volume::{BackupFile, BackupList, ListedVolume};
-use bramble_cluster::{BackupName, BackupTarget, path_volume_name};
-use bramble_planner::backup::{Candidate, Lineage, choice::choose_file, latest_of};
+use bramble_cluster::{BackupName, BackupTarget, VolumeId, path_volume_name};
+use bramble_planner::backup::{
+    Candidate, Lineage,
+    choice::{choose_file, require_readable},
+    latest_of,
+};
 use clap::Args;
 
 use super::lookup::is_id;
@@ -36,9 +40,11 @@ pub(super) struct Stored {
     candidates: Vec<Candidate>,
     /// Whether a location could not be searched.
     is_incomplete: bool,
+    /// The volumes with a repository that could not be listed.
+    unreadable: Vec<VolumeId>,
 }
 
-/// The newest backup may be empty, is damaged or was rolled back, so the administrator must name one.
+/// The newest backup may be empty, is damaged, unreadable or rolled back, so one must be named.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct ChoiceRequired(String);
@@ -91,7 +97,9 @@ impl Stored {
         let query = Query::new().with_optional("location", from);
         let list: BackupList = client.get("/bramble/backups/files", &query).await?;
         warn(&list.warnings);
-        Ok(Self { is_incomplete: !list.warnings.is_empty(), ..Self::new(list.backups) })
+        let ids = list.unreadable.iter().map(|repository| repository.volume_id.parse::<VolumeId>());
+        let unreadable = ids.flatten().collect();
+        Ok(Self { is_incomplete: !list.warnings.is_empty(), unreadable, ..Self::new(list.backups) })
     }
 
     pub(super) fn new(files: Vec<BackupFile>) -> Self {
@@ -110,7 +118,7 @@ impl Stored {
             ))
         });
         let (candidates, files) = parsed.unzip();
-        Self { files, candidates, is_incomplete: false }
+        Self { files, candidates, ..Self::default() }
     }
 
     /// The backup with a file name.
@@ -144,6 +152,8 @@ impl Stored {
         };
         let is_own = |index: usize| volume.is_some_and(|it| it.id == self.files[index].volume_id);
         let latest = latest_of(&self.candidates, id, &lineage, &is_own);
+        let found = latest.and_then(|index| self.files[index].volume_id.parse().ok());
+        require_readable(&self.unreadable, id, found, &lineage).map_err(ChoiceRequired)?;
         let choice = choose_file(&self.candidates, name, latest, &lineage);
         if let Some(choice) = choice.map_err(ChoiceRequired)? {
             warn(&choice.warnings);
@@ -212,5 +222,18 @@ mod tests {
         assert_eq!(choose(&all[..2], None, 0), Some(of(1)));
         assert_eq!(choose(&all[..1], Some(1), 1), Some(legacy));
         assert_eq!(choose(&all[..1], Some(1), 2), None);
+    }
+
+    #[test]
+    fn an_archive_is_not_the_default_while_its_volume_has_an_unreadable_repository() {
+        let id = VolumeId::from_random(1).to_string();
+        let file = format!("db-20261222T030000Z-{id}-1.tar.zst");
+        let archive = BackupFile { file, volume_id: id.clone(), ..BackupFile::default() };
+        let volume = ListedVolume { id, ..ListedVolume::default() };
+        let mut stored = Stored::new(vec![archive]);
+        stored.unreadable.push(VolumeId::from_random(2));
+        assert!(stored.latest("db", Some(&volume), 1).is_ok());
+        stored.unreadable.push(VolumeId::from_random(1));
+        assert!(stored.latest("db", Some(&volume), 1).unwrap_err().is::<ChoiceRequired>());
     }
 }

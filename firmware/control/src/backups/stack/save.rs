@@ -26,7 +26,7 @@ use super::{
     definition,
     encryption::{ENCRYPTED_FORMAT, current_key, encrypt_image, encrypt_manifest, image_file},
     jobs::{Capture, Encrypt, Finish, Prepare, run_on, store_on},
-    stored::{Views, assemble, hostname},
+    stored::{Views, assemble, hostname, overlooks_snapshots},
 };
 use crate::{
     Control, ControlError,
@@ -161,7 +161,7 @@ impl Draft<'_> {
             self.encrypt_earlier_manifests(&views).await;
             self.warn_of_archives();
         }
-        self.finish().await;
+        self.finish(&views).await;
         Ok(backup)
     }
 
@@ -280,12 +280,17 @@ impl Draft<'_> {
         backup.ok_or_else(|| ControlError::Conflict(listed.warnings.join("; ")))
     }
 
-    async fn finish(&self) {
+    async fn finish(&self, views: &Views) {
         let keep = stack_keep(self.state, &self.group, self.target);
         let nodes: BTreeSet<_> =
             self.group.by_node().into_keys().chain(self.holders.clone()).collect();
         for node in nodes {
-            let keep = keep.filter(|_| self.holders.contains(&node));
+            let mut keep = keep.filter(|_| self.holders.contains(&node));
+            if keep.is_some() && overlooks_snapshots(views, node, self.stack) {
+                keep = None;
+                let host = hostname(self.control, node);
+                report(self.events, format!("warning: old backups remain until {host} is updated"));
+            }
             let job =
                 Finish { target: self.target.to_string(), stack: self.stack.to_owned(), keep };
             if let Err(error) = run_on(self.control, node, job).await {

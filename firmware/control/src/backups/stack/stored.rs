@@ -11,7 +11,7 @@ use bramble_api_types::{
     stack_backup::{StackBackup, StackBackupList, StackContents, StackImage, StackManifest},
     volume::SnapshotStatus,
 };
-use bramble_cluster::{BackupTarget, Digest, NodeId};
+use bramble_cluster::{BackupName, BackupTarget, Digest, NodeId};
 use bramble_recovery::ReadError;
 use bramble_storage::backup::{Inventory, MANIFEST_BYTES, StackFile};
 use futures_util::FutureExt;
@@ -76,9 +76,11 @@ pub async fn list(
         }
     }
     let mut ranked = Vec::new();
+    let mut unreadable = BTreeMap::new();
     for (location, views) in &locations {
         let mut found = assemble(control, location, views, stack);
         warnings.extend(found.warnings);
+        unreadable.extend(found.unreadable);
         // Within a directory, the sequence overrules a clock that went back. The same location on
         // another node has its own sequence.
         found.backups.sort_by_key(|backup| backup.contents.sequence);
@@ -91,7 +93,8 @@ pub async fn list(
         }
     }
     ranked.sort_by(|one, other| one.0.cmp(&other.0));
-    StackBackupList { backups: ranked.into_iter().map(|(_, backup)| backup).collect(), warnings }
+    let backups = ranked.into_iter().map(|(_, backup)| backup).collect();
+    StackBackupList { backups, warnings, unreadable }
 }
 
 /// This node's part of the list. Read-only clients can request it, so it has no labels.
@@ -185,6 +188,9 @@ pub(super) fn assemble(
             }),
             Err(reason) => {
                 let name = &contents.name;
+                let error = repository_error(contents, views);
+                list.unreadable.extend(error.map(|_| (name.clone(), contents.created_at.clone())));
+                let reason = error.unwrap_or(&reason);
                 list.warnings
                     .push(format!("backup {name} in {location} cannot be restored: {reason}"));
             }
@@ -200,6 +206,27 @@ pub(super) fn hostname(control: &Control, node: NodeId) -> String {
 
 pub(super) fn file_path(file: &StackFile, target: &BackupTarget) -> String {
     format!("{ROUTE}/files/{file}?location={}", escape_component(&target.to_string()))
+}
+
+/// Why the repository of one of a backup's volumes cannot be read.
+fn repository_error<'a>(contents: &StackContents, views: &'a Views) -> Option<&'a String> {
+    contents.volumes.iter().find_map(|volume| {
+        let series = BackupName::parse(&volume.file)?.volume?.to_string();
+        views.values().find_map(|view| view.unreadable.get(&series))
+    })
+}
+
+/// Whether a node runs a release without repositories, and has manifests of the stack that may name
+/// snapshots. Its retention would let archives displace those.
+pub(super) fn overlooks_snapshots(views: &Views, node: NodeId, stack: &str) -> bool {
+    let Some(own) = views.get(&node).filter(|view| !view.sees_snapshots) else { return false };
+    let is_archive = |file: &str| {
+        views
+            .values()
+            .any(|view| view.files.contains_key(file) && !view.snapshots.contains_key(file))
+    };
+    let headers = own.manifests.values().flatten().filter(|header| header.contents.stack == stack);
+    headers.flat_map(|header| &header.contents.volumes).any(|volume| !is_archive(&volume.file))
 }
 
 /// Prefers the manifest's node, because other targets may have the same images.
@@ -252,4 +279,33 @@ fn locked(backup: &StackBackup) -> ControlError {
 
 fn damaged(backup: &StackBackup) -> ControlError {
     ControlError::BadRequest(format!("the manifest of backup {} is damaged", backup.contents.name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The answer of a release without repositories, in which a manifest names the file `db`.
+    fn old_view(file: &str) -> Inventory<Header> {
+        let contents = json!({ "Stack": "shop", "Volumes": [{ "File": "db" }] });
+        let manifests = json!({ "first": { "Format": 1, "Contents": contents } });
+        serde_json::from_value(json!({ "files": { file: 1 }, "manifests": manifests })).unwrap()
+    }
+
+    #[test]
+    fn an_old_holder_overlooks_the_backups_that_are_not_archives_on_any_node() {
+        let old = NodeId::from_random(1);
+        let new = NodeId::from_random(2);
+        let mut views = Views::from([(old, old_view("other"))]);
+        assert!(overlooks_snapshots(&views, old, "shop"));
+        assert!(!overlooks_snapshots(&views, old, "blog"));
+        views.insert(new, old_view("db"));
+        assert!(!overlooks_snapshots(&views, old, "shop"));
+        let snapshots = [("db".to_owned(), SnapshotStatus::default())].into();
+        views.insert(new, Inventory { snapshots, sees_snapshots: true, ..old_view("db") });
+        assert!(overlooks_snapshots(&views, old, "shop"));
+        assert!(!overlooks_snapshots(&views, new, "shop"));
+    }
 }

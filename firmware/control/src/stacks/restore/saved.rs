@@ -12,7 +12,7 @@ use bramble_cluster::{
     NodeState, OffsiteRepository,
 };
 use bramble_planner::backup::{
-    choice::{Contents, Member, Origin, choose, damage_refusal},
+    choice::{Contents, Member, Origin, UNREADABLE_REFUSAL, choose, damage_refusal},
     rollbacks::Rollbacks,
 };
 use tokio::io::AsyncRead;
@@ -101,6 +101,9 @@ async fn open_stored(
     let origin = format!("backup {}", contents.name);
     let mut warnings = Vec::new();
     if request.backup.is_none() {
+        if list.unreadable.values().any(|created_at| *created_at >= contents.created_at) {
+            return Err(ControlError::Conflict(UNREADABLE_REFUSAL.to_owned()));
+        }
         // Only the manifest has the labels that tell a restored volume from one that started empty.
         history[index] = volumes_in(&state, &contents);
         warnings.extend(choose(&history).map_err(ControlError::Conflict)?.warnings);

@@ -75,10 +75,10 @@ impl Listing {
     pub fn shrinkage(&self, volume: VolumeId) -> Option<Shrinkage> {
         let history = self.history(volume);
         let drops = self.outsized(volume).into_iter().filter_map(|large| {
-            let later = history.iter().rev().filter(|name| name.sequence > large.sequence);
+            let later = history.iter().rev().skip_while(|name| **name != large).skip(1);
             let (between, next) = later.enumerate().find(|(_, name)| name.kind == large.kind)?;
             // A slow decline looks like a drop once the backups in between have expired.
-            let is_consecutive = next.sequence - large.sequence <= between as u64 + 1;
+            let is_consecutive = next.sequence.saturating_sub(large.sequence) <= between as u64 + 1;
             let file = large.to_string();
             let bytes_before = self.sizes[&file];
             let bytes_after = self.sizes[&next.to_string()];

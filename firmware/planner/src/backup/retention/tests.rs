@@ -1,6 +1,7 @@
 use proptest::{collection::vec, prelude::*, test_runner::RngSeed};
 
 use super::*;
+use crate::backup::order::next_sequence;
 
 const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
@@ -150,15 +151,16 @@ fn archives_are_phased_out_within_a_week_of_snapshots() {
 #[test]
 fn thinning_takes_the_oldest_and_spares_the_newest_and_the_outsized() {
     let mut target = Target::new(Retention::TIERED);
-    for day in 0..8 {
-        target.back_up_stack(day * DAY, if day == 0 { 9_000 } else { 100 });
+    for hour in 0..8 {
+        target.back_up_stack(hour * HOUR, if hour == 0 { 9_000 } else { 100 });
     }
+    assert_eq!(target.listing.expendable(id(1), 3).len(), 4);
     for expected in [&[8, 7, 6, 5, 1][..], &[8, 7, 6, 1]] {
-        target.delete(target.listing.thinned(id(1)));
+        target.delete(target.listing.thinned(id(1), 3));
         assert_eq!(target.sequences(1), expected);
         assert_eq!(target.listing.records.len(), expected.len());
     }
-    assert!(target.listing.thinned(id(1)).is_empty());
+    assert!(target.listing.thinned(id(1), 3).is_empty());
 }
 
 #[test]
@@ -172,7 +174,7 @@ fn nothing_of_a_stack_expires_until_a_shrunk_volume_recovers_or_is_accepted() {
         assert!(large.ends_with("-2.tar.zst"), "{large}");
         for volume in [1, 2] {
             assert_eq!(target.sequences(volume), [6, 5, 4, 3, 2, 1]);
-            assert!(target.listing.thinned(id(volume)).is_empty());
+            assert!(target.listing.thinned(id(volume), 3).is_empty());
         }
         if is_accepted {
             target.listing.accepted = target.listing.outsized(id(1));
@@ -239,4 +241,35 @@ fn the_tiers_of_one_volume_do_not_multiply_the_archives_of_another() {
     assert_eq!(target.sequences(1), [15, 14, 13, 12, 11, 10, 9, 3, 2, 1]);
     assert_eq!(target.sequences(2).len(), 15);
     assert_eq!(target.listing.records.len(), 10);
+}
+
+#[test]
+fn thinning_spares_the_requested_count_and_a_day_and_a_week_before_the_newest() {
+    let mut target = Target::new(Retention::ALL);
+    for hour in [0, 32, 33, 175, 176, 177, 196, 197, 198, 199, 200] {
+        target.back_up_stack(hour * HOUR, LARGE);
+    }
+    for volume in [1, 2] {
+        assert_eq!(target.listing.expendable(id(volume), 4).len(), 5);
+        for _ in 0..3 {
+            target.delete(target.listing.thinned(id(volume), 4));
+        }
+        assert_eq!(target.sequences(volume), [11, 10, 9, 8, 5, 2]);
+    }
+    assert_eq!(target.listing.records.len(), 6);
+}
+
+#[test]
+fn an_unreadable_repository_suspends_only_its_own_stack() {
+    let mut target = Target::new(Retention::ALL);
+    for day in 0..3 {
+        target.back_up(2, day * DAY, LARGE);
+        target.back_up_stack(day * DAY, LARGE);
+        target.back_up(3, day * DAY, LARGE);
+    }
+    target.listing.unreadable.insert(id(1));
+    let keep = Retention::Last(1);
+    assert!(target.listing.expired_of_stack("shop", keep).is_empty());
+    assert!(target.listing.expired(id(2), keep).is_empty());
+    assert_eq!(target.listing.expired(id(3), keep).len(), 2);
 }

@@ -3,10 +3,13 @@
 use std::{collections::BTreeMap, io};
 
 use bramble_api_types::{json::rfc3339, volume::SnapshotStatus};
-use bramble_cluster::Timestamp;
-use bramble_durable::if_exists;
+use bramble_cluster::{Timestamp, VolumeId};
+use bramble_snapshots::Health;
 
-use super::{Repository, StoredBackup};
+use super::{
+    Repository, StoredBackup,
+    snapshots::{Scan, Snapshot},
+};
 
 /// The volume backups in a target.
 #[derive(Debug)]
@@ -15,33 +18,40 @@ pub struct DescribedBackups {
     pub backups: Vec<StoredBackup>,
     /// The snapshots, by backup name.
     pub snapshots: BTreeMap<String, SnapshotStatus>,
+    /// The error of each series whose repository cannot be read.
+    pub unreadable: BTreeMap<VolumeId, String>,
 }
 
 impl Repository {
     pub(in crate::backup) fn describe(&self) -> io::Result<DescribedBackups> {
-        Ok(DescribedBackups { backups: self.list()?, snapshots: self.snapshot_statuses()? })
+        let scan = self.scan()?;
+        Ok(DescribedBackups {
+            backups: self.list_with(&scan)?,
+            snapshots: self.snapshot_statuses(&scan),
+            unreadable: scan.unreadable,
+        })
     }
 
-    pub(super) fn snapshot_statuses(&self) -> io::Result<BTreeMap<String, SnapshotStatus>> {
+    pub(super) fn snapshot_statuses(&self, scan: &Scan) -> BTreeMap<String, SnapshotStatus> {
         let time = |seconds: u64| rfc3339(Timestamp::from_millis(seconds.saturating_mul(1_000)));
         let mut statuses = BTreeMap::new();
-        for repository in self.repositories()? {
-            let Some(catalog) = if_exists(self.catalog(&repository))? else { continue };
+        let mut health_by_directory = BTreeMap::<String, Health>::new();
+        for (file, Snapshot { repository, record }) in &scan.snapshots {
             // An unreadable record of verifications must not hide the backups.
-            let health = catalog.health().unwrap_or_default();
-            for record in if_exists(catalog.records())?.unwrap_or_default() {
-                let verified_at = health.verified_at.filter(|seconds| *seconds >= record.taken_at);
-                let status = SnapshotStatus {
-                    repository: repository.directory(),
-                    id: record.snapshot.clone(),
-                    verified_at: verified_at.map(time),
-                    repository_verified_at: health.verified_at.map(time),
-                    is_damaged: health.damaged.contains(&record.snapshot),
-                };
-                statuses.insert(repository.backup(&record).to_string(), status);
-            }
+            let health = health_by_directory.entry(repository.directory()).or_insert_with(|| {
+                self.catalog(repository).and_then(|catalog| catalog.health()).unwrap_or_default()
+            });
+            let verified_at = health.verified_at.filter(|seconds| *seconds >= record.taken_at);
+            let status = SnapshotStatus {
+                repository: repository.directory(),
+                id: record.snapshot.clone(),
+                verified_at: verified_at.map(time),
+                repository_verified_at: health.verified_at.map(time),
+                is_damaged: health.damaged.contains(&record.snapshot),
+            };
+            statuses.insert(file.clone(), status);
         }
-        Ok(statuses)
+        statuses
     }
 }
 
@@ -63,7 +73,7 @@ mod tests {
         let health = format!(r#"{{"verified_at": 150, "damaged": ["{:064}"]}}"#, 1);
         fs::write(own.join("health.json"), health).unwrap();
         let repository = Repository::new(File::open(&target).unwrap().into(), None);
-        let found = Vec::from_iter(repository.snapshot_statuses().unwrap().into_values());
+        let found = Vec::from_iter(repository.describe().unwrap().snapshots.into_values());
         assert!(found[0].is_damaged && found[0].verified_at.is_some());
         assert!(!found[1].is_damaged && found[1].verified_at.is_none());
         assert_eq!(found[1].repository_verified_at, found[0].verified_at);

@@ -13,7 +13,7 @@ use bramble_cluster::{BackupName, Digest};
 use bramble_planner::backup::StackRecord;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Repository, rename_unless_taken};
+use super::{Repository, rename_unless_taken, snapshots::Scan};
 use crate::{
     backup::spool::copy_within_reserve,
     deletion::{Reason, delete_file},
@@ -39,6 +39,12 @@ pub struct Inventory<T> {
     /// The snapshots among `files`.
     #[serde(default)]
     pub snapshots: BTreeMap<String, SnapshotStatus>,
+    /// Whether the node's release has repositories.
+    #[serde(default)]
+    pub sees_snapshots: bool,
+    /// The error of each series whose repository cannot be read.
+    #[serde(default)]
+    pub unreadable: BTreeMap<String, String>,
 }
 
 /// The part of a manifest that retention reads. Every format must keep these keys.
@@ -98,7 +104,11 @@ impl fmt::Display for StackFile {
 
 impl Repository {
     pub(in crate::backup) fn inventory<T: DeserializeOwned>(&self) -> io::Result<Inventory<T>> {
-        let (files, mut manifests) = (self.sizes()?, BTreeMap::new());
+        // A manifest is written after its snapshots, so it must be listed before them.
+        let mut files = self.sizes(&Scan::default())?;
+        let scan = self.scan()?;
+        files.extend(scan.sizes());
+        let mut manifests = BTreeMap::new();
         for file in files.keys().filter(|file| file.ends_with(MANIFEST_SUFFIX)) {
             match self.read_manifest(file) {
                 Ok(bytes) => {
@@ -108,7 +118,15 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
-        Ok(Inventory { files, manifests, snapshots: self.snapshot_statuses()? })
+        let snapshots = self.snapshot_statuses(&scan);
+        let errors = scan.unreadable.into_iter().map(|(series, error)| (series.to_string(), error));
+        Ok(Inventory {
+            files,
+            manifests,
+            snapshots,
+            sees_snapshots: true,
+            unreadable: errors.collect(),
+        })
     }
 
     /// Replaces a manifest atomically with another form of it.

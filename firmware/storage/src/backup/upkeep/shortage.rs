@@ -86,7 +86,8 @@ async fn prune(visit: &Visit, name: &RepositoryName) -> Result<Pruned> {
 
 /// A backup may have changed the retention while other repositories were pruned.
 fn thin_if_tiered(target: &Repository, name: &RepositoryName) -> std::io::Result<bool> {
-    Ok(target.catalog(name)?.is_tiered()? && target.thin(name.series)?)
+    let Some(last) = target.catalog(name)?.thinning_floor()? else { return Ok(false) };
+    target.thin(name.series, last)
 }
 
 async fn room(visit: &Visit) -> Result<Room> {

@@ -1,7 +1,7 @@
 //! The steps of upkeep in one target. The target is open only during a step, and a step gives way to
 //! any operation on the target's volume or disk.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
 use bramble_cluster::BackupTarget;
 use bramble_containers::{BackgroundUse, now};
@@ -102,8 +102,15 @@ impl Visit {
             Chore::ReadAll => Reading::Everything,
         };
         let prune_budget = (chore != Chore::NameFiles).then_some(budget);
-        let report =
-            self.run(Check { repository: name.directory(), reading, prune_budget }).await?;
+        let expendable = match chore {
+            // An unreadable manifest prevents thinning, but not pruning.
+            Chore::Prune => {
+                self.in_repository(name, Repository::expendable).await.unwrap_or_default()
+            }
+            _ => BTreeSet::new(),
+        };
+        let job = Check { repository: name.directory(), reading, prune_budget, expendable };
+        let report = self.run(job).await?;
         let facts = self.in_repository(name, read_facts).await?;
         let noted = self.note(name, |findings| {
             findings.observe(&facts, unix_time());
@@ -235,7 +242,7 @@ fn read_facts(target: &Repository, name: &RepositoryName) -> io::Result<Facts> {
         verified_at: health.verified_at,
         idle_time: catalog.idle_time()?,
         stored_bytes: health.stored_bytes,
-        is_tiered: catalog.is_tiered()?,
+        is_tiered: catalog.thinning_floor()?.is_some(),
         damage: (!damage.backups.is_empty()).then_some(damage),
     })
 }
