@@ -32,7 +32,8 @@ const BURST_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two readings of the other nodes' warnings.
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
 const WARNINGS_MAX: usize = 32;
-const TEXT_BYTES_MAX: usize = 256;
+/// Leaves room for a remedy that names a backup.
+const TEXT_BYTES_MAX: usize = 640;
 const LABEL_BYTES_MAX: usize = 2_048;
 
 /// One health warning.
