@@ -6,9 +6,10 @@ use std::{
 };
 
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_FORMAT_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL,
-    BACKUP_TARGET_LABEL, BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, CLUSTER_ZONE_KEY,
-    ClusterState, Feature, Labels, NodeId, Retention, Service, Slot, TIME_ZONE_LABEL,
+    BACKUP_COMMAND_LABEL, BACKUP_FORMAT_LABEL, BACKUP_KEEP_LABEL, BACKUP_LABEL,
+    BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BACKUP_TIMEOUT_LABEL, BackupFormat, BackupRule,
+    BackupTarget, CLUSTER_ZONE_KEY, ClusterState, Feature, Labels, NodeId, Retention, Service,
+    Slot, TIME_ZONE_LABEL,
 };
 
 use super::capture::{Group, groups, has_data, stack_group};
@@ -123,6 +124,13 @@ pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Label
         LONG_PAUSES_KEY,
         STARTING_KEY,
     ];
+    // A policy's tiers would keep dozens of full copies.
+    if labels.contains_key(REASON_KEY)
+        && BackupFormat::of(own) == Ok(Some(BackupFormat::Archive))
+        && labels.get(BACKUP_KEEP_LABEL) == Some(&Retention::TIERED.to_string())
+    {
+        labels.remove(BACKUP_KEEP_LABEL);
+    }
     labels.extend(own.clone().into_iter().filter(|(key, _)| !reserved.contains(&key.as_str())));
     labels
 }

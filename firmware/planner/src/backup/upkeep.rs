@@ -130,7 +130,7 @@ impl TargetUpkeep {
         let interval = |findings: &Findings| match (&findings.damage, &findings.failure) {
             // This node does not notice the backups of other nodes.
             (Some(damage), _) if self.is_share && damage.needs_repair => RETRY.as_secs(),
-            (Some(_), _) if self.is_share => HOUR,
+            (Some(_), _) => HOUR,
             (_, Some(failure)) => failure.delay(),
             _ => IDLE_INTERVAL,
         };
