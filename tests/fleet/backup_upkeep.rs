@@ -12,7 +12,7 @@ fn start_app(project: &Project, target: &str) {
     project.run(&format!(
         "docker service create --detach --name app --stop-signal KILL --mount src=photos,dst=/data \
          --label bramble.backup=@yearly --label bramble.backup.to={target} \
-         --label bramble.backup.format=repository --label bramble.backup.keep=20,12m \
+         --label bramble.backup.format=repository --label bramble.backup.keep=5,12m \
          busybox sleep 9999"
     ));
     project.await_output("bramble exec app echo is-up", "is-up");
@@ -68,9 +68,12 @@ mod extended {
         project.run(&format!("{on_node} mount -t tmpfs -o size=32m none {target}"));
         start_app(&project, &target);
         let mut backups = Vec::new();
-        // Only the last one leaves less than the reserve and the margin, which are 4.8 MiB.
-        for _ in 0..8 {
-            write_photo(&project, 3_600_000);
+        // Two photos leave less than the reserve and the margin, which are 4.8 MiB. Only the monthly
+        // tier keeps the first one.
+        for number in 0..6 {
+            if number < 2 {
+                write_photo(&project, 14_400_000);
+            }
             project.run(BACK_UP);
             backups.push(newest_backup(&project));
         }
@@ -87,6 +90,5 @@ mod extended {
         project.run(BACK_UP);
         assert_eq!(restored_checksum(&project, &newest_backup(&project)), checksum);
         project.run("bramble volume verify-backups photos");
-        project.run(&format!("{on_node} umount --lazy {target}"));
     }
 }

@@ -15,6 +15,7 @@ use std::{
     io::{self, Read, Write},
     os::fd::OwnedFd,
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 use rustix::{
@@ -48,6 +49,8 @@ pub struct Files {
     hides_checkpoints: bool,
     /// Whether walks visit the entries of a directory in the order of their names.
     is_sorted: bool,
+    /// A directory that a walk has missed, because it was removed or renamed meanwhile.
+    missed: OnceLock<String>,
     /// The names in an archive of the directories whose contents it leaves out.
     emptied: Vec<Vec<u8>>,
 }
@@ -126,6 +129,7 @@ impl Files {
             is_incremental: false,
             hides_checkpoints: false,
             is_sorted: false,
+            missed: OnceLock::new(),
             emptied: Vec::new(),
         }
     }

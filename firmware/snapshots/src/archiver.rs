@@ -10,7 +10,7 @@ use std::{
     io::{self, Read},
     iter,
     os::unix::{ffi::OsStrExt, fs::MetadataExt},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -39,7 +39,7 @@ pub(crate) struct Pass {
     pub(crate) bytes: u64,
     /// The fingerprints of the files that were removed, replaced or truncated since the listing.
     pub(crate) omitted: BTreeSet<u64>,
-    /// One of them that still exists.
+    /// One of them that was not simply removed from its directory.
     pub(crate) unsteady: Option<String>,
     failure: Option<String>,
 }
@@ -181,6 +181,14 @@ impl FileReader {
         }
     }
 
+    fn has_parent(&self) -> bool {
+        let parent = Path::new(OsStr::from_bytes(&self.listed.entry.name)).parent();
+        self.root
+            .as_ref()
+            .zip(parent)
+            .is_some_and(|(root, parent)| root.file(parent, OFlags::DIRECTORY).is_ok())
+    }
+
     fn read_listed(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.listed.entry.size == 0 || buffer.is_empty() {
             return Ok(0);
@@ -201,9 +209,9 @@ impl Read for FileReader {
             let name = shown(&path_of(&self.listed.entry));
             match Errno::from_io_error(error) {
                 Some(Errno::INTR) => return,
-                Some(Errno::NOENT) => {}
+                Some(Errno::NOENT) if self.has_parent() => {}
                 // Opening a file that Samba holds a lease on fails once, and recalls the lease.
-                Some(Errno::NOTDIR | Errno::LOOP | Errno::NXIO | Errno::AGAIN) => {
+                Some(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::NXIO | Errno::AGAIN) => {
                     self.findings.lock().unsteady = Some(name)
                 }
                 None if error.kind() == io::ErrorKind::UnexpectedEof => {

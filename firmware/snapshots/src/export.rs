@@ -4,7 +4,7 @@
 //! fills holes.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Read, Write},
     path::Path,
     slice,
@@ -26,6 +26,7 @@ use crate::{
     protocol::{Call, Purpose},
     repository::{Chunks, Indexed, Repository},
     store::Store,
+    upkeep::record_damage,
 };
 
 /// The blobs of a repository.
@@ -34,6 +35,8 @@ pub(crate) struct Blobs {
     index: Indexed,
     /// What the headers of the packs say. They are read if the index is damaged or outdated.
     headers: BTreeMap<BlobKey, Vec<Location>>,
+    /// Once a blob could not be read anywhere: the packs that should have it.
+    suspect: Option<BTreeSet<Id>>,
 }
 
 struct Location {
@@ -61,7 +64,17 @@ pub(crate) fn export(
     part: &Part,
     output: impl Write,
 ) -> io::Result<()> {
-    let mut blobs = Blobs::open(store, keys)?;
+    let mut blobs = Blobs::open(store.clone(), keys)?;
+    let written = write(&mut blobs, job, part, output);
+    if let Some(suspect) = blobs.suspect.take() {
+        drop(blobs);
+        // If the repository is busy or read-only, a later verification finds the damage.
+        let _ = record_damage(store, keys, &suspect);
+    }
+    written
+}
+
+fn write(blobs: &mut Blobs, job: &Export, part: &Part, output: impl Write) -> io::Result<()> {
     let top = blobs.top(&job.record.snapshot)?;
     let name = top.name();
     let path = if top.is_dir() { Path::new(".") } else { Path::new(&name) };
@@ -85,6 +98,7 @@ impl Blobs {
             index: repository.index(Chunks::default())?,
             repository,
             headers: BTreeMap::new(),
+            suspect: None,
         })
     }
 
@@ -145,7 +159,12 @@ impl Blobs {
             return Ok(bytes);
         }
         self.read_headers()?;
-        self.read_by_header(key)?.ok_or_else(|| lost(path))
+        self.read_by_header(key)?.ok_or_else(|| {
+            let indexed = self.index.get_index_entry(&DataId::from(*id)).map(|entry| *entry.pack);
+            let packs = self.headers.get(&key).into_iter().flatten().map(|location| location.pack);
+            self.suspect = Some(packs.chain(indexed).collect());
+            lost(path)
+        })
     }
 
     fn read_by_header(&self, key: BlobKey) -> io::Result<Option<Bytes>> {
@@ -196,7 +215,10 @@ fn relative(path: &Path) -> &Path {
 
 fn lost(path: &Path) -> io::Error {
     let below = Path::new(crate::nodes::ROOT).join(relative(path));
-    io::Error::other(format!("{} is damaged in this backup", shown(&below)))
+    io::Error::other(format!(
+        "{} is damaged in this backup: choose another from `bramble volume backups`",
+        shown(&below)
+    ))
 }
 
 #[cfg(test)]

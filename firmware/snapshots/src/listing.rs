@@ -48,6 +48,8 @@ pub(crate) struct Listing {
     /// The number of entries other than directories.
     pub(crate) files: u64,
     pub(crate) bytes: u64,
+    /// A directory that vanished before it was listed. It may still exist under another name.
+    pub(crate) missed: Option<String>,
 }
 
 /// An entry of a listing.
@@ -108,7 +110,7 @@ impl Volume {
                 builder.push(&entry)
             })
         });
-        listed.map_err(|error| {
+        builder.totals.missed = listed.map_err(|error| {
             let causes = iter::successors(Some(&error as &dyn Error), |&cause| cause.source());
             io::Error::other(Vec::from_iter(causes.map(ToString::to_string)).join(": "))
         })?;

@@ -1,7 +1,8 @@
 //! What a repository says about its backups without a key.
 //!
-//! A backup is listed by an empty file whose name is its [`Record`]. A record with [`PENDING`] at
-//! its end marks a snapshot that is being added or deleted, which the next writer cleans up.
+//! A backup is listed by a second copy of its snapshot file, whose name is its [`Record`]. A record
+//! with [`PENDING`] at its end marks a snapshot that is being added or deleted, which the next
+//! writer cleans up.
 
 use std::{collections::BTreeSet, fmt, fs, io, io::Read, path::Path};
 

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     backend::Backend,
-    cipher::{Cipher, ZSTD_LEVEL, damaged},
+    cipher::{Cipher, ZSTD_LEVEL, damaged, hash},
     frames::decode,
     keys::{KeyFiles, Keys},
     protocol::{Call, Purpose},
-    records::Record,
+    records::{RECORDS, Record},
     store::Store,
 };
 
@@ -103,7 +103,28 @@ impl Repository {
     }
 
     pub(crate) fn snapshot(&self, id: &str) -> io::Result<SnapshotFile> {
-        self.read(FileType::Snapshot, &id.parse().map_err(|_| damaged())?)
+        self.read(FileType::Snapshot, &id.parse().map_err(|_| damaged())?).or_else(|error| {
+            let record = self.records()?.into_iter().find(|record| record.snapshot == id);
+            self.cipher.decrypt_json(
+                &self.store.read_path(&format!("{RECORDS}/{}", record.ok_or(error)?))?,
+            )
+        })
+    }
+
+    /// Replaces lost and damaged snapshot files with their second copies.
+    pub(crate) fn repair_snapshots(&self) -> io::Result<()> {
+        let store = &self.store;
+        for record in self.records()? {
+            let id = record.snapshot.parse().map_err(|_| damaged())?;
+            if store.readable(store.read(FileType::Snapshot, &id))?.is_none()
+                && let Some(copy) =
+                    store.readable(store.read_path(&format!("{RECORDS}/{record}")))?
+                && hash(&copy) == id
+            {
+                store.write(FileType::Snapshot, copy)?;
+            }
+        }
+        Ok(())
     }
 
     /// The size of each pack and index file.

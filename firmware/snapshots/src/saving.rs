@@ -129,13 +129,14 @@ impl Backup {
         self.volume()?.require_at(path)?;
         let mut pass = self.store_changes()?;
         for _ in 1..ATTEMPTS {
-            if pass.unsteady.is_some() {
+            // What has vanished may have been renamed.
+            if !pass.omitted.is_empty() || self.listing.missed.is_some() {
                 pass = self.store_changes()?;
             }
         }
-        if let Some(name) = pass.unsteady {
+        if let Some(name) = pass.unsteady.or_else(|| self.listing.missed.take()) {
             return Err(io::Error::other(format!(
-                "cannot read {name}: a program that is not paused keeps replacing it"
+                "cannot read {name}: a program that is not paused keeps replacing or moving it"
             )));
         }
         self.volume = None;
@@ -184,6 +185,7 @@ impl Backup {
     fn store_changes(&mut self) -> io::Result<Pass> {
         let listing = self.volume()?.list()?;
         if self.tree.is_some() && listing.digest() == self.listing.digest() {
+            self.listing = listing;
             return Ok(Pass::default());
         }
         self.tree = None;

@@ -152,8 +152,11 @@ impl Session<'_> {
         let pending = records.entry(&format!("{record}{PENDING}"));
         // If a power cut loses this marker, the snapshot merely keeps its space.
         File::create_new(&pending)?;
-        lock.write(&format!("snapshots/{}", record.snapshot), snapshot)?;
-        lock.write(&format!("{RECORDS}/{record}"), &mut io::empty().take(0))?;
+        let mut bytes = frames::buffer(snapshot.limit())?;
+        snapshot.read_exact(&mut bytes)?;
+        for path in [format!("snapshots/{}", record.snapshot), format!("{RECORDS}/{record}")] {
+            lock.write(&path, &mut bytes.as_slice().take(bytes.len() as u64))?;
+        }
         if_exists(fs::remove_file(pending)).map(drop)
     }
 

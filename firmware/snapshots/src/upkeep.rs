@@ -84,6 +84,14 @@ fn measure_history(repository: &Repository, expendable: &BTreeSet<String>) -> io
     reclaimable(repository, &kept.needed)
 }
 
+/// Records the damage that a restore has met, so that it is reported and the next backup repairs it.
+pub(crate) fn record_damage(store: Store, keys: &Keys, suspect: &BTreeSet<Id>) -> io::Result<()> {
+    let repository = Repository::lock(store, keys, Purpose::Upkeep)?;
+    let mut health = Health::load(&repository)?;
+    health.assess(&repository, suspect)?;
+    health.save(&repository)
+}
+
 #[derive(Default)]
 struct Slice {
     suspect: BTreeSet<Id>,
@@ -152,6 +160,7 @@ impl Health {
         repository: &Repository,
         suspect: &BTreeSet<Id>,
     ) -> io::Result<Survey> {
+        repository.repair_snapshots()?;
         let mut rejected = reconcile(repository, suspect)?;
         let mut survey = self.survey(repository)?;
         if !survey.suspect.is_empty() {

@@ -19,7 +19,8 @@ fn a_snapshot_on_another_node_is_browsed_downloaded_and_gives_back_a_single_file
     assert_eq!(project.run("cmp photo photos/album/photo && cat photos/log"), "later");
 
     let file = shop.read("volume backups shop_photos -q");
-    let url = format!("http://node/bramble/backups/files/{file}?location={}", shop.location);
+    let url =
+        format!("http://node/bramble/backups/files/{file}?node=board1&location={}", shop.location);
     project.run(&format!("curl -sSf --unix-socket ../2/bramble.sock -o saved.tar.zst '{url}'"));
     project.run("bramble volume restore copy saved.tar.zst --node board1");
     let copy = "../1/data/volumes/copy/data";

@@ -78,16 +78,18 @@ impl VolumeEntry {
 
 impl Files {
     /// Visits the entries that [`Self::pack`] would write, with each directory's sorted by name.
+    /// Returns the name of a directory that was missed because it vanished, if there is one.
     pub fn describe(
         mut self,
         path: &str,
         visitor: &mut dyn FnMut(VolumeEntry) -> io::Result<()>,
-    ) -> Result<(), FilesError> {
+    ) -> Result<Option<String>, FilesError> {
         self.is_sorted = true;
         walk(&self.find(path)?, &self, &mut |visit| {
             let Some(entry) = self.entry_of(visit)? else { return Ok(()) };
             visitor(entry).map_err(|error| failed(&readable(visit.name), error))
-        })
+        })?;
+        Ok(self.missed.take())
     }
 
     /// Returns `None` if the entry has vanished.

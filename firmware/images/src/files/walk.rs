@@ -86,12 +86,21 @@ pub(super) fn walk(
         let level = &levels[levels.len() - 1];
         let parent = level.entries.fd().map_err(fail)?;
         let stat = &match statat(parent, entry.file_name(), AtFlags::SYMLINK_NOFOLLOW) {
-            Err(Errno::NOENT) => continue,
+            Err(Errno::NOENT) => {
+                if entry.file_type().is_dir() {
+                    files.missed.get_or_init(|| readable(&name));
+                }
+                continue;
+            }
             result => result.map_err(fail)?,
         };
         let visit =
             Visit { ancestors: &levels, directory: None, parent, file_name, name: &name, stat };
-        let below = visit.enter(limits, visitor)?.filter(|_| !files.emptied.contains(&name));
+        let below = visit.enter(limits, visitor)?;
+        if below.is_none() && entry.file_type().is_dir() {
+            files.missed.get_or_init(|| readable(&name));
+        }
+        let below = below.filter(|_| !files.emptied.contains(&name));
         let below = below.filter(|below| stat.st_dev == level.stat.st_dev || below.stores_files());
         if below.is_some() && levels.len() >= limits.depth {
             let reason = format!("is deeper than {} directories", limits.depth);

@@ -92,5 +92,5 @@ fn a_part_is_readable_although_another_file_is_damaged() {
     assert_eq!(members("d/b", false), ["/:0:", "/d:0:", "/d/b:4:text"]);
     assert_eq!(members("link/b", false), ["/:0:", "/link:0:"]);
     let read = open("big", false).and_then(|mut output| io::copy(&mut output, &mut io::sink()));
-    assert_eq!(read.unwrap_err().to_string(), "/big is damaged in this backup");
+    assert!(read.unwrap_err().to_string().starts_with("/big is damaged in this backup"));
 }

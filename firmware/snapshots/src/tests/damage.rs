@@ -123,8 +123,28 @@ fn a_repository_that_has_lost_all_keys_is_left_alone() {
 }
 
 #[test]
-fn a_damaged_snapshot_file_costs_only_its_own_backup() {
+fn damage_that_a_restore_has_met_is_repaired_by_the_next_backup() {
     let fixture = backed_up();
+    flip_bit(&fixture.largest_pack(), EARLY);
+    fixture.export(&fixture.records()[0]).unwrap_err();
+    assert!(fixture.catalog().unwrap().health().unwrap().needs_repair);
+    fixture.back_up();
+    assert_intact(&fixture);
+}
+
+#[test]
+fn a_damaged_snapshot_file_is_replaced_by_its_second_copy() {
+    let fixture = backed_up();
+    flip_bit(&fixture.stored("snapshots")[0], EARLY);
+    fixture.assert_all_restore();
+    fixture.check();
+    assert_intact(&fixture);
+}
+
+#[test]
+fn losing_both_copies_of_a_snapshot_file_costs_only_its_own_backup() {
+    let fixture = backed_up();
+    flip_bit(&fixture.stored("bramble/backups")[0], EARLY);
     flip_bit(&fixture.stored("snapshots")[0], EARLY);
     assert_named(&fixture, "/");
     fixture.assert_restores(&fixture.back_up());

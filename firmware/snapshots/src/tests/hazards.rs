@@ -147,6 +147,26 @@ fn a_backup_holds_the_changes_before_its_seal_and_none_after_it() {
 }
 
 #[test]
+fn a_directory_that_the_host_renames_during_the_pause_keeps_its_files() {
+    let fixture = Fixture::new();
+    fixture.write("first/photo", "photo");
+    fixture.back_up();
+    // Without `prepare`, the seal loads the index between listing the files and reading them.
+    let mut rename = |_: &Call| {
+        let _ = fs::rename(fixture.path("second"), fixture.path("third"));
+        None
+    };
+    let record = fixture.run(&mut rename, |engine| {
+        assert!(fixture.start(&engine)?);
+        fs::rename(fixture.path("first"), fixture.path("second"))?;
+        engine.seal(&fixture.expect_volume().repository, &fixture.path(""))?;
+        assert!(fixture.path("third/photo").exists());
+        engine.publish(fixture.expect_volume())
+    });
+    fixture.assert_restores(&record.unwrap());
+}
+
+#[test]
 fn an_unchanged_volume_costs_only_its_snapshot_file() {
     let fixture = Fixture::new();
     fixture.write("album/photo", "photo");

@@ -80,7 +80,8 @@ impl Backups {
             return self.open_named(target, name.to_string()).await;
         };
         let job = Export { repository: snapshot.repository.directory(), record: snapshot.record };
-        let engine = self.local_engine(repository).await?;
+        // The engine records any damage that it meets.
+        let engine = self.local_engine(self.visit_after(target, repository)).await?;
         let export =
             move || engine.export_part(job, part).map_err(|error| failure(&action, &error));
         Ok(Box::new(on_thread(export).await?))

@@ -92,8 +92,8 @@ impl ClusterAccess for IdleCluster {
         _: NodeId,
         _: &BackupTarget,
         _: tokio::net::UnixStream,
-    ) -> Result<()> {
-        unreachable!()
+    ) -> Result<(), BackupError> {
+        Err(unexpected())
     }
 
     async fn arrive(&self, _: NodeId, _: Arrival) -> Result<bool, BackupError> {
