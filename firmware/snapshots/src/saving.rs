@@ -136,7 +136,8 @@ impl Backup {
         }
         if let Some(name) = pass.unsteady.or_else(|| self.listing.missed.take()) {
             return Err(io::Error::other(format!(
-                "cannot read {name}: a program that is not paused keeps replacing or moving it"
+                "cannot read {name}: a program that is not paused keeps replacing, moving or \
+                 deleting it; stop that program, or run it in a container"
             )));
         }
         self.volume = None;
