@@ -14,7 +14,7 @@ import { useEffect, useRef, useResource } from '../../ui.js';
  * @typedef {{State: string, Message: string, Size: number, RequestedSize: number, SyncPercent?: number,
  *   Copies: Copy[], Error: string}} Replication
  * @typedef {{When: string, Reason?: string, TimeZone: ?string,
- *   Target: string, Keep: number, Service: ?string}} Schedule
+ *   Target: string, Keep: number, Tiers?: ?string, Service: ?string}} Schedule
  * @typedef {{ID: string, Name: string, NodeID: string, Hostname: string, Status: string, Size: ?number,
  *   CreatedAt: string, Options: Record<string, string>, Users: string[], Services: string[],
  *   Replication?: Replication, IsAvailable: boolean, NeedsRestore: boolean, Schedule: ?Schedule, IsDumped: boolean,
