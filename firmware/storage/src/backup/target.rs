@@ -77,7 +77,7 @@ impl Backups {
         let find = move || Ok((repository.snapshot(&file), repository));
         let (snapshot, repository) = on_thread(find).await?;
         let Some(snapshot) = snapshot.map_err(cannot(&action))? else {
-            return self.open_named(target, name.to_string()).await;
+            return open_file(repository, name.to_string()).await;
         };
         let job = Export { repository: snapshot.repository.directory(), record: snapshot.record };
         // The engine records any damage that it meets.
@@ -92,9 +92,7 @@ impl Backups {
         target: &BackupTarget,
         name: String,
     ) -> Result<Box<dyn Read + Send>> {
-        let repository = self.repository(target, false).await?;
-        let open = move || repository.open(&name).map_err(|it| not_opened(&name, it));
-        Ok(Box::new(on_thread(open).await?))
+        open_file(self.repository(target, false).await?, name).await
     }
 
     /// The node that a target names, unless it is this one.
@@ -193,6 +191,11 @@ pub(super) async fn write(
 ) -> Result<StoredBackup> {
     let failed = cannot(format!("write to {target}"));
     on_thread(move || repository.store(name, keep, data).map_err(failed)).await
+}
+
+async fn open_file(repository: Repository, name: String) -> Result<Box<dyn Read + Send>> {
+    let open = move || repository.open(&name).map_err(|error| not_opened(&name, error));
+    Ok(Box::new(on_thread(open).await?))
 }
 
 /// A missing directory usually means that a disk is not mounted, so it is created only on an adopted
