@@ -145,6 +145,14 @@ impl Repository {
         bramble_snapshots::serve(&self.path(""), self, socket)
     }
 
+    /// Whether a volume has snapshots of its files, and its newest snapshot is a dump.
+    fn ends_with_extra_dump(&self, series: VolumeId) -> io::Result<bool> {
+        let scan = self.scan_series(series)?;
+        let newest = scan.snapshots.values().max_by_key(|found| found.record.sequence);
+        let has_files = scan.snapshots.values().any(|found| !found.record.is_dump);
+        Ok(has_files && newest.is_some_and(|found| found.record.is_dump))
+    }
+
     fn snapshots_in(&self, repository: &RepositoryName) -> io::Result<BTreeMap<String, Snapshot>> {
         let records = if_exists(self.catalog(repository).and_then(|catalog| catalog.records()));
         let records = records.map_err(|error| {
@@ -181,8 +189,13 @@ impl Host for Repository {
             Retention::Tiered(tiers) => Some(tiers.last),
             Retention::Last(_) => None,
         };
-        Catalog::open(&self.path(""), repository)?.set_thinning_floor(floor)?;
-        self.expire_volume(series_of(repository)?, keep)
+        let series = series_of(repository)?;
+        // An extra dump does not carry the volume's retention. The files that follow it do, but they
+        // may fail for lack of the space that thinning would free.
+        if keep != Retention::ALL || !self.ends_with_extra_dump(series)? {
+            Catalog::open(&self.path(""), repository)?.set_thinning_floor(floor)?;
+        }
+        self.expire_volume(series, keep)
     }
 }
 
@@ -241,6 +254,26 @@ mod tests {
     }
 
     #[test]
+    fn only_an_extra_dump_leaves_the_thinning_floor_unchanged() {
+        let directory = tempfile::tempdir().unwrap();
+        let target = Repository::new(File::open(&directory).unwrap().into(), None);
+        let repository = name(1).directory();
+        let records = target.path(&repository).join("bramble/backups");
+        fs::create_dir_all(&records).unwrap();
+        let floor_after = |hour: u64, kind: &str, keep: Retention| {
+            let record = format!("{hour}-{}-{kind}-1-{hour:064}", hour * 3_600);
+            File::create(records.join(record)).unwrap();
+            target.expire(&repository, &keep.to_string()).unwrap();
+            target.catalog(&name(1)).unwrap().thinning_floor().unwrap()
+        };
+        assert_eq!(floor_after(1, "dump", Retention::TIERED), Some(3));
+        assert_eq!(floor_after(2, "dump", Retention::ALL), None);
+        assert_eq!(floor_after(3, "files", Retention::TIERED), Some(3));
+        assert_eq!(floor_after(4, "dump", Retention::ALL), Some(3));
+        assert_eq!(floor_after(5, "files", Retention::ALL), None);
+    }
+
+    #[test]
     fn an_unreadable_repository_fails_only_its_own_series() {
         let directory = tempfile::tempdir().unwrap();
         let target = Repository::new(File::open(&directory).unwrap().into(), None);
@@ -259,5 +292,6 @@ mod tests {
         assert_eq!(listed.backups.len(), 3);
         assert!(listed.unreadable[&name(1).series].contains(&broken));
         assert_eq!(target.inventory::<()>().unwrap().unreadable.len(), 1);
+        assert_eq!(io::read_to_string(target.open(&archive.to_string()).unwrap()).unwrap(), "data");
     }
 }
