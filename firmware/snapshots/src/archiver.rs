@@ -51,7 +51,7 @@ struct Source(Mutex<Option<Entries>>);
 
 /// Reads exactly the listed size of a file, which it opens at the first read.
 struct FileReader {
-    root: Option<Arc<Directory>>,
+    root: Arc<Directory>,
     listed: Listed,
     file: Option<io::Take<File>>,
     findings: Findings,
@@ -62,13 +62,13 @@ struct DumpReader {
     findings: Findings,
 }
 
-/// Stores a listing. Files that no parent has unchanged are read from `root`, or fail without one.
+/// Stores a listing. Files that no parent has unchanged are read from `root`.
 pub(crate) fn store_files(
     repository: &Repository,
     index: &Indexed,
     listing: &Listing,
     parents: &[TreeId],
-    root: Option<Arc<Directory>>,
+    root: Arc<Directory>,
 ) -> io::Result<Pass> {
     let findings = Findings::default();
     let shared = findings.clone();
@@ -82,7 +82,7 @@ pub(crate) fn store_files(
         let node = node
             .inspect_err(|error| shared.fail(format!("cannot store {}: {error}", shown(&path))));
         let reader: Content = Box::new(FileReader {
-            root: root.clone(),
+            root: Arc::clone(&root),
             listed,
             file: None,
             findings: shared.clone(),
@@ -161,10 +161,7 @@ impl ReadSource for Source {
 impl FileReader {
     fn open(&self) -> io::Result<io::Take<File>> {
         let entry = &self.listed.entry;
-        let root = self
-            .root
-            .as_ref()
-            .ok_or_else(|| io::Error::other("its copy is missing from the repository"))?;
+        let root = &self.root;
         let name = OsStr::from_bytes(&entry.name);
         // A new access time would cost a write for each file.
         let file = root.file(name, OFlags::NOATIME).or_else(|_| root.file(name, OFlags::RDONLY))?;
@@ -183,10 +180,7 @@ impl FileReader {
 
     fn has_parent(&self) -> bool {
         let parent = Path::new(OsStr::from_bytes(&self.listed.entry.name)).parent();
-        self.root
-            .as_ref()
-            .zip(parent)
-            .is_some_and(|(root, parent)| root.file(parent, OFlags::DIRECTORY).is_ok())
+        parent.is_some_and(|parent| self.root.file(parent, OFlags::DIRECTORY).is_ok())
     }
 
     fn read_listed(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

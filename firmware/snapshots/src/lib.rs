@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod archiver;
+mod assembly;
 mod backend;
 mod cipher;
 mod compaction;

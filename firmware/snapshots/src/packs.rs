@@ -11,6 +11,7 @@ use std::{
 
 use rustic_core::{FileType, Id, repofile::BlobType};
 use serde::{Deserialize, Serialize};
+use zstd::bulk::Compressor;
 
 use crate::{
     cipher::{damaged, hash},
@@ -55,6 +56,7 @@ pub(crate) struct Blob {
 /// Writes new packs, and index files for them and for existing ones.
 pub(crate) struct PackWriter<'a> {
     repository: &'a Repository,
+    compressor: Compressor<'static>,
     data: Unfinished,
     trees: Unfinished,
     index: Index,
@@ -149,6 +151,7 @@ impl<'a> PackWriter<'a> {
     pub(crate) fn new(repository: &'a Repository) -> Self {
         Self {
             repository,
+            compressor: Compressor::default(),
             data: Unfinished::default(),
             trees: Unfinished::default(),
             index: Index::default(),
@@ -156,11 +159,13 @@ impl<'a> PackWriter<'a> {
         }
     }
 
-    /// Stores new content.
+    /// Stores new content, which must not be empty.
     pub(crate) fn add(&mut self, kind: BlobType, plain: &[u8]) -> io::Result<Id> {
-        let encrypted = self.repository.cipher.encrypt(plain)?;
+        let uncompressed_length =
+            NonZeroU32::new(plain.len().try_into().map_err(io::Error::other)?);
+        let encrypted = self.repository.cipher.encrypt(&self.compressor.compress(plain)?)?;
         let length = encrypted.len().try_into().map_err(io::Error::other)?;
-        let blob = Blob { id: hash(plain), kind, offset: 0, length, uncompressed_length: None };
+        let blob = Blob { id: hash(plain), kind, offset: 0, length, uncompressed_length };
         self.append(blob, &encrypted).map(|()| blob.id)
     }
 

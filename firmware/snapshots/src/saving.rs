@@ -1,9 +1,9 @@
 //! The steps of one backup.
 //!
-//! 1. While the application runs, the volume is listed and stored, with the last backup as parent.
+//! 1. While the application runs, the volume is listed, and what the last backup lacks is stored.
 //! 2. While it is paused, the volume is listed again, and only the files that differ are stored.
-//! 3. After it has resumed, the trees of the second listing are put together from both passes,
-//!    without reading the volume.
+//! 3. After it has resumed, the trees of the second listing are put together from the last backup
+//!    and both passes, without reading the volume.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     archiver::{self, Pass},
+    assembly::Assembly,
     cipher::hash,
     frames::decode,
     jobs::Destination,
@@ -102,13 +103,22 @@ impl Backup {
             stored: Vec::new(),
             is_unchanged,
         };
-        let mut omitted = BTreeSet::new();
-        if !is_unchanged {
-            backup.repair_small_chunks(&damage)?;
-            drop(damage);
-            omitted = backup.store_all()?.omitted;
+        if is_unchanged {
+            backup.note_stored(&backup.listing.clone(), &BTreeSet::new());
+            return Ok(backup);
         }
-        backup.note_stored(&backup.listing.clone(), &omitted);
+        backup.repair_small_chunks(&damage)?;
+        drop(damage);
+        let writer = &mut backup.writer;
+        if let Some(last) = last
+            && !writer.health.needs_repair
+            && writer.confirm(last)?
+        {
+            backup.stored = writer.find_stored(&backup.listing, last)?;
+            backup.store_new_files()?;
+        } else {
+            backup.store_all()?;
+        }
         Ok(backup)
     }
 
@@ -158,20 +168,25 @@ impl Backup {
     }
 
     fn volume(&mut self) -> io::Result<&mut Volume> {
-        self.volume.as_mut().ok_or_else(|| io::Error::other("the backup is already sealed"))
+        self.volume.as_mut().ok_or_else(sealed)
     }
 
     fn assemble(&mut self) -> io::Result<TreeId> {
         self.confirm_parts()?;
-        let pass = self.writer.store(&self.listing, &self.parts, None)?;
-        self.writer.require_complete(pass.tree).map(|()| pass.tree)
+        let tree = self.writer.assemble(&self.listing, &self.parts)?;
+        if !self.writer.confirm(tree)? {
+            // One of its trees was already stored, but damaged. The index no longer names it.
+            self.writer.assemble(&self.listing, &self.parts)?;
+            self.writer.require_complete(tree)?;
+        }
+        Ok(tree)
     }
 
     fn confirm_parts(&mut self) -> io::Result<()> {
         self.parts.iter().try_for_each(|part| self.writer.require_complete(*part))
     }
 
-    fn store_all(&mut self) -> io::Result<Pass> {
+    fn store_all(&mut self) -> io::Result<()> {
         let mut pass = self.writer.store(&self.listing, &self.parts, self.volume.as_ref())?;
         if !self.writer.confirm(pass.tree)? {
             // The archiver does not store a tree again that its parent names, even if it is lost.
@@ -180,7 +195,8 @@ impl Backup {
         }
         self.parts = vec![pass.tree];
         self.tree = pass.omitted.is_empty().then_some(pass.tree);
-        Ok(pass)
+        self.note_stored(&self.listing.clone(), &pass.omitted);
+        Ok(())
     }
 
     fn store_changes(&mut self) -> io::Result<Pass> {
@@ -189,8 +205,12 @@ impl Backup {
             self.listing = listing;
             return Ok(Pass::default());
         }
-        self.tree = None;
         self.listing = listing;
+        self.store_new_files()
+    }
+
+    fn store_new_files(&mut self) -> io::Result<Pass> {
+        self.tree = None;
         let changed = self.listing.filter(|listed| {
             listed.entry.size > 0 && self.stored.binary_search(&listed.fingerprint).is_err()
         })?;
@@ -308,8 +328,19 @@ impl Writer {
         let index = self.index()?;
         // The loaded index does not learn of new packs.
         self.index = None;
-        let root = volume.map(|volume| Arc::clone(&volume.root));
+        let root = Arc::clone(&volume.ok_or_else(sealed)?.root);
         archiver::store_files(&self.repository, &index, listing, parents, root)
+    }
+
+    fn find_stored(&mut self, listing: &Listing, tree: TreeId) -> io::Result<Vec<u64>> {
+        let index = self.index()?;
+        Assembly::new(&self.repository, &index, listing).find_stored(&[tree])
+    }
+
+    fn assemble(&mut self, listing: &Listing, parts: &[TreeId]) -> io::Result<TreeId> {
+        let index = self.index()?;
+        self.index = None;
+        Assembly::new(&self.repository, &index, listing).store(parts)
     }
 
     /// Whether the stored index has everything that a tree needs. Records the damage if not.
@@ -385,4 +416,8 @@ impl Writer {
         let call = Call::Publish { record, retention: destination.retention.clone() };
         decode(&repository.store.upload(call, vec![file.into()])?)
     }
+}
+
+fn sealed() -> io::Error {
+    io::Error::other("the backup is already sealed")
 }

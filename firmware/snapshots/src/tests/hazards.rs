@@ -185,6 +185,24 @@ fn an_unchanged_volume_costs_only_its_snapshot_file() {
 }
 
 #[test]
+fn unchanged_directories_keep_the_trees_of_the_first_backup() {
+    let fixture = Fixture::new();
+    for album in 0..40 {
+        fixture.write(&format!("{album}/photo"), noise(album, 100));
+        fixture.write(&format!("{album}/empty"), "");
+        std::os::unix::fs::symlink("photo", fixture.path(&format!("{album}/link"))).unwrap();
+        fs::create_dir(fixture.path(&format!("{album}/nothing"))).unwrap();
+    }
+    fixture.back_up();
+    let first = fixture.pack_bytes();
+    fixture.write("7/photo", "edited");
+    fixture.back_up();
+    let added = fixture.pack_bytes() - first;
+    assert!(added < first / 3, "the first backup took {first} bytes, and the second {added}");
+    fixture.assert_all_restore();
+}
+
+#[test]
 fn a_shifted_dump_costs_little() {
     let fixture = Fixture::new();
     let mut dump = noise(1, 2 << 20);
