@@ -55,6 +55,30 @@ fn damage_is_reported_until_a_backup_has_repaired_it() {
     project.run("bramble volume verify-backups photos");
 }
 
+#[tier::core]
+fn irreparable_damage_is_reported_until_it_is_accepted() {
+    let project = Project::new(1);
+    start_app(&project, "vault:");
+    let lose_photo = "find ../1/data/volumes/vault/data -type f -size +200k -delete";
+    write_photo(&project, 300_000);
+    project.run(BACK_UP);
+    let old = newest_backup(&project);
+    project.run(lose_photo);
+    let checksum = write_photo(&project, 300_000);
+    project.run(BACK_UP);
+    project.refused("bramble volume verify-backups photos", "--accept");
+
+    let remedy = "bramble volume verify-backups --accept photos";
+    project.await_output(PROBLEMS, remedy);
+    project.run(remedy);
+    project.lab.wait("the problem ends", || !project.run(PROBLEMS).contains("damaged"));
+    assert!(project.run("bramble volume verify-backups photos").contains(&old));
+    assert_eq!(restored_checksum(&project, &newest_backup(&project)), checksum);
+
+    project.run(lose_photo);
+    project.refused("bramble volume verify-backups photos", "damaged file: /cat.jpg");
+}
+
 mod extended {
     use super::{BACK_UP, PROBLEMS, newest_backup, restored_checksum, start_app, write_photo};
     use crate::project::Project;

@@ -261,6 +261,8 @@ pub struct VerifiedBackups {
     pub damaged_files: Vec<String>,
     /// How many there are in all.
     pub damaged_file_count: usize,
+    /// Whether the administrator has accepted that damage.
+    pub is_accepted: bool,
 }
 
 /// A backup that has just been stored.

@@ -55,7 +55,7 @@ pub struct Health {
     /// A digest of the names and sizes of the files, as the last writer left them.
     pub(crate) files: String,
     /// A digest of what is missing.
-    pub(crate) losses: String,
+    pub losses: String,
 }
 
 /// The records of one repository.

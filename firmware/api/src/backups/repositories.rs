@@ -19,14 +19,15 @@ use crate::{
     parameters::Parameters,
 };
 
-/// `POST /bramble/backups/verify?location=&backup=`
+/// `POST /bramble/backups/verify?location=&backup=&accept=`
 pub(super) async fn verify(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<VerifiedBackups>, ApiError> {
     let target = location(parameters.text("location"))?;
     let backup = file_name(parameters.text("backup"))?;
-    Ok(Json(Box::pin(local(&control).verify_repository(&target, &backup)).await?))
+    let accepts = parameters.flag("accept");
+    Ok(Json(Box::pin(local(&control).verify_repository(&target, &backup, accepts)).await?))
 }
 
 /// `POST /bramble/backups/connections?location=`

@@ -69,6 +69,8 @@ pub struct Damage {
     pub found_at: Option<u64>,
     /// Whether no backup has tried to repair it yet.
     pub needs_repair: bool,
+    /// Whether the administrator has accepted the loss.
+    pub is_accepted: bool,
 }
 
 /// Consecutive failed checks.
@@ -149,8 +151,9 @@ impl TargetUpkeep {
 impl Findings {
     /// Follows what backups, retention and other nodes have done to the repository.
     pub fn observe(&mut self, facts: &Facts, now: u64) {
-        if self.damage != facts.damage {
-            self.damage.clone_from(&facts.damage);
+        let damage = facts.damage.clone().filter(|damage| !damage.is_accepted);
+        if self.damage != damage {
+            self.damage = damage;
             self.files.clear();
             self.file_count = 0;
         }

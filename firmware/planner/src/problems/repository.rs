@@ -15,17 +15,23 @@ pub enum RepositoryFault {
     Unverified,
     /// Backups were given up for space.
     Thinned,
+    /// Damage remains after a backup has tried to repair it.
+    Irreparable,
 }
 
 impl RepositoryFault {
     /// All faults.
-    pub const ALL: [Self; 3] = [Self::Damaged, Self::Unverified, Self::Thinned];
+    pub const ALL: [Self; 4] = [Self::Damaged, Self::Unverified, Self::Thinned, Self::Irreparable];
 
     /// The text of the warning, if a repository in `location` has this fault.
     pub fn describe(self, findings: &Findings, location: &str) -> Option<String> {
         let backups = format!("backups of volume {} in {location}", findings.volume);
+        let damage = findings
+            .damage
+            .as_ref()
+            .filter(|damage| damage.needs_repair == (self == Self::Damaged));
         match self {
-            Self::Damaged => findings.damage.as_ref().map(|damage| {
+            Self::Damaged | Self::Irreparable => damage.map(|damage| {
                 let files = match findings.file_count {
                     0 => "not known yet".to_owned(),
                     count => first_of(&findings.files, 5, count),
@@ -56,7 +62,7 @@ impl RepositoryFault {
 
     pub(super) const fn kind(self) -> &'static str {
         match self {
-            Self::Damaged => "backup_damaged",
+            Self::Damaged | Self::Irreparable => "backup_damaged",
             Self::Unverified => "backup_unverified",
             Self::Thinned => "backup_thinned",
         }
@@ -65,7 +71,7 @@ impl RepositoryFault {
     /// Completes the problem of a volume.
     pub(super) fn problem(self, base: Problem, volume: &str) -> Problem {
         let title = match self {
-            Self::Damaged => format!("Backups of {volume} are damaged"),
+            Self::Damaged | Self::Irreparable => format!("Backups of {volume} are damaged"),
             Self::Unverified => format!("The backups of {volume} cannot be verified"),
             Self::Thinned => format!("Old backups of {volume} were given up for space"),
         };
@@ -75,6 +81,7 @@ impl RepositoryFault {
         let verify = remedy("Verify the backups", "verify-backups");
         let remedies = match self {
             Self::Damaged => vec![remedy("Repair with a new backup", "backup --now"), verify],
+            Self::Irreparable => vec![remedy("Accept the loss", "verify-backups --accept")],
             Self::Unverified => vec![verify],
             Self::Thinned => vec![remedy("Show the backups", "backups")],
         };

@@ -61,6 +61,7 @@ impl Backups {
         &self,
         target: &BackupTarget,
         backup: &BackupName,
+        accepts_damage: bool,
     ) -> Result<VerifiedBackups> {
         let visit = Visit::new(self, target);
         let names = when_free(|| visit.repositories()).await?;
@@ -79,12 +80,17 @@ impl Backups {
             report = when_free(|| visit.check(&name, Chore::Prune)).await?;
             freed_bytes += report.freed_bytes;
         }
+        if accepts_damage {
+            when_free(|| visit.in_repository(&name, visit::accept_damage)).await?;
+        }
         let facts = when_free(|| visit.observe(&name)).await?;
+        let damage = facts.damage.unwrap_or_default();
         Ok(VerifiedBackups {
             backups: facts.backups,
             read_bytes,
             freed_bytes,
-            damaged_backups: facts.damage.unwrap_or_default().backups,
+            damaged_backups: damage.backups,
+            is_accepted: damage.is_accepted,
             damaged_files: report.damaged_files,
             damaged_file_count: report.damaged_file_count,
         })

@@ -24,6 +24,9 @@ pub struct VerifyBackups {
     /// Only search this location, written as in the label bramble.backup.to
     #[arg(long, value_name = "LOCATION")]
     from: Option<String>,
+    /// Stop reporting the damage that is found; no backup is deleted
+    #[arg(long)]
+    accept: bool,
 }
 
 impl VerifyBackups {
@@ -44,9 +47,9 @@ impl VerifyBackups {
             if !is_own || !repositories.insert((place.clone(), name.stem, name.volume)) {
                 continue;
             }
-            match verify(client, file).await {
+            match verify(client, file, self.accept).await {
                 Ok(verified) => {
-                    is_intact &= verified.damaged_backups.is_empty();
+                    is_intact &= verified.damaged_backups.is_empty() || verified.is_accepted;
                     print(&describe(&place, &verified))?;
                 }
                 Err(error) => {
@@ -58,7 +61,7 @@ impl VerifyBackups {
         ensure!(
             is_intact,
             "backups of volume {volume} are damaged: the next backup repairs what the volume still \
-             has"
+             has, and --accept stops reporting the rest"
         );
         ensure!(is_complete, "some backups of volume {volume} may not have been verified");
         ensure!(
@@ -69,11 +72,12 @@ impl VerifyBackups {
     }
 }
 
-async fn verify(client: &Client, file: &BackupFile) -> Result<VerifiedBackups> {
+async fn verify(client: &Client, file: &BackupFile, accepts: bool) -> Result<VerifiedBackups> {
     let query = Query::new()
         .with("node", file.node.as_str())
         .with("location", file.location.as_str())
-        .with("backup", file.file.as_str());
+        .with("backup", file.file.as_str())
+        .with_flag("accept", accepts);
     client.post("/bramble/backups/verify", &query, &()).await
 }
 
@@ -93,6 +97,9 @@ fn describe(place: &str, verified: &VerifiedBackups) -> String {
     let unnamed = verified.damaged_file_count.saturating_sub(verified.damaged_files.len());
     if unnamed > 0 {
         lines.push(format!("  and {unnamed} more"));
+    }
+    if verified.is_accepted {
+        lines.push("  this damage has been accepted".to_owned());
     }
     lines.join("\n") + "\n"
 }

@@ -9,7 +9,7 @@ use bramble_planner::{
     backup::upkeep::{Chore, Damage, Facts, Findings, TargetUpkeep},
     volumes::edits::copy_obstacle,
 };
-use bramble_snapshots::{Check, Reading, Report};
+use bramble_snapshots::{Check, Health, Reading, Report};
 use tokio::time::timeout;
 
 use crate::backup::{
@@ -227,6 +227,25 @@ pub(super) fn unix_time() -> u64 {
     now().as_millis() / 1_000
 }
 
+/// Ends the problem for the damage that a repository records now. Its backups stay as they are.
+pub(super) fn accept_damage(target: &Repository, name: &RepositoryName) -> io::Result<()> {
+    let health = target.catalog(name)?.health()?;
+    if health.damaged.is_empty() || is_accepted(target, name, &health)? {
+        return Ok(());
+    }
+    target.mark(&acceptance_marker(name, &health))
+}
+
+fn is_accepted(target: &Repository, name: &RepositoryName, health: &Health) -> io::Result<bool> {
+    target.has_any([acceptance_marker(name, health)].iter())
+}
+
+/// Further damage changes the name.
+fn acceptance_marker(name: &RepositoryName, health: &Health) -> String {
+    let losses = health.losses.chars().filter(char::is_ascii_hexdigit).take(16);
+    format!(".{}-{}.lost", name.series, String::from_iter(losses))
+}
+
 fn read_facts(target: &Repository, name: &RepositoryName) -> io::Result<Facts> {
     let catalog = target.catalog(name)?;
     let records = catalog.records()?;
@@ -236,6 +255,7 @@ fn read_facts(target: &Repository, name: &RepositoryName) -> io::Result<Facts> {
         backups: damaged.map(|record| name.backup(record).to_string()).collect(),
         found_at: health.damaged_at,
         needs_repair: health.needs_repair,
+        is_accepted: !health.damaged.is_empty() && is_accepted(target, name, &health)?,
     };
     Ok(Facts {
         backups: records.len(),
