@@ -95,6 +95,16 @@ fn a_refused_deployment_changes_nothing_and_a_dry_run_finds_the_same_error() {
         }
         assert_eq!(project.run(objects), before, "{setting}");
     }
+
+    project.write("vault/compose.yaml", "services: {app: {image: busybox, env_file: app.env}}");
+    project.write("vault/.env", "KEY=pa$hunter\n");
+    project.write("vault/app.env", "A=1\nTOKEN=pa$hunter\n");
+    for command in ["config", "deploy --detach"] {
+        let output = project.run(&format!("cd vault && bramble stack {command} 2>&1"));
+        assert!(output.contains(".env:1: KEY: an unset variable"), "{output}");
+        assert!(output.contains("app.env:2: TOKEN: an unset variable"), "{output}");
+        assert!(!output.contains("hunter"), "{output}");
+    }
 }
 
 /// Posts the export of the stack `site`, as the dashboard does, and returns the changes.

@@ -2,13 +2,24 @@
 
 use bramble_api_types::ErrorDetail;
 
-use crate::{ComposeError, budget::Budget, files::Environment, template::substitute};
+use crate::{
+    ComposeError,
+    budget::Budget,
+    files::Environment,
+    template::{QUOTING_HINT, substitute},
+};
+
+/// The number of values in a project that get a warning of their own.
+const WARNINGS_MAX: usize = 50;
 
 /// Parses an environment file. Values may refer to earlier variables or to those in `outer`.
+/// Warnings and errors never quote any part of a value.
 pub(crate) fn read(
+    file: &str,
     text: &str,
     outer: &Environment,
     budget: &mut Budget,
+    warnings: &mut Vec<String>,
 ) -> Result<Environment, ComposeError> {
     budget.spend(text.len()).map_err(ComposeError::new)?;
     let mut found = Environment::new();
@@ -50,14 +61,41 @@ pub(crate) fn read(
             continue;
         }
         let after = rest[end + 1..].trim_start_matches([' ', '\t', '\r']);
-        let (value, after) = value(after).map_err(&fail)?;
+        // A name that follows a closing quote may be the rest of a badly quoted password.
+        let before = text[..text.len() - line_start.len()].trim_end_matches([' ', '\t']);
+        let key =
+            if before.ends_with(['"', '\'']) { "after the closing quote" } else { name.as_str() };
+        let fail_at_key = |reason: String| fail(format!("{key}: {reason}"));
+        let (value, after) = value(after).map_err(fail_at_key)?;
         let value = match value {
-            Text::Plain(value) => substitute(&value, &[&found, outer], budget).map_err(&fail)?,
+            Text::Plain(value) => {
+                let filled = substitute(&value, &[&found, outer], budget).map_err(fail_at_key)?;
+                if filled.has_unset_variable && warnings.len() <= WARNINGS_MAX {
+                    warn_unset(warnings, file, line_of(line_start), key);
+                }
+                filled.value
+            }
             Text::Literal(value) => value,
         };
         found.insert(name, value);
         rest = after;
     }
+}
+
+/// Warns once for each value, although several services may read its file.
+fn warn_unset(warnings: &mut Vec<String>, file: &str, line: usize, key: &str) {
+    let file = file.trim_start_matches("./");
+    let warning = format!(
+        "{file}:{line}: {key}: an unset variable is replaced with an empty string: {QUOTING_HINT}"
+    );
+    if warnings.contains(&warning) {
+        return;
+    }
+    warnings.push(if warnings.len() < WARNINGS_MAX {
+        warning
+    } else {
+        "more values in environment files refer to unset variables".to_owned()
+    });
 }
 
 /// Whether a value is interpolated.
@@ -102,12 +140,40 @@ fn value(text: &str) -> Result<(Text, &str), String> {
 mod tests {
     use super::*;
 
+    fn parse(text: &str, warnings: &mut Vec<String>) -> Result<Environment, ComposeError> {
+        read("./.env", text, &Environment::new(), &mut Budget::default(), warnings)
+    }
+
+    #[test]
+    fn an_unset_variable_warns_once_without_its_name() {
+        let text = "A='$x'\nB=$A$$x${NONE:-y}\nKEY=pa$hunter$hunter2\nC='a'hunter=$x";
+        let mut warnings = Vec::new();
+        for _ in 0..2 {
+            assert_eq!(parse(text, &mut warnings).expect("a valid file")["KEY"], "pa");
+        }
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert!(warnings[0].starts_with(".env:3: KEY: "), "{warnings:?}");
+        assert!(!warnings.concat().contains("hunter"), "{warnings:?}");
+        parse(&"A=$x\n".repeat(1000), &mut warnings).expect("a valid file");
+        assert_eq!(warnings.len(), WARNINGS_MAX + 1);
+    }
+
+    #[test]
+    fn errors_name_the_key_and_hide_the_value() {
+        for text in ["KEY=a${hunter", "KEY=${hunter?hunter}", "KEY=${A:-${hunter?}}"] {
+            let reason = parse(text, &mut Vec::new()).expect_err("an invalid value").reason;
+            assert!(reason.starts_with("line 1: KEY: "), "{reason}");
+            assert!(reason.ends_with(QUOTING_HINT) && !reason.contains("hunter"), "{reason}");
+        }
+    }
+
     #[test]
     fn env_files_are_parsed_as_in_compose() {
         let outer: Environment = [("HOME".to_owned(), "/root".to_owned())].into();
         let text =
             "# first\nA=1 # one\nexport B = \"two\\n$A\"\nC='$A'\nHOME\nD: x#y\nE=\n\nF=\\$5";
-        let mut found = read(text, &outer, &mut Budget::default()).expect("a valid file");
+        let mut found = read(".env", text, &outer, &mut Budget::default(), &mut Vec::new())
+            .expect("a valid file");
         // A backslash escapes only within double quotes.
         assert_eq!(found.remove("F").as_deref(), Some("\\$5"));
         let found: Vec<_> = found.iter().map(|(name, value)| (&**name, &**value)).collect();
@@ -116,7 +182,7 @@ mod tests {
             [("A", "1"), ("B", "two\n1"), ("C", "$A"), ("D", "x#y"), ("E", ""), ("HOME", "/root")]
         );
         assert!(
-            read("A='open", &outer, &mut Budget::default())
+            read(".env", "A='open", &outer, &mut Budget::default(), &mut Vec::new())
                 .is_err_and(|error| error.detail == ErrorDetail::Line(1))
         );
     }

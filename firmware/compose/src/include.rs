@@ -81,7 +81,7 @@ fn load_entry(
                 return Err(ComposeError::unreadable(&directory.join(file), &error).in_file(&name));
             }
         };
-        let found = dotenv::read(&text, &outer, &mut loader.budget)
+        let found = dotenv::read(&name, &text, &outer, &mut loader.budget, &mut loader.warnings)
             .map_err(|error| error.in_file(&name))?;
         for (name, value) in found {
             loader.environment.entry(name).or_insert(value);

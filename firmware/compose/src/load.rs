@@ -51,7 +51,7 @@ pub struct Model {
     pub warnings: Vec<String>,
     /// See [`crate::stack::Stack::relative_paths`].
     pub relative_paths: BTreeMap<String, String>,
-    /// The variables that were replaced with an empty string.
+    /// The variables in Compose files that were replaced with an empty string.
     pub unset_variables: Vec<String>,
     /// Source locations.
     pub(crate) origins: Origins,
@@ -69,12 +69,14 @@ impl Model {
 /// Loads Compose files.
 pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError> {
     let mut budget = Budget::default();
+    let mut warnings = Vec::new();
     let mut environment = project::environment(
         &request.directory,
         &request.env_files,
         &request.environment,
         files,
         &mut budget,
+        &mut warnings,
     )?;
     if !request.name.is_empty() {
         environment
@@ -82,6 +84,7 @@ pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError>
             .or_insert_with(|| request.name.clone());
     }
     let mut loader = Loader::new(files, environment, budget);
+    loader.warnings = warnings;
     let mut model = Value::Null;
     for file in &request.files {
         model = read(&mut loader, &request.directory, file, model)?;
@@ -115,6 +118,7 @@ fn resolve(
         &loader.environment,
         files,
         &mut loader.budget,
+        &mut loader.warnings,
     )?;
     let relative_paths = normalize::relative_paths(&model, &request.directory);
     normalize::resolve(&mut model, &name, &loader.environment, directory, &mut loader.budget)?;

@@ -68,6 +68,7 @@ pub(crate) fn read_files(
     environment: &Environment,
     files: &dyn Files,
     budget: &mut Budget,
+    warnings: &mut Vec<String>,
 ) -> Result<(), ComposeError> {
     for service in services(model) {
         for (key, target_key) in [("env_file", "environment"), ("label_file", "labels")] {
@@ -89,7 +90,7 @@ pub(crate) fn read_files(
                         .map(|()| raw(&text))
                         .map_err(ComposeError::new)
                         .map_err(fail)?,
-                    _ => dotenv::read(&text, environment, budget).map_err(fail)?,
+                    _ => dotenv::read(path, &text, environment, budget, warnings).map_err(fail)?,
                 });
             }
             let mut all: Map<String, Value> =

@@ -27,7 +27,8 @@ pub fn find_files(
     outer: &Environment,
     files: &dyn Files,
 ) -> Result<Vec<PathBuf>, ComposeError> {
-    let environment = environment(directory, env_files, outer, files, &mut Budget::default())?;
+    let environment =
+        environment(directory, env_files, outer, files, &mut Budget::default(), &mut Vec::new())?;
     let set = |name: &str| environment.get(name).map(String::as_str).filter(|it| !it.is_empty());
     if let Some(list) = set("COMPOSE_FILE") {
         let separator =
@@ -59,11 +60,14 @@ pub(crate) fn environment(
     outer: &Environment,
     files: &dyn Files,
     budget: &mut Budget,
+    warnings: &mut Vec<String>,
 ) -> Result<Environment, ComposeError> {
     let (mut environment, default) = (outer.clone(), [PathBuf::from(".env")]);
     for file in if env_files.is_empty() { &default } else { env_files } {
         let found = match text(files, &directory.join(file)) {
-            Ok(text) => dotenv::read(&text, &environment, budget),
+            Ok(text) => {
+                dotenv::read(&file.to_string_lossy(), &text, &environment, budget, warnings)
+            }
             Err(error) if env_files.is_empty() && is_absent(&error) => continue,
             Err(error) => Err(ComposeError::unreadable(&directory.join(file), &error)),
         };

@@ -15,8 +15,14 @@ use crate::{
 /// Maximum nesting of variables in defaults.
 const DEPTH_MAX: usize = 32;
 
-/// The message does not quote the text, which may be a password.
-const INVALID: &str = "invalid interpolation after `${`: use `$$` for a literal dollar sign";
+/// How to keep a dollar sign in an environment file.
+pub(crate) const QUOTING_HINT: &str = "put the value in single quotes to keep a literal `$`";
+
+/// The result of [`substitute`].
+pub(crate) struct Substituted {
+    pub(crate) value: String,
+    pub(crate) has_unset_variable: bool,
+}
 
 /// The type that an interpolated string is converted to.
 #[derive(Debug, Clone, Copy)]
@@ -79,7 +85,7 @@ pub(crate) fn interpolate(
     missing: &mut BTreeSet<String>,
     budget: &mut Budget,
 ) -> Result<(), ComposeError> {
-    Interpolator { scopes: &[environment], missing, depth: 0, budget }
+    Interpolator { scopes: &[environment], missing, depth: 0, budget, is_env_file: false }
         .interpolate_all(value, &KeyPath::new())
 }
 
@@ -103,14 +109,17 @@ impl Cast {
     }
 }
 
-/// Interpolates a string. The first scope that has a variable supplies it.
+/// Interpolates a value of an environment file. The first scope that has a variable supplies it.
+/// No variable is reported by name, because the name may be part of a password.
 pub(crate) fn substitute(
     text: &str,
     scopes: &[&Environment],
     budget: &mut Budget,
-) -> Result<String, String> {
-    let missing = &mut BTreeSet::new();
-    Interpolator { scopes, missing, depth: 0, budget }.interpolate(text)
+) -> Result<Substituted, String> {
+    let mut missing = BTreeSet::new();
+    let value = Interpolator { scopes, missing: &mut missing, depth: 0, budget, is_env_file: true }
+        .interpolate(text)?;
+    Ok(Substituted { value, has_unset_variable: !missing.is_empty() })
 }
 
 struct Interpolator<'a> {
@@ -118,11 +127,19 @@ struct Interpolator<'a> {
     missing: &'a mut BTreeSet<String>,
     depth: usize,
     budget: &'a mut Budget,
+    is_env_file: bool,
 }
 
 impl<'a> Interpolator<'a> {
     fn lookup(&self, name: &str) -> Option<&'a String> {
         self.scopes.iter().find_map(|scope| scope.get(name))
+    }
+
+    /// The message does not quote the text, which may be a password.
+    fn syntax_error(&self) -> String {
+        let hint =
+            if self.is_env_file { QUOTING_HINT } else { "use `$$` for a literal dollar sign" };
+        format!("invalid interpolation after `${{`: {hint}")
     }
 
     fn interpolate_all(
@@ -171,8 +188,8 @@ impl<'a> Interpolator<'a> {
                 rest = &rest[1..];
                 "$".to_owned()
             } else if first == Some('{') {
-                let end = closing_brace(rest).ok_or(INVALID)?;
-                let value = self.braced(&rest[1..end]).ok_or(INVALID)??;
+                let end = closing_brace(rest).ok_or_else(|| self.syntax_error())?;
+                let value = self.braced(&rest[1..end]).ok_or_else(|| self.syntax_error())??;
                 rest = &rest[end + 1..];
                 value
             } else {
@@ -209,6 +226,9 @@ impl<'a> Interpolator<'a> {
             ('-' | '?', Some(value)) => Ok(value),
             ('+', None) => Ok(String::new()),
             ('-', None) | ('+', Some(_)) => self.interpolate_nested(other),
+            ('?', None) if self.is_env_file => {
+                Err(format!("a required variable is missing a value: set it, or {QUOTING_HINT}"))
+            }
             ('?', None) => self.interpolate_nested(other).and_then(|reason| {
                 let reason = if reason.is_empty() { reason } else { format!(": {reason}") };
                 Err(format!("required variable {name} is missing a value{reason}"))
@@ -264,7 +284,9 @@ mod tests {
     fn interpolation_matches_compose() {
         let environment: Environment =
             [("A", "one"), ("EMPTY", "")].map(|(name, value)| (name.into(), value.into())).into();
-        let interpolate = |text: &str| substitute(text, &[&environment], &mut Budget::default());
+        let interpolate = |text: &str| {
+            substitute(text, &[&environment], &mut Budget::default()).map(|filled| filled.value)
+        };
         for (text, expected) in [
             ("$A-${A}", "one-one"),
             ("$$A", "$A"),
@@ -278,10 +300,8 @@ mod tests {
         ] {
             assert_eq!(interpolate(text).as_deref(), Ok(expected), "{text}");
         }
-        for text in ["${", "${}", "${A!}", "${1}"] {
+        for text in ["${", "${}", "${A!}", "${1}", "${NONE:?set it}"] {
             assert!(interpolate(text).is_err(), "{text}");
         }
-        let error = interpolate("${NONE:?set it}").expect_err("unset variable");
-        assert!(error.ends_with("missing a value: set it"), "{error}");
     }
 }
