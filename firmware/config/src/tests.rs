@@ -117,6 +117,12 @@ fn bad_values_are_refused() {
 }
 
 #[test]
+fn a_country_code_is_accepted_in_either_case() {
+    let config = read("[wifi]\nssid = \"a\"\ncountry = \"de\"").expect("valid settings");
+    assert_eq!(config.wifi.expect("a Wi-Fi section").country.as_deref(), Some("DE"));
+}
+
+#[test]
 fn valid_values_are_accepted() {
     for text in [
         "[network]\naddress = \"10.0.0.2/31\"\ngateway = \"10.0.0.3\"",

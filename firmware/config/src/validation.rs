@@ -55,8 +55,9 @@ pub(super) fn country<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<String>, D::Error> {
     let is_country =
-        |text: &str| text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase());
-    text(deserializer, is_country, "invalid country code: expected two capital letters, such as DE")
+        |text: &str| text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let rule = "invalid country code: expected two letters, such as DE";
+    Ok(text(deserializer, is_country, rule)?.map(|code| code.to_ascii_uppercase()))
 }
 
 pub(super) fn ssid<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
