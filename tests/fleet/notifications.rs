@@ -22,6 +22,8 @@ fn a_problem_and_its_end_reach_every_channel() {
     let (lab, inbox) = (&project.lab, Inbox::start(&project.lab));
     inbox.subscribe(&project, "1s");
     project.run(&format!("bramble notify add webhook {NTFY}/hook"));
+    let wrong = format!("bramble notify add webhook {NTFY}/a/hidden/c/d --name wrong");
+    assert!(!project.refused(&wrong, "page not found").contains("hidden"));
     fail(&project, "web");
     let link = inbox.expect(lab, &["web"])[0]["click"].as_str().unwrap().to_owned();
     project.run("docker service rm web");

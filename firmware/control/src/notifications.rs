@@ -7,11 +7,13 @@
 //! - No response, error or log line contains a channel's address or credentials.
 
 mod channel;
+mod chat;
 mod controller;
 mod email;
 mod notifier;
 mod payload;
 mod quorum;
+mod reply;
 mod request;
 
 use std::{convert::Infallible, net::IpAddr, sync::Arc};

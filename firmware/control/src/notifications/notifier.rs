@@ -10,12 +10,17 @@ use bramble_cluster::{
     notifications::{Channel, ChannelKind, Message},
     settings::NOTIFY_DASHBOARD_URL,
 };
-use bramble_http::{Client, Connector};
+use bramble_http::{Body, Client, Connector};
 use futures_util::FutureExt;
-use hyper::StatusCode;
-use tokio::time::timeout;
+use hyper::Request;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{channel, email, payload::Payload, request};
+use super::{
+    channel, email,
+    payload::Payload,
+    reply::{Reply, SECRET_BYTES_MIN},
+    request,
+};
 use crate::Control;
 
 /// Shorter than a forwarding node's timeout for a test request.
@@ -23,8 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// A message older than this includes its age.
 const LATE_MINUTES: usize = 10;
-/// Shorter values are not redacted, because they would match unrelated parts of an error.
-const SECRET_BYTES_MIN: usize = 4;
+const GOTIFY_TEMPLATE: &str = r#"{"title": "{{title}}", "message": "{{message}}\n{{url}}"}"#;
 
 /// Sends to one channel.
 pub(super) struct Notifier<'a> {
@@ -50,7 +54,8 @@ impl<'a> Notifier<'a> {
 
     /// Sends a message. A ping ignores it.
     pub(super) async fn send(&self, message: &Message) -> Result<(), DeliveryError> {
-        let sent = timeout(TIMEOUT, self.transmit(message).boxed()).await;
+        let deadline = Instant::now() + TIMEOUT;
+        let sent = timeout_at(deadline, self.transmit(message, deadline).boxed()).await;
         let sent = sent.unwrap_or_else(|_| Err("the server did not respond".to_owned().into()));
         sent.map_err(|error| DeliveryError { reason: self.redact(&error.reason), ..error })
     }
@@ -71,7 +76,7 @@ impl<'a> Notifier<'a> {
         self.control.images.registries().connector().with_authorities(&authorities)
     }
 
-    async fn transmit(&self, message: &Message) -> Result<(), DeliveryError> {
+    async fn transmit(&self, message: &Message, deadline: Instant) -> Result<(), DeliveryError> {
         let (cluster, channel) = (&self.control.cluster, self.channel);
         let dashboard = dashboard_url(&cluster.state(), self.address);
         let mut payload = Payload::new(message, &dashboard);
@@ -90,8 +95,22 @@ impl<'a> Notifier<'a> {
             });
         }
         let request = request::build(channel, message.event, &payload)?;
-        let sent = Client::new(self.connector()).send(request).await;
-        check_status(sent.map_err(|it| format!("cannot reach the server: {}", it.source))?.status())
+        let mut reply = self.exchange(request, deadline).await?;
+        if reply.needs_gotify_body(channel) {
+            let gotify = Channel { template: GOTIFY_TEMPLATE.to_owned(), ..channel.clone() };
+            let request = request::build(&gotify, message.event, &payload)?;
+            reply = self.exchange(request, deadline).await?;
+        }
+        let Some(reason) = reply.failure(channel) else { return Ok(()) };
+        Err(DeliveryError { reason, is_rejected: reply.is_rejection() })
+    }
+
+    async fn exchange(&self, request: Request<Body>, deadline: Instant) -> Result<Reply, String> {
+        let client = Client::new(self.connector());
+        let sent = client.send(request).await;
+        let response =
+            sent.map_err(|error| format!("cannot reach the server: {}", error.source))?;
+        Ok(Reply::read(response, deadline).await)
     }
 
     fn redact(&self, reason: &str) -> String {
@@ -121,17 +140,4 @@ pub(super) fn dashboard_url(state: &ClusterState, node: Option<IpAddr>) -> Strin
 /// The pause after consecutive failures.
 pub(super) fn backoff(failures: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(failures)).min(BACKOFF_MAX)
-}
-
-/// A redirect is not followed, because it could lead the credentials to another server.
-fn check_status(status: StatusCode) -> Result<(), DeliveryError> {
-    let hint = match status.as_u16() {
-        200..=299 => return Ok(()),
-        300..=399 => ": use the URL that it redirects to",
-        401 | 403 => ": check the login or token",
-        404 | 405 => ": check the URL",
-        _ => "",
-    };
-    let is_rejected = matches!(status.as_u16(), 400 | 413 | 422);
-    Err(DeliveryError { reason: format!("the server returned {status}{hint}"), is_rejected })
 }

@@ -5,7 +5,7 @@ use serde::{Serialize, de::IgnoredAny};
 use serde_json::{Value, json};
 
 /// The default body of a webhook. Its fields are the placeholders of a template.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct Payload {
     pub(super) id: String,
     event: &'static str,
@@ -34,6 +34,16 @@ impl Payload {
         let time = jiff::Timestamp::from_second((at.as_millis() / 1_000).cast_signed());
         let time = time.unwrap_or_default().to_string();
         Self { id, event, severity, key, title, message: body, url, time }
+    }
+
+    /// A copy with `change` applied to the fields that can hold users' text.
+    pub(super) fn map_text(&self, change: impl Fn(&str) -> String) -> Self {
+        Self {
+            key: change(&self.key),
+            title: change(&self.title),
+            message: change(&self.message),
+            ..self.clone()
+        }
     }
 
     /// The JSON body. Values are escaped, and are not searched for further placeholders.

@@ -5,14 +5,14 @@ use bramble_cluster::notifications::{Channel, ChannelKind, MessageEvent};
 use bramble_http::{Body, full_body};
 use hyper::{Request, header};
 
-use super::payload::Payload;
+use super::{chat, payload::Payload};
 
 pub(super) fn build(
     channel: &Channel,
     event: MessageEvent,
     payload: &Payload,
 ) -> Result<Request<Body>, String> {
-    let Channel { url, username, password, template, .. } = channel;
+    let Channel { url, template, .. } = channel;
     let (mut request, body) = match channel.kind {
         // The app replaces a message that has the same sequence ID.
         ChannelKind::Ntfy => (
@@ -23,17 +23,23 @@ pub(super) fn build(
             Request::post(url)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header("Idempotency-Key", &payload.id),
-            payload.render(template)?,
+            chat::body(url, template, payload)?,
         ),
         _ => (Request::get(url), String::new()),
     };
-    if !username.is_empty() {
-        let login = BASE64_STANDARD.encode(format!("{username}:{password}"));
-        request = request.header(header::AUTHORIZATION, format!("Basic {login}"));
-    } else if !password.is_empty() {
-        request = request.header(header::AUTHORIZATION, format!("Bearer {password}"));
+    if let Some(value) = authorization(channel) {
+        request = request.header(header::AUTHORIZATION, value);
     }
     request.body(full_body(body.into())).map_err(|error| error.to_string())
+}
+
+pub(super) fn authorization(channel: &Channel) -> Option<String> {
+    let Channel { username, password, .. } = channel;
+    if username.is_empty() {
+        return (!password.is_empty()).then(|| format!("Bearer {password}"));
+    }
+    let login = BASE64_STANDARD.encode(format!("{username}:{password}"));
+    Some(format!("Basic {login}"))
 }
 
 /// Unlike headers, the query carries any text.
