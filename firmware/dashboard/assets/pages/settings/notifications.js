@@ -131,7 +131,7 @@ function ChannelDialog({ onSaved, onClose }) {
     <${TextField} label=${field} required inputmode="url" placeholder=${example} hint=${hint} ...${bind('url')} />
     ${isEmail && html`<${TextField} label="Send to" required inputmode="email" ...${bind('to')} />${login}`}
     ${kind === 'webhook' && html`<${TextField} label="Body template" multiline mono ...${bind('template')}
-      placeholder=${'{"text": "{{title}}: {{message}} {{url}}"}'} hint="Leave empty to send all fields." />`}
+      placeholder=${'{"text": "{{title}}: {{message}} {{url}}"}'} hint="Leave empty for Discord, Slack, Telegram or Gotify, or to send all fields." />`}
     <${TextField} label="Channel name" placeholder=${kind} ...${bind('name')} />
     <details>
       <summary>More options</summary>
