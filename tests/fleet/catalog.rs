@@ -47,6 +47,16 @@ fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password(
     assert_eq!(project.run("docker secret ls -q --filter name=bramble-app"), "");
     home.await_page(1, "http://notes.local/old", &password);
 
+    project.run("bramble settings set time.zone=Asia/Tokyo");
+    project.run("bramble stack update notes --monitor 1s");
+    assert!(project.run("docker service inspect notes_app").contains("TZ=Asia/Tokyo"));
+
+    project.run("bramble exec notes_app rm /data/key && docker stack rm notes");
+    let output = project.run(&format!("{INSTALL} notes --set ADMIN_PASSWORD=new --yes 2>&1"));
+    let recovery = "bramble app passwords notes ADMIN_PASSWORD_PREVIOUS";
+    assert!(output.contains(recovery) && !output.contains(&password), "{output}");
+    assert_eq!(project.run(recovery), password);
+
     drop(store);
     project.refused("bramble app search --refresh", "cannot be reached");
     project.run(&format!(

@@ -5,7 +5,7 @@ mod reinstall;
 
 use std::{collections::BTreeMap, fmt};
 
-use bramble_api_types::stack::{FileAttributes, StackSources};
+use bramble_api_types::stack::StackSources;
 use bramble_compose::read_yaml;
 use serde_json::Value;
 
@@ -16,7 +16,6 @@ use crate::{
     entry::Entry,
     error::ConvertError,
     installed::{self, Installed},
-    markers::PREFIX,
     merge::merge,
     passwords::Role,
     questions::{Answers, Facts, Password, Questions, Setting},
@@ -113,6 +112,20 @@ pub fn update(
     merge_version(entry, stack, origin, (current, &Installed::read(current)?), answers, facts)
 }
 
+/// Whether an update without answers would change any service of a stack.
+pub fn changes_services(
+    entry: &Entry,
+    stack: &str,
+    current: &StackSources,
+    facts: &Facts,
+) -> Result<bool, ConvertError> {
+    let installed = Installed::read(current)?;
+    let origin = installed.record.origin.clone();
+    let answers = Answers::default();
+    let merged = merge_version(entry, stack, origin, (current, &installed), &answers, facts)?;
+    Ok(installed::load(&merged.sources)?.json["services"] != installed.model["services"])
+}
+
 fn merge_version(
     entry: &Entry,
     stack: &str,
@@ -190,20 +203,8 @@ fn finish(draft: Draft<'_>, mut sources: StackSources) -> Result<Conversion, Con
         facts,
         ..
     } = draft;
-    if !values.is_empty() {
-        let path = sources.env_files.last().map_or(".env", String::as_str).to_owned();
-        create(&mut sources, &path, "600");
-        let is_replaced = |line: &str| {
-            let id = line.strip_prefix(PREFIX).and_then(|it| it.split_once('='));
-            id.is_some_and(|(id, _)| values.contains_key(id))
-        };
-        let old = installed::text(&sources, &path);
-        let mut text: String = old.split_inclusive('\n').filter(|it| !is_replaced(it)).collect();
-        text.extend((!text.is_empty() && !text.ends_with('\n')).then_some('\n'));
-        text.extend(values.iter().map(|(id, value)| variables::assignment(id, value)));
-        installed::store(&mut sources, &path, &text);
-    }
-    empty_files.iter().for_each(|path| create(&mut sources, path, "666"));
+    variables::store(&mut sources, &values);
+    empty_files.iter().for_each(|path| installed::create(&mut sources, path, "666"));
     installed::store(&mut sources, record::FILE, &record.write());
     let model = installed::load(&sources)?.json;
     for risk in data_safety::risks(&installed.model, &model) {
@@ -218,14 +219,4 @@ fn finish(draft: Draft<'_>, mut sources: StackSources) -> Result<Conversion, Con
     installed::store(&mut sources, record::FILE, &record.write());
     let notes = notes.iter().map(|note| line(note)).collect();
     Ok(Conversion { sources, origin: record.origin, url, notes, passwords })
-}
-
-/// Adds an empty file unless it exists.
-fn create(sources: &mut StackSources, path: &str, mode: &str) {
-    if !sources.files.contains_key(path) && !sources.omitted.iter().any(|it| it == path) {
-        installed::store(sources, path, "");
-        sources
-            .attributes
-            .insert(path.to_owned(), FileAttributes { mode: mode.to_owned(), modified: 0 });
-    }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use bramble_api_types::stack::StackSources;
+use bramble_api_types::stack::{FileAttributes, StackSources};
 use bramble_compose::{
     ComposeError, Environment, Files, Model, Request, clean_path, default_files, read_text,
 };
@@ -83,6 +83,16 @@ pub(crate) fn text(sources: &StackSources, path: &str) -> String {
 
 pub(crate) fn store(sources: &mut StackSources, path: &str, text: &str) {
     sources.files.insert(path.to_owned(), BASE64_STANDARD.encode(text));
+}
+
+/// Adds an empty file unless it exists.
+pub(crate) fn create(sources: &mut StackSources, path: &str, mode: &str) {
+    if !sources.files.contains_key(path) && !sources.omitted.iter().any(|omitted| omitted == path) {
+        store(sources, path, "");
+        sources
+            .attributes
+            .insert(path.to_owned(), FileAttributes { mode: mode.to_owned(), modified: 0 });
+    }
 }
 
 /// The volumes and bind mounts of a model.

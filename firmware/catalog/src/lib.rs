@@ -37,11 +37,13 @@ mod route;
 mod service_names;
 mod store;
 mod text;
+mod time_zone;
 mod variables;
 mod yaml;
 
 pub use convert::{
-    Conversion, ID_LABEL, SOURCE_LABEL, install, reinstall, update, update_questions,
+    Conversion, ID_LABEL, SOURCE_LABEL, changes_services, install, reinstall, update,
+    update_questions,
 };
 pub use entry::Entry;
 pub use error::{ConvertError, ReadError};

@@ -137,7 +137,7 @@ pub struct Facts {
     pub hosts: BTreeSet<String>,
     /// For each node, those of the entry's devices that it has.
     pub devices: Vec<BTreeSet<String>>,
-    /// The cluster's time zone; empty for UTC.
+    /// The cluster's time zone; empty if none is set.
     pub time_zone: String,
     /// The HTTP port of ingress; 0 for the default.
     pub http_port: u16,

@@ -34,6 +34,8 @@ pub struct Origin {
     pub host: String,
     /// The start page; empty for `/`.
     pub path: String,
+    /// The cluster's time zone at the conversion; empty if none was set.
+    pub time_zone: String,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -52,6 +54,8 @@ pub(crate) struct Record {
     pub(crate) ports: Vec<PublishedPort>,
     /// Includes those of earlier versions, whose values remain in `.env`.
     pub(crate) variables: BTreeMap<String, BoundVariable>,
+    /// The administrator's answer for `TZ`; empty to follow the cluster.
+    pub(crate) chosen_time_zone: String,
     pub(crate) base: Value,
 }
 
@@ -98,6 +102,12 @@ impl Record {
         // Compose interpolates an included file.
         map_strings(&mut document, &mut |text| text.replace('$', "$$"));
         format!("{HEADER}{}", yaml::write(&document))
+    }
+
+    /// The zone that replaces the entry's.
+    pub(crate) fn time_zone(&self) -> Option<&str> {
+        let zones = [self.chosen_time_zone.as_str(), self.origin.time_zone.as_str()];
+        zones.into_iter().find(|zone| !zone.is_empty())
     }
 
     pub(crate) fn grants(&self, consent: &Consent) -> bool {

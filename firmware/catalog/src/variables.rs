@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use bramble_api_types::stack::StackSources;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::hmac;
 use serde_json::Value;
 
 use crate::{
     error::ConvertError,
-    installed::Installed,
+    installed::{self, Installed},
     markers::{self, IN_URL, PREFIX, marker, sites},
     passwords::{Role, VALUE_BYTES, Variable},
     questions::Facts,
@@ -64,10 +65,9 @@ pub(crate) fn bind(
     variables: &[Variable],
     values: &mut BTreeMap<String, String>,
     installed: &Installed,
-    facts: &Facts,
+    zone: &str,
 ) -> BTreeMap<String, BoundVariable> {
     let mut bound: BTreeMap<String, BoundVariable> = BTreeMap::new();
-    let zone = if facts.time_zone.is_empty() { "UTC" } else { &facts.time_zone };
     for site in sites(document) {
         let site_name = line(&site.name());
         let mut resolved = BTreeMap::new();
@@ -97,8 +97,26 @@ pub(crate) fn bind(
     installed.record.variables.clone().into_iter().chain(bound).collect()
 }
 
+/// Sets variables in the stack's last environment file.
+pub(crate) fn store(sources: &mut StackSources, values: &BTreeMap<String, String>) {
+    if values.is_empty() {
+        return;
+    }
+    let path = sources.env_files.last().map_or(".env", String::as_str).to_owned();
+    installed::create(sources, &path, "600");
+    let is_replaced = |line: &str| {
+        let id = line.strip_prefix(PREFIX).and_then(|rest| rest.split_once('='));
+        id.is_some_and(|(id, _)| values.contains_key(id))
+    };
+    let old = installed::text(sources, &path);
+    let mut text: String = old.split_inclusive('\n').filter(|line| !is_replaced(line)).collect();
+    text.extend((!text.is_empty() && !text.ends_with('\n')).then_some('\n'));
+    text.extend(values.iter().map(|(id, value)| assignment(id, value)));
+    installed::store(sources, &path, &text);
+}
+
 /// The line of `.env` that sets a variable.
-pub(crate) fn assignment(id: &str, value: &str) -> String {
+fn assignment(id: &str, value: &str) -> String {
     if value.is_empty() || is_word(value, "._-:/+=%@") {
         return format!("{PREFIX}{id}={value}\n");
     }

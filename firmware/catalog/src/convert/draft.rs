@@ -17,7 +17,7 @@ use crate::{
     record::{self, Origin, PlacedMount, PublishedPort, Record},
     route, service_names,
     text::{add, fields, items, string},
-    variables, yaml,
+    time_zone, variables, yaml,
 };
 
 /// Images run as any user, and CasaOS creates their directories with this mode.
@@ -53,10 +53,12 @@ impl<'a> Draft<'a> {
                 version: entry.version(),
                 digest: entry.digest().to_owned(),
                 path,
+                time_zone: facts.time_zone.clone(),
                 ..origin
             },
             host: installed.record.host.clone(),
             services: service_names::choose(&entry.document, stack, installed),
+            chosen_time_zone: time_zone::chosen(answers, &installed.record)?,
             base: entry.document.clone(),
             ..Record::default()
         };
@@ -150,13 +152,15 @@ impl<'a> Draft<'a> {
             }
             self.values.insert(variable.id, value);
         }
+        let zone = self.record.time_zone().unwrap_or("UTC").to_owned();
         self.record.variables = variables::bind(
             &mut self.record.base,
             &entry.variables,
             &mut self.values,
             installed,
-            facts,
+            &zone,
         );
+        time_zone::apply(&mut self.record, &self.values, installed);
         Ok(())
     }
 
@@ -286,7 +290,10 @@ fn check_answers(answers: &Answers, questions: &Questions) -> Result<(), Convert
     let values =
         Vec::from_iter(passwords.chain(questions.settings.iter().map(|it| it.id.as_str())));
     let locations = Vec::from_iter(questions.locations.iter().map(|it| it.id.as_str()));
-    for (given, known) in [(&answers.values, values), (&answers.locations, locations)] {
+    // Every application takes a time zone, without asking for one.
+    let mut answered = answers.values.clone();
+    answered.remove(markers::TIME_ZONE);
+    for (given, known) in [(&answered, values), (&answers.locations, locations)] {
         if let Some(id) = given.keys().find(|id| !known.contains(&id.as_str())) {
             let choice = if known.is_empty() {
                 String::new()

@@ -201,3 +201,62 @@ fn a_read_only_location_stays_read_only() {
     let new = upgrade(&old.sources, &text.replace(":ro", ""), &Answers::default()).unwrap();
     assert_eq!(service(&new, "web")["volumes"][0]["read_only"], true);
 }
+
+fn in_zone(zone: &str) -> Facts {
+    Facts { time_zone: zone.to_owned(), ..Facts::default() }
+}
+
+fn move_to(stack: &Conversion, text: &str, zone: &str) -> Conversion {
+    let answers = Answers::default();
+    update(&entry(text), "photos", Origin::default(), &stack.sources, &answers, &in_zone(zone))
+        .unwrap()
+}
+
+#[test]
+fn services_follow_the_clusters_time_zone() {
+    for keys in ["tty: true", "environment: {TZ: Etc/UTC}", "environment: {TZ: $ZONE}"] {
+        let text = single(keys);
+        let old = convert(&text, &Answers::default(), &in_zone("Europe/Warsaw")).unwrap();
+        assert_eq!(service(&old, "web")["environment"]["TZ"], "Europe/Warsaw");
+        let new = move_to(&old, &text, "Asia/Tokyo");
+        assert_eq!(service(&new, "web")["environment"]["TZ"], "Asia/Tokyo");
+    }
+}
+
+#[test]
+fn the_administrators_time_zone_stays() {
+    let text = single("environment: {TZ: Etc/UTC}");
+    let answered = convert(&text, &setting("TZ", "Asia/Tokyo"), &in_zone("UTC")).unwrap();
+    let mut by_hand = by_default(&text);
+    by_hand.sources.compose = changed(&by_hand.sources.compose, &[("Etc/UTC", "Asia/Tokyo")]);
+    for old in [answered, by_hand] {
+        let new = move_to(&move_to(&old, &text, "Asia/Tokyo"), &text, "Europe/Warsaw");
+        assert_eq!(service(&new, "web")["environment"]["TZ"], "Asia/Tokyo");
+        let facts = in_zone("Europe/Rome");
+        assert!(!crate::changes_services(&entry(&text), "photos", &new.sources, &facts).unwrap());
+    }
+    convert(&text, &setting("TZ", "a b"), &Facts::default()).unwrap_err();
+}
+
+#[test]
+fn a_reinstallation_keeps_every_replaced_password() {
+    let facts = Facts::default();
+    let mut stack = by_default(PHOTOS);
+    let first = stack.passwords["POSTGRES_PASSWORD"].clone();
+    for value in ["second", "second", "third"] {
+        let answers = setting("POSTGRES_PASSWORD", value);
+        stack = reinstall(
+            &entry(PHOTOS),
+            "photos",
+            Origin::default(),
+            &stack.sources,
+            &answers,
+            &facts,
+        )
+        .unwrap();
+        assert!(!stack.notes.concat().contains(&first));
+    }
+    assert_note(&stack, "`bramble app passwords photos POSTGRES_PASSWORD_PREVIOUS_2`");
+    let passwords = crate::passwords(&next(&stack.sources, &[]).unwrap().sources);
+    assert_eq!(Vec::from_iter(passwords.into_values()), ["third", first.as_str(), "second"]);
+}

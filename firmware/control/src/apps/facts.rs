@@ -2,7 +2,7 @@
 
 use bramble_api_types::partial::Partial;
 use bramble_catalog::{Entry, Facts};
-use bramble_cluster::{ContainerNetwork, DeviceSource};
+use bramble_cluster::{ClusterState, ContainerNetwork, DeviceSource, settings::TIME_ZONE};
 use serde_json::Value;
 
 use crate::{Control, ControlError, peer, random::random};
@@ -24,7 +24,7 @@ pub(super) async fn gather(
     };
     facts.http_port = ingress.http_port;
     facts.ports.extend([ingress.http_port, ingress.https_port]);
-    facts.time_zone = state.settings().time_zone().to_owned();
+    facts.time_zone = time_zone(&state);
     for service in state.services().values().filter(|it| it.spec.stack() != Some(stack)) {
         let ports = service.spec.endpoint.ports.iter().chain(&service.endpoint.ports);
         facts.ports.extend(ports.map(|port| port.published));
@@ -42,6 +42,11 @@ pub(super) async fn gather(
         facts.memory_bytes = facts.memory_bytes.max(node.resources.memory_bytes);
     }
     Ok(facts)
+}
+
+/// The cluster's time zone; empty if none is set.
+pub(super) fn time_zone(state: &ClusterState) -> String {
+    state.settings().get(TIME_ZONE).unwrap_or_default().to_owned()
 }
 
 /// The ports that standalone containers publish, which only their nodes know.

@@ -80,15 +80,28 @@ async fn find_update(
     origin: &Origin,
 ) -> Result<Option<AppUpdate>, ControlError> {
     let Fetched { entry, details, .. } = Fetched::new(control, &origin.source, &origin.id).await?;
-    if entry.digest() == origin.digest {
+    let is_same_entry = entry.digest() == origin.digest;
+    if is_same_entry && origin.time_zone == facts::time_zone(&control.cluster.state()) {
         return Ok(None);
     }
     let facts = facts::gather(control, &entry, stack).await?;
+    let stack = stack.to_owned();
     bramble_threads::blocking(move || {
+        // The administrator's own zone leaves nothing to update. The merge reports any error.
+        if is_same_entry
+            && matches!(catalog::changes_services(&entry, &stack, &sources, &facts), Ok(false))
+        {
+            return Ok(None);
+        }
+        let release_notes = if is_same_entry {
+            "This update applies the cluster's time zone setting.".to_owned()
+        } else {
+            details.release_notes
+        };
         Ok(Some(AppUpdate {
             version: entry.version(),
             digest: entry.digest().to_owned(),
-            release_notes: details.release_notes,
+            release_notes,
             questions: questions::describe(catalog::update_questions(&entry, &sources, &facts)?),
         }))
     })
