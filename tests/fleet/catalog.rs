@@ -2,7 +2,10 @@
 
 mod extended;
 
-use crate::{app_store::AppStore, ingress::fixture::Home};
+use crate::{
+    app_store::AppStore, computer::Computer, ingress::fixture::Home, lab::all_output,
+    project::Project,
+};
 
 const INSTALL: &str = "bramble app install";
 /// A web server that is not root. Like a database, it accepts only its first password.
@@ -64,6 +67,51 @@ fn an_application_is_installed_opened_by_name_and_reinstalled_with_its_password(
         get_icon("notes")
     ));
     assert_eq!(project.run("bramble stack update notes"), "Stack notes is up to date");
+}
+
+/// Node 2 is not the leader, and has to ask it for the passwords.
+#[tier::wide]
+fn read_only_credentials_see_neither_passwords_nor_mounted_files() {
+    let project = Project::new(2);
+    let store = AppStore::start(&project.lab);
+    store.publish("notes", NOTES);
+    project.run(&format!("{INSTALL} notes"));
+    let password = project.run("bramble app passwords notes ADMIN_PASSWORD");
+    let compose = "services:\n  web: {image: busybox, volumes: ['./certs:/certs:ro']}\n";
+    project.write("private/compose.yaml", compose);
+    project.write("private/certs/key.pem", "private key");
+    project.run("cd private && bramble stack deploy private");
+
+    let computer = Computer::attach(&project.lab);
+    computer.issue_credential(&project.lab, "guest", &["--read-only"]);
+    let task = project.run("docker service ps -q --no-trunc notes_app | head -1");
+    let container = project.run(&format!(
+        "docker inspect --type task -f '{{{{.Status.ContainerStatus.ContainerID}}}}' {task}"
+    ));
+    let image = project.run(
+        "docker service inspect private_web | grep bramble.content | grep -o 'sha256:[0-9a-f]*' | head -1",
+    );
+    let layer =
+        project.run(&format!("docker image inspect -f '{{{{index .RootFS.Layers 0}}}}' {image}"));
+    for node in 1..=2 {
+        project.lab.wait("the node accepts the guest", || computer.is_authorized(node, "guest"));
+        let docker = |arguments: &[&str]| computer.try_docker(node, "guest", arguments);
+        for object in ["notes_app", task.as_str(), container.as_str()] {
+            let output = all_output(&docker(&["inspect", object]));
+            assert!(output.contains("THEME=light") && !output.contains(&password), "{output}");
+        }
+        assert!(docker(&["save", "busybox"]).status.success());
+        let output = all_output(&docker(&["save", image.as_str()]));
+        assert!(output.contains("holds a stack's files"), "{output}");
+
+        let bundle = computer.bundle("guest");
+        let mut curl = computer.command("curl");
+        curl.args(["--silent", "--insecure", "--noproxy", "*"]);
+        curl.arg("--cert").arg(bundle.join("cert.pem")).arg("--key").arg(bundle.join("key.pem"));
+        curl.arg(format!("https://10.67.0.{node}:5000/v2/busybox/blobs/{layer}"));
+        let output = all_output(&curl.output().expect("curl is installed"));
+        assert!(output.contains("holds a stack's files"), "{output}");
+    }
 }
 
 /// The command that downloads an icon.

@@ -41,6 +41,7 @@ use bramble_control::{
         selection::{self, FILTERS},
         usage,
     },
+    peer::READ_ONLY,
     trash::entry_needing,
 };
 use serde_json::{Value, json};
@@ -130,9 +131,12 @@ async fn read(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
     parameters: Parameters,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     if let Some(name) = without_suffix(&path, "/get") {
-        return Ok(tar(save::save(&control, scope(&parameters), &[name.to_owned()]).await?));
+        let names = [name.to_owned()];
+        let is_read_only = headers.contains_key(READ_ONLY);
+        return Ok(tar(save::save(&control, scope(&parameters), &names, is_read_only).await?));
     }
     let (name, render): (_, fn(&CatalogImage, &Value) -> Value) =
         match (without_suffix(&path, "/json"), without_suffix(&path, "/history")) {
@@ -193,9 +197,11 @@ async fn list_usage(State(control): State<Arc<Control>>) -> Result<Response, Api
 async fn save_several(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let names = parameters.all("names");
-    Ok(tar(save::save(&control, scope(&parameters), &names).await?))
+    let is_read_only = headers.contains_key(READ_ONLY);
+    Ok(tar(save::save(&control, scope(&parameters), &names, is_read_only).await?))
 }
 
 async fn list_local(State(control): State<Arc<Control>>) -> Json<Vec<LocalImage>> {
@@ -212,10 +218,11 @@ async fn edit_local(
 async fn save_local(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let contents = serde_json::from_str(parameters.text("images"));
     let contents = contents.map_err(|error| ControlError::invalid(&error))?;
-    Ok(tar(save::save_local(&control, contents)?))
+    Ok(tar(save::save_for_client(&control, contents, headers.contains_key(READ_ONLY)).await?))
 }
 
 async fn local_config(

@@ -7,6 +7,8 @@
 //! - Every route declares which node serves it and whether it changes anything. Every request
 //!   passes `admit`, which refuses changes from read-only credentials. Other nodes and local users
 //!   have full access.
+//! - Every JSON response to read-only credentials passes `redaction`, which removes applications'
+//!   passwords and stacks' mounted files.
 //! - Without a leader, a manager's response carries the age of its state in seconds
 //!   (`Bramble-State-Age`). Changes fail and report how many managers are missing.
 //! - Bodies are bounded: JSON at 2 MiB, archives by the image store's limits.
@@ -25,6 +27,7 @@ mod messages;
 mod parameters;
 mod partial;
 mod prefix;
+mod redaction;
 mod routes;
 mod streams;
 mod websocket;

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use axum::{
     Router,
-    extract::Request,
+    extract::{Request, State},
     http::{HeaderValue, header},
     middleware::{self, Next},
-    response::Response,
+    response::{IntoResponse, Response},
 };
-use bramble_control::Control;
+use bramble_control::{Control, peer::READ_ONLY};
 
 use crate::{
     absent, acme, admin, admission, apps, backups, build, certificate, cluster_backup, containers,
     credential, diagnostics, disks, events, exec, images, ingress, live, logs, metrics, networks,
-    nodes, notifications, operations, os, overview, prefix::API_VERSION, protection, registries,
-    rehearsal, routes::Routes, secrets_and_configs, services, settings, stacks, swarm, system,
-    tasks, trace, trash, usage, volumes, why,
+    nodes, notifications, operations, os, overview, prefix::API_VERSION, protection, redaction,
+    registries, rehearsal, routes::Routes, secrets_and_configs, services, settings, stacks, swarm,
+    system, tasks, trace, trash, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -44,6 +44,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     overview::routes,
     admin::routes,
     protection::routes,
+    redaction::routes,
     registries::routes,
     rehearsal::routes,
     services::routes,
@@ -67,13 +68,22 @@ pub fn router(control: Arc<Control>, extra: &[fn() -> Routes]) -> Router {
     admission::guarded_router(&control, &[RESOURCES, extra].concat())
         .fallback(absent::unknown)
         .method_not_allowed_fallback(absent::unknown)
-        .layer(middleware::from_fn(add_headers))
+        .layer(middleware::from_fn_with_state(Arc::clone(&control), finish_response))
         .with_state(control)
 }
 
-/// Adds Docker's headers to every response.
-async fn add_headers(request: Request, next: Next) -> Response {
+/// Adds Docker's headers to every response, and redacts it for read-only credentials.
+async fn finish_response(
+    State(control): State<Arc<Control>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let is_read_only = request.headers().contains_key(READ_ONLY);
     let mut response = next.run(request).await;
+    if is_read_only {
+        // Boxed, so that the futures of other requests stay small.
+        response = Box::pin(redaction::redact(control, response)).await.into_response();
+    }
     let headers = response.headers_mut();
     headers.insert("Api-Version", HeaderValue::from_static(API_VERSION));
     headers.insert("Docker-Experimental", HeaderValue::from_static("false"));

@@ -14,6 +14,7 @@ pub mod removal;
 pub mod resolve;
 pub mod save;
 pub mod selection;
+pub mod stack_files;
 pub mod stored_logins;
 pub mod usage;
 

@@ -2,10 +2,10 @@
 
 use axum::{
     body::Body,
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bramble_control::Control;
+use bramble_control::{Control, ControlError, images::stack_files, peer::Call};
 use bramble_images::{BlobError, ContentDigest};
 use tokio::io::AsyncReadExt;
 use tokio_util::io::ReaderStream;
@@ -13,6 +13,7 @@ use tokio_util::io::ReaderStream;
 use crate::{
     CONTENT_DIGEST,
     error::{Code, ErrorResponse},
+    peers,
 };
 
 /// The size of one read.
@@ -63,6 +64,26 @@ pub(super) async fn get(
     ];
     let range = range.map(|range| [(header::CONTENT_RANGE, range)]);
     Ok((status, headers, range, body).into_response())
+}
+
+/// Fails if a blob holds a stack's files, which read-only credentials must not pull.
+pub(super) async fn refuse_stack_files(
+    control: &Control,
+    digest: &ContentDigest,
+    parts: &Parts,
+) -> Result<(), ErrorResponse> {
+    let deny = |error: ControlError| ErrorResponse::new(Code::Denied, error);
+    stack_files::refuse_blob(control, digest).await.map_err(deny)?;
+    if control.images.open_blob(digest, 0).await.is_ok() {
+        return Ok(());
+    }
+    // Another node's refusal must not look like a missing blob, which the mirror would fetch.
+    let call = Call { method: Method::HEAD, ..Call::from_parts(parts) };
+    let responses = peers::from_all(control, &call).await;
+    if responses.iter().any(|(_, response)| response.status() == StatusCode::FORBIDDEN) {
+        return Err(deny(stack_files::refusal(&digest.to_string())));
+    }
+    Ok(())
 }
 
 /// Parses a `Range` header. One with several ranges or another unit is ignored.

@@ -30,7 +30,10 @@ use axum::{
     routing::{delete, get, patch, post, put},
 };
 use bramble_api::{Parameters, Routes, Target as RouteTarget};
-use bramble_control::{Control, peer::Call};
+use bramble_control::{
+    Control,
+    peer::{Call, READ_ONLY},
+};
 use bramble_images::ContentDigest;
 
 pub use self::server::{IsTrusted, RegistryServer};
@@ -125,6 +128,9 @@ async fn blob(
 ) -> Result<Response, ErrorResponse> {
     let digest: ContentDigest =
         digest.parse().map_err(|error| ErrorResponse::new(Code::DigestInvalid, error))?;
+    if parts.headers.contains_key(READ_ONLY) {
+        blobs::refuse_stack_files(control, &digest, parts).await?;
+    }
     match parts.method {
         Method::GET | Method::HEAD => match blobs::get(control, &digest, &parts.headers).await {
             Err(error) if error.code == Code::BlobUnknown => {

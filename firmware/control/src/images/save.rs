@@ -10,16 +10,17 @@ use bramble_cluster::{Digest, ImageName, NetworkMap};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::BodyExt;
-use hyper::Uri;
+use hyper::{Uri, header::HeaderValue};
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 
 use super::{
     NODE_ROUTE,
     catalog::{self, CatalogImage, Scope, find, is_tagged},
+    stack_files,
 };
 use crate::{
     Control, ControlError,
-    peer::{self, Call},
+    peer::{self, Call, READ_ONLY},
     transfers::Chunks,
 };
 
@@ -30,11 +31,12 @@ const CHUNK_BYTES: usize = 64 * 1_024;
 /// The tags to save, by image digest.
 pub type Contents = BTreeMap<String, BTreeSet<String>>;
 
-/// Saves the named images.
+/// Saves the named images for a client.
 pub async fn save(
     control: &Control,
     scope: Scope,
     names: &[String],
+    is_read_only: bool,
 ) -> Result<Chunks, ControlError> {
     if names.is_empty() {
         return Err(ControlError::BadRequest("missing required parameter: names".to_owned()));
@@ -52,7 +54,7 @@ pub async fn save(
     }
     let has_all = |node| requested.iter().all(|image| image.holders.contains(node));
     if has_all(&control.cluster.node) {
-        return save_local(control, contents);
+        return save_for_client(control, contents, is_read_only).await;
     }
     let Some(holder) = requested.iter().flat_map(|image| &image.holders).find(|node| has_all(node))
     else {
@@ -63,12 +65,31 @@ pub async fn save(
         serde_json::to_string(&contents).map_err(|error| ControlError::internal(&error))?;
     let path = format!("{NODE_ROUTE}/archive?images={}", escape_component(&contents));
     path.parse::<Uri>().map_err(|_| ControlError::BadRequest("too many image names".to_owned()))?;
-    let response = peer::open(control, *holder, &Call::get(path)).await?;
+    let mut call = Call::get(path);
+    if is_read_only {
+        call = call.header(READ_ONLY, HeaderValue::from_static("1"));
+    }
+    let response = peer::open(control, *holder, &call).await?;
     Ok(peer::check(response).await?.into_data_stream().map_err(io::Error::other).boxed())
 }
 
+/// Saves images on this node for a client. A read-only one gets no image with a stack's files.
+pub async fn save_for_client(
+    control: &Control,
+    contents: Contents,
+    is_read_only: bool,
+) -> Result<Chunks, ControlError> {
+    if is_read_only {
+        for digest in contents.keys() {
+            let digest: Digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
+            stack_files::refuse_image(control, digest).await?;
+        }
+    }
+    save_local(control, contents)
+}
+
 /// Saves images that are on this node. The archive is written as it is read.
-pub fn save_local(control: &Control, contents: Contents) -> Result<Chunks, ControlError> {
+pub(crate) fn save_local(control: &Control, contents: Contents) -> Result<Chunks, ControlError> {
     let mut images = BTreeMap::new();
     for (digest, names) in contents {
         let digest: Digest = digest.parse().map_err(|error| ControlError::internal(&error))?;
