@@ -335,3 +335,15 @@ fn a_volume_can_have_more_directories_than_are_kept_in_memory() {
     let target = unpack_whole(&archive(&entries)).unwrap();
     assert_eq!(fs::read_dir(target.path().join("new").join(parent)).unwrap().count(), 5_000);
 }
+
+#[test]
+fn holes_of_a_few_blocks_take_no_space() {
+    let fixture = Fixture::new();
+    let stripe = "x".repeat(4096) + &"\0".repeat(28 << 10);
+    let content = stripe.repeat(64) + "end\0\0";
+    fixture.unpack("/data", &archive(&[(EntryType::Regular, "sparse", &content)])).unwrap();
+    let path = fixture.root().join("data/sparse");
+    assert!(fs::read_to_string(&path).unwrap() == content);
+    let used = fs::metadata(&path).unwrap().blocks() * 512;
+    assert!(used < 2 * 64 * 4096, "{used}");
+}

@@ -27,6 +27,8 @@ use crate::{
 
 /// Further warnings are only counted.
 const WARNINGS_MAX: usize = 10;
+/// The size of the smallest hole.
+const BLOCK_BYTES: usize = 4_096;
 
 /// How an archive is unpacked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -253,7 +255,10 @@ impl Unpacker<'_> {
             if count == 0 {
                 return Ok(pacer.finish(file)?);
             }
-            write_sparse(file, &self.chunk[..count], &mut space, Some(&mut pacer))?;
+            let mut rest = &self.chunk[..count];
+            while let Some(run) = rest.split_off(..run_length(rest)).filter(|run| !run.is_empty()) {
+                write_sparse(file, run, &mut space, Some(&mut pacer))?;
+            }
         }
     }
 
@@ -286,4 +291,12 @@ impl Unpacker<'_> {
         self.directory_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())
     }
+}
+
+/// The length of the leading blocks that all have data, or all have only zeros.
+fn run_length(bytes: &[u8]) -> usize {
+    let is_zero = |block: &[u8]| block.iter().all(|byte| *byte == 0);
+    let starts_with_zeros = bytes.chunks(BLOCK_BYTES).next().is_some_and(is_zero);
+    let run = bytes.chunks(BLOCK_BYTES).take_while(|block| is_zero(block) == starts_with_zeros);
+    run.map(<[u8]>::len).sum()
 }
