@@ -219,6 +219,18 @@ impl NodeInfo<'_> {
             && self.node.spec.availability == Availability::Active
     }
 
+    /// The load of this many tasks. It is lower on a node with more memory, up to 8 GiB.
+    pub(crate) fn load(&self, tasks: u32) -> u32 {
+        let memory_gib = self.node.description.resources.memory_bytes.div_ceil(1 << 30);
+        let weight = match memory_gib {
+            0 | 1 => 8,
+            2 => 4,
+            3 | 4 => 2,
+            _ => 1,
+        };
+        tasks.saturating_mul(weight)
+    }
+
     /// Its host name.
     pub(crate) fn name(&self) -> &str {
         &self.node.description.hostname

@@ -279,7 +279,7 @@ impl<'a> Group<'a> {
             let tasks = self.services.iter().flat_map(|service| claims(view.state, service));
             let moves = tasks.filter(|task| task.node != Some(node.id)).count();
             let backups = self.apart_from_backups.iter().filter(|it| !it.contains(&node.id));
-            (moves, backups.count(), node.tasks)
+            (moves, backups.count(), node.load(node.tasks + 1))
         });
         best.map(|node| node.id)
     }

@@ -1,5 +1,5 @@
 //! Ranks eligible nodes by the service's tasks in their spread groups, its recent failures there,
-//! its tasks there, their total tasks and their ID. Lower is better.
+//! its tasks there, their total tasks relative to their memory, and their ID. Lower is better.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -49,7 +49,7 @@ pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> 
 /// A node's sort key, ignoring spread preferences.
 pub(crate) fn node_key(index: usize, nodes: &[NodeInfo<'_>], task_counts: &TaskCounts) -> NodeKey {
     let failures = task_counts.failures[index] / FAILURE_THRESHOLD;
-    (failures, task_counts.claims[index], nodes[index].tasks)
+    (failures, task_counts.claims[index], nodes[index].load(nodes[index].tasks + 1))
 }
 
 /// If the `best` node lacks a task's image: the nodes that have it and spread the service as well.
@@ -126,10 +126,8 @@ impl Spread {
         let groups = groups
             .filter(|(_, (source, target))| source != target)
             .map(|(level, (source, target))| (level, self.tasks[*source], self.tasks[*target]));
-        let counts = groups.chain([
-            (SERVICE_LEVEL, task_counts.claims[from], task_counts.claims[to]),
-            (NODE_LEVEL, nodes[from].tasks, nodes[to].tasks),
-        ]);
+        let counts =
+            groups.chain([(SERVICE_LEVEL, task_counts.claims[from], task_counts.claims[to])]);
         for (level, source, target) in counts {
             match source.checked_sub(target) {
                 Some(1) => {}
@@ -137,7 +135,10 @@ impl Spread {
                 _ => return None,
             }
         }
-        None
+        let relief =
+            nodes[from].load(nodes[from].tasks).checked_sub(nodes[to].load(nodes[to].tasks + 1));
+        let relief = relief.filter(|relief| *relief > 0)?;
+        Some(Gain(Reverse(NODE_LEVEL), relief.div_ceil(nodes[from].load(1)) + 1))
     }
 }
 

@@ -293,3 +293,18 @@ fn a_node_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
     assert_eq!(world.claims(service).len(), 8);
     assert_eq!(placements(&world), before);
 }
+
+#[test]
+fn a_node_with_more_memory_gets_more_services_but_no_more_replicas() {
+    let mut world = World::new(2);
+    let mut description = world.state.node(id(2)).unwrap().description.clone();
+    description.resources.memory_bytes = 3_800 * MIB;
+    world.apply(vec![Command::DescribeNode { id: id(2), description }]);
+    for number in 0..10 {
+        create(&mut world, &format!("app{number}"), 1, |_| {});
+    }
+    let pair = create(&mut world, "pair", 2, |_| {});
+    world.run_for(Duration::from_secs(120));
+    assert_eq!(world.spread(pair), [1, 1]);
+    assert_eq!([1, 2].map(|node| world.state.running_on(id(node))), [3, 9]);
+}
