@@ -6,12 +6,14 @@
 //! count stays odd unless pins prevent it. Dead nodes never raise it above three: five voters with
 //! two dead tolerate no further failure, while three live ones tolerate one.
 //!
-//! At most one witness votes, and only beside two nodes or more. A sole voter gets a [`standby`].
+//! At most one witness votes, and only beside two nodes or more. A sole voter gets a [`standby`],
+//! and hands its vote to an active node when it is drained.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
 use bramble_cluster::{
-    ClusterState, Command, Node, NodeDescription, NodeId, NodeState, Role, format,
+    Availability, ClusterState, Command, DRAINED_LABEL, Node, NodeDescription, NodeId, NodeState,
+    Role, format,
 };
 
 use crate::{
@@ -150,19 +152,32 @@ fn is_eligible(node_info: &NodeInfo<'_>, is_voter: bool) -> bool {
         && (is_voter || (node_info.state == NodeState::Ready && !node_info.is_leaving))
 }
 
-/// The sort key for voters, lowest first: pinned, leader, ready, already voting, not drained,
-/// oldest member.
+/// The sort key for voters, lowest first: pinned, staying, leader, ready, already voting, not
+/// drained, oldest member.
 fn preference(view: &View<'_>, node_info: &NodeInfo<'_>) -> impl Ord + use<> {
     let node: &Node = node_info.node;
     (
         !is_pinned_manager(node_info),
+        hands_over(view, node_info),
         node.id != view.sessions.leader,
         node_info.state != NodeState::Ready,
         !view.sessions.voters.contains(&node.id),
-        node.spec.availability != bramble_cluster::Availability::Active,
+        node.spec.availability != Availability::Active,
         node.created_at,
         node.id,
     )
+}
+
+/// Whether a sole voter is drained, and so about to be switched off, while an active node could take
+/// its place. An OS update drains it only for a reboot.
+fn hands_over(view: &View<'_>, node_info: &NodeInfo<'_>) -> bool {
+    let spec = &node_info.node.spec;
+    let is_successor = |other: &NodeInfo<'_>| other.accepts_tasks() && is_eligible(other, false);
+    view.sessions.voters.len() == 1
+        && spec.availability == Availability::Drain
+        && !spec.labels.contains_key(DRAINED_LABEL)
+        && !node_info.node.description.is_witness
+        && view.nodes.iter().any(is_successor)
 }
 
 /// Whether live nodes form a majority of both the old and new voter sets, so that the change

@@ -114,3 +114,21 @@ fn a_witness_gets_no_work_and_cannot_be_given_any() {
         assert!(outcome.unwrap_err().to_string().contains("witness"));
     }
 }
+
+#[test]
+fn a_drained_sole_voter_hands_over_except_for_an_os_update() {
+    for (is_update, other, voter) in [
+        (false, Availability::Active, 2),
+        (false, Availability::Drain, 1),
+        (true, Availability::Active, 1),
+    ] {
+        let mut world = World::new(2);
+        world.change_node(2, |spec| spec.availability = other);
+        if is_update {
+            world.label(1, bramble_cluster::DRAINED_LABEL, "true");
+        }
+        world.drain(1);
+        world.settle();
+        assert_eq!(world.sessions.voters, ids(&[voter]));
+    }
+}
