@@ -12,6 +12,7 @@ use bramble_cluster::ContainerId;
 use crate::{
     ContainerFile, ContainerRequest, Layout, Owner, SpecError, VolumeError, in_root,
     protocol::{SettingsFile, SettingsV1},
+    resolvers,
     spec::{self, BundleContents, host_resolv_conf},
     unwritable, volumes,
 };
@@ -70,6 +71,10 @@ pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), 
     let bundle = layout.bundle(id);
     drop(fs::remove_dir_all(&bundle));
     let result = write(layout, id, &bundle, &generated)
+        .and_then(|()| {
+            let recorded = resolvers::record(&bundle, request);
+            recorded.map_err(|source| CreateError::File { path: bundle.clone(), source })
+        })
         .and_then(|()| write_files(&layout.files(id), &request.files));
     if result.is_err() {
         drop(fs::remove_dir_all(&bundle));

@@ -70,6 +70,7 @@ mod processes;
 mod protocol;
 mod quota;
 mod request;
+mod resolvers;
 mod root;
 mod runtime_spec;
 mod seccomp;
@@ -109,6 +110,7 @@ pub use request::{
     ContainerFile, ContainerRequest, Device, ExecRequest, Namespace, NetworkMode, OwnNetwork,
     Owner, Privileges, Share, Sharing,
 };
+pub use resolvers::follow_resolvers;
 pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
 pub use spec::{MIN_MEMORY, SpecError, check_request, file_owner, identity, signal_number};

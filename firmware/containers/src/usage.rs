@@ -95,6 +95,12 @@ pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<Contain
     ids.iter().filter_map(read).collect()
 }
 
+/// How many processes of each container the kernel has killed for lack of memory.
+pub(crate) fn oom_kills(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<ContainerId, u64> {
+    let Ok(hierarchies) = Hierarchies::find() else { return BTreeMap::new() };
+    ids.iter().map(|id| (*id, hierarchies.oom_kills(&layout.container_cgroup(*id)))).collect()
+}
+
 /// Samples a container whose PID 1 is `pid`.
 pub(crate) fn sample(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let cgroup = layout.container_cgroup(id);

@@ -42,6 +42,11 @@ impl Supervisor {
         self.blocking(move |layout| usage::sample(layout, id, pid)).await
     }
 
+    /// How many processes of each container the kernel has killed for lack of memory.
+    pub async fn oom_kills(&self, ids: Vec<ContainerId>) -> BTreeMap<ContainerId, u64> {
+        self.blocking(move |layout| usage::oom_kills(layout, &ids)).await
+    }
+
     /// The CPU time and memory of several containers.
     pub async fn counters(&self, ids: Vec<ContainerId>) -> BTreeMap<ContainerId, Counters> {
         if ids.is_empty() {
