@@ -18,6 +18,7 @@ mod error;
 mod exposure;
 mod filling;
 mod group;
+mod handover;
 mod holdings;
 mod incremental;
 mod keys;
@@ -54,7 +55,7 @@ pub use group::StoredVolume;
 pub use holdings::Search;
 pub use open_volume::OpenVolume;
 pub use repository::{
-    Deposit, DescribedBackups, Inventory, MANIFEST_BYTES, StackFile, StoredBackup,
+    Contents, Deposit, DescribedBackups, Inventory, MANIFEST_BYTES, StackFile, StoredBackup,
 };
 pub use restore::{
     Checkpoint, CheckpointSpace, Growth, Loader, RestoreInput, RestoredVolume, StagedVolume,

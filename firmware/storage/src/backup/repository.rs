@@ -2,6 +2,7 @@
 
 mod descriptions;
 mod expiry;
+mod handover;
 mod snapshots;
 mod space;
 mod stacks;
@@ -29,6 +30,7 @@ pub(super) use self::snapshots::RepositoryName;
 use self::snapshots::Scan;
 pub use self::{
     descriptions::DescribedBackups,
+    handover::Contents,
     stacks::{Inventory, MANIFEST_BYTES, StackFile},
 };
 use super::spool::copy_within_reserve;

@@ -1,0 +1,152 @@
+//! Copies the contents of a target to another node, one repository or file at a time.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, BufReader, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use bramble_containers::directory_size;
+use bramble_images::{Files, UnpackOptions};
+use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
+use serde::{Deserialize, Serialize};
+
+use super::{Repository, RepositoryName};
+use crate::{
+    backup::holdings::is_repository_file,
+    deletion::{Reason, delete},
+};
+
+/// Holds the entry that is arriving.
+const STAGING: &str = ".bramble-arriving";
+
+/// The repositories, archives, manifests and images in a target, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contents {
+    /// The entries.
+    pub entries: BTreeMap<String, Entry>,
+    /// Whether the directory also has files that are not backups.
+    pub has_other_files: bool,
+}
+
+/// A repository or a file in a target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Entry {
+    /// Its size.
+    pub bytes: u64,
+    /// The snapshots of a repository.
+    pub snapshots: BTreeSet<String>,
+}
+
+impl Contents {
+    /// The entries that `other` lacks, with manifests last so that they name only what has arrived.
+    /// `None` if it has a repository of the same name without some of the snapshots.
+    pub fn missing_from(&self, other: &Self) -> Option<Vec<(&String, &Entry)>> {
+        let mut missing = Vec::new();
+        for (name, entry) in &self.entries {
+            match other.entries.get(name) {
+                None => missing.push((name, entry)),
+                Some(present) if entry.snapshots.is_subset(&present.snapshots) => {}
+                Some(_) => return None,
+            }
+        }
+        missing.sort_by_key(|(name, _)| name.ends_with(".stack.json"));
+        Some(missing)
+    }
+}
+
+impl Repository {
+    pub(in crate::backup) fn contents(&self) -> io::Result<Contents> {
+        let mut contents = Contents::default();
+        for found in fs::read_dir(self.path(""))? {
+            let found = found?;
+            let name = found.file_name().to_string_lossy().into_owned();
+            if name.starts_with('.') {
+                continue;
+            }
+            if !is_repository_file(&name) {
+                contents.has_other_files = true;
+                continue;
+            }
+            let entry = match RepositoryName::parse(&name) {
+                Some(repository) => Entry {
+                    bytes: directory_size(&found.path()),
+                    snapshots: self.scan_series(repository.series)?.snapshots.into_keys().collect(),
+                },
+                None => Entry { bytes: found.metadata()?.len(), ..Entry::default() },
+            };
+            contents.entries.insert(name, entry);
+        }
+        Ok(contents)
+    }
+
+    /// Writes an entry as an archive. A repository's files are never rewritten, so the archive is
+    /// consistent if their names were the same before and after.
+    pub(in crate::backup) fn send(&self, name: &str, mut stream: impl Write) -> io::Result<()> {
+        check_name(name)?;
+        let before = paths_below(&self.path(name))?;
+        let files = Files::of_volume(&self.path("")).map_err(io::Error::other)?;
+        files.pack(&format!("/{name}"), &mut stream).map_err(io::Error::other)?;
+        if paths_below(&self.path(name))? != before {
+            return Err(io::Error::other(format!("{name} changed while it was copied")));
+        }
+        stream.flush()
+    }
+
+    /// Stores what [`Self::send`] has written, completely or not at all. It replaces nothing.
+    pub(in crate::backup) fn receive(
+        &self,
+        name: &str,
+        bytes: u64,
+        stream: impl Read,
+    ) -> io::Result<()> {
+        check_name(name)?;
+        let staging = self.path(STAGING);
+        delete(&staging, Reason::Scratch)?;
+        let room = self.room()?;
+        if room.free.saturating_sub(room.reserve) < bytes {
+            let text = format!("{name} needs {} MiB, which do not fit", bytes.div_ceil(1 << 20));
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        fs::create_dir(&staging)?;
+        let stored = self.unpack(name, BufReader::new(stream));
+        let cleaned = delete(&staging, Reason::Scratch);
+        stored.and(cleaned).and_then(|_| bramble_durable::sync_directory(&self.path("")))
+    }
+
+    fn unpack(&self, name: &str, mut stream: impl Read) -> io::Result<()> {
+        let options = UnpackOptions { is_full_volume: true, ..UnpackOptions::default() };
+        let files = Files::of_volume(&self.path("")).map_err(io::Error::other)?;
+        files.unpack(STAGING, &mut stream, options).map_err(io::Error::other)?;
+        // The sender reports a change after the end of the archive.
+        io::copy(&mut stream, &mut io::sink())?;
+        syncfs(File::open(self.path(STAGING))?)?;
+        let arrived = self.path(STAGING).join(name);
+        Ok(renameat_with(CWD, arrived, CWD, self.path(name), RenameFlags::NOREPLACE)?)
+    }
+}
+
+fn check_name(name: &str) -> io::Result<()> {
+    if name.contains('/') || !is_repository_file(name) {
+        let text = format!("`{name}` is not the name of a backup or repository");
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    Ok(())
+}
+
+fn paths_below(root: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let mut found = BTreeSet::new();
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
+        if path.symlink_metadata()?.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                pending.push(entry?.path());
+            }
+        }
+        found.insert(path);
+    }
+    Ok(found)
+}
