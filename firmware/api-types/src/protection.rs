@@ -110,6 +110,8 @@ pub struct ProtectionStatus {
     pub default_backups: Option<EffectiveBackups>,
     /// The applications that have data or a policy, by name.
     pub applications: Vec<ApplicationStatus>,
+    /// Whether the nodes can replicate volumes, and keep a quorum after the loss of one.
+    pub can_fail_over: bool,
     /// The encryption of new backups.
     pub encryption: EncryptionStatus,
 }

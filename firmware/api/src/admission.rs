@@ -61,8 +61,8 @@ async fn admit(
         Target::LeaderIfAny if control.membership.state() == MembershipState::Standalone => {
             next.run(request).await
         }
-        Target::Leader | Target::LeaderIfAny => {
-            leader::handle(&control, permission, request, next).await?
+        Target::Leader | Target::LeaderIfAny | Target::LeaderIfReachable => {
+            leader::handle(&control, target, permission, request, next).await?
         }
     })
 }

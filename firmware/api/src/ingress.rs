@@ -1,14 +1,15 @@
 //! `/bramble/ingress`: routes and the settings of their proxy.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
-    extract::State,
+    extract::{Path, State},
     routing::{get, post},
 };
 use bramble_api_types::ingress::{IngressStatus, Settings, SettingsUpdate};
-use bramble_control::{Control, ingress};
+use bramble_cluster::ParseIdError;
+use bramble_control::{Control, ControlError, ingress};
 
 use crate::{
     body::JsonBody,
@@ -21,6 +22,17 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/ingress", get(status))
         .read("/bramble/ingress/settings", get(settings))
         .change("/bramble/ingress/settings", post(configure))
+        .and_on(Target::Local)
+        .read("/bramble/listeners/{task}", get(listeners))
+}
+
+async fn listeners(
+    State(control): State<Arc<Control>>,
+    Path(task): Path<String>,
+) -> Result<Json<Option<BTreeSet<u16>>>, ApiError> {
+    let task =
+        task.parse().map_err(|error: ParseIdError| ControlError::BadRequest(error.to_string()))?;
+    Ok(Json(ingress::listeners::local(&control, task).await))
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Json<IngressStatus> {

@@ -6,7 +6,10 @@ use bramble_control::{
     peer::{Call, FORWARDED, JSON_BYTES},
 };
 
-use crate::{body, routes::Permission};
+use crate::{
+    body,
+    routes::{Permission, Target},
+};
 
 /// The age in seconds of the state that a follower served the response from.
 const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
@@ -14,6 +17,7 @@ const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
 /// Forwards a request to the leader. Without a leader, this node serves it if it can.
 pub(crate) async fn handle(
     control: &Control,
+    target: Target,
     permission: Permission,
     request: Request,
     next: Next,
@@ -29,8 +33,11 @@ pub(crate) async fn handle(
     let (parts, body) = request.into_parts();
     let (body, is_read) = (body::bytes(body, JSON_BYTES).await?, permission == Permission::Read);
     let call = Call { body, is_read, ..Call::from_parts(&parts) };
-    if let Some(response) = leader::forward(control, &call).await? {
-        return Ok(response.map(Body::new));
+    match leader::forward(control, &call).await {
+        Ok(Some(response)) => return Ok(response.map(Body::new)),
+        Ok(None) => {}
+        Err(ControlError::Unavailable(_)) if target == Target::LeaderIfReachable => {}
+        Err(error) => return Err(error),
     }
     let age = control.cluster.leadership.borrow().state_age();
     let is_leader = control.cluster.leadership.borrow().is_leader_here;

@@ -8,10 +8,12 @@ use axum::{
     http::StatusCode,
     routing::{delete, get, post},
 };
+use bramble_api_types::renumbering::{Renumbering, RenumberingRequest};
 use bramble_api_types::{
     network::{Network, NetworkCreated, NetworksPruned, NewNetwork},
     submitted::Submitted,
 };
+use bramble_control::stacks::renumbering;
 use bramble_control::{
     Control, lookup,
     networks::{self, Connection, cluster},
@@ -52,6 +54,16 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/networks/{id}", delete(|state, id| remove(Cluster, state, id)))
         .change("/bramble/networks/{id}/connect", post(connect_task))
         .change("/bramble/networks/{id}/disconnect", post(connect_task))
+        .change("/bramble/renumbering", post(renumber))
+}
+
+/// `POST /bramble/renumbering[?dry-run=1]`
+async fn renumber(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+    JsonBody(request): JsonBody<RenumberingRequest>,
+) -> Result<Json<Renumbering>, ApiError> {
+    Ok(Json(renumbering::renumber(&control, request, parameters.flag("dry-run")).await?))
 }
 
 async fn list(

@@ -1,5 +1,7 @@
 //! `/nodes`, and `/bramble/applicants` for pending nodes.
 
+mod retirement;
+
 use std::sync::Arc;
 
 use axum::{
@@ -30,7 +32,7 @@ const FILTERS: [&str; 7] =
     ["id", "label", "node.label", "membership", "name", "role", "engine.label"];
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Leader)
+    retirement::routes()
         .read("/nodes", get(list))
         .read("/nodes/{id}", get(inspect))
         .change("/nodes/{id}", delete(remove))

@@ -29,6 +29,8 @@ pub enum Target {
     Leader,
     /// The leader, or the receiving node if it is standalone.
     LeaderIfAny,
+    /// The leader, or the receiving node if it reaches none, even if it is a worker.
+    LeaderIfReachable,
 }
 
 /// One route.

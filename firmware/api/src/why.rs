@@ -15,11 +15,12 @@ use crate::{
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/bramble/why", get(explain))
+        .and_on(Target::LeaderIfReachable)
         .read("/bramble/problems", get(problems))
 }
 
 async fn problems(State(control): State<Arc<Control>>) -> Json<ProblemList> {
-    Json(ProblemList { problems: health::conditions(&control, &control.cluster.state()) })
+    Json(ProblemList { problems: health::list(&control).await })
 }
 
 /// `GET /bramble/why[?of=SERVICE|TASK|NODE][&backups=1]`

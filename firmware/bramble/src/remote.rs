@@ -7,6 +7,7 @@ use bramble_api::{Remote, Router, listener::bind};
 use bramble_cluster::chain;
 use bramble_control::{Control, certificate::ServerCertificate};
 use bramble_host::{Sources, local_peer::is_host_root};
+use bramble_node::health::Source;
 use bramble_node::{CurrentAgent, HealthWarnings, credentials};
 use bramble_peering::{
     Peering,
@@ -50,10 +51,10 @@ pub(crate) async fn serve(
     let serve = async {
         let report = |error| {
             let text = format!("remote API access is unavailable: {address}: {}", chain(&error));
-            warnings.set("api", vec![text]);
+            warnings.set(Source::Api, vec![text]);
         };
         let listener = bind(address, BIND_INTERVAL, report).await;
-        warnings.set("api", Vec::new());
+        warnings.set(Source::Api, Vec::new());
         remote.serve(listener).await
     };
     tokio::select! {

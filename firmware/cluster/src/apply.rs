@@ -171,6 +171,7 @@ impl ClusterState {
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::Protection(command) => self.apply_protection(command, stamp),
             Command::Notification(command) => self.apply_notification(command),
+            Command::RenumberNetwork(id, subnets) => self.renumber_network(*id, subnets, stamp),
             Command::ConflictTable => Ok(Applied::Unchanged),
             Command::Disk(command) => self.apply_disk(command, stamp),
             Command::SetUpdateSettings(name, settings) => self.set_update_settings(name, settings),

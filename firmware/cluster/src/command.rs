@@ -426,6 +426,9 @@ pub enum Command {
     /// Changes nothing and is never proposed. A node whose schema has it announces
     /// [`crate::Feature::ConflictTable`].
     ConflictTable,
+    /// Moves a macvlan or ipvlan network to other subnets. Its running tasks keep their addresses.
+    /// See [`crate::Feature::Renumbering`].
+    RenumberNetwork(NetworkId, Vec<crate::SubnetSpec>),
 }
 
 /// A node to admit.

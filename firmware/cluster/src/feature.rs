@@ -77,6 +77,10 @@ pub enum Feature {
     UnverifiedClaims,
     /// Incremental backups in restic repositories, and the policies that use them.
     Repositories,
+    /// New subnets for an existing macvlan or ipvlan network.
+    Renumbering,
+    /// The retirement of nodes.
+    Retirement,
 }
 
 /// A member's release lacks a feature.
@@ -104,6 +108,9 @@ impl Feature {
             }
             Self::Protection => Command::Protection(crate::ProtectionCommand::Redirect),
             Self::Repositories => long_pauses(),
+            Self::Renumbering | Self::Retirement => {
+                Command::RenumberNetwork(Default::default(), Vec::new())
+            }
             Self::Disks | Self::ComposeTasks => {
                 Command::Disk(crate::DiskCommand::Remove(String::new()))
             }
@@ -185,6 +192,8 @@ impl fmt::Display for Feature {
             Self::Verification => "volume verification",
             Self::Protection => "protection policies",
             Self::Repositories => "incremental backups",
+            Self::Renumbering => "renumbering",
+            Self::Retirement => "the retirement of nodes",
             Self::Disks => "disks and shares",
             Self::ComposeTasks => "Compose's task life cycle",
             Self::Updates => "updates with a checkpoint",

@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
-use crate::{NodeDescription, Subnet};
+use crate::{ClusterState, NodeDescription, NodeState, Subnet};
 
 /// Private, loopback and link-local ranges. 100.64.0.0/10 is absent: an ISP's customers share it.
 const PRIVATE: [(IpAddr, u8); 8] = [
@@ -55,6 +55,31 @@ impl Lan {
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         !self.routers.contains(&address) && self.subnets.iter().any(|it| it.contains(address))
+    }
+}
+
+impl NodeDescription {
+    /// The first IPv4 address at which other nodes reach it, and the subnet of that address.
+    pub fn uplink(&self) -> Option<(IpAddr, Subnet)> {
+        let mut addresses = self.addresses.iter().map(|address| address.ip());
+        addresses.find_map(|ip| Some((ip, self.subnet_of(ip).filter(|_| ip.is_ipv4())?)))
+    }
+
+    /// Its subnet that contains an address. The single address of a resolver is not a subnet.
+    pub fn subnet_of(&self, address: IpAddr) -> Option<Subnet> {
+        self.networks.iter().copied().find(|subnet| subnet.size() > 1 && subnet.contains(address))
+    }
+}
+
+impl ClusterState {
+    /// The floating IP, unless the ready nodes are all on other subnets and so cannot hold it.
+    pub fn usable_floating_ip(&self) -> Option<IpAddr> {
+        let address = self.cluster()?.spec.floating_ip?;
+        let ready = self.task_nodes().filter(|node| node.status.state == NodeState::Ready);
+        let attached = Vec::from_iter(ready.filter(|node| node.description.uplink().is_some()));
+        let is_usable = attached.is_empty()
+            || attached.iter().any(|node| node.description.subnet_of(address).is_some());
+        is_usable.then_some(address)
     }
 }
 

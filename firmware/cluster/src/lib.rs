@@ -70,6 +70,7 @@ mod ids;
 mod image;
 mod image_name;
 mod index;
+mod intention;
 mod lan;
 mod local_volume;
 mod mapped_ingress;
@@ -149,6 +150,7 @@ pub use ids::{
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
+pub use intention::Intention;
 pub use lan::Lan;
 pub use local_volume::{VOLUME_LABEL, VolumeLocation};
 pub use mapped_ingress::MappedIngress;
@@ -163,7 +165,7 @@ pub use network_map::{
 pub use node::{
     Availability, DISKLESS_LABEL, DRAINED_LABEL, FORMER_NAMES_LABEL, FULL_LABEL, Labels,
     MODEL_LABEL, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, PROBLEMS_LABEL, Platform,
-    Resources, Role, TunnelKey,
+    RETIRING_LABEL, Resources, Role, TunnelKey,
 };
 pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{

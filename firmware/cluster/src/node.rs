@@ -85,6 +85,11 @@ impl Node {
         !self.description.engine_labels.contains_key(DISKLESS_LABEL)
     }
 
+    /// Whether it is being retired, so that it must not receive more data.
+    pub fn is_retiring(&self) -> bool {
+        self.spec.labels.contains_key(RETIRING_LABEL)
+    }
+
     /// Whether its data disk has no space for another container.
     pub fn is_full(&self) -> bool {
         self.description.engine_labels.contains_key(FULL_LABEL)
@@ -101,6 +106,9 @@ impl Node {
 
 /// The label of a node that was drained for an OS update and must be reactivated afterwards.
 pub const DRAINED_LABEL: &str = "bramble.os-update";
+
+/// The node label with the record of a retirement in progress, which any leader continues.
+pub const RETIRING_LABEL: &str = "bramble.retiring";
 
 /// The node label with a node's former host names, separated by commas. As a label, it is in
 /// cluster backups, and the administrator can remove it or copy it to a successor.

@@ -114,6 +114,12 @@ impl Cluster {
         Arc::clone(&self.states.borrow())
     }
 
+    /// Proposes changes as one entry, and fails if any of them is rejected.
+    pub async fn change_all(&self, commands: Vec<Command>) -> Result<(), ControlError> {
+        let outcomes = (self.propose)(commands).await?;
+        Ok(outcomes.into_iter().try_for_each(|outcome| outcome.map(drop))?)
+    }
+
     /// Proposes one change and waits until it has taken effect.
     pub async fn change(&self, command: Command) -> Result<Applied, ControlError> {
         let outcomes = (self.propose)(vec![command]).await?;

@@ -5,10 +5,14 @@ use bramble_cluster::{ClusterState, Metric, Timestamp, to_f64};
 pub use bramble_planner::waits::of_tasks as waits;
 use bramble_planner::{
     health::{self, Object},
-    problems::{self, Consequence, Remedy, Subject},
+    problems::{self, Consequence, Peers, Remedy, Subject},
 };
+use futures_util::{FutureExt, TryFutureExt};
 
-use crate::{Control, leader};
+use crate::{
+    Control, leader,
+    peer::{self, Call},
+};
 
 /// The problems in this node's copy of the state, grouped by cause.
 pub fn current(control: &Control) -> Vec<problems::Problem> {
@@ -17,9 +21,52 @@ pub fn current(control: &Control) -> Vec<problems::Problem> {
 
 /// The problems in `state`, after a lost quorum if there is one.
 pub fn conditions(control: &Control, state: &ClusterState) -> Vec<json::Problem> {
-    let since = control.cluster.leadership.borrow().since;
-    let lost = leader::require_quorum(control).err().map(|_| problems::no_quorum(state, since));
-    lost.into_iter().chain(problems::list(state, (control.cluster.now)())).map(present).collect()
+    let lost = leader::require_quorum(control).err().map(|_| managers(control, state));
+    with_quorum(control, state, lost)
+}
+
+/// [`conditions`] for a request that no other leader has answered. Without a quorum, this node tries
+/// to reach the others.
+pub async fn list(control: &Control) -> Vec<json::Problem> {
+    let state = control.cluster.state();
+    // A worker has no state of its own.
+    let is_lost = leader::require_quorum(control).is_err() || state.cluster().is_none();
+    let lost = if is_lost { Some(peers(control).await) } else { None };
+    with_quorum(control, &state, lost)
+}
+
+/// Tries to reach every other node.
+pub(crate) async fn peers(control: &Control) -> Peers {
+    let mut peers = managers(control, &control.cluster.state());
+    let map = control.node.network_map();
+    let others = map.nodes.keys().copied().filter(|node| *node != control.cluster.node);
+    let ping = Call::get("/_ping");
+    let ask = |node| peer::open(control, node, &ping).map_ok(drop).boxed();
+    for answer in peer::ask_each(control, others.collect(), peer::QUERY_TIMEOUT, ask).await {
+        *peers.reachable.entry(answer.hostname).or_default() |= answer.result.is_ok();
+    }
+    peers
+}
+
+/// The other voters, as Raft sees them. They include a witness, which serves no requests.
+fn managers(control: &Control, state: &ClusterState) -> Peers {
+    let leadership = control.cluster.leadership.borrow().clone();
+    let others = leadership.voters.iter().filter(|node| **node != control.cluster.node);
+    let reachable = others.map(|node| (state.hostname(*node), leadership.reachable.contains(node)));
+    let observer = match state.node(control.cluster.node) {
+        Some(node) => node.description.hostname.clone(),
+        None => control.node.facts().description.hostname,
+    };
+    Peers { observer, reachable: reachable.collect() }
+}
+
+fn with_quorum(control: &Control, state: &ClusterState, lost: Option<Peers>) -> Vec<json::Problem> {
+    let now = (control.cluster.now)();
+    // A worker does not know when the leader was lost.
+    let since =
+        Some(control.cluster.leadership.borrow().since).filter(|at| *at != Timestamp::default());
+    let lost = lost.map(|peers| problems::no_quorum(state, since.unwrap_or(now), &peers));
+    lost.into_iter().chain(problems::list(state, now)).map(present).collect()
 }
 
 /// A problem as the API returns it.
@@ -78,9 +125,23 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     health::of_cluster(state, now).into_iter().map(present).collect()
 }
 
+/// [`problems`], and the settings that have no effect.
+pub fn monitored(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
+    let settings = problems::of_settings(state).into_iter().map(|problem| Problem {
+        kind: problem.kind.into(),
+        label: problem.title.clone(),
+        object: problem.subject.kind.name().into(),
+        id: problem.subject.id,
+        name: problem.subject.name,
+        text: format!("has a setting without effect: {}", problem.title),
+        is_starting: false,
+    });
+    problems(state, now).into_iter().chain(settings).collect()
+}
+
 /// The problems as metrics. Texts are left out, because each change would start a new series.
 pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
-    let problems = problems(state, now);
+    let problems = monitored(state, now);
     let total = Metric::gauge("bramble_problems", "Number of problems in the cluster.")
         .with(&[], to_f64(problems.len() as u64));
     let mut active =

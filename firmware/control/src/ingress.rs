@@ -1,5 +1,7 @@
 //! Ingress routes and the settings of their proxy.
 
+pub mod listeners;
+
 use std::net::IpAddr;
 
 use bramble_api_types::ingress::{IngressStatus, Proxy, Route, Settings, SettingsUpdate};

@@ -2,6 +2,9 @@
 
 pub mod pending;
 pub mod reset;
+pub mod retirement;
+
+use std::collections::BTreeMap;
 
 use bramble_api_types::{
     enum_names::docker_name,
@@ -104,6 +107,35 @@ pub async fn rename(control: &Control, node: &str, name: &str) -> Result<(), Con
         return Err(ControlError::Conflict(format!("cannot rename {old}: {reason}")));
     }
     control.cluster.change(Command::RenameNode(node.id, name.to_owned())).await.map(drop)
+}
+
+/// A node's unused memory.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FreeMemory {
+    /// Its host name.
+    pub hostname: String,
+    /// The amount.
+    pub free_bytes: u64,
+}
+
+/// The other active node with the most free memory, from any node.
+pub async fn with_free_memory(control: &Control) -> Result<Option<FreeMemory>, ControlError> {
+    let local = async {
+        let all = (control.cluster.sensor_readings)();
+        Ok(all.iter().map(|(node, sensors)| (node.to_string(), readings(sensors))).collect())
+    };
+    let sensors: BTreeMap<String, Readings> =
+        leader::run(control, Call::get("/bramble/vitals"), local).await?;
+    let own = control.cluster.node.to_string();
+    let nodes = list_all(control).await?.into_iter().filter(|node| {
+        node.id != own && node.status.state == "ready" && node.spec.availability == "active"
+    });
+    let free = nodes.filter_map(|node| {
+        let sensors = sensors.get(&node.id)?;
+        let free_bytes = sensors.memory_total_bytes.saturating_sub(sensors.memory_used_bytes);
+        Some(FreeMemory { hostname: node.description.hostname, free_bytes })
+    });
+    Ok(free.max_by_key(|node| node.free_bytes))
 }
 
 /// Sensor readings in the units that clients show.

@@ -17,8 +17,6 @@ use tracing::{info, warn};
 
 use crate::{Control, ControlError, cluster::Cluster, leader_loop, os};
 
-/// The source of the health warning about a failed update.
-pub const WARNING_SOURCE: &str = "updates";
 /// A node that takes longer to report its OS status counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -17,6 +17,7 @@ use bramble_planner::{
     protection::{
         applications,
         plan::{self, Action, Facts, Plan},
+        targets::{can_choose, suggestion},
     },
     volumes::plan_move,
 };
@@ -34,6 +35,7 @@ const COPY_BYTES_PER_SECOND: u64 = 8 << 20;
 const SYNC_BYTES_PER_SECOND: u64 = 20 << 20;
 /// The time to stop a stack, create its images and start it again.
 const RESTART_SECONDS: u64 = 20;
+const NO_TARGET: &str = "no other node can hold the backups: name a disk or share with --to";
 
 /// Enables, changes or, with `None`, disables the backups of all applications.
 pub async fn set_default(
@@ -44,6 +46,13 @@ pub async fn set_default(
     let current = state.protection().and_then(|protection| protection.default.as_ref());
     let settings = settings.map(|settings| checked_target(&state, settings)).transpose()?;
     let policy = settings.map(|settings| merged(&state, settings, current)).transpose()?;
+    if policy.as_ref().is_some_and(|policy| policy.target.is_none()) && !can_choose(&state) {
+        let example = suggestion(&state).map(|target| format!(", such as {target}"));
+        return Err(ControlError::Conflict(format!(
+            "{NO_TARGET}{}; nothing was changed",
+            example.unwrap_or_default()
+        )));
+    }
     submit(control, ProtectionCommand::SetDefault(policy)).await
 }
 
@@ -78,9 +87,7 @@ pub async fn protect(
         let protect = ProtectionCommand::Protect { stack, policy: Box::new(policy), inputs };
         let mut commands = vec![Command::Protection(protect)];
         commands.extend(target.map(Command::Protection));
-        for outcome in (control.cluster.propose)(commands).await? {
-            outcome?;
-        }
+        control.cluster.change_all(commands).await?;
     }
     Ok(described)
 }
@@ -269,7 +276,7 @@ fn describe(state: &ClusterState, plan: &Plan, facts: &Facts) -> ProtectionPlan 
             bytes.div_ceil(1 << 20)
         )
     } else if plan.backup.is_none() && plan.items.iter().any(|item| is_kept(&item)) {
-        "no other node can hold the backups: name a disk or share with --to".to_owned()
+        NO_TARGET.to_owned()
     } else {
         String::new()
     };

@@ -9,6 +9,7 @@ pub(crate) mod earlier;
 pub mod initial_data;
 pub mod layout;
 mod location;
+pub mod renumbering;
 pub mod restore;
 mod review;
 pub mod rollback;

@@ -128,7 +128,7 @@ pub async fn explain_cluster(control: &Control) -> Why {
         0 => "The cluster is healthy.".to_owned(),
         count => format!("The cluster has {}.", counted(count, "problem")),
     };
-    let is_fine = problems.is_empty();
+    let is_fine = problems.is_empty() && causes.is_empty();
     let facts =
         problems.into_iter().map(|it| why::Fact { about: it.name, text: it.text }).collect();
     let id = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();

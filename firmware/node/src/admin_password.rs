@@ -19,6 +19,7 @@ use bramble_config::{AdminPassword, with_admin_password};
 use bramble_control::{Control, admin::set_password};
 use bramble_host::{SystemPaths, disk, fat32::Volume, update};
 use bramble_peering::Peering;
+use bramble_planner::problems::Source;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -100,7 +101,7 @@ async fn store(
         match bramble_threads::blocking(replace).await {
             Ok(()) => info!("replaced the admin password in {FILE} with its hash"),
             Err(error) => warnings.add(
-                "owner",
+                Source::AdminPassword,
                 format!(
                     "the admin password is still in plain text in {FILE}, readable by anyone \
                      with the SD card: remove it manually ({})",

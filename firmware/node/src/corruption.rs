@@ -5,13 +5,12 @@ use std::{error::Error, fs, io, iter, os::unix::fs::MetadataExt, path::Path};
 
 use bramble_cluster::chain;
 use bramble_images::{IndexError, OpenStoreError};
+use bramble_planner::problems::Source;
 
 use crate::HealthWarnings;
 
 /// The quarantine directory, in the data directory.
 const QUARANTINE: &str = "damaged";
-/// The source of the health warnings. They last until the daemon restarts.
-const SOURCE: &str = "damage";
 
 /// Corrupt files could not be moved to the quarantine directory.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +61,7 @@ pub async fn start<T, E: AsRef<dyn Error + Send + Sync> + From<QuarantineError>>
     let (root, listener) = (data_dir.to_owned(), warnings.clone());
     bramble_durable::corruption::set_listener(move |path, consequence| {
         let path = path.strip_prefix(&root).unwrap_or(path).display();
-        listener.add(SOURCE, format!("corrupt file {path}: {consequence}"));
+        listener.add(Source::Corruption, format!("corrupt file {path}: {consequence}"));
     });
     for _ in 0..RECOVERIES_MAX {
         match attempt().await {
@@ -84,7 +83,7 @@ fn recover(
     let cause = chain(error);
     tracing::error!("quarantining corrupt state: {cause}");
     quarantine(data_dir, group.paths).map_err(|source| QuarantineError { cause, source })?;
-    warnings.add(SOURCE, group.warning);
+    warnings.add(Source::Corruption, group.warning);
     Ok(true)
 }
 
@@ -180,7 +179,7 @@ mod tests {
                 let texts = warnings.texts();
                 let expected = format!("corrupt file {file}:");
                 assert!(matches!(&texts[..], [it] if it.contains(&expected)), "{texts:?}");
-                warnings.set(SOURCE, Vec::new());
+                warnings.set(Source::Corruption, Vec::new());
             }
             fs::write(data.join(file), intact).unwrap();
         }

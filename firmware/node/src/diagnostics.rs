@@ -117,7 +117,7 @@ fn describe(node: &ThisNode, sources: &ReportSources) -> NodeReport {
             .map(|(id, node)| Peer { id: id.to_string(), hostname: node.hostname.clone() })
             .collect(),
         warnings: warnings
-            .map(|it| HealthWarning { kind: it.source.to_owned(), text: it.text })
+            .map(|it| HealthWarning { kind: it.source.name().to_owned(), text: it.text })
             .collect(),
         settings: settings::allowed(&node.config),
         ..NodeReport::default()

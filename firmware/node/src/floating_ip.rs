@@ -3,13 +3,12 @@
 use std::{convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use bramble_control::{Control, swarm::offer_floating_ip};
+use bramble_planner::problems::Source;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
 use crate::{CurrentAgent, HealthWarnings, Stopped};
 
-/// The source of the warning that the setting was rejected.
-const SETTING: &str = "address_shared";
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Offers `address` to a cluster that has no floating IP.
@@ -22,7 +21,7 @@ pub async fn offer(
     loop {
         match offer_floating_ip(&control, address).await {
             Ok(floating_ip) => {
-                warnings.set(SETTING, Vec::new());
+                warnings.set(Source::FloatingIpSetting, Vec::new());
                 if floating_ip != address.to_string() {
                     info!(
                         "the cluster's floating IP is {floating_ip}, but this node's configuration \
@@ -34,7 +33,10 @@ pub async fn offer(
             Err(error) if error.status().as_u16() == 400 => {
                 // A new cluster may not know its nodes' subnets yet.
                 if is_refused {
-                    warnings.set(SETTING, vec![format!("[network] address_shared: {error}")]);
+                    warnings.set(
+                        Source::FloatingIpSetting,
+                        vec![format!("[network] address_shared: {error}")],
+                    );
                 }
                 is_refused = true;
             }
@@ -53,7 +55,7 @@ pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Result<Infa
     let mut fault = agent.wait().await.address_problem();
     loop {
         let text = fault.borrow_and_update().clone();
-        warnings.set("floating IP", text.into_iter().collect());
+        warnings.set(Source::FloatingIp, text.into_iter().collect());
         fault.changed().await.map_err(|_| Stopped("the agent"))?;
     }
 }

@@ -4,7 +4,9 @@ pub mod clock;
 pub mod cluster;
 pub mod disk;
 pub mod host;
+pub mod lan;
 pub mod layers;
+pub mod memory;
 pub mod ports;
 pub mod power;
 pub mod subnets;
@@ -14,6 +16,7 @@ use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration}
 use bramble_cluster::{Metric, PROBLEMS_LABEL};
 use bramble_manager::Manager;
 use bramble_peering::Peering;
+pub use bramble_planner::problems::Source;
 use bramble_planner::problems::{About, CONDITIONS_LABEL, Onsets, Warning};
 use tokio::{
     sync::watch,
@@ -39,8 +42,8 @@ const LABEL_BYTES_MAX: usize = 2_048;
 /// One health warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HealthWarning {
-    /// The component that raised it: `boot`, `configuration`, `network`, ...
-    pub source: &'static str,
+    /// The component that raised it.
+    pub source: Source,
     /// The condition.
     pub about: About,
     /// The fault and its remedy.
@@ -53,11 +56,11 @@ pub struct HealthWarnings(Arc<watch::Sender<Vec<HealthWarning>>>);
 
 impl HealthWarnings {
     /// Raises a warning, unless it is already active.
-    pub fn add(&self, source: &'static str, text: impl Into<String>) {
+    pub fn add(&self, source: Source, text: impl Into<String>) {
         self.raise(source, About::Source.warning(bounded(text.into(), TEXT_BYTES_MAX)));
     }
 
-    fn raise(&self, source: &'static str, Warning { about, text }: Warning) {
+    fn raise(&self, source: Source, Warning { about, text }: Warning) {
         let is_new = self.0.send_if_modified(|warnings| {
             let warning = HealthWarning { source, about, text: text.clone() };
             let is_new = warnings.len() < WARNINGS_MAX && !warnings.contains(&warning);
@@ -72,12 +75,12 @@ impl HealthWarnings {
     }
 
     /// Replaces all warnings of `source`.
-    pub fn set(&self, source: &'static str, texts: Vec<String>) {
+    pub fn set(&self, source: Source, texts: Vec<String>) {
         self.report(source, Warning::plain(texts));
     }
 
     /// [`Self::set`] for a source whose warnings concern different objects.
-    pub fn report(&self, source: &'static str, current: Vec<Warning>) {
+    pub fn report(&self, source: Source, current: Vec<Warning>) {
         let bound = |it: Warning| it.about.warning(bounded(it.text, TEXT_BYTES_MAX));
         let current = Vec::from_iter(current.into_iter().map(bound));
         let is_changed = self.0.send_if_modified(|warnings| {
@@ -101,9 +104,9 @@ impl HealthWarnings {
 
     /// The number of warnings by source. `power` is always present.
     pub fn metric(&self) -> Metric {
-        let mut counts = BTreeMap::from([("power", 0_u8)]);
+        let mut counts = BTreeMap::from([(Source::Power.name(), 0_u8)]);
         for warning in self.0.borrow().iter() {
-            *counts.entry(warning.source).or_default() += 1;
+            *counts.entry(warning.source.name()).or_default() += 1;
         }
         let metric =
             Metric::gauge("bramble_board_problems", "Active health warnings on the node, by kind.");
@@ -181,19 +184,19 @@ mod tests {
     fn warnings_are_deduplicated_and_cleared_by_source() {
         let warnings = HealthWarnings::default();
         let mut watch = warnings.watch();
-        warnings.add("network", "no cable");
-        warnings.add("network", "no cable");
-        warnings.add("boot", "a\nb");
+        warnings.add(Source::Network, "no cable");
+        warnings.add(Source::Network, "no cable");
+        warnings.add(Source::Boot, "a\nb");
         assert_eq!(warnings.label().as_deref(), Some("no cable; a b"));
         assert!(watch.has_changed().unwrap_or_default());
         watch.borrow_and_update();
-        warnings.set("network", vec!["no address".into(), "no cable".into()]);
+        warnings.set(Source::Network, vec!["no address".into(), "no cable".into()]);
         assert_eq!(warnings.texts(), ["no cable", "a b", "no address"]);
-        warnings.set("network", vec!["no address".into()]);
-        warnings.set("boot", Vec::new());
+        warnings.set(Source::Network, vec!["no address".into()]);
+        warnings.set(Source::Boot, Vec::new());
         assert_eq!(warnings.texts(), ["no address"]);
         watch.borrow_and_update();
-        warnings.set("boot", Vec::new());
+        warnings.set(Source::Boot, Vec::new());
         assert!(!watch.has_changed().unwrap_or(true));
         assert!(warnings.clone().label().is_some());
     }
@@ -202,7 +205,7 @@ mod tests {
     fn the_list_is_bounded() {
         let warnings = HealthWarnings::default();
         for number in 0..100 {
-            warnings.add("boot", format!("{number}{}", "ö".repeat(1_000)));
+            warnings.add(Source::Boot, format!("{number}{}", "ö".repeat(1_000)));
         }
         let label = warnings.label().unwrap_or_default();
         assert!(warnings.texts().len() == WARNINGS_MAX);

@@ -3,6 +3,7 @@
 use bramble_cluster::chain;
 use bramble_config::ImagesConfig;
 use bramble_images::{Limits, Proxies, Registries, RegistryOptions};
+use bramble_planner::problems::Source;
 
 use crate::HealthWarnings;
 
@@ -17,7 +18,7 @@ pub fn from_config(config: &ImagesConfig, warnings: &HealthWarnings) -> Registri
     if let Some(path) = &config.ca
         && let Err(error) = options.add_authorities(path)
     {
-        warnings.add("configuration", format!("[images] ca: {}", chain(&error)));
+        warnings.add(Source::Configuration, format!("[images] ca: {}", chain(&error)));
     }
     Registries::new(options)
 }
@@ -44,7 +45,7 @@ fn proxies(config: &ImagesConfig, warnings: &HealthWarnings) -> Proxies {
         }
     };
     proxies.unwrap_or_else(|error| {
-        warnings.add("configuration", format!("[images] proxy: {}", chain(&error)));
+        warnings.add(Source::Configuration, format!("[images] proxy: {}", chain(&error)));
         Proxies::default()
     })
 }

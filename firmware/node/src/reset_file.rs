@@ -9,6 +9,7 @@ use std::{
 
 use bramble_control::{Control, nodes::reset};
 use bramble_host::data::RequestFile;
+use bramble_planner::problems::Source;
 use bramble_threads::blocking;
 use tokio::time::{sleep, timeout};
 
@@ -22,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Carries out a pending request. A refusal becomes a health warning, and so reaches `status.txt`.
 pub async fn run(control: Arc<Control>, disk: PathBuf, warnings: HealthWarnings) -> Infallible {
     if let Err(reason) = carry_out(&control, disk).await {
-        warnings.add("reset", format!("{FILE} had no effect: {reason}"));
+        warnings.add(Source::Reset, format!("{FILE} had no effect: {reason}"));
     }
     std::future::pending().await
 }

@@ -10,6 +10,7 @@ use std::{
 
 use bramble_cluster::{Feature, settings::TIME_ZONE};
 use bramble_control::{Control, ControlError, leader_loop, settings};
+use bramble_planner::problems::Source;
 use tracing::warn;
 
 use crate::{CurrentAgent, HealthWarnings};
@@ -39,7 +40,7 @@ pub async fn follow(
         let (zone, saved) = (settings.time_zone().to_owned(), data_dir.join(SAVED));
         let result = bramble_threads::blocking(move || change(Path::new(ETC), &saved, &zone)).await;
         let text = result.err().map(|error| format!("failed to set the time zone: {error}"));
-        warnings.set("time zone", text.into_iter().collect());
+        warnings.set(Source::TimeZone, text.into_iter().collect());
         known = Some(settings);
     }
 }

@@ -8,6 +8,7 @@ use std::{convert::Infallible, time::Duration};
 use bramble_config::Config;
 use bramble_host::{Sources, SystemPaths, programs};
 use bramble_network::uplink::{self, Origin, Status, UplinkError};
+use bramble_planner::problems::Source;
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
 
@@ -71,7 +72,7 @@ async fn report(mut status: watch::Receiver<Status>, warnings: &HealthWarnings) 
         {
             warn!("network: {problem}");
         }
-        warnings.set("network", faults(&current));
+        warnings.set(Source::Network, faults(&current));
         previous = current;
         if status.changed().await.is_err() {
             std::future::pending::<()>().await;

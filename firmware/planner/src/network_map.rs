@@ -49,7 +49,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         endpoints: services
             .filter_map(|service| Some((service.id, endpoint(state, service)?)))
             .collect(),
-        floating_ip: state.cluster().and_then(|cluster| cluster.spec.floating_ip),
+        floating_ip: state.usable_floating_ip(),
         attached_containers: state
             .attached_containers()
             .iter()

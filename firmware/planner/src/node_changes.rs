@@ -129,12 +129,12 @@ fn lost_name(state: &ClusterState, node: &Node) -> Option<String> {
     Some(format!("{user} depends on its name {name}: give it that name again when it rejoins"))
 }
 
-fn held_by(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
+pub(crate) fn held_by(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
     let all = state.volumes().all().values().map(|volume| &**volume);
     all.filter(move |volume| volume.nodes().any(|holder| holder == node))
 }
 
-fn is_only_copy(state: &ClusterState, volume: &Volume, node: NodeId) -> bool {
+pub(crate) fn is_only_copy(state: &ClusterState, volume: &Volume, node: NodeId) -> bool {
     if let Some(replication) = &volume.replication {
         let is_ready = |id| state.member(id).is_some_and(|it| it.status.state == NodeState::Ready);
         let other = replication.peer_of(node);

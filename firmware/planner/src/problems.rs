@@ -10,11 +10,17 @@
 //! - Only [`Problem::detail`] can quote a container's output.
 
 mod filling;
+mod intention;
+mod lan;
+mod memory;
 mod newer_data;
 mod node;
+mod policy;
 mod remedy;
 mod repository;
+mod route;
 mod service;
+mod source;
 mod subject;
 mod target;
 mod topic;
@@ -30,9 +36,12 @@ use std::{
 use bramble_cluster::{ClusterState, NodeId, NodeState, TaskId, Timestamp};
 
 pub use self::{
+    memory::Shortage,
     remedy::{Action, Remedy},
     repository::RepositoryFault,
+    route::ClosedRoute,
     service::{failed_update_task, is_failover},
+    source::Source,
     subject::{Subject, SubjectKind},
     warning::{About, CONDITIONS_LABEL, Onsets, Warning},
 };
@@ -144,6 +153,12 @@ impl Problem {
         }
     }
 
+    /// A warning that a setting has no effect. A subject can have one of each kind.
+    fn of_setting(kind: &'static str, subject: Subject, since: Timestamp) -> Self {
+        let key = format!("{kind}/{}", subject.id);
+        Self { key, severity: Severity::Warning, ..Self::new(kind, subject, since) }
+    }
+
     fn absorb(&mut self, effect: Self) {
         self.severity = self.severity.min(effect.severity);
         let restores = effect.remedies.into_iter().filter(|it| it.action == Action::RestoreVolume);
@@ -160,6 +175,7 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     findings.extend(state.volumes().all().values().filter_map(|it| volume::finding(state, it)));
     findings.extend(newer_data::findings(state));
     findings.extend(warning::findings(state));
+    findings.extend(intention::findings(state));
     target::attribute(state, &mut findings);
     let mut problems = group(findings);
     for problem in problems.iter_mut().filter(|it| it.is_planned) {
@@ -174,14 +190,37 @@ pub fn list(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     problems
 }
 
+/// The settings that have no effect. No object has a symptom for these.
+pub fn of_settings(state: &ClusterState) -> Vec<Problem> {
+    intention::findings(state).into_iter().map(|finding| finding.problem).collect()
+}
+
+/// The other nodes, as one node sees them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Peers {
+    /// That node's host name.
+    pub observer: String,
+    /// Whether it can reach each of the others, by host name.
+    pub reachable: BTreeMap<String, bool>,
+}
+
 /// The problem of a cluster without a leader, which its state cannot record.
-pub fn no_quorum(state: &ClusterState, since: Timestamp) -> Problem {
+pub fn no_quorum(state: &ClusterState, since: Timestamp, peers: &Peers) -> Problem {
+    let mut cause =
+        "Too few managers are reachable, so nothing can be changed or moved to another node. "
+            .to_owned();
+    for (verb, expected) in [("can", true), ("cannot", false)] {
+        let matching =
+            peers.reachable.iter().filter(|(_, is_reachable)| **is_reachable == expected);
+        let names = Vec::from_iter(matching.map(|(name, _)| name.as_str())).join(", ");
+        if !names.is_empty() {
+            cause += &format!("{} {verb} reach {names}. ", peers.observer);
+        }
+    }
     Problem {
         key: "no_quorum/cluster".to_owned(),
         title: "The cluster has lost its quorum".to_owned(),
-        cause: "Too few managers are reachable, so nothing can be changed or moved to another \
-                node. Check the power and network of the other nodes."
-            .to_owned(),
+        cause: cause + "Check the power and network of the other nodes.",
         remedies: vec![Remedy::inspect("Show nodes", "cluster info")],
         link: "#/nodes".to_owned(),
         ..Problem::new("no_quorum", Subject::cluster(state), since)

@@ -97,6 +97,14 @@ fn advance_import(state: &ClusterState, path: &str) -> Option<ProtectionCommand>
     }
 }
 
+/// Whether a policy leaves the choice of an application's backup target to the leader.
+fn needs_target(state: &ClusterState, application: &str) -> bool {
+    members(state, application).next().is_some_and(|service| {
+        state.backup_policy(&service.spec).is_some_and(|policy| policy.target.is_none())
+            && state.scheduled_member(service).is_none()
+    })
+}
+
 fn target_changes(
     state: &ClusterState,
     protection: &Protection,
@@ -105,11 +113,7 @@ fn target_changes(
     let mut desired = BTreeMap::new();
     let mut targets = Targets::of(state);
     for (application, volumes) in applications(state) {
-        let needs_target = members(state, application).next().is_some_and(|service| {
-            state.backup_policy(&service.spec).is_some_and(|policy| policy.target.is_none())
-                && state.scheduled_member(service).is_none()
-        });
-        if needs_target {
+        if needs_target(state, application) {
             let is_lost = |down_since: Timestamp| draft.has_elapsed(down_since, REBUILD_AFTER);
             let target = targets.assign(application, &volumes, is_lost);
             desired.extend(target.map(|target| (application, target)));

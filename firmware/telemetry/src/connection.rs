@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bramble_node::HealthWarnings;
+use bramble_node::health::Source;
 use rumqttc::{AsyncClient, QoS, SubscribeFilter};
 use tokio::{sync::mpsc, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -23,7 +24,6 @@ const FAILURES_MIN: u32 = 3;
 /// The number of times that the warning changes during one outage.
 const REASONS_MAX: usize = 8;
 const SIGNALS_MAX: usize = 16;
-pub(crate) const WARNING_SOURCE: &str = "mqtt";
 
 /// A connection that is kept open until it is dropped.
 pub(crate) struct Connection {
@@ -77,13 +77,13 @@ async fn poll(
                 delay = Some(outage.delay());
                 if outage.record(reason) {
                     let text = format!("cannot connect to the MQTT broker {url}: {reason}");
-                    warnings.set(WARNING_SOURCE, vec![text]);
+                    warnings.set(Source::Mqtt, vec![text]);
                 }
             }
             // Not `Connected`: a broker may accept a client and drop it at its first message.
             Signal::Confirmed if outage.failures > 0 => {
                 outage = Outage::default();
-                warnings.set(WARNING_SOURCE, Vec::new());
+                warnings.set(Source::Mqtt, Vec::new());
             }
             _ => {}
         }

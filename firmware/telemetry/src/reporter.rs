@@ -299,7 +299,7 @@ impl<'a> Reporter<'a> {
             let payload = serde_json::json!(event).to_string().into_bytes();
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
-        let problems = health::problems(&state, (self.sources.control.cluster.now)());
+        let problems = health::monitored(&state, (self.sources.control.cluster.now)());
         let mut messages = leader::retained(
             cluster,
             &state,

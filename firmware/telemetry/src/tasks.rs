@@ -7,12 +7,13 @@ use bramble_cluster::{
     settings::{MQTT_BROKER, MQTT_COMMANDS, MQTT_PASSWORD, MQTT_URL, MQTT_USERNAME, Settings},
 };
 use bramble_config::{BUILTIN_BROKER_URL, Broker, MqttConfig};
-use bramble_control::{leader_loop, os_rollout::WARNING_SOURCE, volumes::status::Observations};
+use bramble_control::{leader_loop, volumes::status::Observations};
 use bramble_node::Stopped;
+use bramble_node::health::Source;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    builtin_broker, commands, connection, offers::Offers, reporter::Reporter, sources::Sources,
+    builtin_broker, commands, offers::Offers, reporter::Reporter, sources::Sources,
     updates::Updates, volumes,
 };
 
@@ -27,10 +28,10 @@ pub async fn run(file: Option<MqttConfig>, sources: Sources) -> Result<Infallibl
     // A leader with its own external broker still deploys the built-in one for the other nodes.
     let builtin = file.clone().filter(|config| config.broker.is_some());
     let is_from_file = builtin.is_some();
-    let warnings = ["telemetry", connection::WARNING_SOURCE];
+    let warnings = [Source::Telemetry, Source::Mqtt];
     tokio::select! {
         () = follow(file, &sources, &warnings, |config| report(config, &sources)) => {}
-        () = follow(builtin, &sources, &["broker"], |config| host(config, is_from_file, &sources)) => {}
+        () = follow(builtin, &sources, &[Source::Broker], |config| host(config, is_from_file, &sources)) => {}
     }
     Err(Stopped("the manager"))
 }
@@ -40,7 +41,7 @@ pub async fn run(file: Option<MqttConfig>, sources: Sources) -> Result<Infallibl
 async fn follow<F: Future<Output = ()>>(
     file: Option<MqttConfig>,
     sources: &Sources,
-    warnings: &[&'static str],
+    warnings: &[Source],
     task: impl Fn(MqttConfig) -> F,
 ) {
     if let Some(config) = file {
@@ -62,7 +63,7 @@ async fn follow<F: Future<Output = ()>>(
             None => changed.await,
         }
         for source in warnings {
-            sources.warnings.set(source, Vec::new());
+            sources.warnings.set(*source, Vec::new());
         }
     }
 }
@@ -87,7 +88,7 @@ async fn report(config: MqttConfig, sources: &Sources) {
     let reporter =
         Reporter::new(&config, sources, offers.subscribe(), observed.subscribe(), sender);
     tokio::select! {
-        Err(error) = reporter.run() => sources.warnings.add("telemetry", chain(&error)),
+        Err(error) = reporter.run() => sources.warnings.add(Source::Telemetry, chain(&error)),
         never = commands::run(&sources.control, &offers, queue) => match never {},
         () = lead(sources, &offers, &observed) => return,
     }
@@ -96,7 +97,7 @@ async fn report(config: MqttConfig, sources: &Sources) {
 
 /// On the leader, deploys the built-in broker.
 async fn host(config: MqttConfig, is_from_file: bool, Sources { control, warnings, .. }: &Sources) {
-    let warn = |texts| warnings.set("broker", texts);
+    let warn = |texts| warnings.set(Source::Broker, texts);
     let maintain = || builtin_broker::maintain(&config, is_from_file, control, &warn);
     drop(leader_loop::run(&control.cluster, "[mqtt] broker", &warn, maintain).await);
 }
@@ -109,7 +110,7 @@ async fn lead(
 ) {
     let cluster = &control.cluster;
     let updates = Updates { control, offers, warnings };
-    let warn = |texts| warnings.set(WARNING_SOURCE, texts);
+    let warn = |texts| warnings.set(Source::OsUpdates, texts);
     let observe = || async {
         tokio::select! {
             ended = updates.run() => ended,

@@ -4,11 +4,10 @@ use std::{collections::BTreeSet, convert::Infallible};
 
 use bramble_cluster::OsRolloutCommand;
 use bramble_control::{
-    Control, ControlError, os,
-    os_rollout::{OsRollouts, WARNING_SOURCE},
-    stacks::updates::offered,
+    Control, ControlError, os, os_rollout::OsRollouts, stacks::updates::offered,
 };
 use bramble_node::HealthWarnings;
+use bramble_node::health::Source;
 use tokio::sync::watch;
 
 use crate::{events::node_name, offers::Offers};
@@ -55,9 +54,9 @@ impl Updates<'_> {
         loop {
             // Cannot fail, because `self` holds the sender.
             drop(offers.wait_for(|offers| !offers.staging.is_empty()).await);
-            self.warnings.set(WARNING_SOURCE, Vec::new());
+            self.warnings.set(Source::OsUpdates, Vec::new());
             if let Err(text) = self.stage_and_start().await {
-                self.warnings.add(WARNING_SOURCE, text);
+                self.warnings.add(Source::OsUpdates, text);
                 self.offers.send_modify(|offers| offers.staging.clear());
             }
         }

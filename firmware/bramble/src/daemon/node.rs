@@ -32,6 +32,7 @@ use bramble_host::{Sources, boot::Report, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::Manager;
 use bramble_network::{ContainerLinks, serve_containers_standalone, uplink::Status};
+use bramble_node::health::Source;
 use bramble_node::{
     CurrentAgent, HealthWarnings, NodeMembership, ThisNode, admin_password, capabilities,
     corruption,
@@ -192,12 +193,12 @@ fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
     match Report::load(&daemon.run_dir) {
         Ok(report) => {
             let texts = report.iter().flat_map(|report| report.problems.clone());
-            warnings.set("boot", texts.collect());
+            warnings.set(Source::Boot, texts.collect());
             report
         }
         Err(error) => {
             let consequence = "OS updates are unavailable until the node is rebooted";
-            warnings.add("boot", format!("{}: {consequence}", chain(&error)));
+            warnings.add(Source::Boot, format!("{}: {consequence}", chain(&error)));
             None
         }
     }
@@ -264,7 +265,8 @@ async fn start(
         }
     };
     if let Some(reason) = manager.outdated() {
-        warnings.add("firmware", format!("this node cannot participate in its cluster: {reason}"));
+        let text = format!("this node cannot participate in its cluster: {reason}");
+        warnings.add(Source::Firmware, text);
     }
     let (agent, restart) = (CurrentAgent::default(), Arc::default());
     let links = ContainerLinks::new(daemon.run_dir.join(bramble_agent::LINKS));

@@ -1,5 +1,6 @@
 //! `bramble network …`
 
+mod renumber;
 mod trace;
 
 use std::collections::BTreeMap;
@@ -62,6 +63,8 @@ pub enum Network {
         #[arg(short, long)]
         force: bool,
     },
+    /// Replace the stored addresses of a former subnet or router
+    Renumber(renumber::Renumber),
     /// Trace a request to a service and report where and why it fails
     Trace(trace::Trace),
 }
@@ -106,6 +109,7 @@ pub struct Create {
 impl Network {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
+            Self::Renumber(renumber) => renumber.run(client).await,
             Self::Trace(trace) => trace.run(client).await,
             Self::Create(create) => {
                 let request = create.into_request();

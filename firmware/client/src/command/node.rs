@@ -2,6 +2,7 @@
 
 mod pending;
 mod reset;
+mod retire;
 
 use anyhow::Result;
 use bramble_api_types as types;
@@ -83,6 +84,8 @@ pub enum Node {
     },
     /// Make a node leave the cluster and start as a new node; its files stay on its disk
     Reset(reset::Reset),
+    /// Move the data, backups and vote of a node to another, and then remove it
+    Retire(retire::Retire),
     /// Pin nodes as managers
     Promote {
         /// IDs or hostnames
@@ -148,6 +151,7 @@ impl Node {
             Self::Reject(reject) => reject.run(client).await,
             Self::Rename { node, name } => rename(client, &node, &name).await,
             Self::Reset(reset) => reset.run(client).await,
+            Self::Retire(retire) => retire.run(client).await,
             Self::Logs(logs) => logs.run(client).await,
             Self::Inspect { nodes, format } => {
                 let mut paths = Vec::new();
@@ -190,15 +194,23 @@ impl Node {
             Self::PowerOff { nodes } => power(client, &nodes, "off").await,
             Self::Rm { nodes, force } => {
                 for node in &nodes {
-                    let resolved = resolve(client, node).await?;
-                    let query = Query::new().with_flag("force", force);
-                    client.delete(&path(&resolved), &query).await?;
-                    print(&format!("{node}\n"))?;
+                    remove(client, node, force).await?;
                 }
                 Ok(())
             }
         }
     }
+}
+
+async fn remove(client: &Client, name: &str, is_forced: bool) -> Result<()> {
+    let node = resolve(client, name).await?;
+    // An earlier release lacks the route. The removal itself reports any other error.
+    let plan =
+        client.get(&format!("/bramble/nodes/{}/removal-plan", escape(&node)), &Query::new()).await;
+    let types::retirement::RemovalPlan { losses } = plan.unwrap_or_default();
+    client.delete(&path(&node), &Query::new().with_flag("force", is_forced)).await?;
+    warn(&Vec::from_iter(losses.iter().map(|loss| format!("abandoned with {name}: {loss}"))));
+    print(&format!("{name}\n"))
 }
 
 /// Acts on the nodes in argument order.

@@ -109,6 +109,7 @@ impl<'a> Intent<'a> {
             | Command::AdmitNamedNode(..)
             | Command::RenameNode(..)
             | Command::Notification(..)
+            | Command::RenumberNetwork(..)
             | Command::ConflictTable => Self::Unrestricted,
         }
     }

@@ -56,6 +56,27 @@ impl ClusterState {
         Ok(Applied::Done)
     }
 
+    pub(super) fn renumber_network(
+        &mut self,
+        id: NetworkId,
+        requested: &[SubnetSpec],
+        stamp: Stamp,
+    ) -> Outcome {
+        let mut network = self.networks.clone_for_update(id, Version(0))?;
+        if !network.spec.driver.is_lan() {
+            return Err(Rejection::invalid("network", "expected a macvlan or ipvlan network"));
+        }
+        network.spec.subnets = requested.to_vec();
+        validate::network_spec(&network.spec)?;
+        for spec in requested {
+            self.check_subnet(spec.subnet, id)?;
+            self.check_range(spec)?;
+        }
+        network.subnets = requested.iter().map(|spec| spec.subnet).collect();
+        self.networks.put(Network { version: stamp.version, ..network });
+        Ok(Applied::Done)
+    }
+
     pub(super) fn set_subnets(
         &mut self,
         id: NetworkId,

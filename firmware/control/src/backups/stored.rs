@@ -104,7 +104,7 @@ pub(super) fn is_at(
 }
 
 /// The locations to search, and a warning for each that cannot be reached.
-pub(super) async fn wanted_targets(
+pub(crate) async fn wanted_targets(
     control: &Arc<Control>,
     only: Option<&BackupTarget>,
 ) -> (BTreeSet<String>, Vec<String>) {

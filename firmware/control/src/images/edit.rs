@@ -33,6 +33,10 @@ impl Edit {
         Self { digest: entry.image.digest.clone(), tag: Some(name.full()), ..Self::default() }
     }
 
+    pub(crate) fn add_name(digest: &str, name: String) -> Self {
+        Self { digest: digest.to_owned(), tag: Some(name), ..Self::default() }
+    }
+
     pub(super) fn remove(entry: &CatalogImage) -> Self {
         let names = entry.image.names.iter().cloned().collect();
         Self { digest: entry.image.digest.clone(), names, is_removed: true, tag: None }

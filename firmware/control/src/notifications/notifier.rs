@@ -129,7 +129,7 @@ impl From<String> for DeliveryError {
 
 /// The configured address of the dashboard, or that of `node`, or one that survives a failover.
 pub(super) fn dashboard_url(state: &ClusterState, node: Option<IpAddr>) -> String {
-    let floating_ip = state.cluster().and_then(|cluster| cluster.spec.floating_ip);
+    let floating_ip = state.usable_floating_ip();
     match (state.settings().get(NOTIFY_DASHBOARD_URL), node.or(floating_ip)) {
         (Some(url), _) => url.trim_end_matches('/').to_owned(),
         (None, Some(ip)) => format!("https://{}", SocketAddr::new(ip, DASHBOARD_PORT)),

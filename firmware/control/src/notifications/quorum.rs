@@ -13,7 +13,7 @@ use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{sleep, timeout};
 
 use super::notifier::{Notifier, backoff};
-use crate::{Control, ControlError};
+use crate::{Control, ControlError, health};
 
 /// The time for a node whose own network was down to find its cluster again. The leader has already
 /// reported that node.
@@ -77,13 +77,17 @@ async fn report(control: &Control, name: &str, channel: &Channel) -> Result<(), 
 async fn announce(control: &Control, channel: &Channel) -> Result<Option<Message>, ControlError> {
     let (state, since) = (control.cluster.state(), (control.cluster.now)());
     let (mut pause, mut failures) = (notifications::quorum_delay(&state), 0);
-    let message = sign(control, notifications::announcement(&problems::no_quorum(&state, since)));
+    // Every attempt has the same ID, so that a receiver can drop a repetition.
+    let id = sign(control, Message::default()).id;
     // `bramble.local` needs a leader, so the link leads to this node.
     let mut notifier = Notifier::new(control, channel);
     let own = state.node(control.cluster.node).and_then(|it| it.description.addresses.first());
     notifier.address = own.map(SocketAddr::ip);
     while stays(control, true, pause).await? {
         if notifier.is_reachable().await && stays(control, true, REJOIN_TIME).await? {
+            let problem = problems::no_quorum(&state, since, &health::peers(control).await);
+            let message =
+                Message { id: id.clone(), ..sign(control, notifications::announcement(&problem)) };
             match notifier.send(&message).await {
                 Ok(()) => return Ok(Some(message)),
                 Err(error) => tracing::warn!(%error, "failed to report the lost quorum"),

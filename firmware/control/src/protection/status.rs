@@ -109,6 +109,8 @@ pub async fn status(control: &Arc<Control>) -> Result<ProtectionStatus, ControlE
         default,
         default_backups: settings::default_backups(&state),
         encryption: encryption::status(&state),
+        can_fail_over: control.cluster.leadership.borrow().voters.len() >= 3
+            && state.why_no_replication(None).is_none(),
         applications,
     })
 }

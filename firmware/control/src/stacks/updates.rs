@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use bramble_api_types::stack::{ImageState, ImageUpdate};
 use bramble_cluster::{ClusterState, Command, Digest, Service, StackDeployment};
-use bramble_compose::stack::IMAGE_LABEL;
 use futures_util::future::join_all;
 
 use super::stored;
@@ -102,7 +101,7 @@ fn services_of(state: &ClusterState, name: &str) -> Result<Vec<Arc<Service>>, Co
 
 async fn compare(control: &Control, service: &Service) -> (ImageUpdate, Option<Digest>) {
     let (spec, image) = (&service.spec, &service.spec.task.container.image);
-    let is_pinned = spec.labels.get(IMAGE_LABEL).is_some_and(|written| written.contains('@'));
+    let is_pinned = bramble_planner::updates::schedule::pins_image(spec);
     let latest = if is_pinned { None } else { resolve::published_digest(control, spec).await };
     let state = match latest {
         None if is_pinned => ImageState::Pinned,

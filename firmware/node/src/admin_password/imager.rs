@@ -7,6 +7,7 @@ use bramble_cluster::chain;
 use bramble_config::imager_password;
 use bramble_control::{Control, admin, password::crypt};
 use bramble_host::{SystemPaths, boot::read_imager_script, fat32::Volume};
+use bramble_planner::problems::Source;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
@@ -14,7 +15,6 @@ use super::{RETRY_INTERVAL, Result, Sources, first_partition};
 use crate::HealthWarnings;
 
 const FILE: &str = "firstrun.sh";
-const WARNING_SOURCE: &str = "Imager password";
 /// Short, because the sign-in page waits for the import.
 const IMPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -41,7 +41,7 @@ impl Script {
             "Raspberry Pi Imager's password cannot be used: {error}; choose one on the dashboard, \
              or set [owner] password in bramble.toml"
         );
-        warnings.add(WARNING_SOURCE, warning);
+        warnings.add(Source::ImagerPassword, warning);
         None
     }
 
@@ -49,11 +49,11 @@ impl Script {
         while !admin::status(control).await.is_ok_and(|it| it.has_password && !it.is_imported) {
             sleep(RETRY_INTERVAL).await;
         }
-        warnings.set(WARNING_SOURCE, Vec::new());
+        warnings.set(Source::ImagerPassword, Vec::new());
         match bramble_threads::blocking(move || self.erase()).await {
             Ok(()) => info!("erased Raspberry Pi Imager's password from {FILE}"),
             Err(error) => warnings.add(
-                WARNING_SOURCE,
+                Source::ImagerPassword,
                 format!(
                     "the hash of Raspberry Pi Imager's password is still in {FILE} on the SD \
                      card: reboot the node to try again, or remove it manually ({})",

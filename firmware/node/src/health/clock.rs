@@ -4,6 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use bramble_peering::{Peering, Protocol};
 use bramble_planner::clock::warning;
+use bramble_planner::problems::Source;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,7 +33,7 @@ pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnin
             agreed_at = Instant::now();
         }
         let text = text.filter(|_| agreed_at.elapsed() >= WARN_AFTER);
-        warnings.set("clock", Vec::from_iter(text.map(str::to_owned)));
+        warnings.set(Source::Clock, Vec::from_iter(text.map(str::to_owned)));
         exchange(&peering, agent.leader() == Some(peering.node_id())).await;
         sleep(INTERVAL).await;
     }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible};
 use bramble_cluster::{ClusterState, NodeState};
 use bramble_manager::Manager;
 use bramble_peering::Peering;
+use bramble_planner::problems::Source;
 
 use crate::{HealthWarnings, Stopped};
 
@@ -21,8 +22,8 @@ pub async fn watch(
     let mut state = manager.state();
     loop {
         let texts = problems.borrow_and_update().iter().map(ToString::to_string).collect();
-        warnings.set("identity", texts);
-        warnings.set("name", duplicate_names(&state.borrow_and_update()));
+        warnings.set(Source::Identity, texts);
+        warnings.set(Source::DuplicateName, duplicate_names(&state.borrow_and_update()));
         tokio::select! {
             changed = problems.changed() => changed.map_err(|_| Stopped("peering"))?,
             changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,
@@ -35,7 +36,8 @@ fn duplicate_names(state: &ClusterState) -> Vec<String> {
     let mut names: Vec<&str> = state
         .nodes()
         .values()
-        .filter(|node| node.status.state != NodeState::Down)
+        // A retiring node has passed its names on.
+        .filter(|node| node.status.state != NodeState::Down && !node.is_retiring())
         .flat_map(|node| node.names().collect::<BTreeSet<_>>())
         .collect();
     names.sort_unstable();

@@ -6,6 +6,7 @@ use bramble_cluster::FULL_LABEL;
 use bramble_host::disk_space;
 use bramble_manager::Manager;
 use bramble_peering::Peering;
+use bramble_planner::problems::Source;
 use tokio::time::sleep;
 
 use super::HealthWarnings;
@@ -24,7 +25,8 @@ pub async fn watch(
 ) -> Infallible {
     let mut was_full = false;
     loop {
-        warnings.set("slow_disk", Vec::from_iter(manager.is_disk_slow().then(|| SLOW.to_owned())));
+        warnings
+            .set(Source::SlowDisk, Vec::from_iter(manager.is_disk_slow().then(|| SLOW.to_owned())));
         let all = directories.clone();
         let measure = move || {
             let is_full = all.iter().any(|directory| disk_space::is_full(directory, was_full));
@@ -34,7 +36,7 @@ pub async fn watch(
         if std::mem::replace(&mut was_full, is_full) != is_full {
             peering.set_label(FULL_LABEL, is_full.then(|| "true".to_owned()));
         }
-        warnings.set("disk", shortage.into_iter().map(str::to_owned).collect());
+        warnings.set(Source::DiskSpace, shortage.into_iter().map(str::to_owned).collect());
         sleep(POLL_INTERVAL).await;
     }
 }

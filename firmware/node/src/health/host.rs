@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, future::pending};
 use bramble_api_types::trace::Finding;
 use bramble_cluster::{NetworkMap, PortConfig, PortProtocol};
 use bramble_network::firewall::{Changes, Firewall, Traffic};
+use bramble_planner::problems::Source;
 
 use crate::{CurrentAgent, HealthWarnings};
 
@@ -19,7 +20,7 @@ type Targets = Vec<(PortProtocol, u16)>;
 /// Keeps these warnings and the exemption from dockerd's policy current.
 pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Infallible {
     if !bramble_containers::has_memory_controller() {
-        warnings.add("cgroups", NO_MEMORY_CONTROLLER);
+        warnings.add(Source::Cgroups, NO_MEMORY_CONTROLLER);
     }
     loop {
         let changes = Changes::listen().await;
@@ -34,7 +35,7 @@ pub async fn watch(agent: CurrentAgent, warnings: HealthWarnings) -> Infallible 
         let mut blocks = firewall.blocks(ports.as_deref().unwrap_or_default());
         blocks.retain(|it| it.is_certain && (ports.is_some() || it.traffic != Traffic::Cluster));
         let texts = blocks.into_iter().map(|block| block.text).chain(firewall.errors);
-        warnings.set("firewall", texts.take(WARNINGS_MAX).collect());
+        warnings.set(Source::Firewall, texts.take(WARNINGS_MAX).collect());
         tokio::select! {
             () = changes.wait() => {}
             () = ports_changed(&agent, ports) => {}

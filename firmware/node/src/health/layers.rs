@@ -4,6 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use bramble_control::protection::untracked::{Freshness, scan_layers};
 use bramble_images::ImageStore;
+use bramble_planner::problems::Source;
 use bramble_planner::{layer::Layer, problems::About};
 use tokio::time::{Instant, sleep};
 
@@ -34,6 +35,6 @@ pub async fn watch(images: ImageStore, warnings: HealthWarnings) -> Infallible {
             let text = format!("{}{more}", layer.warning());
             About::unmounted_data(layer).warning(text)
         });
-        warnings.report("layers", current.collect());
+        warnings.report(Source::Layers, current.collect());
     }
 }

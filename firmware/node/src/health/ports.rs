@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 use bramble_cluster::{NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_engine::Engine;
 use bramble_host::{Sources, listeners::listeners};
+use bramble_planner::problems::Source;
 use tokio::time::{sleep, timeout};
 
 use crate::{CurrentAgent, HealthWarnings, Stopped};
@@ -43,7 +44,7 @@ pub async fn watch(
             let check = move || shadowed(&published, proxy.as_deref(), &Sources::default());
             texts.extend(bramble_threads::blocking(check).await);
         }
-        warnings.set("ports", texts);
+        warnings.set(Source::Ports, texts);
         let wait = if has_ports { POLL_INTERVAL } else { Duration::MAX };
         if let Ok(changed) = timeout(wait, maps.changed()).await {
             changed.map_err(|_| Stopped("the agent"))?;

@@ -7,6 +7,7 @@ use bramble_host::{
     Sources,
     mailbox::{Mailbox, MailboxError, Throttled},
 };
+use bramble_planner::problems::Source;
 use tokio::{sync::watch, time::sleep};
 
 use super::HealthWarnings;
@@ -24,13 +25,13 @@ pub async fn watch(
             let throttled = bramble_threads::blocking(move || mailbox.throttled()).await;
             latest.send_replace(throttled.as_ref().ok().copied());
             let unknown = |error| vec![format!("undervoltage is not monitored: {}", chain(&error))];
-            warnings.set("power", throttled.map_or_else(unknown, Throttled::problems));
+            warnings.set(Source::Power, throttled.map_or_else(unknown, Throttled::problems));
             sleep(POLL_INTERVAL).await;
         },
         Err(MailboxError::NoMailbox) => {}
         Err(error) => {
             let text = format!("OS updates and undervoltage warnings are unavailable: {error}");
-            warnings.set("power", vec![text]);
+            warnings.set(Source::Power, vec![text]);
         }
     }
     std::future::pending().await

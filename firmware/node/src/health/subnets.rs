@@ -4,6 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use bramble_cluster::{MappedNetwork, Subnet};
 use bramble_peering::Peering;
+use bramble_planner::problems::Source;
 
 use crate::{CurrentAgent, HealthWarnings};
 
@@ -19,7 +20,7 @@ pub async fn watch(agent: CurrentAgent, peering: Peering, warnings: HealthWarnin
         let mut networks = Vec::from_iter(maps.borrow().networks.values().cloned());
         networks.sort_by_key(|network| !network.is_ingress);
         let clashes = networks.into_iter().filter_map(|network| clash(&network, &local));
-        warnings.set("subnets", clashes.take(WARNINGS_MAX).collect());
+        warnings.set(Source::Subnets, clashes.take(WARNINGS_MAX).collect());
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

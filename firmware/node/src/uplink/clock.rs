@@ -13,6 +13,7 @@ use bramble_network::{
     sntp::{Fallback, Policy, QueryError},
     uplink::Status,
 };
+use bramble_planner::problems::Source;
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -59,7 +60,7 @@ pub(super) async fn synchronize(
         }
         let is_unknown = unset_since.is_some_and(|since| since.elapsed() >= WARN_AFTER)
             && !Path::new("/sys/class/rtc/rtc0").exists();
-        warnings.set("ntp", Vec::from_iter(is_unknown.then(|| WARNING.to_owned())));
+        warnings.set(Source::Ntp, Vec::from_iter(is_unknown.then(|| WARNING.to_owned())));
         match outcome {
             Ok(sample) => {
                 has_logged_failure = false;

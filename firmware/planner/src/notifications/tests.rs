@@ -58,7 +58,7 @@ impl Site {
 }
 
 fn problem(key: &str, consequences: &[&str]) -> Problem {
-    let base = no_quorum(&ClusterState::default(), Timestamp::default());
+    let base = no_quorum(&ClusterState::default(), Timestamp::default(), &Default::default());
     let consequences = consequences.iter().map(|key| Consequence {
         key: (*key).into(),
         subject: base.subject.clone(),

@@ -48,6 +48,12 @@ pub enum Action {
     PruneImages,
     /// Read a node's log.
     ViewNodeLogs,
+    /// Change the stored addresses that have stopped working.
+    Renumber,
+    /// Move everything off a node, and remove it.
+    RetireNode,
+    /// Run the command in a terminal.
+    RunCommand,
     /// Open the problem's page.
     Inspect,
 }
@@ -78,7 +84,10 @@ impl Remedy {
                 ("Remove unused images", format!("image prune --all --node {word}"))
             }
             Action::ViewNodeLogs => ("View the node's log", format!("node logs {word}")),
-            Action::Inspect => ("Show details", format!("why {word}")),
+            Action::Renumber if name.is_empty() => ("Renumber", "network renumber".to_owned()),
+            Action::Renumber => ("Renumber", format!("network renumber --map {name}")),
+            Action::RetireNode => ("Retire the node", format!("node retire {word}")),
+            Action::Inspect | Action::RunCommand => ("Show details", format!("why {word}")),
         };
         Self { action, target: name.to_owned(), ..Self::inspect(label, &arguments) }
     }
@@ -91,6 +100,12 @@ impl Remedy {
     pub(super) fn on_volume(action: Action, name: &str, host: &str) -> Self {
         let remedy = Self::new(action, name);
         Self { command: format!("{} --node {}", remedy.command, quoted(host)), ..remedy }
+    }
+
+    /// A change for which the dashboard has no control.
+    pub(super) fn run(label: &str, arguments: &str) -> Self {
+        let remedy = Self::inspect(label, arguments);
+        Self { action: Action::RunCommand, target: remedy.command.clone(), ..remedy }
     }
 
     pub(super) fn inspect(label: &str, arguments: &str) -> Self {

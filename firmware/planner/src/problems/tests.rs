@@ -157,7 +157,7 @@ fn the_trash_entry_that_was_reported_last_comes_first() {
     let mut world = World::new(2);
     for (node, entry) in [(1, "aaa"), (2, "zzz")] {
         let warning = About::TrashedLayer(entry.to_owned()).warning("it will expire".to_owned());
-        let label = Onsets::default().label(id(node), world.now, [("trash", warning)]);
+        let label = Onsets::default().label(id(node), world.now, [(Source::Trash, warning)]);
         publish(&mut world, node, CONDITIONS_LABEL, label);
         world.advance_clock(SETTLE);
     }
@@ -169,7 +169,7 @@ fn the_trash_entry_that_was_reported_last_comes_first() {
 fn a_new_leader_continues_a_warning() {
     let (mut world, mut successor) = (World::new(2), Onsets::default());
     let warning = |text: &str| {
-        [("certificates", About::Certificate("a.example".into()).warning(text.into()))]
+        [(Source::Certificates, About::Certificate("a.example".into()).warning(text.into()))]
     };
     let label = Onsets::default().label(id(1), world.now, warning("refused"));
     publish(&mut world, 1, CONDITIONS_LABEL, label);
@@ -198,8 +198,9 @@ fn warnings_of_earlier_and_later_releases_are_shown() {
 #[test]
 fn many_long_warnings_fit_the_label_and_names_are_quoted() {
     let mut world = World::new(1);
-    let warning =
-        |number| ("backups", About::Backup(format!("/it's {number}")).warning("ö".repeat(128)));
+    let warning = |number| {
+        (Source::Backups, About::Backup(format!("/it's {number}")).warning("ö".repeat(128)))
+    };
     let label = Onsets::default().label(id(1), world.now, (0..32).map(warning));
     assert!(label.as_ref().unwrap().len() < limits::LABEL_BYTES);
     publish(&mut world, 1, CONDITIONS_LABEL, label);
@@ -226,8 +227,9 @@ fn failed_backups_to_one_target_are_one_problem_and_one_notification() {
     let report = VolumeReport { node: id(2), seen, copies, ..VolumeReport::default() };
     world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
     let fail = |world: &mut World, count: usize| {
-        let warning =
-            |number: usize| ("backups", About::Backup(format!("v{number}")).warning("gone".into()));
+        let warning = |number: usize| {
+            (Source::Backups, About::Backup(format!("v{number}")).warning("gone".into()))
+        };
         let label = Onsets::default().label(id(2), world.now, (1..=count).map(warning));
         publish(world, 2, CONDITIONS_LABEL, label);
     };

@@ -1,6 +1,6 @@
 //! How the health warnings of each source are presented.
 
-use super::{Action, Severity};
+use super::{Action, Severity, source::Source};
 
 /// The presentation of one source's warnings.
 pub(super) struct Topic {
@@ -19,81 +19,99 @@ pub(super) enum Scope {
     Cluster { link: &'static str, command: &'static str },
 }
 
+const GENERAL: Topic = Topic::node("node_warning", "has a health warning");
+
 impl Topic {
-    /// A source is the `kind` of the metric `bramble_board_problems`. A newer node may have others.
-    pub(super) fn of(source: &str) -> Self {
-        Self::of_cluster(source).unwrap_or_else(|| Self::of_node(source))
+    /// `source` is `None` if this release does not know it.
+    pub(super) fn of(source: Option<Source>) -> Self {
+        source.map_or(GENERAL, Self::of_known)
     }
 
-    fn of_cluster(source: &str) -> Option<Self> {
-        let (kind, title, link, command) = match source {
-            "offsite" => (
-                "offsite",
-                "The off-site backup needs attention",
-                "#/storage?tab=backups",
-                "offsite status",
-            ),
-            "certificates" | "local CA" => (
-                "certificates",
-                "Certificates are not renewed",
-                "#/settings/ingress",
-                "ingress cert ls",
-            ),
-            "ingress" => ("ingress", "Some routes do not work", "#/settings/ingress", "ingress ls"),
-            "updates" => ("os_update", "The OS update failed", "#/nodes?tab=os", "os status"),
-            "operations" => {
-                ("operations", "A restore or update is waiting", "#/stacks", "operation ls")
+    #[expect(clippy::too_many_lines, reason = "a table of all sources")]
+    const fn of_known(source: Source) -> Self {
+        match source {
+            Source::Offsite => Self::node("offsite", "The off-site backup needs attention")
+                .of_cluster("#/storage?tab=backups", "offsite status"),
+            Source::Certificates | Source::LocalCa => {
+                Self::node("certificates", "Certificates are not renewed")
+                    .of_cluster("#/settings/ingress", "ingress cert ls")
             }
-            "stack updates" => {
-                ("stack_updates", "Unattended updates have stopped", "#/stacks", "stack ls")
+            Source::Ingress | Source::Routes => Self::node("ingress", "Some routes do not work")
+                .of_cluster("#/settings/ingress", "ingress ls"),
+            Source::OsUpdates => Self::node("os_update", "The OS update failed")
+                .of_cluster("#/nodes?tab=os", "os status"),
+            Source::Operations => Self::node("operations", "A restore or update is waiting")
+                .of_cluster("#/stacks", "operation ls"),
+            Source::StackUpdates => Self::node("stack_updates", "Unattended updates have stopped")
+                .of_cluster("#/stacks", "stack ls"),
+            Source::Notifications => {
+                Self::node("notifications", "Notifications are not being delivered")
+                    .of_cluster("#/settings/notifications", "notify test")
             }
-            "notifications" => (
-                "notifications",
-                "Notifications are not being delivered",
-                "#/settings/notifications",
-                "notify test",
-            ),
-            "mqtt" | "broker" | "telemetry" => {
-                ("mqtt", "MQTT reports are not delivered", "#/settings/mqtt", "settings ls")
+            Source::Mqtt | Source::Broker | Source::Telemetry => {
+                Self::node("mqtt", "MQTT reports are not delivered")
+                    .of_cluster("#/settings/mqtt", "settings ls")
             }
-            "trash" => ("trash", "The trash takes space on a full disk", "#/trash", "trash"),
-            "name" => ("duplicate_name", "Several nodes have the same name", "#/nodes", "node ls"),
-            _ => return None,
-        };
-        Some(Self {
-            kind,
-            title,
-            severity: Severity::Warning,
-            scope: Scope::Cluster { link, command },
-        })
+            Source::Trash => Self::node("trash", "The trash takes space on a full disk")
+                .of_cluster("#/trash", "trash"),
+            Source::DuplicateName => {
+                Self::node("duplicate_name", "Several nodes have the same name")
+                    .of_cluster("#/nodes", "node ls")
+            }
+            Source::Retirement => Self::node("retirement_waiting", "A retirement is waiting")
+                .of_cluster("#/nodes", "node ls"),
+            Source::Power => Self::node("power", "has a power or cooling problem"),
+            Source::DiskSpace => {
+                Self::node("disk", "is running out of disk space").with(Action::PruneImages)
+            }
+            Source::SlowDisk => Self::node("slow_disk", "has a slow disk"),
+            Source::Disks => Self::node("disks", "cannot use a disk or share"),
+            Source::Memory => Self::node("memory", "is short of memory"),
+            Source::Corruption => Self {
+                severity: Severity::Critical,
+                ..Self::node("corruption", "found corrupt data").with(Action::ViewNodeLogs)
+            },
+            Source::Volumes | Source::Replication => {
+                Self::node("volumes", "has a problem with a volume")
+            }
+            Source::Clock | Source::Ntp | Source::TimeZone => {
+                Self::node("clock", "may have the wrong time")
+            }
+            Source::Network | Source::Subnets | Source::FloatingIp => {
+                Self::node("network", "has a network problem")
+            }
+            Source::Mdns | Source::MdnsName => Self::node("mdns", "cannot announce a .local name"),
+            Source::Firewall => Self::node("firewall", "has a firewall that blocks traffic"),
+            Source::Ports | Source::Api => Self::node("ports", "has a port conflict"),
+            Source::Proxy => {
+                Self::node("proxy", "does not serve the current routes").with(Action::ViewNodeLogs)
+            }
+            Source::Logs => Self::node("logs", "cannot forward logs").with(Action::ViewNodeLogs),
+            Source::Cgroups => Self::node("cgroups", "ignores memory limits"),
+            Source::Configuration => Self::node("configuration", "has an invalid setting"),
+            Source::Boot => {
+                Self::node("boot", "had a problem while booting").with(Action::ViewNodeLogs)
+            }
+            Source::AdminPassword
+            | Source::Backups
+            | Source::Firmware
+            | Source::FloatingIpSetting
+            | Source::Identity
+            | Source::ImagerPassword
+            | Source::Layers
+            | Source::Reset => GENERAL,
+        }
     }
 
-    fn of_node(source: &str) -> Self {
-        let (kind, title) = match source {
-            "power" => ("power", "has a power or cooling problem"),
-            "disk" => ("disk", "is running out of disk space"),
-            "slow_disk" => ("slow_disk", "has a slow disk"),
-            "disks" => ("disks", "cannot use a disk or share"),
-            "damage" => ("corruption", "found corrupt data"),
-            "volumes" | "replication" => ("volumes", "has a problem with a volume"),
-            "clock" | "ntp" | "time zone" => ("clock", "may have the wrong time"),
-            "network" | "subnets" | "floating IP" => ("network", "has a network problem"),
-            "mDNS" | "mDNS name" => ("mdns", "cannot announce a .local name"),
-            "firewall" => ("firewall", "has a firewall that blocks traffic"),
-            "ports" | "api" => ("ports", "has a port conflict"),
-            "proxy" => ("proxy", "does not serve the current routes"),
-            "logs" => ("logs", "cannot forward logs"),
-            "cgroups" => ("cgroups", "ignores memory limits"),
-            "configuration" => ("configuration", "has an invalid setting"),
-            "boot" => ("boot", "had a problem while booting"),
-            _ => ("node_warning", "has a health warning"),
-        };
-        let (severity, action) = match source {
-            "damage" => (Severity::Critical, Action::ViewNodeLogs),
-            "disk" => (Severity::Warning, Action::PruneImages),
-            "boot" | "proxy" | "logs" => (Severity::Warning, Action::ViewNodeLogs),
-            _ => (Severity::Warning, Action::Inspect),
-        };
-        Self { kind, title, severity, scope: Scope::Node(action) }
+    const fn node(kind: &'static str, title: &'static str) -> Self {
+        Self { kind, title, severity: Severity::Warning, scope: Scope::Node(Action::Inspect) }
+    }
+
+    const fn with(self, action: Action) -> Self {
+        Self { scope: Scope::Node(action), ..self }
+    }
+
+    const fn of_cluster(self, link: &'static str, command: &'static str) -> Self {
+        Self { scope: Scope::Cluster { link, command }, ..self }
     }
 }

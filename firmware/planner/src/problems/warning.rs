@@ -10,8 +10,11 @@ use serde_json::Value;
 
 use super::{
     Action, Finding, Problem, Remedy, Reporter, SETTLE, Severity, Subject, SubjectKind, filling,
+    memory::Shortage,
     remedy::quoted,
     repository::RepositoryFault,
+    route::ClosedRoute,
+    source::Source,
     topic::{Scope, Topic},
 };
 use crate::{
@@ -88,6 +91,10 @@ pub enum About {
         /// Whether it is on a share, which several nodes may report.
         is_share: bool,
     },
+    /// A service or the whole node is short of memory.
+    Memory(Shortage),
+    /// Nothing listens on the port behind a route.
+    Route(ClosedRoute),
 }
 
 /// When warnings began. A new leader continues those of the previous one from this.
@@ -142,15 +149,15 @@ impl Onsets {
 
     /// The value of [`CONDITIONS_LABEL`] for a node's warnings and their sources. Texts are
     /// shortened as needed, so that one warning does not displace another.
-    pub fn label<'a>(
+    pub fn label(
         &mut self,
         node: NodeId,
         now: Timestamp,
-        warnings: impl IntoIterator<Item = (&'a str, Warning)>,
+        warnings: impl IntoIterator<Item = (Source, Warning)>,
     ) -> Option<String> {
         let (earlier, mut records) = (std::mem::take(&mut self.own), Vec::new());
         for (source, Warning { about, text }) in warnings {
-            let mut record = Record { source: source.to_owned(), about, since: now, text };
+            let mut record = Record { source: source.name().to_owned(), about, since: now, text };
             let key = record.key(node);
             let seen = self
                 .seen
@@ -198,7 +205,7 @@ pub(super) fn has_reported(node: &Node, about: &About) -> bool {
 
 /// The key of the problem that a node cannot mount a disk.
 pub(super) fn disks_key(node: NodeId) -> String {
-    Record { source: "disks".to_owned(), ..Record::default() }.key(node)
+    Record { source: Source::Disks.name().to_owned(), ..Record::default() }.key(node)
 }
 
 /// The warnings of an unreachable node are stale.
@@ -239,10 +246,14 @@ fn known_or_source<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<
 }
 
 impl Record {
+    fn topic(&self) -> Topic {
+        Topic::of(Source::from_name(&self.source))
+    }
+
     /// Its kind, and the name of its object.
     fn identity(&self) -> (&'static str, &str) {
         match &self.about {
-            About::Source => (Topic::of(&self.source).kind, ""),
+            About::Source => (self.topic().kind, ""),
             About::Volume(name) => ("volumes", name),
             About::Backup(name) => ("backup_failed", name),
             About::Unprotected(name) => ("backup_unprotected", name),
@@ -254,6 +265,8 @@ impl Record {
             About::Repository { volume, fault, .. } => (fault.kind(), volume),
             About::TrashedLayer(entry) => (TRASHED_DATA, entry),
             About::Certificate(name) | About::ExpiredCertificate(name) => ("certificates", name),
+            About::Memory(shortage) => (shortage.kind(), &shortage.victim),
+            About::Route(route) => ("route_closed", &route.host),
         }
     }
 
@@ -264,7 +277,7 @@ impl Record {
             self.about,
             About::FillingTarget { is_share: true, .. } | About::Repository { is_share: true, .. }
         );
-        match Topic::of(&self.source).scope {
+        match self.topic().scope {
             Scope::Node(_) if !is_share => format!("{kind}/{node}/{name}"),
             Scope::Node(_) | Scope::Cluster { .. } => format!("{kind}/{SHARED}/{name}"),
         }
@@ -272,7 +285,7 @@ impl Record {
 
     /// The part of its problem that does not depend on the condition.
     fn untitled(&self, node: &Node, subject: Subject) -> Problem {
-        let topic = Topic::of(&self.source);
+        let topic = self.topic();
         let host = &node.description.hostname;
         Problem {
             key: self.key(node.id),
@@ -287,7 +300,7 @@ impl Record {
     }
 
     fn problem(&self, state: &ClusterState, node: &Node) -> Problem {
-        let (topic, host) = (Topic::of(&self.source), &node.description.hostname);
+        let (topic, host) = (self.topic(), &node.description.hostname);
         let new = |subject| self.untitled(node, subject);
         let (name, named) = (self.identity().1, |kind| Subject::named(kind, self.identity().1));
         let volume = state.volumes().local(name, node.id);
@@ -338,6 +351,10 @@ impl Record {
                 return filling::problem(new(Subject::cluster(state)), name, host, *is_share);
             }
             (About::Repository { fault, .. }, _) => return fault.problem(volume, name),
+            (About::Memory(shortage), _) => {
+                return shortage.problem(state, node, new(Subject::node(node)));
+            }
+            (About::Route(route), _) => return route.problem(state, new(Subject::cluster(state))),
             (About::TrashedLayer(_), _) => {
                 let title = format!("Trash entry {name} has a container's data");
                 (new(Subject::node(node)), title, show("trash ls"))
@@ -375,7 +392,7 @@ impl Record {
                 causes.flatten().collect()
             }
             // The built-in broker is the only stack that the system owns.
-            About::Source if self.source == "mqtt" => {
+            About::Source if self.source == Source::Mqtt.name() => {
                 let stacks = state.stacks().values().filter(|it| it.owner == StackOwner::System);
                 let services = stacks.flat_map(|it| state.services_of(&it.name));
                 services.map(|it| SubjectKind::Service.key(it.id)).collect()

@@ -10,13 +10,14 @@ use bramble_cluster::{
     Timestamp, Volume, is_within,
 };
 
+use super::{applications, needs_target};
 use crate::backup::{
     policy::is_disk_or_share,
     space::{FreeSpace, is_similar},
 };
 
 /// The volume that holds the backups on a chosen node.
-const TARGET_VOLUME: &str = "backups";
+pub const TARGET_VOLUME: &str = "backups";
 /// The directory that holds the backups on a chosen disk.
 const TARGET_DIRECTORY: &str = "bramble-backups";
 /// A target with less free space is the last resort.
@@ -54,6 +55,33 @@ pub fn is_automatic(state: &ClusterState, target: &str) -> bool {
     !own.chain(&protection.default).any(|policy| policy.target.as_deref() == Some(target))
         && !state.services().values().any(|service| names_it(&service.spec.labels))
         && !state.volumes().all().values().any(|volume| names_it(&volume.copy.labels))
+}
+
+/// Whether the leader can choose targets at all, which takes a second node with a disk.
+pub fn can_choose(state: &ClusterState) -> bool {
+    state.task_nodes().filter(|node| !node.has_left && node.has_disk()).count() > 1
+}
+
+/// A disk or share that the administrator could name as a target.
+pub fn suggestion(state: &ClusterState) -> Option<String> {
+    let mut fit = state.disks().iter().filter(|(_, disk)| is_fit(disk) && !is_exposed(state, disk));
+    fit.find_map(|(name, disk)| match &disk.node {
+        Some((id, _)) => {
+            Some(format!("{}/{name}:{TARGET_DIRECTORY}", state.member(*id)?.description.hostname))
+        }
+        None => Some(format!("{name}:{TARGET_DIRECTORY}")),
+    })
+}
+
+/// The volumes of each application that a policy covers, and for which no target can be chosen.
+pub(crate) fn unassigned(state: &ClusterState) -> BTreeMap<&str, Vec<&Volume>> {
+    let mut targets = Targets::of(state);
+    let mut all = applications(state);
+    all.retain(|application, volumes| {
+        needs_target(state, application)
+            && targets.assign(application, volumes, |_| false).is_none()
+    });
+    all
 }
 
 impl<'a> Targets<'a> {
@@ -152,7 +180,7 @@ impl Candidate<'_> {
 
 fn candidates_on<'a>(state: &'a ClusterState, node: &'a Node) -> Vec<Candidate<'a>> {
     let space = FreeSpace::of(node);
-    let is_usable = node.status.state == NodeState::Ready && !node.is_full();
+    let is_usable = node.status.state == NodeState::Ready && !node.is_full() && !node.is_retiring();
     let outage = (node.status.state == NodeState::Down).then_some(node.status.since);
     let mut own =
         Candidate { node, disk: None, is_card: true, free_gib: space.data, is_usable, outage };
@@ -165,9 +193,8 @@ fn candidates_on<'a>(state: &'a ClusterState, node: &'a Node) -> Vec<Candidate<'
     }
     let mut all = vec![own];
     for (name, disk) in state.disks() {
-        // NTFS is never written, and FAT cannot hold a file of 4 GiB.
-        let is_fit = !disk.is_read_only && !matches!(disk.file_system.as_str(), "ntfs" | "vfat");
-        if !is_fit || disk.is_share() || !disk.belongs_on(node.id, &node.description.hostname) {
+        if !is_fit(disk) || disk.is_share() || !disk.belongs_on(node.id, &node.description.hostname)
+        {
             continue;
         }
         let is_mounted = node.has_mounted(name, disk);
@@ -185,6 +212,11 @@ fn candidates_on<'a>(state: &'a ClusterState, node: &'a Node) -> Vec<Candidate<'
         });
     }
     all
+}
+
+/// NTFS is never written, and FAT cannot hold a file of 4 GiB.
+fn is_fit(disk: &DiskSpec) -> bool {
+    !disk.is_read_only && !matches!(disk.file_system.as_str(), "ntfs" | "vfat")
 }
 
 /// Whether a service could read the backups on a disk, and would include them in its own.

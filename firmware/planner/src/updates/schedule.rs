@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bramble_cluster::{
-    ClusterState, Digest, SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL, Timestamp, UpdateSettings,
-    UpdateWindow, operation::Phase,
+    ClusterState, Digest, SCHEDULE_LABEL, Schedule, ServiceSpec, TIME_ZONE_LABEL, Timestamp,
+    UpdateSettings, UpdateWindow, operation::Phase,
 };
 
 const DAY_MINUTES: u16 = 24 * 60;
@@ -82,6 +82,17 @@ pub fn record(settings: &mut UpdateSettings, candidates: &[&Candidate], now: Tim
     if settings.tried.len() > REMEMBERED {
         settings.tried.retain(is_offered);
     }
+}
+
+/// Whether a service's Compose file names its image by digest, which no update changes.
+pub fn pins_image(spec: &ServiceSpec) -> bool {
+    spec.labels.get("com.docker.stack.image").is_some_and(|written| written.contains('@'))
+}
+
+/// Whether a stack has services, and all of them [pin](pins_image) their images.
+pub fn is_pinned(state: &ClusterState, stack: &str) -> bool {
+    state.services_of(stack).next().is_some()
+        && state.services_of(stack).all(|service| pins_image(&service.spec))
 }
 
 /// The obstacle to any unattended update of a stack.

@@ -12,6 +12,7 @@ mod policy;
 mod replication;
 
 mod restore;
+mod retirement;
 mod shared_data;
 mod targets;
 

@@ -8,13 +8,11 @@ use bramble_cluster::{DISKS_LABEL, Lan};
 use bramble_config::Config;
 use bramble_containers::logs::{LogStore, copy_logs};
 use bramble_control::{
-    Control, backups,
-    operating_system::Power,
-    os_rollout::{self, OsRollouts},
-    volumes,
+    Control, backups, nodes::retirement, operating_system::Power, os_rollout::OsRollouts, volumes,
 };
 use bramble_dashboard::{AddressFilter, DashboardCertificate, Listeners};
 use bramble_host::SystemPaths;
+use bramble_node::health::Source;
 use bramble_node::{
     admin_password, authority, floating_ip, health, overlay_containers, time_zone, web_ports,
 };
@@ -54,6 +52,20 @@ pub(super) fn start_controllers(
         health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
     );
     tasks.spawn(health::subnets::watch(agent.clone(), peering.clone(), warnings.clone()).map(Ok));
+    tasks.spawn(health::lan::watch(peering.clone(), daemon.layout()).map(Ok));
+    let memory = health::memory::watch(
+        Arc::clone(control),
+        agent.clone(),
+        daemon.appliance,
+        warnings.clone(),
+    );
+    tasks.spawn(memory.map(Ok));
+    let reporter = warnings.clone();
+    let report = move |current| reporter.report(Source::Routes, current);
+    tasks.spawn(bramble_control::ingress::listeners::run(Arc::clone(control), report).err_into());
+    let reporter = warnings.clone();
+    let warn = move |texts| reporter.set(Source::Retirement, texts);
+    tasks.spawn(retirement::driver::run(Arc::clone(control), warn).err_into());
     if !daemon.appliance {
         tasks.spawn(health::host::watch(agent.clone(), warnings.clone()).map(Ok));
     }
@@ -80,50 +92,53 @@ fn start_reporting_controllers(
         let warnings = warnings.clone();
         move |texts| warnings.set(source, texts)
     };
-    let (current, warn) = (agent.clone(), warner("mDNS"));
+    let (current, warn) = (agent.clone(), warner(Source::Mdns));
     tasks.spawn(async move {
         let agent = current.wait().await;
         Ok(bramble_network::announce_local_names(agent.node_id(), agent.routing_map(), warn).await)
     });
-    tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
+    tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner(Source::Logs)).map(Ok));
     tasks.spawn(
-        bramble_control::operations::driver::run(Arc::clone(control), warner("operations"))
+        bramble_control::operations::driver::run(Arc::clone(control), warner(Source::Operations))
             .err_into(),
     );
     tasks.spawn(
         bramble_control::stacks::updates::unattended::run(
             Arc::clone(control),
-            reporter("stack updates"),
+            reporter(Source::StackUpdates),
         )
         .err_into(),
     );
-    tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
+    tasks.spawn(backups::offsite::run(Arc::clone(control), warner(Source::Offsite)).err_into());
     tasks.spawn(
-        bramble_ingress::acme::run(Arc::clone(control), reporter("certificates")).err_into(),
+        bramble_ingress::acme::run(Arc::clone(control), reporter(Source::Certificates)).err_into(),
     );
-    tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
-    let (backups, warn) = (backups::local(control), reporter("backups"));
+    tasks.spawn(
+        bramble_ingress::deployer::run(Arc::clone(control), warner(Source::Ingress)).err_into(),
+    );
+    let (backups, warn) = (backups::local(control), reporter(Source::Backups));
     tasks.spawn(backups.clone().watch_targets().map(Ok));
     tasks.spawn(backups.clone().maintain_repositories().map(Ok));
     let sweeper = backups.clone();
-    let warn_of_trash = reporter("trash");
+    let warn_of_trash = reporter(Source::Trash);
     tasks.spawn(async move {
         sweeper.finish_pending_starts().await;
         Ok(sweeper.sweep_trash(warn_of_trash).await)
     });
     tasks.spawn(async move { Ok(backups.run(warn).await) });
-    let (context, current, warn) = (Arc::clone(control), agent.clone(), reporter("replication"));
+    let (context, current, warn) =
+        (Arc::clone(control), agent.clone(), reporter(Source::Replication));
     tasks.spawn(async move {
         let maps = current.wait().await.storage_map();
         let node = volumes::transport::reconciler(&context);
         Ok(bramble_storage::mirror::run(node, context.mirrors.clone(), maps, warn).await)
     });
-    let (context, agent, warn) = (Arc::clone(control), agent.clone(), reporter("volumes"));
+    let (context, agent, warn) = (Arc::clone(control), agent.clone(), reporter(Source::Volumes));
     tasks.spawn(async move {
         let maps = agent.wait().await.storage_map();
         Ok(volumes::transport::reconciler(&context).run(maps, warn).await)
     });
-    let (context, warn) = (Arc::clone(control), warner(os_rollout::WARNING_SOURCE));
+    let (context, warn) = (Arc::clone(control), warner(Source::OsUpdates));
     tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
 }
 
@@ -146,7 +161,7 @@ pub(super) fn follow_settings(
     let url = config.mqtt.as_ref().and_then(|mqtt| mqtt.updates.clone());
     tasks.spawn(bramble_control::os::updates::run(Arc::clone(control), url).err_into());
     let warnings = warnings.clone();
-    let warn = move |texts| warnings.set("notifications", texts);
+    let warn = move |texts| warnings.set(Source::Notifications, texts);
     tasks.spawn(bramble_control::notifications::run(Arc::clone(control), warn).err_into());
 }
 
@@ -163,7 +178,7 @@ pub(super) fn start_disks(
         (peering.clone(), warnings.clone(), Arc::clone(&control.system));
     let reports = Reports {
         label: Box::new(move |names| peering.set_label(DISKS_LABEL, names)),
-        warn: Box::new(move |texts| warnings.set("disks", texts)),
+        warn: Box::new(move |texts| warnings.set(Source::Disks, texts)),
         reboot: Box::new(move || {
             if let Err(error) = system.shut_down(Power::Reboot) {
                 tracing::warn!(%error, "failed to reboot");
@@ -225,13 +240,13 @@ pub(super) fn start_certificate(
     )?;
     certificate.export(&proxy_dir);
     let ca_warnings = warnings.clone();
-    let warn = move |found| ca_warnings.set("local CA", found);
+    let warn = move |found| ca_warnings.set(Source::LocalCa, found);
     tasks.spawn(bramble_ingress::local_ca::run(Arc::clone(control), warn).err_into());
     tasks.spawn(certificate.clone().share(Arc::clone(control), proxy_dir).map(Ok));
     let (agent, warnings, fingerprint) =
         (agent.clone(), warnings.clone(), certificate.fingerprint());
     tasks.spawn(async move {
-        let warn = |texts| warnings.set("proxy", texts);
+        let warn = |texts| warnings.set(Source::Proxy, texts);
         Ok(bramble_ingress::reloader::run(agent.wait().await, fingerprint, warn).await)
     });
     Ok(certificate)
@@ -275,7 +290,7 @@ pub(super) fn serve_dashboard(
     if daemon.web_ports {
         let (agent, warnings) = (parts.agent.clone(), parts.warnings.clone());
         tasks.spawn(async move {
-            let (agent, warn) = (agent.wait().await, |texts| warnings.set("mDNS name", texts));
+            let (agent, warn) = (agent.wait().await, |texts| warnings.set(Source::MdnsName, texts));
             Ok(bramble_network::announce_node_name(agent.node_id(), agent.routing_map(), warn)
                 .await)
         });

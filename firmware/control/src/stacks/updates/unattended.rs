@@ -12,7 +12,7 @@ use bramble_cluster::{
 };
 use bramble_planner::problems::{About, Warning};
 use bramble_planner::updates::schedule::{
-    Candidate, Decision, blocker, decide, format_window, parse_window, record,
+    Candidate, Decision, blocker, decide, format_window, is_pinned, parse_window, record,
 };
 use futures_util::FutureExt;
 use tokio::{
@@ -28,6 +28,8 @@ const DELAY_SECONDS: u32 = 72 * 3_600;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// The time until a refused update or a failed check is repeated.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(30 * 60);
+/// A longer outage of the registries has cost a whole window.
+const UNKNOWN_LIMIT: Duration = Duration::from_secs(24 * 3_600);
 pub(super) const CLOCK_INTERVAL: Duration = Duration::from_secs(20);
 /// The minimum time between reactions to changes of the cluster.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
@@ -47,6 +49,8 @@ struct Check {
     candidates: Vec<(Candidate, ImageChange)>,
     /// Why the last attempt did not start, and when.
     refusal: Option<(String, Instant)>,
+    /// Since when no registry has answered for any of its images.
+    unknown_since: Option<Instant>,
 }
 
 /// A stack's setting; `None` if it is off. Runs on the leader.
@@ -77,6 +81,12 @@ pub async fn set(
         )
     });
     let window = window.transpose().map_err(ControlError::BadRequest)?;
+    if window.is_some() && is_pinned(&control.cluster.state(), name) {
+        return Err(ControlError::Conflict(format!(
+            "stack {name} pins every image to a digest, so nothing would be updated: remove the \
+             digests from its Compose file first"
+        )));
+    }
     change_settings(control, name, |settings| settings.window = window).await
 }
 
@@ -138,6 +148,11 @@ impl Check {
         // An image that is due is looked up again, because it may have been withdrawn.
         let offers = offers(control, name).await?;
         let has_failed = offers.iter().any(|offer| offer.listed.image.state == ImageState::Unknown);
+        let is_blind = has_failed
+            && offers.iter().all(|offer| {
+                matches!(offer.listed.image.state, ImageState::Unknown | ImageState::Pinned)
+            });
+        self.unknown_since = is_blind.then(|| self.unknown_since.unwrap_or_else(Instant::now));
         self.expires =
             Some(Instant::now() + if has_failed { RETRY_INTERVAL } else { CHECK_INTERVAL });
         self.candidates = offers.into_iter().filter_map(|offer| offer.candidate).collect();
@@ -205,6 +220,11 @@ impl Check {
         if let Some((reason, _)) = &self.refusal {
             return Some(format!(
                 "the unattended update of stack {name} was refused: {reason}. See `bramble stack updates {name}`"
+            ));
+        }
+        if self.unknown_since.is_some_and(|since| since.elapsed() >= UNKNOWN_LIMIT) {
+            return Some(format!(
+                "no image of stack {name} could be looked up for a day. See `bramble stack updates {name}`"
             ));
         }
         self.candidates.iter().find(|(image, _)| stack.updates.tried.contains(&image.digest))?;

@@ -174,6 +174,9 @@ impl<'a> Placement<'a> {
         let Some((node, copy)) = current.filter(|(it, _)| !it.node.has_left) else {
             return best().map(|it| it.id);
         };
+        if node.node.is_retiring() && home != Some(node.id) {
+            return best().map(|successor| successor.id);
+        }
         if let Some(since) = unusable_since(node, copy) {
             return best().filter(|_| draft.has_elapsed(since, REBUILD_AFTER)).map(|it| it.id);
         }

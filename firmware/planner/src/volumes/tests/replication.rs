@@ -3,6 +3,7 @@
 mod activities;
 mod damage;
 mod protection;
+mod retirement;
 
 use std::{sync::Arc, time::Duration};
 

@@ -148,7 +148,7 @@ fn a_filling_target_is_one_problem_until_no_schedule_uses_it() {
         for node in [2, 3] {
             let is_share = target == location;
             let about = About::FillingTarget { location: location.to_owned(), is_share };
-            let warnings = [("backups", about.warning("little space".to_owned()))];
+            let warnings = [(problems::Source::Backups, about.warning("little space".to_owned()))];
             let label = Onsets::default().label(id(node), site.world.now, warnings).unwrap();
             publish(&mut site, node, CONDITIONS_LABEL, label);
         }

@@ -1,0 +1,88 @@
+//! The problems of stored addresses that no longer work on the LAN.
+
+use std::net::IpAddr;
+
+use bramble_cluster::{ClusterState, Node, NodeState, Service};
+
+use super::{Action, Problem, Remedy, Severity, Subject};
+use crate::renumbering::{self, AddressMap, free_address};
+
+/// One problem for all addresses that belong to a former subnet or router.
+pub(super) fn changed(state: &ClusterState) -> Option<Problem> {
+    let map = AddressMap::observed(state);
+    if map.is_empty() {
+        return None;
+    }
+    let changes = renumbering::plan(state, &map).changes;
+    if changes.is_empty() {
+        return None;
+    }
+    let listed = changes.iter().map(|change| match change.old.as_str() {
+        "" => change.holder.clone(),
+        old => format!("{} ({old})", change.holder),
+    });
+    let listed = Vec::from_iter(listed).join(", ");
+    Some(Problem {
+        severity: Severity::Critical,
+        title: "The LAN has changed".to_owned(),
+        cause: format!("These settings have addresses of a former subnet or router: {listed}."),
+        remedies: vec![Remedy::new(Action::Renumber, "")],
+        link: "#/nodes".to_owned(),
+        ..Problem::of_setting("lan_changed", Subject::cluster(state), map.since)
+    })
+}
+
+/// A floating IP that the router has leased to a node stays there when that node fails.
+pub(super) fn taken_address(state: &ClusterState, address: IpAddr) -> Option<Problem> {
+    let node = ready_nodes(state).find(|node| has_address(node, address))?;
+    let free = free_address(state, node.description.subnet_of(address)?, address, &[])?;
+    let subject = Subject::cluster(state);
+    Some(Problem {
+        title: "The floating IP cannot move".to_owned(),
+        cause: format!(
+            "{address} is also the address of {}. Choose one outside the router's DHCP pool.",
+            node.description.hostname
+        ),
+        remedies: vec![Remedy::run(
+            &format!("Use {free}"),
+            &format!("cluster update --floating-ip {free}"),
+        )],
+        ..Problem::of_setting("floating_ip_taken", subject, node.status.since)
+    })
+}
+
+/// A port that is published on an address of the LAN which no node has. Addresses on other subnets
+/// can belong to interfaces that nodes do not report.
+pub(super) fn unheld_address(state: &ClusterState, service: &Service) -> Option<Problem> {
+    let mut ports = service.spec.endpoint.ports.iter();
+    let floating_ip = state.usable_floating_ip();
+    ports.find_map(|port| {
+        port.host_ips.iter().find_map(|address| {
+            let mut members = state.task_nodes().filter(|node| !node.has_left);
+            if floating_ip == Some(*address) || members.any(|node| has_address(node, *address)) {
+                return None;
+            }
+            let mut uplinks = ready_nodes(state).filter_map(|node| node.description.uplink());
+            let (own, _) = uplinks.find(|(_, subnet)| subnet.contains(*address))?;
+            let replacement = floating_ip.unwrap_or(own);
+            let name = &service.spec.name;
+            let since = state.removed_nodes().values().copied().fold(service.created_at, Ord::max);
+            Some(Problem {
+                severity: Severity::Critical,
+                title: format!("Port {} of {name} is unreachable", port.published),
+                cause: format!("It is published only on {address}, which no node has."),
+                remedies: vec![Remedy::new(Action::Renumber, &format!("{address}={replacement}"))],
+                ..Problem::of_setting("address_unheld", Subject::service(service), since)
+            })
+        })
+    })
+}
+
+fn ready_nodes(state: &ClusterState) -> impl Iterator<Item = &Node> {
+    let nodes = state.task_nodes().map(|node| &**node);
+    nodes.filter(|node| node.status.state == NodeState::Ready && !node.has_left)
+}
+
+fn has_address(node: &Node, address: IpAddr) -> bool {
+    node.description.addresses.iter().any(|own| own.ip() == address)
+}

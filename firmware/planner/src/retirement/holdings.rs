@@ -1,0 +1,151 @@
+//! What only one node has, and where it can go.
+
+use std::collections::BTreeSet;
+
+use bramble_cluster::{
+    Availability, BackupTarget, ClusterState, Image, Node, NodeId, NodeState, Timestamp, Volume,
+    VolumeId,
+};
+
+use super::Retirement;
+use crate::{
+    backup::{protection::backup_node, targets},
+    node_changes::{held_by, is_only_copy},
+    protection::targets::TARGET_VOLUME,
+    references::references,
+    volumes::{MoveError, plan_move},
+};
+
+/// The data and backups that the cluster would give up by removing a node now.
+pub fn losses(state: &ClusterState, node: &Node) -> Vec<String> {
+    let mut losses = Vec::new();
+    for volume in held_by(state, node.id).filter(|volume| is_only_copy(state, volume, node.id)) {
+        let name = &volume.copy.name;
+        let users = state.services_using(volume);
+        let users = Vec::from_iter(users.iter().map(|user| user.spec.name.as_str())).join(", ");
+        losses.push(if is_backup_store(state, volume) {
+            format!("the backups in volume {name}")
+        } else if users.is_empty() || volume.is_superseded {
+            format!("volume {name}")
+        } else {
+            format!("volume {name}, which {users} will wait for until it is restored or discarded")
+        });
+    }
+    let volumes = state.volumes().all().values().filter(|volume| !volume.is_superseded);
+    let saved_here = volumes.filter(|volume| backup_node(state, volume) == Some(node.id));
+    let saved_here = BTreeSet::from_iter(saved_here.map(|volume| volume.copy.name.as_str()));
+    if !saved_here.is_empty() {
+        losses.push(format!("the backup target of {}", Vec::from_iter(saved_here).join(", ")));
+    }
+    losses.extend(disks(state, node).map(|name| format!("disk {name}")));
+    losses
+}
+
+/// Whether no service uses a volume, and backups are or were sent to it.
+pub(super) fn is_backup_store(state: &ClusterState, volume: &Volume) -> bool {
+    let is_named = |target: &String| {
+        matches!(BackupTarget::parse(target), Some(BackupTarget::Volume { name, .. })
+            if name == volume.copy.name)
+    };
+    volume.users.is_empty()
+        && (volume.copy.name == TARGET_VOLUME || targets(state).iter().any(is_named))
+}
+
+/// The volumes whose data, or whose primary, is on a node.
+pub(super) fn volumes(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
+    held_by(state, node).filter(move |volume| {
+        volume.node == node && (volume.replication.is_some() || is_only_copy(state, volume, node))
+    })
+}
+
+/// Whether a retirement has to move or restore a volume of a node.
+pub fn holds_data(state: &ClusterState, node: NodeId, id: VolumeId) -> bool {
+    volumes(state, node).any(|volume| volume.copy.id == id)
+}
+
+/// The volumes that stand for a network share. A successor needs them as backup targets.
+pub(super) fn shares(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
+    let all = state.volumes().on_node(node);
+    all.filter(|volume| volume.copy.is_shared && volume.copy.is_mount && volume.users.is_empty())
+}
+
+/// The replicated volumes whose second copy is on a node.
+pub(super) fn second_copies(state: &ClusterState, node: NodeId) -> impl Iterator<Item = &Volume> {
+    held_by(state, node).filter(move |volume| volume.node != node && volume.replication.is_some())
+}
+
+/// Whether another node can get the second copy that `node` has, or is left with.
+pub(super) fn can_rebuild(
+    state: &ClusterState,
+    volume: &Volume,
+    node: NodeId,
+    primary: NodeId,
+) -> bool {
+    let mut others = active_nodes(state).filter(|other| ![node, primary].contains(&other.id));
+    !volume.is_superseded
+        && others.any(|other| {
+            let local = state.volumes().local(&volume.copy.name, other.id);
+            other.replication_obstacle().is_none()
+                && local.is_none_or(|local| local.copy.id == volume.copy.id)
+        })
+}
+
+/// The adopted disks of a node.
+pub(super) fn disks<'a>(
+    state: &'a ClusterState,
+    node: &'a Node,
+) -> impl Iterator<Item = &'a String> {
+    let own = state.disks().iter().filter(|(_, disk)| {
+        !disk.is_share() && disk.belongs_on(node.id, &node.description.hostname)
+    });
+    own.map(|(name, _)| name)
+}
+
+/// The images that the cluster needs or a user has named, and that no other ready node has.
+pub(super) fn images(state: &ClusterState, node: NodeId) -> Vec<&Image> {
+    let needed = references(state).images(state);
+    let is_other = |holder: &NodeId| *holder != node && is_ready(state, *holder);
+    let all = state.images().values().map(|image| &**image);
+    let only_here =
+        all.filter(|image| image.holders.contains(&node) && !image.holders.iter().any(is_other));
+    only_here
+        .filter(|image| needed.contains(&image.digest) || image.named_at != Timestamp::default())
+        .collect()
+}
+
+/// Where a volume goes; `None` if its backups are copied into the successor's volume of that name.
+pub(super) fn destination(
+    state: &ClusterState,
+    volume: &Volume,
+    retirement: &Retirement,
+    successor: &Node,
+) -> Result<Option<NodeId>, String> {
+    if volume.is_superseded {
+        return Err("it is an earlier copy that no service uses: remove it".to_owned());
+    }
+    let fits = |node: &Node| plan_move(state, volume, node).map(|_| Some(node.id));
+    let second = state.failover_node(volume).and_then(|id| state.member(id));
+    if let Some(Ok(found)) = second.filter(|_| !retirement.is_named).map(fits) {
+        return Ok(found);
+    }
+    match fits(successor) {
+        Err(MoveError::Taken(..)) if retirement.stores.contains(&volume.copy.name) => Ok(None),
+        Err(error) => {
+            let others = active_nodes(state).filter(|_| !retirement.is_named);
+            others.map(fits).find_map(Result::ok).ok_or_else(|| error.to_string())
+        }
+        Ok(found) => Ok(found),
+    }
+}
+
+pub(super) fn active_nodes(state: &ClusterState) -> impl Iterator<Item = &Node> {
+    state.task_nodes().map(|node| &**node).filter(|node| {
+        is_ready(state, node.id)
+            && node.spec.availability == Availability::Active
+            && node.has_disk()
+    })
+}
+
+pub(super) fn is_ready(state: &ClusterState, node: NodeId) -> bool {
+    state.member(node).is_some_and(|node| node.status.state == NodeState::Ready)
+}

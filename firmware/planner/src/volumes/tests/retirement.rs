@@ -1,0 +1,103 @@
+//! Retirements, as far as the planner decides them.
+
+use bramble_cluster::{Availability, Command, Node, Role};
+
+use super::{Site, on, with};
+use crate::{
+    problems,
+    retirement::{Facts, Plan, Retirement, Step, losses, next_step, plan},
+    world::id,
+};
+
+fn node(site: &Site, number: u128) -> &Node {
+    site.world.state.node(id(number)).unwrap()
+}
+
+fn start(site: &mut Site, number: u128, successor: u128, facts: &Facts) -> Plan {
+    let heir = node(site, successor);
+    let plan = plan(&site.world.state, node(site, number), Some(heir), facts).unwrap();
+    let commands = plan.retirement.start(node(site, number), heir);
+    site.world.apply(commands);
+    plan
+}
+
+fn step(site: &Site, number: u128) -> Step {
+    next_step(&site.world.state, node(site, number), &Retirement::of(node(site, number)).unwrap())
+}
+
+#[test]
+fn a_successor_inherits_the_name_that_a_constraint_needs_until_a_cancellation() {
+    let mut site = Site::new();
+    site.deploy(on(2, with("db", 1, &["rows"])));
+    site.world.label(2, "room", "attic");
+    let before = [node(&site, 2).spec.clone(), node(&site, 3).spec.clone()];
+    assert_eq!(start(&mut site, 2, 3, &Facts::default()).obstacles, []);
+    assert_eq!(step(&site, 2), Step::Move("rows".to_owned(), id(3)));
+    assert!(node(&site, 3).has_name("pi-2") && node(&site, 3).spec.labels["room"] == "attic");
+
+    let stop = Retirement::end(&site.world.state, node(&site, 2), Some("no space"), site.world.now);
+    site.world.apply(stop);
+    let [problem] = problems::list(&site.world.state, site.world.now).try_into().unwrap();
+    assert_eq!(problem.remedies[0].command, "bramble node retire pi-2 --to pi-3");
+    let cancel = Retirement::end(&site.world.state, node(&site, 2), None, site.world.now);
+    site.world.apply(cancel);
+    assert_eq!([node(&site, 2).spec.clone(), node(&site, 3).spec.clone()], before);
+}
+
+#[test]
+fn data_that_appears_after_the_plan_is_not_abandoned() {
+    let mut site = Site::new();
+    site.deploy(on(2, with("db", 1, &["/srv/db"])));
+    let plan = start(&mut site, 2, 3, &Facts::default());
+    assert_eq!(
+        Vec::from_iter(plan.obstacles.iter().map(|kept| &kept.item)),
+        ["bind mount /srv/db"]
+    );
+    assert!(matches!(step(&site, 2), Step::Release(_)));
+    site.put(2, "later");
+    site.put(3, "later");
+    site.run();
+    assert!(
+        matches!(step(&site, 2), Step::Stop(reason) if reason.starts_with("later cannot move"))
+    );
+}
+
+#[test]
+fn a_node_that_fails_midway_is_awaited_and_one_that_returns_is_not_restored() {
+    let mut site = Site::new();
+    site.deploy(on(2, with("db", 1, &["rows"])));
+    start(&mut site, 2, 3, &Facts::default());
+    site.world.fail_node(2);
+    site.run();
+    assert!(matches!(step(&site, 2), Step::Wait(_)));
+    assert_eq!(losses(&site.world.state, node(&site, 2)).len(), 1);
+    let cancel = Retirement::end(&site.world.state, node(&site, 2), None, site.world.now);
+    site.world.apply(cancel);
+
+    let restorable = [(site.volume("rows", 2).copy.id, "yesterday".to_owned())].into();
+    assert_eq!(start(&mut site, 2, 3, &Facts { restorable, ..Facts::default() }).obstacles, []);
+    assert_eq!(step(&site, 2), Step::Restore);
+    let unrestored = Retirement { needs_restore: false, ..Retirement::of(node(&site, 2)).unwrap() };
+    assert!(matches!(next_step(&site.world.state, node(&site, 2), &unrestored), Step::Stop(_)));
+    site.world.record_heartbeat(2);
+    site.run();
+    assert!(matches!(step(&site, 2), Step::Stop(reason) if reason.contains("has returned")));
+}
+
+#[test]
+fn the_last_manager_leaves_only_after_a_pinned_worker_has_its_vote() {
+    let mut site = Site::new();
+    for worker in [2, 3] {
+        site.world.change_node(worker, |spec| spec.role = Some(Role::Worker));
+    }
+    site.run();
+    start(&mut site, 1, 2, &Facts::default());
+    let Step::Release(commands) = step(&site, 1) else { panic!("{:?}", step(&site, 1)) };
+    assert!(commands.iter().all(|command| matches!(command, Command::UpdateNode { .. })));
+    site.world.apply(commands);
+    assert_eq!(node(&site, 1).spec.availability, Availability::Drain);
+    assert!(matches!(step(&site, 1), Step::Wait(_)));
+    site.run();
+    assert_eq!(site.world.sessions.voters, [id(2)].into());
+    assert_eq!(step(&site, 1), Step::Leave);
+}
